@@ -35,6 +35,7 @@ impl StorageAdapter for Fs {
     }
 
     async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
+        self.0.check_location().map_err(self.annotate("head", key))?;
         let path = self.0.layout.path_encoding.key_path(key);
         match read::head_cached(&self.0.root, path.as_str()) {
             Some(result) => result,
@@ -48,6 +49,7 @@ impl StorageAdapter for Fs {
     }
 
     async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
+        self.0.check_location().map_err(self.annotate("get", key))?;
         let path = self.0.layout.path_encoding.key_path(key);
         match read::get_cached(&self.0.root, path.as_str(), &options) {
             Some(result) => result,
@@ -63,10 +65,12 @@ impl StorageAdapter for Fs {
     }
 
     async fn put(&self, key: &Key, body: Body, options: PutOptions) -> Result<Version> {
+        self.0.check_location().map_err(self.annotate("put", key))?;
         self.put_value(key.clone(), body, options).await.map_err(self.annotate("put", key))
     }
 
     async fn delete(&self, key: &Key, options: DeleteOptions) -> Result<()> {
+        self.0.check_location().map_err(self.annotate("delete", key))?;
         let (owned, precondition) = (key.clone(), options.precondition());
         self.run_small_write(key, true, move |inner, wait| inner.delete(&owned, &precondition, wait))
             .await
@@ -78,6 +82,7 @@ impl StorageAdapter for Fs {
     }
 
     async fn increment(&self, key: &Key, delta: i64) -> Result<i64> {
+        self.0.check_location().map_err(self.annotate("increment", key))?;
         let owned = key.clone();
         self.run_small_write(key, true, move |inner, wait| inner.increment(&owned, delta, wait))
             .await

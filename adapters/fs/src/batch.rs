@@ -125,6 +125,10 @@ impl Fs {
         if let Some(errors) = validate_batch(&self.capabilities(), &operations, options) {
             return errors;
         }
+        if let Err(error) = self.0.check_location() {
+            let fail = |operation: &Operation| Err(self.annotate("batch", operation.key())(error.clone()));
+            return operations.iter().map(fail).collect();
+        }
         let mut results: Vec<_> = operations.iter().map(|_| None).collect();
         let BatchPlan { rounds, individual } = BatchPlan::new(operations);
         let (bulk, individual) =

@@ -106,6 +106,8 @@
 //!   keep these promises. See [`single_host`](FsBuilder::single_host).
 //! - Files that other programs put into the directory are values if their names are valid. Their
 //!   edits count as writes, without any guarantee.
+//! - If another directory takes the place of an open store, calls use the old one for up to 100 ms.
+//!   Then they fail. This check costs a `stat` and an `fstat`, at most ten times per second.
 //! - A value is visible from its rename on, but durable only when the write returns.
 //! - A process that is stopped between the check and the rename of a write blocks the writers of
 //!   about one in 64 keys until it continues. It never blocks the leases and locks of other
@@ -152,6 +154,7 @@ mod attributes;
 mod error;
 mod internal_files;
 mod layout;
+mod location;
 mod name_cache;
 mod parent_dir;
 mod path;

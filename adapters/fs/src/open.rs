@@ -1,11 +1,6 @@
 //! Opening a directory as a store.
 
-use std::{
-    future::IntoFuture,
-    path::{self, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
+use std::{future::IntoFuture, path::PathBuf, sync::Arc, time::Duration};
 
 use leasehold_core::{BoxFuture, Environment, Limits, Result, check_local_filesystem};
 use parking_lot::Mutex;
@@ -16,6 +11,7 @@ use crate::{
     internal_files::repair_permissions,
     io_limits::IoPermits,
     layout::Layout,
+    location::Location,
     locks::Locks,
     name_cache::NameCache,
     records::Reserve,
@@ -158,8 +154,7 @@ impl FsBuilder {
         let clock = self.environment.clock.clone();
         let locks = Locks::new(root.clone(), layout.stripes, self.lock_timeout, clock);
         Ok(Fs(Arc::new(Inner {
-            // A relative path has another meaning in another process.
-            path: path::absolute(&self.path).unwrap_or(self.path).display().to_string(),
+            location: Location::new(self.path),
             layout,
             dir_syncer: DirSyncer::new(root.clone(), self.durable && !root.in_memory),
             staging_dir: Mutex::new(None),

@@ -6,8 +6,8 @@ use leasehold_core::{Capability, Environment, Error, Key, Limits, PutOptions, Re
 use parking_lot::Mutex;
 
 use crate::{
-    dir_sync::DirSyncer, io_limits::IoPermits, layout::Layout, locks::Locks, name_cache::NameCache,
-    records::Reserve, root::Root, staging::StagingDir, system::Watches,
+    dir_sync::DirSyncer, io_limits::IoPermits, layout::Layout, location::Location, locks::Locks,
+    name_cache::NameCache, records::Reserve, root::Root, staging::StagingDir, system::Watches,
 };
 
 /// A directory as a store.
@@ -17,8 +17,7 @@ use crate::{
 pub struct Fs(pub(crate) Arc<Inner>);
 
 pub(crate) struct Inner {
-    /// The path of the directory, for messages.
-    pub(crate) path: String,
+    pub(crate) location: Location,
     pub(crate) root: Arc<Root>,
     pub(crate) layout: Layout,
     pub(crate) locks: Locks,
@@ -41,6 +40,11 @@ impl Inner {
     /// never does.
     pub(crate) fn is_durable(&self) -> bool {
         self.durable && !self.root.in_memory
+    }
+
+    /// Returns an error if another directory has taken the place of this store.
+    pub(crate) fn check_location(&self) -> Result<()> {
+        self.location.check(&self.root, self.environment.clock.monotonic())
     }
 
     /// Returns an error if `options` has attributes and the filesystem cannot store them.
@@ -76,12 +80,12 @@ impl Fs {
 
 impl fmt::Debug for Fs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Fs({:?}, durable: {})", self.0.path, self.0.durable)
+        write!(f, "Fs({:?}, durable: {})", self.0.location.path, self.0.durable)
     }
 }
 
 impl fmt::Display for Fs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "fs:{}", self.0.path)
+        write!(f, "fs:{}", self.0.location.path.display())
     }
 }

@@ -48,6 +48,7 @@ struct Level {
 
 impl Walk {
     pub(crate) fn new(inner: &Inner, options: ListOptions) -> Result<Self> {
+        inner.check_location()?;
         // All keys with the prefix are below the directory of the prefix up to its last slash.
         let prefix = options.prefix.as_str();
         let key_prefix = prefix.rfind('/').map_or("", |slash| &prefix[..=slash]).to_owned();

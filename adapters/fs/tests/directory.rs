@@ -10,7 +10,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use leasehold_core::{BoxFuture, Clock, Environment, ErrorKind, Store, SystemClock};
+use leasehold_core::{BoxFuture, Clock, Environment, ErrorKind, Key, Operation, Store, SystemClock};
 use leasehold_fs::Fs;
 use tempfile::TempDir;
 
@@ -194,9 +194,30 @@ async fn removed_store_returns_unavailable() {
     store.put("a", "1").await.unwrap();
     store.put("d/a", "1").await.unwrap();
     fs::remove_dir_all(&path).unwrap();
+    assert_all_calls_fail(&store).await;
     fs::create_dir(&path).unwrap();
+    assert_all_calls_fail(&store).await;
+}
+
+/// New processes use the new directory, so this one must not renew its leases in the old one.
+#[tokio::test]
+async fn replaced_store_returns_unavailable() {
+    let root = directory();
+    let path = root.path().join("store");
+    let store = open(&path).await;
+    fs::rename(&path, root.path().join("old")).unwrap();
+    store.put("a", "no other store exists yet").await.unwrap();
+    open(&path).await;
+    // The path is checked again after this time.
+    SystemClock.sleep(Duration::from_millis(101)).await;
+    assert_all_calls_fail(&store).await;
+}
+
+async fn assert_all_calls_fail(store: &Store) {
     for key in ["a", "d/a"] {
+        let put = Operation::Put(Key::new(key).unwrap(), "2".into(), Default::default());
         for error in [
+            store.adapter().batch(vec![put], Default::default()).await.remove(0).unwrap_err(),
             store.get(key).await.unwrap_err(),
             store.head(key).await.unwrap_err(),
             store.put(key, "2").await.unwrap_err(),
