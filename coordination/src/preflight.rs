@@ -1,10 +1,11 @@
 //! Checks that a store implements conditional writes correctly, before anything depends on them.
 
-use std::{future::IntoFuture, time::Duration};
+use std::{future::IntoFuture, sync::Arc, time::Duration};
 
 use futures_util::future::{BoxFuture, join_all};
 use leasehold_core::{Capability, Error, ErrorKind, Json, Precondition, Result, Store, Version};
 use serde::{Deserialize, Serialize};
+use tokio::sync::OnceCell;
 
 use crate::call::{CALL_WITHIN, read_with_timeout, retry_transient, write_with_timeout};
 
@@ -44,6 +45,33 @@ struct Place {
     /// The version of the marker. `None` if versions are not unique, so that a copy can have the
     /// same.
     marker: Option<Version>,
+}
+
+/// The check of a store for a client that may only observe. Clones share the result.
+///
+/// The test needs permission to write. Without it, the test is postponed until the client writes.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct StoreCheck(Arc<OnceCell<()>>);
+
+impl StoreCheck {
+    /// Checks `store` like [`check_store`], but also succeeds if the caller may only read it.
+    pub(crate) async fn for_reads(store: &Store) -> Result<Self> {
+        let check = Self::default();
+        match check.for_writes(store).await {
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+                let clock = &*store.environment().clock;
+                let read = read_with_timeout(clock, CALL_WITHIN, Box::pin(store.head(RESULT_KEY)));
+                read.await.map_err(|_| error)?;
+            }
+            result => result?,
+        }
+        Ok(check)
+    }
+
+    /// Checks `store` unless it has passed already.
+    pub(crate) async fn for_writes(&self, store: &Store) -> Result<()> {
+        self.0.get_or_try_init(|| check_store(store)).await.copied()
+    }
 }
 
 /// Checks the capabilities of `store`, and tests its conditional writes. If it has passed the test

@@ -48,6 +48,7 @@ impl AcquireTask {
     }
 
     pub(super) async fn run(mut self) -> Result<Option<Lease>> {
+        self.inner.check.for_writes(&self.inner.store).await?;
         let driver = self.inner.driver(&self.key);
         if !self.seizes {
             self.process = self.inner.process.id_for_record(&self.inner.store).await;

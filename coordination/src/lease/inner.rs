@@ -5,10 +5,11 @@ use std::{fmt, sync::Arc};
 use leasehold_core::{Key, Store};
 
 use super::{cache::RecordCache, driver::Driver, holder_process::HolderProcess, renewal::RenewalThread};
-use crate::Node;
+use crate::{Node, preflight::StoreCheck};
 
 pub(crate) struct LeasesInner {
     pub(crate) store: Store,
+    pub(super) check: StoreCheck,
     /// The key prefix of the records.
     pub(super) prefix: &'static str,
     pub(crate) node: Node,

@@ -52,7 +52,8 @@ impl Leases {
     /// This first checks that the store can carry leases. It must claim the capabilities
     /// `linearizable` and `conditional-put`, and pass a test in which several conditional writes
     /// race. The result of the test is saved in the store, and is valid until the store is copied
-    /// or moved. One conditional write is tested again each time.
+    /// or moved. One conditional write is tested again each time. A caller without permission to
+    /// write can connect and [observe](Self::observe). The test then runs when it requests a lease.
     ///
     /// Leases are renewed on a separate thread with its own runtime, also while the caller's
     /// runtime is blocked. Connections to etcd and to servers of Leasehold are an exception: they
@@ -73,9 +74,9 @@ impl Leases {
 
     /// Connects to the leases whose records are under `prefix`.
     pub(crate) async fn connect_under(store: Store, node: Node, prefix: &'static str) -> Result<Self> {
-        preflight::check_store(&store).await?;
+        let check = preflight::StoreCheck::for_reads(&store).await?;
         let (process, cache, renewal_thread) = Default::default();
-        let inner = LeasesInner { store, prefix, node, process, cache, renewal_thread };
+        let inner = LeasesInner { store, check, prefix, node, process, cache, renewal_thread };
         Ok(Self { inner: Arc::new(inner) })
     }
 
@@ -112,10 +113,11 @@ impl Leases {
 
     /// Returns the leases under another prefix, for the same node and renewal thread.
     pub(crate) fn under(&self, prefix: &'static str) -> Self {
-        let LeasesInner { store, node, process, renewal_thread, .. } = &*self.inner;
-        let (store, node) = (store.clone(), node.clone());
+        let LeasesInner { store, check, node, process, renewal_thread, .. } = &*self.inner;
+        let (store, check, node) = (store.clone(), check.clone(), node.clone());
         let (process, renewal_thread) = (process.clone(), renewal_thread.clone());
-        let inner = LeasesInner { store, prefix, node, process, cache: Arc::default(), renewal_thread };
+        let inner =
+            LeasesInner { store, check, prefix, node, process, cache: Arc::default(), renewal_thread };
         Self { inner: Arc::new(inner) }
     }
 

@@ -53,6 +53,7 @@ const MAX_CONCURRENT_READS: usize = 16;
 #[derive(Clone)]
 pub struct Members {
     store: Store,
+    check: preflight::StoreCheck,
     /// Whether the clock of the store shows when a node has sent its last heartbeat before the
     /// first list. That clock can be set, so nodes that assign work do not use it.
     uses_store_clock: bool,
@@ -74,12 +75,15 @@ impl Members {
     /// # Errors
     /// Returns the same errors as [`Leases::connect`](crate::Leases::connect).
     pub async fn observe(store: Store) -> Result<Self> {
-        Self::connect(store, true).await
+        let check = preflight::StoreCheck::for_reads(&store).await?;
+        Ok(Self { store, check, uses_store_clock: true, roster: Arc::default() })
     }
 
-    pub(super) async fn connect(store: Store, uses_store_clock: bool) -> Result<Self> {
-        preflight::check_store(&store).await?;
-        Ok(Self { store, uses_store_clock, roster: Arc::default() })
+    /// Connects a node that joins the cluster.
+    pub(super) async fn connect(store: Store) -> Result<Self> {
+        let check = preflight::StoreCheck::default();
+        check.for_writes(&store).await?;
+        Ok(Self { store, check, uses_store_clock: false, roster: Arc::default() })
     }
 
     /// Returns all nodes that joined and did not leave.
@@ -186,6 +190,7 @@ impl Members {
     pub async fn drain(&self, node: impl AsRef<str> + Send, draining: bool) -> Result<bool> {
         let node = node.as_ref();
         check_node(node)?;
+        self.check.for_writes(&self.store).await?;
         member_record(&self.store, node)?
             .change(|record| {
                 if !record.exists() {

@@ -95,7 +95,7 @@ impl IntoFuture for Join {
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
             let Self { store, node, role, metadata, ttl, renewal_thread } = self;
-            let members = Members::connect(store.clone(), false).await?;
+            let members = Members::connect(store.clone()).await?;
             let record = Arc::new(member_record(&store, node.name())?);
             let ttl_ms = u64::try_from(ttl.get().as_millis()).unwrap_or(u64::MAX);
             let incarnation = node.incarnation().to_owned();

@@ -38,6 +38,17 @@ async fn store_that_ignores_conditions_is_rejected() {
 }
 
 #[tokio::test]
+async fn reader_observes_but_acquires_only_after_the_test() {
+    let probe = Probe::ignoring_conditions();
+    // These are the writes of the first race.
+    probe.next_puts([Fault::Denied; 8]);
+    let leases = connect(&store(&probe, &ManualClock::default()), "a").await;
+    assert_eq!(leases.observe("job").await.unwrap(), None);
+    let error = leases.acquire("job").await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Unsupported(Capability::ConditionalPut));
+}
+
+#[tokio::test]
 async fn check_leaves_only_its_result_in_the_store() {
     let (_probe, _clock, store, _leases) = world("a").await;
     let keys: Vec<_> = store.list("").await.unwrap().into_iter().map(|entry| entry.key.to_string()).collect();
