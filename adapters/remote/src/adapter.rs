@@ -77,18 +77,18 @@ impl StorageAdapter for Remote {
             Ok(content) if content.len() <= MAX_CONTENT_BYTES => {
                 let request =
                     |id| PutRequest { start: Some(start(id)), content: content.clone(), is_last: true };
-                self.0.client.write(|calls, id| Some(calls.unary(request(id)))).await
+                self.0.client.write_message(request).await
             }
             Ok(content) => {
                 let requests = |id| value::split_into_messages(start(id), content.clone());
-                self.0.client.write(|calls, id| Some(calls.requests(requests(id)))).await
+                self.0.client.upload(|calls, id| Some(calls.requests(requests(id)))).await
             }
             Err(body) => {
                 let mut chunks = Some(body.into_stream());
                 let failure = value::StreamFailure::default();
                 let mut requests =
                     |id| Some(value::convert_to_messages(start(id), chunks.take()?, failure.clone()));
-                let response = self.0.client.write(|calls, id| Some(calls.requests(requests(id)?))).await;
+                let response = self.0.client.upload(|calls, id| Some(calls.requests(requests(id)?))).await;
                 response.map_err(|error| failure.cause_of(error))
             }
         };
@@ -98,7 +98,7 @@ impl StorageAdapter for Remote {
     async fn delete(&self, key: &Key, options: DeleteOptions) -> Result<()> {
         let target = DeleteTarget::new(key, options);
         let request = |id| DeleteRequest { id: Some(id), target: Some(target.clone()) };
-        let response = self.0.client.write(|calls, id| Some(calls.unary(request(id)))).await;
+        let response = self.0.client.write_message(request).await;
         response.map(drop).map_err(self.annotate("delete", key))
     }
 
@@ -108,7 +108,7 @@ impl StorageAdapter for Remote {
 
     async fn increment(&self, key: &Key, delta: i64) -> Result<i64> {
         let request = |id| IncrementRequest { id: Some(id), key: key.as_str().to_owned(), delta };
-        let response = self.0.client.write(|calls, id| Some(calls.unary(request(id)))).await;
+        let response = self.0.client.write_message(request).await;
         response.map(|response| response.sum).map_err(self.annotate("increment", key))
     }
 

@@ -64,7 +64,7 @@ impl Remote {
         let has_writes = !messages.iter().all(BatchOperation::is_read);
         let response = match has_writes {
             false => self.0.client.read(|calls| calls.unary(request(None))).await?,
-            true => self.0.client.write(|calls, id| Some(calls.unary(request(Some(id))))).await?,
+            true => self.0.client.write_message(|id| request(Some(id))).await?,
         };
         if response.results.len() != messages.len() {
             let message = "the server has returned another number of results; read the values to find out";

@@ -1,13 +1,14 @@
 //! Sends calls to the servers, repeats them, and finds out the outcomes of writes.
 
 use std::{
+    collections::VecDeque,
     fmt,
     sync::{Arc, OnceLock},
     time::Duration,
 };
 
 use leasehold_core::{Backoff, Capabilities, Environment, Error, ErrorKind, Result, RetryTimer};
-use leasehold_grpc::Calls;
+use leasehold_grpc::{Calls, Request};
 use parking_lot::Mutex;
 use tonic::Status;
 
@@ -27,6 +28,13 @@ const BACKOFF: Backoff = Backoff {
 
 /// The time after which a session is not used again. The server may have deleted it a little later.
 const MAX_IDLE_TIME: Duration = Duration::from_secs(5 * 60);
+
+/// The time after which the first attempt of a call ends if another server can take over. It is
+/// longer than an election.
+///
+/// Later attempts have no limit, so that calls also succeed over a slow network. A shorter timeout
+/// of the connection would break uploads, because its pings wait behind their data.
+const FIRST_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A client of one or several servers that serve the same store.
 pub(crate) struct Client {
@@ -61,8 +69,13 @@ impl Client {
     pub(crate) async fn connect(&self) -> Result<Capabilities> {
         let mut result = Err(Error::invalid_input("there is no server to connect to; use HOST:PORT"));
         let mut rejections = 0;
-        for server in 0..self.servers.len() {
-            match self.session(server).await {
+        let mut attempts: VecDeque<_> = (0..self.servers.len()).map(|server| (server, true)).collect();
+        while let Some((server, is_first)) = attempts.pop_front() {
+            let is_limited = is_first && !attempts.is_empty();
+            match self.send_to(server, is_limited, self.session(server)).await {
+                Err(Failure::NoResponse(error)) if is_limited && error.kind() == ErrorKind::Timeout => {
+                    attempts.push_back((server, false));
+                }
                 Ok(_) => return Ok(*self.capabilities.get().expect("the session has set them")),
                 Err(failure) => result = Err(self.transient(failure, &mut rejections)?),
             }
@@ -105,7 +118,7 @@ impl Client {
                 }
                 Ok(call(self.servers[server].calls.clone()).await?)
             };
-            let error = match self.send_to(server, call).await {
+            let error = match self.send_to(server, failed.is_none() && self.is_group(), call).await {
                 Ok(result) => return Ok(result),
                 Err(failure) => self.transient(failure, &mut rejections)?,
             };
@@ -116,6 +129,25 @@ impl Client {
         }
     }
 
+    /// Performs a write that is one message, like [`write`](Self::write).
+    pub(crate) async fn write_message<R>(&self, request: impl Fn(WriteId) -> R) -> Result<WriteResponse>
+    where
+        R: Request<Response = WriteResponse>,
+    {
+        self.write(true, |calls, id| Some(calls.unary(request(id)))).await
+    }
+
+    /// Performs a write that can take long, like [`write`](Self::write).
+    pub(crate) async fn upload<F>(
+        &self,
+        send: impl FnMut(Calls, WriteId) -> Option<F>,
+    ) -> Result<WriteResponse>
+    where
+        F: Future<Output = Result<WriteResponse, Status>>,
+    {
+        self.write(false, send).await
+    }
+
     /// Performs a write exactly once, or not at all.
     ///
     /// `send` sends it under an id. It returns `None` if the content of the write cannot be sent
@@ -124,8 +156,9 @@ impl Client {
     /// # Errors
     /// The outcome is unknown only if the server does not respond until the end of the retry time,
     /// or if it was restarted.
-    pub(crate) async fn write<F>(
+    async fn write<F>(
         &self,
+        is_small: bool,
         mut send: impl FnMut(Calls, WriteId) -> Option<F>,
     ) -> Result<WriteResponse>
     where
@@ -149,7 +182,8 @@ impl Client {
                     (None, None) => unreachable!("each write can be sent once"),
                 }
             };
-            let result = match self.send_to(server, call).await {
+            let is_limited = is_small && failed.is_none() && self.is_group();
+            let result = match self.send_to(server, is_limited, call).await {
                 // Another member of the group may know the outcome.
                 Err(Failure::Rejected(error))
                     if error.is_indeterminate()
@@ -204,7 +238,7 @@ impl Client {
                 server = self.choose_server(Some(server));
             }
             let call = self.servers[server].calls.clone().unary(request);
-            match self.send_to(server, async { Ok(call.await?) }).await {
+            match self.send_to(server, false, async { Ok(call.await?) }).await {
                 Ok(OutcomeResponse { applied, error }) => {
                     // The server has received only a part of the content.
                     let error = error.filter(|error| !error.has_session_ended);
@@ -259,9 +293,13 @@ impl Client {
     }
 
     /// Waits for a call to a server, and reports its result to the router.
+    ///
+    /// If `is_limited`, waits at most [`FIRST_ATTEMPT_TIMEOUT`], unless too little retry time would
+    /// remain.
     async fn send_to<T>(
         &self,
         server: usize,
+        is_limited: bool,
         call: impl Future<Output = Result<T, Failure>>,
     ) -> Result<T, Failure> {
         if let [_] = self.servers.as_slice() {
@@ -270,13 +308,25 @@ impl Client {
         let start = self.environment.clock.monotonic();
         self.router.lock().start(server, start);
         let mut running = RunningCall { client: self, server, start, result: CallResult::Dropped };
-        let result = call.await;
+        let result = if is_limited && self.retry_time >= 2 * FIRST_ATTEMPT_TIMEOUT {
+            let timed_out = || Error::new(ErrorKind::Timeout, "the server does not respond; try again");
+            let result = tokio::time::timeout(FIRST_ATTEMPT_TIMEOUT, call).await;
+            result.unwrap_or_else(|_| Err(Failure::NoResponse(timed_out())))
+        } else {
+            call.await
+        };
         running.result = match &result {
             Err(Failure::NotSent(_) | Failure::NoResponse(_)) => CallResult::Failed,
             Err(Failure::Rejected(error)) if is_unavailable(error) => CallResult::Failed,
             Ok(_) | Err(Failure::Rejected(_) | Failure::SessionEnded) => CallResult::Responded,
         };
         result
+    }
+
+    /// Returns whether the servers replicate the store. Then each knows the outcomes of all writes,
+    /// and no call waits for a slow store.
+    fn is_group(&self) -> bool {
+        self.group.get().is_some_and(|group| *group != 0)
     }
 
     fn retry(&self) -> RetryTimer<'_> {

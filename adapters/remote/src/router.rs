@@ -7,6 +7,10 @@ const MAX_FAILURES: u32 = 5;
 /// How long it is avoided at first. The time doubles after each further failure.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+/// A call that ends without a response after this time counts as many failures, because each
+/// further attempt would delay a call as long.
+const SLOW_FAILURE: Duration = Duration::from_secs(1);
+const SLOW_FAILURE_COUNT: u32 = MAX_FAILURES + 4;
 /// After this time, a measured latency counts half.
 const HALF_LIFE: Duration = Duration::from_secs(10);
 
@@ -28,8 +32,9 @@ pub enum Routing {
 /// their calls.
 ///
 /// It prefers servers in the zone of the client. A server that has failed five times in a row is
-/// avoided for a second, and then tried by one call. If all servers are avoided, the one that is
-/// tried next is chosen, so there is always a choice.
+/// avoided for a second, and then tried by one call. After one slow failure, it is avoided for 16
+/// seconds. If all servers are avoided, the one that is tried next is chosen, so there is always a
+/// choice.
 #[derive(Debug)]
 pub(crate) struct Router {
     servers: Vec<ServerState>,
@@ -162,13 +167,17 @@ impl Router {
                 server.measured_at = now;
                 server.failures = 0;
             }
-            CallResult::Failed => {
+            CallResult::Dropped if latency < SLOW_FAILURE => {}
+            // A caller with a short time limit drops its call before the connection fails.
+            CallResult::Failed | CallResult::Dropped => {
                 // Otherwise each write would wait for it until it is avoided.
                 self.leader.take_if(|leader| *leader == index);
-                server.failures += 1;
+                server.failures = server.failures.saturating_add(1);
+                if latency >= SLOW_FAILURE {
+                    server.failures = server.failures.max(SLOW_FAILURE_COUNT);
+                }
                 server.avoided_until = now + pause(server.failures);
             }
-            CallResult::Dropped => {}
         }
     }
 
@@ -192,7 +201,7 @@ mod tests {
     fn fail(router: &mut Router, index: usize, times: u32, now: Duration) {
         for _ in 0..times {
             router.start(index, now);
-            router.finish(index, CallResult::Failed, now, SECOND);
+            router.finish(index, CallResult::Failed, now, MILLISECOND);
         }
     }
 
@@ -255,6 +264,19 @@ mod tests {
         assert_eq!(chosen.iter().filter(|index| **index == 0).count(), 1);
         router.finish(0, CallResult::Responded, later, SECOND);
         assert_eq!(distribute(&mut router, later, [SECOND; 2]), [500; 2]);
+    }
+
+    #[test]
+    fn frozen_server_is_avoided_after_one_call() {
+        for result in [CallResult::Failed, CallResult::Dropped] {
+            let mut router = Router::new(2, Routing::RoundRobin, None);
+            for (latency, calls) in [(MILLISECOND, 500), (3 * SECOND, 0)] {
+                router.start(0, SECOND);
+                router.finish(0, result, 4 * SECOND, latency);
+                assert_eq!(distribute(&mut router, 19 * SECOND, [SECOND; 2])[0], calls);
+            }
+            assert_eq!(distribute(&mut router, 20 * SECOND, [SECOND; 2]), [500; 2]);
+        }
     }
 
     #[test]
