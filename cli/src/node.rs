@@ -113,7 +113,7 @@ pub(crate) async fn run(arguments: NodeArgs) -> Result<u8, CliError> {
         }
         NodeCommand::Remove { file, name } => {
             read_settings(&file)?.client()?.remove(&name).await?;
-            output::print_note(&format!("removed {name}; stop it if it is running"));
+            output::print_note(&format!("removed {name}; if it is running, it ends by itself"));
         }
         NodeCommand::Replace { file, old, new } => {
             read_settings(&file)?.client()?.replace(&old, &new).await?;

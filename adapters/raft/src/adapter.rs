@@ -257,6 +257,7 @@ impl StorageAdapter for GroupStore {
 impl GroupStore {
     /// Starts a session, and returns its number.
     pub(crate) async fn start_session(&self) -> Result<u64> {
+        self.group.check_not_removed()?;
         // Sending it again is harmless, because the number is already chosen.
         let number = self.group.environment.random.next_u64();
         // It does not matter to callers whether the session exists.

@@ -1,6 +1,12 @@
 //! [`Group`]: reads and writes through the consensus of the members.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use leasehold_core::{Backoff, Bytes, Environment, Error, ErrorKind, Result};
 use leasehold_grpc::{Calls, ConnectionFailure, Request};
@@ -56,6 +62,10 @@ pub(crate) struct Group {
     pub(crate) reads: ReadBarrier<ReadIndexResponse>,
     /// Locked while this member changes the members.
     pub(crate) change: tokio::sync::Mutex<()>,
+    /// Whether a leader has sent a message since the last check for a removal.
+    pub(crate) has_leader_contact: AtomicBool,
+    /// Whether the group has removed this member.
+    pub(crate) is_removed: AtomicBool,
 }
 
 /// The result of sending a command to the leader once.
@@ -79,6 +89,7 @@ impl Group {
     ///   The outcome is unknown if the command may have been performed.
     /// - An error with the source [`SessionEnded`] if the session does not exist.
     pub(crate) async fn perform(&self, kind: CommandKind) -> Result<(OutcomeResponse, u64)> {
+        self.check_not_removed()?;
         let command = Bytes::from(CommandMessage { time: 0, kind: Some(kind) }.encode_to_vec());
         if command.len() > MAX_COMMAND_BYTES {
             let message = "the operations are too large for one log entry; perform fewer in one batch";
@@ -159,6 +170,7 @@ impl Group {
     /// Returns [`Unavailable`](ErrorKind::Unavailable) if no majority of the members responds in
     /// time.
     pub(crate) async fn catch_up(&self) -> Result<()> {
+        self.check_not_removed()?;
         let attempts = async {
             let mut retry = BACKOFF.timer(self.retry_time, &self.environment);
             loop {
@@ -226,6 +238,15 @@ impl Group {
     /// Returns whether this member is the leader, as far as it knows.
     pub(crate) fn is_leader(&self) -> bool {
         matches!(self.leader(), Some(None))
+    }
+
+    /// Returns an error if this member knows that the group has removed it.
+    pub(crate) fn check_not_removed(&self) -> Result<()> {
+        if !self.is_removed.load(Ordering::SeqCst) {
+            return Ok(());
+        }
+        let message = "the member was removed from the group; use a new directory to join again";
+        Err(Error::new(ErrorKind::Unavailable, message))
     }
 
     /// Returns all members with their ids.

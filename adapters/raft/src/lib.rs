@@ -16,6 +16,7 @@ mod start;
 mod status;
 
 // The state that all members have.
+mod removal;
 mod replica;
 mod sessions;
 

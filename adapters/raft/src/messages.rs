@@ -31,6 +31,7 @@ calls! {
     "Write": WriteRequest => WriteResponse;
     "GetReadIndex": ReadIndexRequest => ReadIndexResponse;
     "ChangeMembers": ChangeRequest => ChangeResponse;
+    "CheckMember": CheckMemberRequest => CheckMemberResponse;
     "GetStatus": StatusRequest => StatusResponse;
 }
 
@@ -292,6 +293,19 @@ pub(crate) struct ChangeResponse {
     /// The id of the group.
     #[prost(fixed64, tag = "1")]
     pub group: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct CheckMemberRequest {
+    /// The id of the member that asks whether it still belongs to the group.
+    #[prost(fixed64, tag = "1")]
+    pub id: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct CheckMemberResponse {
+    #[prost(bool, tag = "1")]
+    pub is_removed: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]

@@ -88,19 +88,19 @@ impl Node {
         self.server.address()
     }
 
-    /// Waits until the member fails, for example because its disk is full. It does nothing after
-    /// that, and must be started again.
+    /// Waits until the member fails, for example because its disk is full, or until the group has
+    /// removed it. It does nothing after that. The error says how to continue.
     pub async fn failure(&self) -> Error {
         let mut metrics = self.group.raft.metrics();
-        loop {
+        let message = loop {
             if let Err(error) = &metrics.borrow_watched().running_state {
-                let message = format!("the member has stopped: {error}; check its disk, and start it again");
-                return Error::new(ErrorKind::Unexpected, message);
+                break format!("the member has stopped: {error}; check its disk, and start it again");
             }
             if metrics.changed().await.is_err() {
-                return Error::new(ErrorKind::Unexpected, "the member has stopped; start it again");
+                break "the member has stopped; start it again".to_owned();
             }
-        }
+        };
+        self.group.check_not_removed().err().unwrap_or_else(|| Error::new(ErrorKind::Unexpected, message))
     }
 
     /// Stops the member. A leader first lets another member take over, for up to a second.

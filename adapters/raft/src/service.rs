@@ -1,6 +1,9 @@
 //! Answers the calls of other members.
 
-use std::{future::ready, sync::Arc};
+use std::{
+    future::ready,
+    sync::{Arc, atomic::Ordering},
+};
 
 use futures_util::stream::{self, StreamExt};
 use leasehold_core::{BoxFuture, Error, ErrorKind};
@@ -13,9 +16,10 @@ use crate::{
     engine::Vote,
     group::Group,
     messages::{
-        AppendRequest, AppendResponse, ChangeRequest, ChangeResponse, CommandMessage, ReadIndexRequest,
-        ReadIndexResponse, SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse, TransferRequest,
-        TransferResponse, VoteRequest, VoteResponse, WriteRequest, WriteResponse,
+        AppendRequest, AppendResponse, ChangeRequest, ChangeResponse, CheckMemberRequest, CommandMessage,
+        ReadIndexRequest, ReadIndexResponse, SnapshotRequest, SnapshotResponse, StatusRequest,
+        StatusResponse, TransferRequest, TransferResponse, VoteRequest, VoteResponse, WriteRequest,
+        WriteResponse,
     },
     peers::check_receiver,
 };
@@ -34,6 +38,7 @@ impl Group {
             WriteRequest::PATH => Box::pin(call.unary(move |request| self.write(request))),
             ReadIndexRequest::PATH => Box::pin(call.unary(move |request| self.read_index(request))),
             ChangeRequest::PATH => Box::pin(call.unary(move |request| self.change(request))),
+            CheckMemberRequest::PATH => Box::pin(call.unary(move |request| self.check_member(request))),
             StatusRequest::PATH => Box::pin(call.unary(move |request| self.report_status(request))),
             path => {
                 let message = format!("this member does not know the call {path}; update it");
@@ -65,6 +70,7 @@ impl Group {
 
     async fn append(self: Arc<Self>, request: AppendRequest) -> Result<AppendResponse, Status> {
         let request = request.into_request().map_err(|error| to_status(&error))?;
+        self.has_leader_contact.store(true, Ordering::Relaxed);
         self.raft.append_entries(request).await.map(Into::into).map_err(stopped)
     }
 

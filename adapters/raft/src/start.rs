@@ -127,6 +127,8 @@ impl NodeBuilder {
             session: Mutex::default(),
             reads: ReadBarrier::default(),
             change: tokio::sync::Mutex::default(),
+            has_leader_contact: false.into(),
+            is_removed: false.into(),
         });
         let store = GroupStore::new(group.clone(), ReadConsistency::Latest);
         let server = StoreServer::new(Store::new(store.clone()))
@@ -145,6 +147,7 @@ impl NodeBuilder {
         let url = format!("leasehold://{}", member.address);
         let mut tasks = JoinSet::new();
         tasks.spawn(group.clone().update_members(member));
+        tasks.spawn(group.clone().stop_after_removal());
         let consensus = Consensus { raft: group.raft.clone(), runtime: Handle::current() };
         Ok(Node { group, url, server, _tasks: tasks, _consensus: consensus })
     }

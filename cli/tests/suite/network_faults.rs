@@ -1,5 +1,5 @@
-//! Clusters whose members have a network of their own. Members are killed, paused and cut off while
-//! clients read and write.
+//! Clusters whose members have a network of their own. While clients read and write, members are
+//! killed, paused and cut off, run out of disk space, leave and join.
 //!
 //! The tests are skipped with a notice if the user may not create networks.
 
@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use leasehold::Store;
+use leasehold::{Clock, Store, SystemClock};
 use leasehold_conformance::{
     Effort,
     history::{CheckResult, Client, Recorder, check},
@@ -23,7 +23,10 @@ use rcgen::generate_simple_self_signed;
 use tempfile::TempDir;
 use tokio::{runtime::Runtime, task::JoinSet};
 
-use crate::support::{Running, leasehold, run, wait_for};
+use crate::{
+    mounted::Mounted,
+    support::{Outcome, Running, leasehold, run, wait_for},
+};
 
 const MEMBERS: usize = 3;
 /// The clients of each member.
@@ -128,8 +131,12 @@ enum Fault {
     /// The member receives messages, but the others receive none of it.
     CannotSend,
     CannotReceive,
+    DiskFull,
+    /// The member is removed from the group, and joins it again with an empty directory.
+    Removed,
 }
 
+/// The faults that work with any program.
 const FAULTS: [Fault; 5] =
     [Fault::Killed, Fault::Paused, Fault::CutOff, Fault::CannotSend, Fault::CannotReceive];
 
@@ -140,11 +147,14 @@ struct Cluster {
     /// The URLs of the members.
     urls: [String; MEMBERS],
     network: Network,
+    /// The disks of the members of a group.
+    disks: Vec<Mounted>,
 }
 
 impl Cluster {
     fn start(network: Network, commands: [Command; MEMBERS], urls: [String; MEMBERS]) -> Self {
-        let mut cluster = Self { members: array::from_fn(|_| None), commands, urls, network };
+        let mut cluster =
+            Self { members: array::from_fn(|_| None), commands, urls, network, disks: Vec::new() };
         (0..MEMBERS).for_each(|member| cluster.start_member(member));
         cluster
     }
@@ -159,6 +169,15 @@ impl Cluster {
         match fault {
             Fault::Killed => drop(self.members[member].take()),
             Fault::Paused => self.members[member].as_ref().unwrap().pause(),
+            Fault::DiskFull => {
+                let mut filler = fs::File::create(self.disks[member].path().join("filler")).unwrap();
+                while filler.write_all(&[7; 4096]).is_ok() {}
+                self.wait_for_end(member, "check its disk");
+            }
+            Fault::Removed => {
+                self.node((member + 1) % MEMBERS, "remove", Some(member)).expect(0);
+                self.wait_for_end(member, "was removed");
+            }
             Fault::CutOff | Fault::CannotSend | Fault::CannotReceive => others.for_each(|other| {
                 if !matches!(fault, Fault::CannotReceive) {
                     self.network.cut(member, other);
@@ -175,6 +194,15 @@ impl Cluster {
         match fault {
             Fault::Killed => self.start_member(member),
             Fault::Paused => self.members[member].as_ref().unwrap().signal("CONT"),
+            Fault::DiskFull => {
+                fs::remove_file(self.disks[member].path().join("filler")).unwrap();
+                self.start_member(member);
+            }
+            Fault::Removed => {
+                fs::remove_dir_all(self.disks[member].path().join("member")).unwrap();
+                self.start_member(member);
+                self.wait_for_voters();
+            }
             Fault::CutOff | Fault::CannotSend | Fault::CannotReceive => others.for_each(|other| {
                 if !matches!(fault, Fault::CannotReceive) {
                     self.network.repair(member, other);
@@ -184,6 +212,24 @@ impl Cluster {
                 }
             }),
         }
+    }
+
+    /// Runs a subcommand of `leasehold node` on the host of `member`, with its settings.
+    fn node(&self, member: usize, subcommand: &str, other: Option<usize>) -> Outcome {
+        let mut command = leasehold(["node", subcommand, &format!("{member}.toml")]);
+        command.args(other.map(|other| other.to_string()));
+        command.current_dir(self.commands[member].get_current_dir().unwrap());
+        run(&mut self.network.on_host(member, &command))
+    }
+
+    fn wait_for_voters(&self) {
+        let voters = || self.node(0, "status", None).stdout.matches("voter").count();
+        wait_for("three members vote", || (voters() == MEMBERS).then_some(()));
+    }
+
+    fn wait_for_end(&mut self, member: usize, reason: &str) {
+        let outcome = self.members[member].take().unwrap().wait().expect(4);
+        assert!(outcome.stderr.contains(reason), "{outcome:?}");
     }
 
     /// Opens the store at each member.
@@ -232,7 +278,13 @@ impl Cluster {
         progress(None);
         self.inject(fault, member);
         progress(Some(member));
+        let repaired_at = SystemClock.monotonic();
         self.repair(fault, member);
+        for store in stores {
+            wait_for("each member writes", || runtime.block_on(store.put("ready", "").into_future()).ok());
+        }
+        let delay = SystemClock.monotonic().saturating_sub(repaired_at);
+        println!("{fault:?} {member}: each member has written {delay:.1?} after the repair");
         progress(None);
         is_finished.store(true, Ordering::Relaxed);
         runtime.block_on(clients.join_all());
@@ -247,11 +299,13 @@ fn start_group(directory: &TempDir) -> Option<Cluster> {
     let certificate = generate_simple_self_signed(names.clone()).unwrap();
     fs::write(directory.path().join("group.crt"), certificate.cert.pem()).unwrap();
     fs::write(directory.path().join("group.key"), certificate.signing_key.serialize_pem()).unwrap();
+    let disks: Vec<_> = (0..MEMBERS).map(|_| Mounted::new("tmpfs", "size=32m")).collect::<Option<_>>()?;
     for (member, name) in names.iter().enumerate() {
         let settings = format!(
-            "name = '{member}'\ndirectory = '{member}'\nlisten = '{name}:7400'\npeers = ['{}:7400']\n\
+            "name = '{member}'\ndirectory = {:?}\nlisten = '{name}:7400'\npeers = ['{}:7400']\n\
              heartbeat = '100ms'\n[tls]\ncertificate = 'group.crt'\nkey = 'group.key'\nca = 'group.crt'\n",
-            names[0]
+            disks[member].path().join("member"),
+            names[if member == 0 { 1 } else { 0 }]
         );
         fs::write(directory.path().join(format!("{member}.toml")), settings).unwrap();
     }
@@ -265,12 +319,8 @@ fn start_group(directory: &TempDir) -> Option<Cluster> {
     let (certificate, key) = (path("group.crt"), path("group.key"));
     let urls = names.map(|name| format!("leasehold://{name}?ca={certificate}&cert={certificate}&key={key}"));
     let commands = array::from_fn(|member| node(["run", &format!("{member}.toml")]));
-    let cluster = Cluster::start(network, commands, urls);
-    wait_for("three members vote", || {
-        let command = cluster.network.on_host(0, &node(["status", "0.toml"]));
-        let status = run(&mut { command }).stdout;
-        (status.matches("voter").count() == MEMBERS).then_some(())
-    });
+    let cluster = Cluster { disks, ..Cluster::start(network, commands, urls) };
+    cluster.wait_for_voters();
     Some(cluster)
 }
 
@@ -280,14 +330,12 @@ fn history_of_a_group_with_network_faults_is_linearizable() {
     let Some(mut cluster) = start_group(&directory) else { return };
     let runtime = Runtime::new().unwrap();
     let stores = cluster.open(&runtime);
-    let mut members = [0, 1, 2];
-    fastrand::shuffle(&mut members);
-    let mut faults = FAULTS;
+    let faults = FAULTS.into_iter().chain([Fault::DiskFull, Fault::Removed]);
+    let mut faults: Vec<_> =
+        faults.flat_map(|fault| (0..MEMBERS).map(move |member| (fault, member))).collect();
     fastrand::shuffle(&mut faults);
-    for (number, fault) in
-        faults.into_iter().take(Effort::from_environment().rounds(FAULTS.len())).enumerate()
-    {
-        let member = members[number % MEMBERS];
+    faults.truncate(Effort::from_environment().rounds(faults.len()));
+    for (fault, member) in faults {
         let result = cluster.test_fault(&runtime, &stores, fault, member);
         assert!(result == CheckResult::Linearizable, "{fault:?} {member}: {result}");
     }

@@ -259,6 +259,24 @@ fn acknowledged_writes_survive_power_failures_of_all_members() {
     }
 }
 
+/// The client sends the write again to the next leader, and the paused one receives it later.
+#[test]
+fn write_to_a_paused_leader_is_applied_once() {
+    let group = Group::start();
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let store = runtime.block_on(leasehold::open(&group.url())).unwrap();
+    let increment = || runtime.block_on(store.increment("n", 1)).unwrap();
+    // These writes show the client which member is the leader.
+    (1..=20).for_each(|sum| assert_eq!(increment(), sum));
+    let index = group.leader(0);
+    let leader = group.members[index].as_ref().unwrap();
+    leader.pause();
+    assert_eq!(increment(), 21);
+    leader.signal("CONT");
+    let url = format!("leasehold://{}", group.addresses[index]);
+    assert_eq!(run(&mut leasehold(["incr", "--store", &url, "n"])).expect(0).stdout, "22\n");
+}
+
 #[test]
 fn members_are_removed_and_replaced() {
     let mut group = Group::start();
@@ -359,6 +377,24 @@ fn member_with_a_full_disk_ends_and_the_others_continue() {
     let outcome = group.members[2].take().unwrap().wait().expect(4);
     assert!(outcome.stderr.contains("check its disk"), "{outcome:?}");
     put("after");
+}
+
+/// After a failed sync, the kernel may have discarded the data, although the next sync succeeds.
+#[test]
+fn member_whose_sync_fails_ends() {
+    let mut group = Group::start();
+    let leader = group.leader(0);
+    let member = group.members[leader].take().unwrap();
+    let script = "strace -f -o /dev/null -e inject=fsync,fdatasync:error=EIO -p $0 2>&1";
+    let mut strace = std::process::Command::new("sh");
+    strace.args(["-c", script, &member.id().to_string()]);
+    let strace = Running::start(strace);
+    if !strace.next_line().contains("attached") {
+        return eprintln!("NOTICE: strace is not installed or not permitted; the test is not run");
+    }
+    run(&mut leasehold(["put", "--store", &group.url(), "key", "value"])).expect(0);
+    let outcome = member.wait().expect(4);
+    assert!(outcome.stderr.contains("check its disk"), "{outcome:?}");
 }
 
 #[test]

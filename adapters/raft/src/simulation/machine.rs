@@ -148,6 +148,8 @@ impl Machine {
             session: Mutex::default(),
             reads: ReadBarrier::default(),
             change: tokio::sync::Mutex::default(),
+            has_leader_contact: false.into(),
+            is_removed: false.into(),
         });
         self.world.set_process(self.number, Some(group.clone()));
         let mut tasks = JoinSet::new();

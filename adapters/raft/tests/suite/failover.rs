@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use leasehold_conformance::AdvancedClock;
+use leasehold_conformance::Effort;
 use leasehold_core::{Capability, Error, ErrorKind, Store};
 use leasehold_fault_proxy::TcpRelay;
 use leasehold_grpc::{Calls, Request};
@@ -104,7 +105,7 @@ async fn leader_without_a_majority_reports_an_unknown_outcome() {
 #[tokio::test(flavor = "multi_thread")]
 async fn read_after_a_write_returns_it_at_any_member() {
     let cluster = Cluster::start(3).await;
-    for number in 0..300 {
+    for number in 0..Effort::from_environment().rounds(300) {
         let text = number.to_string();
         cluster.store(number % 3).put("key", text.clone()).await.unwrap();
         let object = cluster.store((number + 1) % 3).get("key").await.unwrap().unwrap();
@@ -147,6 +148,19 @@ async fn client_uses_another_member_if_the_first_is_cut_off() {
     let address = |cluster: &Cluster| cluster.nodes[0].as_ref().unwrap().address().to_string();
     let client = Remote::connect([address(&cut_off), address(&cluster)]);
     Store::new(client.await.unwrap()).put("key", "value").await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn client_leaves_a_member_that_does_not_respond() {
+    // Without a majority, a member of this group lets its clients wait for an hour.
+    let mut cluster = Cluster::start_with_retry_time(3, Duration::from_secs(3_600)).await;
+    let cut_off = cluster.nodes[0].as_ref().unwrap().address().to_string();
+    cluster.kill(1);
+    cluster.kill(2);
+    let other = Cluster::start(1).await;
+    let connect = Remote::connect([cut_off, other.nodes[0].as_ref().unwrap().address().to_string()]);
+    let calls = async { Store::new(connect.await?).put("key", "value").await };
+    tokio::time::timeout(Duration::from_secs(60), calls).await.unwrap().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,6 +1,6 @@
 //! Members that return with another address or an older log, and groups that must stay separate.
 
-use std::{fs, os::unix::fs::PermissionsExt, process::Command};
+use std::{fs, os::unix::fs::PermissionsExt, process::Command, time::Duration};
 
 use leasehold_core::{ErrorKind, Store};
 use leasehold_raft::Node;
@@ -40,6 +40,28 @@ async fn member_with_an_older_log_receives_the_rest() {
     cluster.restart(other).await;
     cluster.store(leader).put("key", "new").await.unwrap();
     assert_eq!(cluster.store(other).get("key").await.unwrap().unwrap().text().await.unwrap(), "new");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn removed_member_stops_also_if_it_was_away() {
+    for was_away in [false, true] {
+        let mut cluster = Cluster::start(3).await;
+        let leader = cluster.leader().await;
+        let removed = (leader + 1) % 3;
+        if was_away {
+            cluster.kill(removed);
+        }
+        cluster.builders[leader].clone().client().unwrap().remove(format!("node-{removed}")).await.unwrap();
+        if was_away {
+            cluster.restart(removed).await;
+        }
+        let (node, store) = (cluster.nodes[removed].as_ref().unwrap(), cluster.store(removed));
+        let failure = tokio::time::timeout(Duration::from_secs(60), node.failure()).await.unwrap();
+        for error in [failure, store.get("key").await.unwrap_err(), store.put("key", "").await.unwrap_err()] {
+            assert!(error.message().contains("was removed") && !error.is_indeterminate(), "{error}");
+        }
+        cluster.store(leader).put("key", "value").await.unwrap();
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
