@@ -2,7 +2,7 @@
 
 use clap::Args;
 use futures_util::StreamExt;
-use leasehold::{ErrorKind, OpenStack, Stack, Store};
+use leasehold::{ErrorKind, OmittedNames, OpenStack, Stack, Store};
 use serde_json::json;
 
 use crate::{exit::CliError, output, store};
@@ -42,6 +42,17 @@ pub(crate) async fn run(arguments: InitArgs, url: String) -> Result<u8, CliError
         Err(error) if error.kind() == ErrorKind::StoreNotFound => (create(&stack).await?, true),
         result => (result?, false),
     };
+    if created {
+        // The first page shows the subdirectories of a directory that had files before.
+        let omitted = OmittedNames::default();
+        store.list("").count_omitted(&omitted).stream().next().await.transpose()?;
+        if omitted.count() > 0 {
+            output::print_note(&format!(
+                "{} subdirectories or files did not become values; add their content with: leasehold put",
+                omitted.count()
+            ));
+        }
+    }
     if arguments.json {
         output::print_json(&json!({"store": store.to_string(), "created": created}))?;
     } else if created {

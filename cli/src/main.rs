@@ -29,6 +29,7 @@ mod store;
 mod supervise;
 mod table;
 mod tier;
+mod unreadable;
 
 use std::{env, ffi::OsString, process::ExitCode, time::Duration};
 

@@ -122,7 +122,15 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
 
 /// Copies all values, and shows the progress on a terminal.
 async fn copy(migration: &MigratingStore) -> Result<CopyStats, CliError> {
-    let mut progress = Progress::new(Some(migration.remaining().await?.bytes));
+    let remaining = migration.remaining().await?;
+    if remaining.omitted > 0 {
+        output::print_note(&format!(
+            "{} files, directories or objects are not copied, because they have no valid key; keep the old \
+             store if you need them",
+            remaining.omitted
+        ));
+    }
+    let mut progress = Progress::new(Some(remaining.bytes));
     let mut shown = 0;
     let mut copy = pin!(migration.copy());
     loop {

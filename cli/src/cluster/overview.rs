@@ -7,7 +7,7 @@ use leasehold::{
 };
 
 use super::members;
-use crate::{election, exit::CliError, node_name, table::Table};
+use crate::{election, exit::CliError, node_name, table::Table, unreadable::UnreadableRecords};
 
 const MAX_CONCURRENT_READS: usize = 16;
 
@@ -16,8 +16,11 @@ pub(super) async fn connect_elections(store: &Store) -> Result<Elections, CliErr
 }
 
 /// Reads all elections that ever had a leader, in the order of their names.
-pub(super) async fn read_leaders(elections: &Elections) -> Result<Vec<LeaderView>, CliError> {
-    let reads = elections.names().map(|name| async move { elections.observe(&name?).await });
+pub(super) async fn read_leaders(
+    elections: &Elections,
+    unreadable: &UnreadableRecords,
+) -> Result<Vec<LeaderView>, CliError> {
+    let reads = elections.names().map(|name| async move { unreadable.skip(elections.observe(&name?).await) });
     let views = reads.buffered(MAX_CONCURRENT_READS).try_filter_map(|view| async { Ok(view) });
     Ok(views.try_collect().await?)
 }

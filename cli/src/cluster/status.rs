@@ -16,6 +16,7 @@ use crate::{
     output,
     signals::Signals,
     store,
+    unreadable::UnreadableRecords,
 };
 
 #[derive(Args, Debug)]
@@ -29,12 +30,14 @@ pub(super) struct StatusArgs {
 
 pub(super) async fn run(arguments: StatusArgs, url: String) -> Result<u8, CliError> {
     let mut signals = Signals::receive()?;
+    let unreadable = UnreadableRecords::default();
     let read = async {
         let store = store::open_shared(&url).await?;
         let members = Members::observe(store.clone()).await?;
         let members = arguments.settle.observe(&members).await?.members;
-        let leaders = overview::read_leaders(&overview::connect_elections(&store).await?).await?;
-        let locks: Vec<_> = LockReader::connect(&store).await?.list(false).try_collect().await?;
+        let leaders =
+            overview::read_leaders(&overview::connect_elections(&store).await?, &unreadable).await?;
+        let locks: Vec<_> = LockReader::connect(&store).await?.list(false, &unreadable).try_collect().await?;
         Ok((store, members, leaders, locks))
     };
     let (store, members, leaders, locks) = signals.run_until_terminated(read).await?;
@@ -45,7 +48,7 @@ pub(super) async fn run(arguments: StatusArgs, url: String) -> Result<u8, CliErr
             "elections": leaders.iter().map(election::leader_json).collect::<Vec<_>>(),
             "locks": locks.iter().map(LockInfo::json).collect::<Vec<_>>(),
         }))?;
-        return Ok(0);
+        return Ok(unreadable.exit_code());
     }
     let mut table = lock::table();
     for lock in &locks {
@@ -57,5 +60,5 @@ pub(super) async fn run(arguments: StatusArgs, url: String) -> Result<u8, CliErr
     lines.push(format!("Locks held: {}", count_or_none(locks.len())));
     lines.extend(indent(&table, has_colors));
     output::print_line(&lines.join("\n"))?;
-    Ok(0)
+    Ok(unreadable.exit_code())
 }

@@ -15,7 +15,10 @@ use leasehold::{
 use serde_json::{Value, json};
 
 use super::{members::stable_json, overview};
-use crate::{election, exit::CliError, output, signals::Signals, store, table::escape_control};
+use crate::{
+    election, exit::CliError, output, signals::Signals, store, table::escape_control,
+    unreadable::UnreadableRecords,
+};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -47,6 +50,7 @@ pub(super) async fn run(arguments: WatchArgs, url: String) -> Result<u8, CliErro
         .with_style(ProgressStyle::with_template("{msg}").expect("the template is valid"))
         .with_finish(ProgressFinish::Abandon);
     let mut stdout_closed = pin!(output::stdout_closed());
+    let unreadable = UnreadableRecords::default();
     let mut last_snapshot = None;
     let mut last_view: Option<MembershipView> = None;
     loop {
@@ -58,7 +62,7 @@ pub(super) async fn run(arguments: WatchArgs, url: String) -> Result<u8, CliErro
                     changed.unwrap_or_else(|| last.clone())
                 }
             };
-            Ok::<_, CliError>((view, overview::read_leaders(&elections).await?))
+            Ok::<_, CliError>((view, overview::read_leaders(&elections, &unreadable).await?))
         };
         let (view, leaders) = tokio::select! {
             result = read => result?,

@@ -11,6 +11,7 @@ use crate::{
     exit::{CliError, EXIT_NEGATIVE},
     output, store,
     table::Table,
+    unreadable::UnreadableRecords,
 };
 
 #[derive(Args, Debug)]
@@ -19,7 +20,8 @@ use crate::{
 A holder that died is listed until another process has acquired the lock. If more than 16 processes \
 wait, the others are listed only if they use --fair.
 
-Exits with 1 if NAME is given and no such lock was ever acquired.")]
+Exits with 1 if NAME is given and no such lock was ever acquired. If the record of a lock cannot be \
+read, lists the others and exits with 4.")]
 pub(crate) struct LocksArgs {
     #[command(subcommand)]
     command: Option<LocksCommand>,
@@ -50,21 +52,22 @@ pub(crate) async fn run_locks(arguments: LocksArgs, url: String) -> Result<u8, C
         };
         return Ok(0);
     }
-    let mut locks = reader.list(arguments.all);
+    let unreadable = UnreadableRecords::default();
+    let mut locks = reader.list(arguments.all, &unreadable);
     if arguments.json {
         while let Some(lock) = locks.try_next().await? {
             if !output::print_json(&lock.json())? {
                 break;
             }
         }
-        return Ok(0);
+        return Ok(unreadable.exit_code());
     }
     let mut table = table();
     while let Some(lock) = locks.try_next().await? {
         table.add_row(lock.row());
     }
     output::print_bytes(table.text(output::stdout_has_colors()).as_bytes())?;
-    Ok(0)
+    Ok(unreadable.exit_code())
 }
 
 /// Returns an empty table for [`LockInfo::row`](super::LockInfo::row).

@@ -12,7 +12,7 @@ use leasehold::{
 };
 use serde_json::{Value, json};
 
-use crate::{exit::CliError, node_name, table::escape_control};
+use crate::{exit::CliError, node_name, table::escape_control, unreadable::UnreadableRecords};
 
 const MAX_CONCURRENT_READS: usize = 16;
 
@@ -32,8 +32,13 @@ impl LockReader {
     }
 
     /// Returns the locks that are held, or also the free ones, in byte order of their names.
-    pub(crate) fn list(&self, include_free: bool) -> impl Stream<Item = Result<LockInfo, CliError>> + Unpin {
-        let reads = self.locks.names().map(move |name| async move { self.read(&name?).await });
+    pub(crate) fn list(
+        &self,
+        include_free: bool,
+        unreadable: &UnreadableRecords,
+    ) -> impl Stream<Item = leasehold::Result<LockInfo>> + Unpin {
+        let reads =
+            self.locks.names().map(move |name| async move { unreadable.skip(self.read(&name?).await) });
         let is_listed = move |lock: &LockInfo| include_free || !lock.is_free();
         let locks = reads
             .buffered(MAX_CONCURRENT_READS)
@@ -42,17 +47,17 @@ impl LockReader {
     }
 
     /// Returns the lock or lease `name`, or `None` if there is no record of it.
-    pub(crate) async fn read(&self, name: &str) -> Result<Option<LockInfo>, CliError> {
+    pub(crate) async fn read(&self, name: &str) -> leasehold::Result<Option<LockInfo>> {
         let lock_error = match self.locks.observe(name).await {
             Ok(view) => return Ok(view.map(LockInfo::Lock)),
             Err(error) if matches!(error.kind(), ErrorKind::Corrupt | ErrorKind::InvalidInput) => error,
-            Err(error) => return Err(error.into()),
+            Err(error) => return Err(error),
         };
         match self.leases.observe(name).await {
             Ok(view) => Ok(view.map(LockInfo::Lease)),
             // The record is neither. The first error is better: it recognizes other formats of
             // locks.
-            Err(_) => Err(lock_error.into()),
+            Err(_) => Err(lock_error),
         }
     }
 

@@ -284,3 +284,14 @@ fn waiting_processes_count_exactly() {
     assert_eq!(fs::read_to_string(&counter).unwrap(), format!("{processes}\n"));
     assert_eq!(store.run(["ls", "_locks/.sessions/"]).expect(0).stdout, "");
 }
+
+#[test]
+fn damaged_record_does_not_hide_other_locks() {
+    let store = TestStore::new();
+    let _holder = holder(&store, &["lock", "intact"]);
+    fs::write(store.path().join("_locks%/damaged"), "text").unwrap();
+    for command in [&["locks"][..], &["locks", "--json"], &["cluster", "status"]] {
+        let listed = store.run(command).expect(4);
+        assert!(listed.stdout.contains("intact") && listed.stderr.contains("_locks/damaged"), "{listed:?}");
+    }
+}

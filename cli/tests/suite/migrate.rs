@@ -96,3 +96,14 @@ async fn check_all(store: &Store, expected: &BTreeMap<String, (Version, String)>
     let entries = store.list("key/").await.unwrap();
     assert_eq!(entries.len(), expected.len());
 }
+
+#[test]
+fn init_and_migrate_report_files_that_are_not_values() {
+    let directory = tempfile::tempdir().unwrap();
+    fs::create_dir_all(directory.path().join("old/photos")).unwrap();
+    fs::write(directory.path().join("old/photos/cat.jpg"), "meow").unwrap();
+    let stderr = |arguments: &[&str]| run(leasehold(arguments).current_dir(&directory)).expect(0).stderr;
+    assert!(stderr(&["init", "fs:old"]).contains("1 subdirectories or files did not become values"));
+    assert_eq!(stderr(&["init", "fs:new"]), "");
+    assert!(stderr(&["migrate", "fs:old", "fs:new", "--offline"]).contains("are not copied"));
+}

@@ -46,14 +46,16 @@ fn dead_holder_on_directory_is_replaced_before_its_ttl() {
 #[test]
 fn locks_break_ends_holder() {
     let store = TestStore::new();
-    let lock = |command: &'static [&'static str]| store.command([&["lock", "job", "--"], command].concat());
+    let lock = |command: &'static [&'static str]| {
+        store.command([&["lock", "job", "--ttl", "5s", "--"], command].concat())
+    };
     let mut holder = lock(&["sh", "-c", "echo held; exec cat"]);
     holder.stdin(Stdio::piped());
     let holder = Running::start(holder);
     assert_eq!(holder.next_line(), "held");
     let shown = store.run(["locks", "job", "--json"]).expect(0).json();
     assert_eq!(shown["holders"][0]["session"]["process"], "running");
-    assert_eq!(shown["holders"][0]["session"]["ttl_ms"], 10_000);
+    assert_eq!(shown["holders"][0]["session"]["ttl_ms"], 5_000);
 
     let broken = store.run(["locks", "break", "job"]).expect(0);
     assert!(broken.stdout.starts_with("job is no longer held by "), "{broken:?}");

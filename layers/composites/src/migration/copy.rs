@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::stream::{Stream, TryStreamExt};
-use leasehold_core::{Entry, ListOptions, Result, pair_lists};
+use leasehold_core::{Entry, ListOptions, OmittedNames, Result, pair_lists};
 
 use super::stores::Stores;
 use crate::phase::Phase;
@@ -31,6 +31,8 @@ pub struct RemainingValues {
     pub values: u64,
     /// Their size in bytes.
     pub bytes: u64,
+    /// The number of files, directories or objects without a valid key. They are never copied.
+    pub omitted: u64,
 }
 
 /// The counters of a copy, which can be read while it runs.
@@ -71,7 +73,7 @@ impl Stores {
             }
             Ok(())
         };
-        self.uncopied().try_for_each_concurrent(MAX_CONCURRENT_COPIES, copy).await?;
+        self.uncopied(None).try_for_each_concurrent(MAX_CONCURRENT_COPIES, copy).await?;
         if counters.stats().failed == 0 {
             self.overlay.new.flush().await?;
             self.phase.advance(Phase::Copied).await?;
@@ -84,16 +86,19 @@ impl Stores {
             return Ok(RemainingValues::default());
         }
         let add = async |sum: RemainingValues, entry: Entry| {
-            Ok(RemainingValues { values: sum.values + 1, bytes: sum.bytes + entry.metadata.size })
+            Ok(RemainingValues { values: sum.values + 1, bytes: sum.bytes + entry.metadata.size, ..sum })
         };
-        self.uncopied().try_fold(RemainingValues::default(), add).await
+        let omitted = OmittedNames::default();
+        let sum = self.uncopied(Some(omitted.clone())).try_fold(RemainingValues::default(), add).await?;
+        Ok(RemainingValues { omitted: omitted.count(), ..sum })
     }
 
     /// Returns the entries of the old store for which the new one has neither a value nor a
     /// tombstone.
-    fn uncopied(&self) -> impl Stream<Item = Result<Entry>> + Send {
-        let [old, new] =
-            [&self.overlay.old, &self.overlay.new].map(|store| store.list(ListOptions::default()));
+    fn uncopied(&self, omitted: Option<OmittedNames>) -> impl Stream<Item = Result<Entry>> + Send {
+        let mut options = ListOptions::default();
+        options.omitted = omitted;
+        let (old, new) = (self.overlay.old.list(options), self.overlay.new.list(ListOptions::default()));
         pair_lists(old, new).try_filter_map(async |pair| {
             let (Some(old), None) = pair else { return Ok(None) };
             let is_uncopied =
