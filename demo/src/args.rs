@@ -68,10 +68,7 @@ impl DemoArgs {
 /// Parses a TTL. With a shorter one than 300 ms, leases expire at random on a busy machine.
 fn parse_ttl(text: &str) -> Result<Duration> {
     let ttl = text.parse::<Ttl>()?.get();
-    match ttl < Duration::from_millis(300) {
-        true => Err(Error::invalid_input("use at least 300ms")),
-        false => Ok(ttl),
-    }
+    (ttl.as_millis() >= 300).then_some(ttl).ok_or_else(|| Error::invalid_input("use at least 300ms"))
 }
 
 // The variants have no `///` comments, because clap would print a longer `--help` with them.

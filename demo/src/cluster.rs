@@ -2,12 +2,12 @@
 
 use std::{process::Stdio, time::Duration};
 
+use futures_util::stream::{self, LocalBoxStream, SelectAll, StreamExt};
 use leasehold_core::{Clock, Result, SystemClock};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
-    process::{Child, ChildStdout, Command},
-    sync::mpsc,
+    process::{Child, Command},
     time,
 };
 
@@ -18,19 +18,13 @@ use crate::{
     view::View,
 };
 
-/// The number of events that can wait to be received. Then the nodes have to wait.
-const MAX_EVENTS: usize = 1_000;
-
-/// The index of a process with its event, or with `None` if the process has closed its stdout.
-type Incoming = (usize, Option<Event>);
-
 /// All processes of a run. Dropping it kills them.
 pub(crate) struct Cluster {
     node_arguments: Vec<String>,
     pub(crate) task: Task,
     children: Vec<Child>,
-    sender: mpsc::Sender<Incoming>,
-    receiver: mpsc::Receiver<Incoming>,
+    /// The index of a process with its event, or with `None` if the process has closed its stdout.
+    events: SelectAll<LocalBoxStream<'static, (usize, Option<Event>)>>,
     pub(crate) state: State,
     pub(crate) view: View,
 }
@@ -38,10 +32,10 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Creates a cluster without processes. With `node_arguments`, this program runs a node.
     pub(crate) fn new(node_arguments: Vec<String>, task: Task, files: usize) -> Self {
-        let (sender, receiver) = mpsc::channel(MAX_EVENTS);
+        let (children, events) = Default::default();
         let shard = |files: &Vec<String>| Shard { files: files.len(), ..Shard::default() };
         let state = State { shards: task.shards.iter().map(shard).collect(), ..State::default() };
-        Self { node_arguments, task, children: Vec::new(), sender, receiver, state, view: View::new(files) }
+        Self { node_arguments, task, children, events, state, view: View::new(files) }
     }
 
     /// Starts a process for the node `name`.
@@ -57,40 +51,36 @@ impl Cluster {
             .kill_on_drop(true);
         let mut child = command.spawn().map_err(cannot_start)?;
         let process = self.children.len();
-        let stdout = child.stdout.take().expect("stdout is piped");
-        tokio::spawn(forward_events(process, stdout, self.sender.clone()));
-        let id = child.id().unwrap_or_default();
-        self.children.push(child);
+        let lines = BufReader::new(child.stdout.take().expect("stdout is piped")).lines();
+        let events = stream::unfold(lines, async |mut lines| {
+            // The last line of a killed process can be incomplete.
+            Some((serde_json::from_str(&lines.next_line().await.ok()??).ok()?, lines))
+        });
+        let events = events.map(Some).chain(stream::iter([None]));
+        self.events.push(events.map(move |event| (process, event)).boxed_local());
         let task =
             serde_json::to_string(&Task { node: name.clone(), ..self.task.clone() }).map_err(failed)?;
-        self.state.processes.push(Process { name, id, ..Process::default() });
-        self.send(process, &task).await;
+        self.state.processes.push(Process { name, ..Process::default() });
+        send(self.children.push_mut(child), &task).await;
         Ok(())
     }
 
     /// Lets the nodes process the last file of each shard.
     pub(crate) async fn finish(&mut self) {
-        for process in 0..self.children.len() {
-            self.send(process, "finish").await;
+        for child in &mut self.children {
+            send(child, "finish").await;
         }
     }
 
-    async fn send(&mut self, process: usize, line: &str) {
-        if let Some(stdin) = &mut self.children[process].stdin {
-            // If the process has ended, `wait_until` returns an error.
-            let _ = stdin.write_all(format!("{line}\n").as_bytes()).await;
-        }
-    }
-
-    /// Sends a signal to a process.
-    pub(crate) fn signal(&mut self, process: usize, signal: Signal) -> Result<()> {
+    /// Sends a signal to a process, and returns its ID.
+    pub(crate) fn signal(&mut self, process: usize, signal: Signal) -> Result<Pid> {
         let id = self.children[process].id().and_then(|id| Pid::from_raw(id as i32));
         let Process { name, is_killed, .. } = &mut self.state.processes[process];
         let id = id.ok_or_else(|| failed(format!("{name} ended unexpectedly")))?;
         kill_process(id, signal)
             .map_err(|error| failed(format!("cannot send a signal to {name}: {error}")))?;
         *is_killed |= signal == Signal::KILL;
-        Ok(())
+        Ok(id)
     }
 
     /// Receives events until `condition` is true. `goal` describes the condition in an error.
@@ -101,7 +91,7 @@ impl Cluster {
         let timeout = (self.task.args.ttl * 20).max(Duration::from_secs(60));
         while !condition(&self.state) {
             self.view.update(&self.state);
-            let Ok(Some((process, event))) = time::timeout(timeout, self.receiver.recv()).await else {
+            let Ok(Some((process, event))) = time::timeout(timeout, self.events.next()).await else {
                 return Err(failed(format!(
                     "no node reported anything for {timeout:?}; waited until {goal}"
                 )));
@@ -128,14 +118,8 @@ impl Cluster {
     }
 }
 
-async fn forward_events(process: usize, stdout: ChildStdout, sender: mpsc::Sender<Incoming>) {
-    let mut lines = BufReader::new(stdout).lines();
-    loop {
-        let line = lines.next_line().await.ok().flatten();
-        // The last line of a killed process can be incomplete.
-        let event = line.and_then(|line| serde_json::from_str(&line).ok());
-        if sender.send((process, event)).await.is_err() || event.is_none() {
-            return;
-        }
-    }
+async fn send(child: &mut Child, line: &str) {
+    let stdin = child.stdin.as_mut().expect("stdin is piped");
+    // If the process has ended, `wait_until` returns an error.
+    let _ = stdin.write_all(format!("{line}\n").as_bytes()).await;
 }

@@ -67,11 +67,10 @@ async fn pause(cluster: &mut Cluster, seed: u64) -> Result<()> {
 fn inject(cluster: &mut Cluster, seed: u64, action: &str, signal: Signal) -> Result<usize> {
     let serving = cluster.state.serving();
     let victim = serving[seed as usize % serving.len()];
-    let process = &cluster.state.processes[victim];
-    let (name, id, shards) = (&process.name, process.id, process.shards.len());
-    let all = cluster.state.shards.len();
-    cluster.view.print(&format!("{action} {name} (process {id}), which serves {shards} of {all} shards"));
     cluster.state.fault = Some((victim, SystemClock.monotonic()));
-    cluster.signal(victim, signal)?;
+    let id = cluster.signal(victim, signal)?;
+    let process = &cluster.state.processes[victim];
+    let (name, shards, all) = (&process.name, process.shards.len(), cluster.state.shards.len());
+    cluster.view.print(&format!("{action} {name} (process {id}), which serves {shards} of {all} shards"));
     Ok(victim)
 }

@@ -14,6 +14,9 @@ use walkdir::{DirEntry, WalkDir};
 
 use crate::args::DemoArgs;
 
+/// These directories are large, and change while a build runs.
+const SKIPPED: [&str; 3] = [".git", "node_modules", "target"];
+
 /// The result for a file. If one process computes two different summaries, the file has changed in
 /// between.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,14 +32,11 @@ impl Summary {
         let (mut file, mut chunk) = (File::open(path)?, vec![0; 64 << 10]);
         let (modified, mut crc32) = (file.metadata()?.mtime(), crc32fast::Hasher::new());
         let mut bytes = 0;
-        loop {
-            let count = file.read(&mut chunk)?;
-            if count == 0 {
-                return Ok(Self { bytes, crc32: crc32.finalize(), modified });
-            }
+        while let count @ 1.. = file.read(&mut chunk)? {
             bytes += count as u64;
             crc32.update(&chunk[..count]);
         }
+        Ok(Self { bytes, crc32: crc32.finalize(), modified })
     }
 }
 
@@ -60,20 +60,16 @@ impl Files {
             return Err(Error::invalid_input(format!("{root:?} is not a directory; use --input DIR")));
         }
         let mut files = Self::default();
-        let mut entries = WalkDir::new(root).same_file_system(true).sort_by_file_name().into_iter();
+        let mut entries =
+            WalkDir::new(root).min_depth(1).same_file_system(true).sort_by_file_name().into_iter();
         while let Some(entry) = entries.next() {
             let added = match entry {
-                Ok(entry) if entry.file_type().is_dir() => {
-                    // These directories are large, and change while a build runs.
-                    let names = [".git", "node_modules", "target"];
-                    if args.all || entry.depth() == 0 || !names.iter().any(|name| entry.file_name() == *name)
-                    {
-                        continue;
-                    }
+                Ok(entry) if !entry.file_type().is_dir() => files.add(&entry, args),
+                Ok(entry) if args.all || !SKIPPED.iter().any(|name| entry.file_name() == *name) => continue,
+                Ok(_) => {
                     entries.skip_current_dir();
                     Err(".git, node_modules or target; --all includes them")
                 }
-                Ok(entry) => files.add(&entry, args),
                 Err(_) => Err("unreadable directories"),
             };
             if let Err(reason) = added {

@@ -170,8 +170,6 @@ fn is_transient(error: &Error) -> bool {
 }
 
 fn report(event: Event) {
-    if let Ok(line) = serde_json::to_string(&event) {
-        // If the parent process is gone, stdin is closed too, and this process ends.
-        let _ = io::stdout().lock().write_all(format!("{line}\n").as_bytes());
-    }
+    // If the parent process is gone, stdin is closed too, and this process ends.
+    let _ = writeln!(io::stdout().lock(), "{}", serde_json::json!(event));
 }

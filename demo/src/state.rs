@@ -9,7 +9,6 @@ use crate::protocol::Event;
 pub(crate) struct Process {
     /// The name of the node.
     pub(crate) name: String,
-    pub(crate) id: u32,
     pub(crate) is_killed: bool,
     /// The shards that the process serves, or believes to serve.
     pub(crate) shards: BTreeSet<usize>,

@@ -10,9 +10,6 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::state::State;
 
-/// The interval at which the live lines are redrawn.
-const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
-
 /// The template of the live lines.
 ///
 /// The carriage return moves the cursor away from the right edge of the terminal. Otherwise the
@@ -27,7 +24,7 @@ impl View {
     pub(crate) fn new(files: usize) -> Self {
         let style = ProgressStyle::with_template(TEMPLATE).expect("the template is valid");
         let bar = ProgressBar::new(files as u64).with_style(style);
-        bar.enable_steady_tick(REDRAW_INTERVAL);
+        bar.enable_steady_tick(Duration::from_millis(100));
         Self(bar)
     }
 

@@ -46,10 +46,7 @@ impl Workspace {
 
     /// Keeps the data and returns its location.
     pub(crate) fn keep(self) -> String {
-        match self.directory {
-            Some(directory) => directory.keep().display().to_string(),
-            None => self.store.to_string(),
-        }
+        self.directory.map_or(self.store.to_string(), |directory| directory.keep().display().to_string())
     }
 }
 
