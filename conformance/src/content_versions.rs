@@ -1,11 +1,6 @@
 //! An in-memory store that derives versions from the content of values.
 
-use std::sync::Arc;
-
-use std::{
-    fmt,
-    hash::{DefaultHasher, Hash, Hasher},
-};
+use std::{fmt, sync::Arc};
 
 use futures_util::stream::StreamExt;
 use leasehold_core::{
@@ -15,6 +10,7 @@ use leasehold_core::{
     batch_by_key,
 };
 use leasehold_memory::Memory;
+use sha2::{Digest, Sha256};
 
 /// An in-memory store with as few capabilities as a typical object store.
 ///
@@ -30,9 +26,9 @@ pub struct ContentVersions {
 }
 
 fn content_version(bytes: &[u8]) -> Version {
-    let mut hasher = DefaultHasher::new();
-    bytes.hash(&mut hasher);
-    Version::new(format!("\"{:016x}\"", hasher.finish()))
+    let hash = Sha256::digest(bytes);
+    let start = hash.first_chunk().expect("a hash has 32 bytes");
+    Version::new(format!("\"{:016x}\"", u64::from_be_bytes(*start)))
 }
 
 impl ContentVersions {

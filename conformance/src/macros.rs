@@ -3,7 +3,8 @@
 /// Creates a module with one `#[test]` for each case.
 ///
 /// The arguments are the name of the module, a [`Subject`](crate::Subject), and optional
-/// [`Options`](crate::Options).
+/// [`Options`](crate::Options). Attributes before the name, such as `#[ignore]`, apply to each
+/// test.
 ///
 /// A skipped case passes and prints the reason. The message of a failed case contains the seed. Set
 /// the environment variable `LEASEHOLD_SEED` to this seed to repeat the run.
@@ -24,11 +25,14 @@
 /// ```
 #[macro_export]
 macro_rules! conformance_tests {
-    ($module:ident, $subject:expr $(,)?) => {
-        $crate::conformance_tests!($module, $subject, $crate::Options::default());
+    ($(#[$attribute:meta])* $module:ident, $subject:expr $(,)?) => {
+        $crate::conformance_tests!($(#[$attribute])* $module, $subject, $crate::Options::default());
     };
-    ($module:ident, $subject:expr, $options:expr $(,)?) => {
-        $crate::for_each_case! { conformance_tests_of $module, $subject, $options; }
+    ($(#[$attribute:meta])* $module:ident, $subject:expr, $options:expr $(,)?) => {
+        // `cfg_attr` combines the attributes into one, which can be repeated for each case.
+        $crate::for_each_case! {
+            conformance_tests_of cfg_attr(true, test $(, $attribute)*), $module, $subject, $options;
+        }
     };
 }
 
@@ -36,11 +40,11 @@ macro_rules! conformance_tests {
 #[doc(hidden)]
 #[macro_export]
 macro_rules! conformance_tests_of {
-    ($module:ident, $subject:expr, $options:expr; $($name:ident)+) => {
+    ($attributes:meta, $module:ident, $subject:expr, $options:expr; $($name:ident)+) => {
         mod $module {
             use super::*;
             $(
-                #[test]
+                #[$attributes]
                 fn $name() {
                     $crate::test_case_with(&$subject, stringify!($name), &$options);
                 }

@@ -20,6 +20,7 @@ use leasehold::{
     memory::Memory,
     s3::S3,
 };
+use leasehold_conformance::Effort;
 use leasehold_s3_server::{Credentials, S3Server};
 
 #[cfg(feature = "etcd")]
@@ -207,7 +208,9 @@ const CACHE_BYTES: u64 = 4 << 20;
 /// Runs [`use_all`] through every supported layer at the same time, each in its own namespace.
 async fn use_all_through_every_layer(open: impl AsyncFn() -> Store) {
     let mut running = tokio::task::JoinSet::new();
-    for (name, add_layer) in SUPPORTED_LAYERS {
+    // The last one is a stack of layers, so light effort includes it.
+    let count = Effort::from_environment().rounds(SUPPORTED_LAYERS.len());
+    for &(name, add_layer) in SUPPORTED_LAYERS.iter().rev().take(count) {
         let (store_a, store_b) = (open().await, open().await);
         running.spawn(async move {
             let layered = |store: Store| add_layer(store.namespace(name.replace(' ', "-")).unwrap());

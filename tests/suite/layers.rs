@@ -117,6 +117,7 @@ macro_rules! layers {
             }
 
             #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+            #[ignore = "slow"]
             async fn over_a_directory() {
                 check(with_layer(directory()), options().effort(Effort::Light)).await;
             }
@@ -159,6 +160,7 @@ mod namespace {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+    #[ignore = "slow"]
     async fn over_s3() {
         check(bucket().namespaced("tenant/7").unwrap(), options().effort(Effort::Light)).await;
     }

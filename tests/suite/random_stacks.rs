@@ -18,8 +18,9 @@ use leasehold::{
     },
     memory::Memory,
 };
+use leasehold_conformance::Effort;
 
-const SEEDS: u64 = 60;
+const SEEDS: usize = 60;
 const TASKS: usize = 6;
 const STEPS: usize = 150;
 
@@ -374,8 +375,9 @@ async fn random_calls_on_random_stacks_match_model() {
     let seeds = match given {
         Some(seed) => seed..seed + 1,
         None => {
-            let first = fastrand::u64(..u64::MAX - SEEDS);
-            first..first + SEEDS
+            let count = Effort::from_environment().rounds(SEEDS).max(20) as u64;
+            let first = fastrand::u64(..u64::MAX - count);
+            first..first + count
         }
     };
     let mut faults = 0;

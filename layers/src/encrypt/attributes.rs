@@ -3,7 +3,7 @@
 use std::str;
 
 use base64::{Engine, prelude::BASE64_STANDARD_NO_PAD};
-use chacha20poly1305::{AeadInOut, Tag, XChaCha20Poly1305, XNonce};
+use leasehold_cipher::{Tag, XChaCha20Poly1305, XNonce};
 use leasehold_core::{Attributes, Error, ErrorKind, Key, Result};
 
 use super::chunks::TAG_BYTES;
@@ -30,7 +30,7 @@ pub(super) fn encrypt(
     }
     let mut bytes = to_bytes(attributes);
     let tag = cipher
-        .encrypt_inout_detached(nonce, key.as_bytes(), bytes.as_mut_slice().into())
+        .encrypt(nonce, key.as_bytes(), &mut bytes)
         .map_err(|_| Error::new(ErrorKind::Unexpected, "the cipher refused the attributes; this is a bug"))?;
     bytes.extend_from_slice(&tag);
     Attributes::new().with(ENCRYPTED, &BASE64_STANDARD_NO_PAD.encode(bytes))
@@ -48,7 +48,7 @@ pub(super) fn decrypt(
     let Some(encrypted) = stored.get(ENCRYPTED) else { return Some(Attributes::new()) };
     let mut bytes = BASE64_STANDARD_NO_PAD.decode(encrypted).ok()?;
     let tag = Tag::try_from(bytes.split_off(bytes.len().checked_sub(TAG_BYTES)?).as_slice()).ok()?;
-    cipher.decrypt_inout_detached(nonce, key.as_bytes(), bytes.as_mut_slice().into(), &tag).ok()?;
+    cipher.decrypt(nonce, key.as_bytes(), &mut bytes, &tag).ok()?;
     from_bytes(&bytes)
 }
 

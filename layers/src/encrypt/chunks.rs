@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chacha20poly1305::{AeadInOut, Tag, XNonce};
+use leasehold_cipher::{Tag, XNonce};
 use leasehold_core::{Attributes, Error, ErrorKind, Key, Result};
 
 use super::{NONCE_PREFIX_BYTES, attributes, key_ring::Cipher};
@@ -60,8 +60,7 @@ impl EncryptChunks {
     /// Returns the tag of the footer, which is authenticated but not encrypted.
     fn footer_tag(&self, covered: &[u8]) -> Tag {
         let covered = [&self.covered, covered].concat();
-        let sealed =
-            self.cipher.get().encrypt_inout_detached(&self.nonce(0, FOOTER), &covered, (&mut [][..]).into());
+        let sealed = self.cipher.get().encrypt(&self.nonce(0, FOOTER), &covered, &mut []);
         sealed.expect("encrypting an empty message does not fail")
     }
 }
@@ -79,11 +78,10 @@ impl ChunkCodec for EncryptChunks {
         let start = out.len();
         out.extend_from_slice(raw);
         let nonce = self.nonce(position.number, u8::from(position.last));
-        let tag = self
-            .cipher
-            .get()
-            .encrypt_inout_detached(&nonce, &self.covered, (&mut out[start..]).into())
-            .map_err(|_| Error::new(ErrorKind::Unexpected, "the cipher refused a chunk; this is a bug"))?;
+        let tag =
+            self.cipher.get().encrypt(&nonce, &self.covered, &mut out[start..]).map_err(|_| {
+                Error::new(ErrorKind::Unexpected, "the cipher refused a chunk; this is a bug")
+            })?;
         out.extend_from_slice(&tag);
         Ok(())
     }
@@ -99,8 +97,7 @@ impl ChunkCodec for EncryptChunks {
         out.extend_from_slice(data);
         let tag = Tag::try_from(tag).expect("the slice was split at this length");
         let nonce = self.nonce(position.number, u8::from(position.last));
-        let decrypted =
-            self.cipher.get().decrypt_inout_detached(&nonce, &self.covered, (&mut out[start..]).into(), &tag);
+        let decrypted = self.cipher.get().decrypt(&nonce, &self.covered, &mut out[start..], &tag);
         decrypted.map_err(|_| {
             out.truncate(start);
             self.refused()
@@ -115,8 +112,7 @@ impl ChunkCodec for EncryptChunks {
         let tag = Tag::try_from(tag).expect("the tag has the length of its frame kind");
         let covered = [&self.covered, covered].concat();
         let nonce = self.nonce(0, FOOTER);
-        let decrypted =
-            self.cipher.get().decrypt_inout_detached(&nonce, &covered, (&mut [][..]).into(), &tag);
+        let decrypted = self.cipher.get().decrypt(&nonce, &covered, &mut [], &tag);
         decrypted.map_err(|_| self.refused())
     }
 

@@ -2,7 +2,7 @@
 
 use std::{fmt, sync::Arc};
 
-use chacha20poly1305::{KeyInit, XChaCha20Poly1305};
+use leasehold_cipher::XChaCha20Poly1305;
 use leasehold_core::{Error, ErrorKind, Result};
 use zeroize::Zeroizing;
 
@@ -58,7 +58,7 @@ impl KeyRing {
                 "key id {id:?} is already in the ring; use a different id"
             )));
         }
-        let cipher = Box::new(XChaCha20Poly1305::new((&*key).into()));
+        let cipher = Box::new(XChaCha20Poly1305::new(&key));
         Arc::make_mut(&mut self.0).push(NamedKey { id: id.to_owned(), cipher });
         Ok(self)
     }

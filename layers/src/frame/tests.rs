@@ -31,8 +31,9 @@ pub(crate) fn text(size: usize, seed: u64) -> Bytes {
 
 /// Returns random bytes, which cannot be compressed.
 pub(crate) fn noise(size: usize, seed: u64) -> Bytes {
-    let mut random = fastrand::Rng::with_seed(seed);
-    std::iter::repeat_with(|| random.u8(..)).take(size).collect::<Vec<_>>().into()
+    let mut bytes = vec![0; size];
+    fastrand::Rng::with_seed(seed).fill(&mut bytes);
+    bytes.into()
 }
 
 pub(crate) fn is_corrupt<T>(result: &Result<T>) -> bool {

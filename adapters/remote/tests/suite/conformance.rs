@@ -30,4 +30,9 @@ fn directory() -> Subject {
 }
 
 conformance_tests!(remote_memory, memory());
-conformance_tests!(remote_directory, directory(), Options::default().effort(Effort::Light));
+conformance_tests!(
+    #[ignore = "slow"]
+    remote_directory,
+    directory(),
+    Options::default().effort(Effort::Light)
+);

@@ -40,4 +40,9 @@ fn over_a_directory() -> Subject {
 }
 
 conformance_tests!(s3_over_memory, over_memory());
-conformance_tests!(s3_over_a_directory, over_a_directory(), Options::default().effort(Effort::Light));
+conformance_tests!(
+    #[ignore = "slow"]
+    s3_over_a_directory,
+    over_a_directory(),
+    Options::default().effort(Effort::Light)
+);

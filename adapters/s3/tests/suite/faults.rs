@@ -8,13 +8,18 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use leasehold_conformance::Effort;
 use leasehold_core::{BoxFuture, Clock, Environment, ErrorKind, Random, Store, SystemClock};
 use leasehold_fault_proxy::{ErrorResponse, Fault, FaultProxy, Gate, Rates, RequestMatcher, Until};
 
 use crate::support::{TestServer, bucket};
 
 const CLIENTS: usize = 6;
-const ROUNDS: usize = 60;
+
+/// Returns the number of writes of each client. With fewer than 15, a run could have no fault.
+fn rounds() -> usize {
+    Effort::from_environment().rounds(60).max(15)
+}
 
 /// The result that a client received for a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,7 +82,7 @@ async fn check_appends(name: &str, rates: Rates) {
 /// line.
 async fn append_lines(store: Store, client: usize) -> Vec<(String, WriteResult)> {
     let mut results = Vec::new();
-    for round in 0..ROUNDS {
+    for round in 0..rounds() {
         for attempt in 1..=50 {
             let line = format!("{client}-{round}-{attempt}");
             let result = append(&store, &line).await;
@@ -162,7 +167,7 @@ async fn check_increments(server: TestServer, seed: u64, fault_rate: f64, delta:
                 let store = Store::new(builder.await.unwrap());
                 let delta = delta(client);
                 let mut totals = IncrementTotals::default();
-                for _ in 0..ROUNDS {
+                for _ in 0..rounds() {
                     match store.increment("n", delta).await {
                         Ok(_) => totals.applied += delta,
                         Err(error) if error.is_indeterminate() && delta > 0 => totals.unknown_up += delta,

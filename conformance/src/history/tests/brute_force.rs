@@ -89,9 +89,9 @@ pub(super) fn format_records<A: Debug, R: Debug>(records: &[Record<A, R>]) -> St
 
 #[test]
 fn small_histories_match_the_brute_force_search() {
-    const HISTORIES: u64 = 20_000;
+    let histories = crate::Effort::from_environment().rounds(20_000) as u64;
     let mut violations = 0;
-    for seed in 0..HISTORIES {
+    for seed in 0..histories {
         let mut random = fastrand::Rng::with_seed(seed);
         let options = HistoryOptions {
             clients: random.u64(1..5),
@@ -125,6 +125,6 @@ fn small_histories_match_the_brute_force_search() {
         violations += u64::from(!expected);
     }
     // The test is meaningful only if both results are frequent.
-    let is_balanced = violations > HISTORIES / 5 && violations < HISTORIES * 4 / 5;
-    assert!(is_balanced, "{violations} of {HISTORIES} histories are not linearizable");
+    let is_balanced = violations > histories / 5 && violations < histories * 4 / 5;
+    assert!(is_balanced, "{violations} of {histories} histories are not linearizable");
 }

@@ -96,7 +96,8 @@ fn large_histories_are_decided() {
 #[test]
 fn large_histories_with_pending_calls_are_decided() {
     check_cost(HistoryOptions { unknown_ratio: 0.02, calls: 200, ..LARGE }, 8, 100);
-    let (result, steps) = search_history(&HistoryOptions { unknown_ratio: 0.02, ..LARGE }.records(1));
+    let calls = Effort::from_environment().rounds(LARGE.calls as usize) as u64;
+    let (result, steps) = search_history(&HistoryOptions { unknown_ratio: 0.02, calls, ..LARGE }.records(1));
     assert_eq!(result, SearchResult::Found, "{steps} steps");
 }
 

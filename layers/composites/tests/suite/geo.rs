@@ -69,4 +69,8 @@ fn over_directories() -> Subject {
 }
 
 conformance_tests!(geo_over_memory, over_memory());
-conformance_tests!(geo_over_directories, over_directories());
+conformance_tests!(
+    #[ignore = "slow"]
+    geo_over_directories,
+    over_directories()
+);

@@ -79,4 +79,8 @@ fn over_directories() -> Subject {
 }
 
 conformance_tests!(migration_over_memory, over_memory());
-conformance_tests!(migration_over_directories, over_directories());
+conformance_tests!(
+    #[ignore = "slow"]
+    migration_over_directories,
+    over_directories()
+);

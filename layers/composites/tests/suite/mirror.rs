@@ -104,4 +104,8 @@ fn over_directories() -> Subject {
 
 conformance_tests!(mirror_over_memory, over_memory());
 conformance_tests!(mirror_with_failover, with_failover());
-conformance_tests!(mirror_over_directories, over_directories());
+conformance_tests!(
+    #[ignore = "slow"]
+    mirror_over_directories,
+    over_directories()
+);

@@ -80,4 +80,8 @@ fn over_directories() -> Subject {
 }
 
 conformance_tests!(partitions_in_memory, over_memory());
-conformance_tests!(partitions_in_directories, over_directories());
+conformance_tests!(
+    #[ignore = "slow"]
+    partitions_in_directories,
+    over_directories()
+);

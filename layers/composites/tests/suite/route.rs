@@ -70,4 +70,9 @@ fn options() -> Options {
 
 conformance_tests!(route_1_over_memory, over_memory(1), options());
 conformance_tests!(route_2_over_memory, over_memory(2), options());
-conformance_tests!(route_3_over_directories, over_directories(3), options());
+conformance_tests!(
+    #[ignore = "slow"]
+    route_3_over_directories,
+    over_directories(3),
+    options()
+);

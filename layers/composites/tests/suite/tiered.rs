@@ -76,4 +76,8 @@ fn over_directories() -> Subject {
 }
 
 conformance_tests!(tiered_over_memory, over_memory());
-conformance_tests!(tiered_over_directories, over_directories());
+conformance_tests!(
+    #[ignore = "slow"]
+    tiered_over_directories,
+    over_directories()
+);

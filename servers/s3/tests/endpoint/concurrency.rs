@@ -2,6 +2,7 @@
 
 use aws_sdk_s3::{Client, primitives::ByteStream};
 use futures_util::future::join_all;
+use leasehold_conformance::Effort;
 use leasehold_core::Store;
 use leasehold_fs::Fs;
 
@@ -37,7 +38,7 @@ fn precondition_failed() -> (u16, String) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_creates_one_succeeds() {
     for (server, _directory) in servers().await {
-        for round in 0..ROUNDS {
+        for round in 0..Effort::from_environment().rounds(ROUNDS) {
             let key = format!("create-{round}");
             let writes = (0..CLIENTS)
                 .map(|name| tokio::spawn(put(server.client.clone(), key.clone(), name.to_string(), None)));
@@ -58,7 +59,7 @@ async fn concurrent_creates_one_succeeds() {
 async fn concurrent_updates_of_one_version_one_succeeds() {
     for (server, _directory) in servers().await {
         let mut tag = server.put("k", "begin").await;
-        for round in 0..ROUNDS {
+        for round in 0..Effort::from_environment().rounds(ROUNDS) {
             let write =
                 |name: usize| put(server.client.clone(), "k".into(), name.to_string(), Some(tag.clone()));
             let results = join_all((0..CLIENTS).map(|name| tokio::spawn(write(name)))).await;
