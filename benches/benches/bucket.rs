@@ -14,8 +14,6 @@
 
 use std::{
     convert::Infallible,
-    io::{BufRead, BufReader, Read},
-    process::{Child, ChildStdin, Command, Stdio},
     sync::{Arc, Mutex},
 };
 
@@ -27,7 +25,7 @@ use http_body_util::{BodyExt, Full};
 use hyper::{Method, Request, Response, body::Incoming, service::service_fn};
 use hyper_util::rt::TokioIo;
 use leasehold::{Store, memory::Memory, s3::S3};
-use leasehold_benches::{Comparison, Metric, is_selected, print_summary, runtime};
+use leasehold_benches::{Comparison, Metric, ServerProcess, is_selected, print_summary, runtime};
 use leasehold_s3_server::S3Server;
 use object_store::{ObjectStoreExt, aws::AmazonS3Builder, path::Path as ObjectPath};
 use tokio::{
@@ -36,8 +34,6 @@ use tokio::{
     runtime::Runtime,
 };
 
-/// The environment variable that makes this program run as a server. See [`ServerProcess::start`].
-const SERVER_KIND: &str = "LEASEHOLD_BENCH_SERVER";
 const VALUE_BYTES: usize = 4096;
 /// The number of different objects.
 const OBJECTS: usize = 512;
@@ -45,14 +41,14 @@ const ACCESS_KEY_ID: &str = "access";
 const SECRET_ACCESS_KEY: &str = "secret";
 
 fn main() {
-    if let Ok(kind) = std::env::var(SERVER_KIND) {
+    if let Some(kind) = ServerProcess::settings() {
         return serve(&kind);
     }
     let runtime = runtime().unwrap();
     let mut all_goals_met = true;
     for operation in [S3Operation::Put, S3Operation::Get] {
         if is_selected(operation.name()) {
-            let server = ServerProcess::start("fixed-response");
+            let server = ServerProcess::start("fixed-response").unwrap();
             for tasks in [16, 64, 256] {
                 all_goals_met &= compare_clients(&runtime, &server, operation, 6_000, tasks);
             }
@@ -93,14 +89,19 @@ fn compare_clients(
     tasks: usize,
 ) -> bool {
     let (leasehold, aws, objects, opendal) = runtime.block_on(async {
-        (leasehold(&server.url).await, aws(&server.url), object_store(&server.url), opendal(&server.url))
+        (
+            leasehold(&server.address).await,
+            aws(&server.address),
+            object_store(&server.address),
+            opendal(&server.address),
+        )
     });
     Comparison::new(format!("client: {}, 4 KiB", operation.name()), operations, tasks)
         .contender("leasehold", work(runtime, operation, leasehold))
         .contender("object_store", work(runtime, operation, objects))
         .contender("opendal", work(runtime, operation, opendal))
         .contender("aws-sdk-s3", work(runtime, operation, aws))
-        .contender("raw HTTP/1.1", work(runtime, operation, RawClient::new(&server.url)))
+        .contender("raw HTTP/1.1", work(runtime, operation, RawClient::new(&server.address)))
         .goal("object_store", Metric::CpuTime, 0.75)
         .goal("aws-sdk-s3", Metric::CpuTime, 0.3)
         .run()
@@ -112,12 +113,12 @@ fn compare_servers(runtime: &Runtime) -> bool {
         println!("\nSKIPPED: server: MiniStack is not running; start it with scripts/servers");
         return true;
     };
-    let server = ServerProcess::start("leasehold");
+    let server = ServerProcess::start("leasehold").unwrap();
     let mut all_goals_met = true;
     for operation in [S3Operation::Put, S3Operation::Get] {
         for tasks in [16, 64] {
-            let (leasehold_client, ministack_client) =
-                runtime.block_on(async { (leasehold(&server.url).await, leasehold(&ministack_url).await) });
+            let (leasehold_client, ministack_client) = runtime
+                .block_on(async { (leasehold(&server.address).await, leasehold(&ministack_url).await) });
             runtime.block_on(async {
                 for number in 0..OBJECTS {
                     leasehold_client.call(S3Operation::Put, number).await;
@@ -318,36 +319,7 @@ impl Client for RawClient {
 
 // --- the servers ---------------------------------------------------------------------------------
 
-/// A server in another process. It exits when this process exits, because its standard input ends.
-struct ServerProcess {
-    child: Child,
-    url: String,
-    _stdin: ChildStdin,
-}
-
-impl ServerProcess {
-    /// Starts this program as a server: `leasehold` or `fixed-response`.
-    fn start(kind: &str) -> Self {
-        let mut child = Command::new(std::env::current_exe().unwrap())
-            .env(SERVER_KIND, kind)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let mut url = String::new();
-        BufReader::new(child.stdout.take().unwrap()).read_line(&mut url).unwrap();
-        Self { url: url.trim().to_owned(), _stdin: child.stdin.take().unwrap(), child }
-    }
-}
-
-impl Drop for ServerProcess {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-/// Runs a server, and prints its URL when it is ready.
+/// Runs a server: `leasehold` or `fixed-response`.
 fn serve(kind: &str) {
     let runtime = runtime().unwrap();
     if kind == "leasehold" {
@@ -356,12 +328,11 @@ fn serve(kind: &str) {
             .bucket("bucket")
             .bind("127.0.0.1:0");
         let server = runtime.block_on(server).unwrap();
-        println!("{}", server.url());
-        wait_for_end_of_stdin();
+        ServerProcess::serve(&server.url());
         return runtime.block_on(server.stop());
     }
     let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
-    println!("http://{}", listener.local_addr().unwrap());
+    let url = format!("http://{}", listener.local_addr().unwrap());
     runtime.spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             stream.set_nodelay(true).unwrap();
@@ -371,11 +342,7 @@ fn serve(kind: &str) {
             );
         }
     });
-    wait_for_end_of_stdin();
-}
-
-fn wait_for_end_of_stdin() {
-    let _ = std::io::stdin().read(&mut [0]);
+    ServerProcess::serve(&url);
 }
 
 /// Reads the request and returns a fixed response.

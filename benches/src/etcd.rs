@@ -23,37 +23,50 @@ use tonic_prost::ProstCodec;
 /// The time to live of a client's lease, in seconds. It is longer than any benchmark.
 const LEASE_TTL_SECONDS: i64 = 600;
 
-/// An etcd server with a single node. It is killed when this value is dropped.
+/// A member of an etcd cluster. It is killed when this value is dropped.
 pub struct EtcdServer {
     process: Child,
     endpoint: String,
 }
 
 impl EtcdServer {
-    /// Starts a server that stores its data in `path`. Returns `None` if etcd is not installed.
+    /// Starts a single member with its data in `path`. Returns `None` if etcd is not installed.
     ///
     /// # Errors
     /// Returns an error if there is no free port or the process cannot be started.
     pub fn start(path: &Path) -> io::Result<Option<Self>> {
-        let free_url = || {
-            let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
-            Ok::<_, io::Error>(format!("http://127.0.0.1:{port}"))
+        Ok(Self::start_cluster(path, 1)?.and_then(|mut members| members.pop()))
+    }
+
+    /// Starts `count` members of one cluster, like [`start`](Self::start).
+    ///
+    /// # Errors
+    /// Returns an error if there is no free port or a process cannot be started.
+    pub fn start_cluster(path: &Path, count: usize) -> io::Result<Option<Vec<Self>>> {
+        // All ports are open at the same time, so they differ.
+        let ports =
+            (0..2 * count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<io::Result<Vec<_>>>()?;
+        let urls = ports.into_iter().map(|port| Ok(format!("http://{}", port.local_addr()?)));
+        let urls = urls.collect::<io::Result<Vec<_>>>()?;
+        let (client_urls, peer_urls) = urls.split_at(count);
+        let peers: Vec<_> = peer_urls.iter().enumerate().map(|(name, url)| format!("{name}={url}")).collect();
+        let start = |number: usize| {
+            let (name, client_url, peer_url) = (number.to_string(), &client_urls[number], &peer_urls[number]);
+            let process = Command::new("etcd")
+                .args(["--name", &name, "--data-dir"])
+                .arg(path.join(&name))
+                .args(["--listen-client-urls", client_url, "--advertise-client-urls", client_url])
+                .args(["--listen-peer-urls", peer_url, "--initial-advertise-peer-urls", peer_url])
+                .args(["--initial-cluster", &peers.join(","), "--log-level", "error"])
+                .stdin(Stdio::null())
+                .stdout(Stdio::null())
+                .stderr(Stdio::null())
+                .spawn()?;
+            Ok(Self { process, endpoint: client_url.clone() })
         };
-        let (client_url, peer_url) = (free_url()?, free_url()?);
-        let process = Command::new("etcd")
-            .arg("--data-dir")
-            .arg(path)
-            .args(["--listen-client-urls", &client_url, "--advertise-client-urls", &client_url])
-            .args(["--listen-peer-urls", &peer_url, "--initial-advertise-peer-urls", &peer_url])
-            .args(["--initial-cluster", &format!("default={peer_url}"), "--log-level", "error"])
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn();
-        match process {
-            Ok(process) => Ok(Some(Self { process, endpoint: client_url })),
+        match (0..count).map(start).collect::<io::Result<_>>() {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(error),
+            members => members.map(Some),
         }
     }
 
@@ -93,6 +106,7 @@ impl Drop for EtcdServer {
 }
 
 /// A client with its own connection and its own lease, on which its locks depend.
+#[derive(Clone)]
 pub struct EtcdClient {
     grpc: Grpc<Channel>,
     lease: i64,
@@ -115,6 +129,25 @@ impl EtcdClient {
         let response: LeaseGrantResponse = self.call("/etcdserverpb.Lease/LeaseGrant", request).await?;
         self.lease = response.id;
         Ok(())
+    }
+
+    /// Returns whether the member of this client is the leader.
+    ///
+    /// # Errors
+    /// Returns the error of etcd.
+    pub async fn is_leader(&mut self) -> Result<bool, Status> {
+        let status: StatusResponse = self.call("/etcdserverpb.Maintenance/Status", ()).await?;
+        Ok(status.header.is_some_and(|header| header.member_id == status.leader))
+    }
+
+    /// Returns the revision and the value of `key`, or `None` if it does not exist.
+    ///
+    /// # Errors
+    /// Returns the error of etcd.
+    pub async fn get(&mut self, key: &str) -> Result<Option<(i64, Vec<u8>)>, Status> {
+        let request = RangeRequest { key: key.into() };
+        let mut response: RangeResponse = self.call("/etcdserverpb.KV/Range", request).await?;
+        Ok(response.kvs.pop().map(|found| (found.mod_revision, found.value)))
     }
 
     /// Waits for the lock `name` and acquires it. Returns the key that releases it.
@@ -168,12 +201,9 @@ impl EtcdClient {
     /// Returns the error of etcd.
     pub async fn increment(&mut self, key: &str) -> Result<(), Status> {
         loop {
-            let request = RangeRequest { key: key.into() };
-            let response: RangeResponse = self.call("/etcdserverpb.KV/Range", request).await?;
-            let (revision, value) = match response.kvs.first() {
-                Some(kv) => {
-                    let text = String::from_utf8_lossy(&kv.value).into_owned();
-                    (kv.mod_revision, text.parse::<u64>().unwrap_or(0))
+            let (revision, value) = match self.get(key).await? {
+                Some((revision, value)) => {
+                    (revision, String::from_utf8_lossy(&value).parse::<u64>().unwrap_or(0))
                 }
                 // The revision of a missing key is 0.
                 None => (0, 0),
@@ -193,6 +223,20 @@ impl EtcdClient {
             }
         }
     }
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct StatusResponse {
+    #[prost(message, optional, tag = "1")]
+    header: Option<ResponseHeader>,
+    #[prost(uint64, tag = "4")]
+    leader: u64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct ResponseHeader {
+    #[prost(uint64, tag = "2")]
+    member_id: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]

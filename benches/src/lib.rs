@@ -5,6 +5,7 @@
 
 mod comparison;
 pub mod etcd;
+mod server_process;
 
 use std::{
     fs::{self, File},
@@ -14,7 +15,8 @@ use std::{
 };
 
 pub use comparison::{Comparison, Metric, cpu_time, median};
-use tokio::runtime::Runtime;
+pub use server_process::ServerProcess;
+use tokio::{runtime::Runtime, task::JoinSet};
 
 /// Returns whether the command line selects the part `name` of a benchmark. Without arguments, all
 /// parts are selected.
@@ -52,6 +54,32 @@ pub fn on_threads(operations: usize, threads: usize, work: impl Fn(usize) + Sync
             scope.spawn(move || (thread..operations).step_by(threads).for_each(work));
         }
     });
+}
+
+/// Returns the work of a contender whose operations are divided among tasks.
+///
+/// `operation` receives a client and the number of its task. Tasks share the clients in turn.
+pub fn on_tasks<'a, C, F>(
+    runtime: &'a Runtime,
+    clients: &'a [C],
+    operation: impl Fn(C, usize) -> F + Copy + Send + 'static,
+) -> impl FnMut(usize, usize) + 'a
+where
+    C: Clone + Send + 'static,
+    F: Future<Output = ()> + Send,
+{
+    move |operations, tasks| {
+        let mut running = JoinSet::new();
+        for (task, client) in clients.iter().cloned().cycle().take(tasks).enumerate() {
+            let work = async move {
+                for _ in (task..operations).step_by(tasks) {
+                    operation(client.clone(), task).await;
+                }
+            };
+            running.spawn_on(work, runtime.handle());
+        }
+        runtime.block_on(running.join_all());
+    }
 }
 
 /// Writes files durably with plain system calls, as a lower bound for the cost of a durable write.
