@@ -156,10 +156,7 @@ impl EtcdBuilder {
 
     fn endpoint(&self, member: &str) -> Result<Endpoint> {
         let endpoint = self.certificates.endpoint(member, DEFAULT_PORT, self.tls)?;
-        Ok(endpoint
-            .connect_timeout(CONNECT_TIMEOUT)
-            .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
-            .keep_alive_timeout(self.timeout))
+        Ok(endpoint.http2_keep_alive_interval(KEEP_ALIVE_INTERVAL).keep_alive_timeout(self.timeout))
     }
 
     async fn open(self) -> Result<Etcd> {
@@ -175,7 +172,7 @@ impl EtcdBuilder {
             self.members.iter().map(|member| self.endpoint(member)).collect::<Result<Vec<_>>>()?;
         let url = self.url();
         let client = Client::new(
-            endpoints.iter().map(Endpoint::connect_lazy),
+            endpoints.iter().map(|endpoint| leasehold_grpc::connect_lazy(endpoint, CONNECT_TIMEOUT)),
             self.user.map(|(name, password)| Login::new(name, password)),
             self.timeout,
             self.retry_time,

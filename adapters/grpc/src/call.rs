@@ -1,6 +1,6 @@
 //! [`Request`] and [`Calls`]: calls without generated code.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, sync::Arc, time::Duration};
 
 use futures_util::Stream;
 use http::uri::PathAndQuery;
@@ -13,7 +13,7 @@ use tonic::{
 };
 use tower::{BoxError, Service, ServiceExt, util::BoxCloneSyncService};
 
-use crate::{call_stream::CallStream, codec::Codec};
+use crate::{call_stream::CallStream, codec::Codec, heartbeat};
 
 /// The size of the largest request that shares a stream with others, in bytes.
 const MAX_SHARED_BYTES: usize = 300 << 10;
@@ -57,21 +57,23 @@ impl Calls {
     #[must_use]
     pub fn with_metadata(mut self, name: &'static str, value: MetadataValue<Ascii>) -> Self {
         Arc::make_mut(&mut self.metadata).push((name, value));
-        match self.stream {
-            // The metadata of a stream applies to all calls on it.
-            Some(_) => self.with_shared_stream(),
-            None => self,
-        }
+        // The metadata of a stream applies to all calls on it.
+        self.stream = self.stream.map(|stream| Arc::new(CallStream::new(stream.heartbeat_interval)));
+        self
     }
 
     /// Sends small calls over one stream, which is several times as fast. Must be called in a Tokio
     /// runtime.
     ///
+    /// Both sides send a heartbeat on it after each `heartbeat_interval`. That must be shorter than
+    /// their keep-alive intervals, or large transfers fail on slow networks.
+    ///
     /// The server must answer it with [`IncomingCall::calls`](crate::IncomingCall::calls).
     #[must_use]
-    pub fn with_shared_stream(mut self) -> Self {
-        self.stream = Some(Arc::new(CallStream::new()));
-        self
+    pub fn with_shared_stream(self, heartbeat_interval: Duration) -> Self {
+        let milliseconds = u32::try_from(heartbeat_interval.as_millis()).unwrap_or(u32::MAX);
+        let stream = Some(Arc::new(CallStream::new(heartbeat_interval)));
+        Self { stream, ..self.with_metadata(heartbeat::METADATA, milliseconds.into()) }
     }
 
     /// Sends a request, and returns the response. If there are several, returns the first one.
@@ -123,7 +125,16 @@ impl Calls {
         Ok(self.ready().await?.streaming(requests, path::<R>(), codec::<R>()).await?.into_inner())
     }
 
+    /// Returns a copy in which each call has its own stream.
+    pub(crate) fn without_shared_stream(&self) -> Self {
+        Self { stream: None, ..self.clone() }
+    }
+
     async fn ready(&self) -> Result<Transport, Status> {
+        if let Some(stream) = &self.stream {
+            // Calls with their own streams need its heartbeats, too.
+            stream.open(self);
+        }
         let mut transport = Transport::clone(&self.transport);
         transport.ready().await?;
         Ok(transport)

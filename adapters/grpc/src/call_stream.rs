@@ -3,7 +3,7 @@
 //! A stream for each call needs headers in both directions, and tasks of its own. For a small
 //! value, this takes longer than everything else.
 
-use std::{collections::HashMap, fmt, sync::Arc};
+use std::{collections::HashMap, fmt, sync::Arc, time::Duration};
 
 use futures_util::stream;
 use leasehold_core::Bytes;
@@ -17,6 +17,7 @@ use tonic::{ConnectError, Status};
 
 use crate::{
     Calls,
+    heartbeat::with_heartbeats,
     messages::{CallRequest, CallResponse},
 };
 
@@ -32,7 +33,11 @@ pub(crate) struct CallStream {
     permits: Arc<Semaphore>,
     /// The runtime of the connection. The first caller can have another one, which may end earlier.
     runtime: Handle,
+    pub(crate) heartbeat_interval: Duration,
 }
+
+/// The requests that were not sent yet.
+type RequestQueue = mpsc::UnboundedReceiver<CallRequest>;
 
 /// The calls without a response.
 struct WaitingCalls(Mutex<State>);
@@ -52,9 +57,15 @@ struct WaitingCall {
 
 impl CallStream {
     /// Must be called in a Tokio runtime.
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(heartbeat_interval: Duration) -> Self {
         let permits = Arc::new(Semaphore::new(MAX_CALLS));
-        Self { open: Mutex::default(), receivers: Mutex::default(), permits, runtime: Handle::current() }
+        Self {
+            open: Mutex::default(),
+            receivers: Mutex::default(),
+            permits,
+            runtime: Handle::current(),
+            heartbeat_interval,
+        }
     }
 
     /// Sends a request, and returns the response. `calls` opens the stream if necessary.
@@ -79,21 +90,40 @@ impl CallStream {
             },
             None => (request, call),
         };
-        let (sender, requests) = mpsc::unbounded_channel();
-        let state = State { requests: Some(sender), last_number: 0, waiting: HashMap::new() };
-        let waiting = Arc::new(WaitingCalls(Mutex::new(state)));
+        let (waiting, requests) = WaitingCalls::new();
         // A new stream accepts calls.
         _ = waiting.start(request, call);
+        self.spawn_receiver(calls, requests, waiting.clone());
+        *open = Some(waiting);
+    }
+
+    /// Opens the stream in the background, unless it is open.
+    pub(crate) fn open(&self, calls: &Calls) {
+        let mut open = self.open.lock();
+        if open.as_ref().is_none_or(|waiting| waiting.0.lock().requests.is_none()) {
+            let (waiting, requests) = WaitingCalls::new();
+            self.spawn_receiver(calls, requests, waiting.clone());
+            *open = Some(waiting);
+        }
+    }
+
+    fn spawn_receiver(&self, calls: &Calls, requests: RequestQueue, waiting: Arc<WaitingCalls>) {
+        let receiver = receive(calls.without_shared_stream(), requests, waiting, self.heartbeat_interval);
         let mut receivers = self.receivers.lock();
         while receivers.try_join_next().is_some() {}
-        receivers.spawn_on(receive(calls.clone(), requests, waiting.clone()), &self.runtime);
-        *open = Some(waiting);
+        receivers.spawn_on(receiver, &self.runtime);
     }
 }
 
 /// Opens the stream, and passes its responses to the callers.
-async fn receive(calls: Calls, requests: mpsc::UnboundedReceiver<CallRequest>, waiting: Arc<WaitingCalls>) {
-    let requests = stream::unfold(requests, async |mut requests| Some((requests.recv().await?, requests)));
+async fn receive(
+    calls: Calls,
+    mut requests: RequestQueue,
+    waiting: Arc<WaitingCalls>,
+    heartbeat_interval: Duration,
+) {
+    let requests = stream::poll_fn(move |context| requests.poll_recv(context));
+    let requests = with_heartbeats(requests, heartbeat_interval);
     let received = async {
         let mut responses = calls.streams(requests).await?;
         while let Some(response) = responses.message().await? {
@@ -121,6 +151,12 @@ impl Drop for StreamEnd<'_> {
 }
 
 impl WaitingCalls {
+    fn new() -> (Arc<Self>, RequestQueue) {
+        let (sender, requests) = mpsc::unbounded_channel();
+        let state = State { requests: Some(sender), last_number: 0, waiting: HashMap::new() };
+        (Arc::new(Self(Mutex::new(state))), requests)
+    }
+
     /// Sends a request. Returns it if the stream does not accept calls any more.
     fn start(
         &self,

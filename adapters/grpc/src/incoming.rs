@@ -22,6 +22,7 @@ use tower::service_fn;
 use crate::{
     Request,
     codec::Codec,
+    heartbeat::{self, with_heartbeats},
     messages::{CallRequest, CallResponse},
 };
 
@@ -173,6 +174,7 @@ impl IncomingCall {
             return Answer::Shared(Err(Status::invalid_argument("a call cannot contain other calls")));
         };
         let headers = Arc::new(request.headers().clone());
+        let heartbeat_interval = heartbeat::requested_interval(&headers);
         let handle = |requests: Streaming<CallRequest>| {
             let requests = requests.map(|request| request.map_or(Event::End, Event::Request));
             let requests = requests.chain(stream::iter([Event::End]));
@@ -180,6 +182,8 @@ impl IncomingCall {
             let events = events.take_while(|event| ready(!matches!(event, Event::End)));
             let (mut last, mut is_stopping) = (0, false);
             let responses = events.map(move |event| match event {
+                // A heartbeat has no response.
+                Event::Request(CallRequest { number: 0, .. }) => Either::Right(ready(None)),
                 Event::Request(request) if !is_stopping => {
                     last = request.number;
                     let (number, is_small) = (last, request.message.len() <= MAX_INLINE_BYTES);
@@ -206,7 +210,11 @@ impl IncomingCall {
                 // connection is closed with unread data, the client can lose responses.
                 _ => Either::Right(ready(None)),
             });
-            let responses = responses.buffer_unordered(MAX_CALLS).filter_map(ready).map(Ok).boxed();
+            let responses = responses.buffer_unordered(MAX_CALLS).filter_map(ready);
+            let responses = match heartbeat_interval {
+                Some(interval) => with_heartbeats(Box::pin(responses), interval).map(Ok).boxed(),
+                None => responses.map(Ok).boxed(),
+            };
             ready(Ok::<Responses<CallResponse>, Status>(responses))
         };
         Answer::Http(grpc.streaming(service!(handle), request).await)

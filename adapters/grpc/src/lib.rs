@@ -7,9 +7,11 @@ mod call;
 mod call_stream;
 mod codec;
 mod failure;
+mod heartbeat;
 #[cfg(feature = "server")]
 mod incoming;
 mod messages;
+mod socket;
 
 use std::time::Duration;
 
@@ -20,6 +22,7 @@ pub use call::{Calls, Request};
 pub use failure::ConnectionFailure;
 #[cfg(feature = "server")]
 pub use incoming::{Answer, IncomingCall, Requests, Responses};
+pub use socket::{connect_lazy, set_low_latency};
 
 /// The longest time for a TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -9,7 +9,7 @@ use crate::Request;
 /// A request to the server.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct CallRequest {
-    /// Greater than the numbers of all earlier requests.
+    /// Greater than the numbers of all earlier requests, or 0 in a heartbeat.
     #[prost(uint64, tag = "1")]
     pub(crate) number: u64,
     /// The path that the call would have if it was sent alone.
@@ -19,7 +19,7 @@ pub(crate) struct CallRequest {
     pub(crate) message: Bytes,
 }
 
-/// The response to the request with the same number.
+/// The response to the request with the same number, or a heartbeat with the number 0.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct CallResponse {
     #[prost(uint64, tag = "1")]

@@ -83,13 +83,10 @@ impl Peers {
 /// Returns a connection to an address over the network.
 pub(crate) fn connect(address: &str, credentials: &Credentials) -> Result<Calls> {
     let endpoint = credentials.certificates.endpoint(address, DEFAULT_PORT, credentials.uses_tls)?;
-    let channel = endpoint
-        .connect_timeout(CONNECT_TIMEOUT)
-        .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
-        .keep_alive_timeout(KEEP_ALIVE_INTERVAL)
-        .tcp_nodelay(true)
-        .connect_lazy();
-    let calls = Calls::new(channel, MAX_MESSAGE_BYTES).with_shared_stream();
+    let endpoint =
+        endpoint.http2_keep_alive_interval(KEEP_ALIVE_INTERVAL).keep_alive_timeout(KEEP_ALIVE_INTERVAL);
+    let channel = leasehold_grpc::connect_lazy(&endpoint, CONNECT_TIMEOUT);
+    let calls = Calls::new(channel, MAX_MESSAGE_BYTES).with_shared_stream(KEEP_ALIVE_INTERVAL / 2);
     Ok(match &credentials.token {
         Some(token) => calls.with_metadata("authorization", token.clone()),
         None => calls,

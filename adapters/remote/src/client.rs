@@ -32,8 +32,7 @@ const MAX_IDLE_TIME: Duration = Duration::from_secs(5 * 60);
 /// The time after which the first attempt of a call ends if another server can take over. It is
 /// longer than an election.
 ///
-/// Later attempts have no limit, so that calls also succeed over a slow network. A shorter timeout
-/// of the connection would break uploads, because its pings wait behind their data.
+/// Later attempts have no limit, so that calls also succeed over a slow network.
 const FIRST_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A client of one or several servers that serve the same store.

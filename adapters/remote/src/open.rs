@@ -8,7 +8,7 @@ use std::{
 };
 
 use leasehold_core::{BoxFuture, Environment, Error, Result, is_loopback};
-use leasehold_grpc::{Calls, Certificates};
+use leasehold_grpc::{Calls, Certificates, connect_lazy};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tonic::{
@@ -138,10 +138,7 @@ impl RemoteBuilder {
             return Err(Error::invalid_input("the access token would be sent without encryption; use TLS"));
         }
         let endpoint = self.certificates.endpoint(server, DEFAULT_PORT, tls)?;
-        Ok(endpoint
-            .connect_timeout(CONNECT_TIMEOUT)
-            .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
-            .keep_alive_timeout(KEEP_ALIVE_INTERVAL))
+        Ok(endpoint.http2_keep_alive_interval(KEEP_ALIVE_INTERVAL).keep_alive_timeout(KEEP_ALIVE_INTERVAL))
     }
 
     async fn open(self) -> Result<Remote> {
@@ -152,12 +149,12 @@ impl RemoteBuilder {
         let servers: Vec<_> = endpoints
             .iter()
             .map(|endpoint| {
-                let calls = Calls::new(endpoint.connect_lazy(), MAX_MESSAGE_BYTES);
+                let calls = Calls::new(connect_lazy(endpoint, CONNECT_TIMEOUT), MAX_MESSAGE_BYTES);
                 let calls = match &token {
                     Some(token) => calls.with_metadata("authorization", token.clone()),
                     None => calls,
                 };
-                Server::new(calls.with_shared_stream())
+                Server::new(calls.with_shared_stream(KEEP_ALIVE_INTERVAL / 2))
             })
             .collect();
         let uses_zones = self.zone.is_some() && servers.len() > 1;

@@ -21,8 +21,8 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct ReceivedValue {
     first: GetResponse,
-    /// The other messages of a large value.
-    rest: Option<Streaming<GetResponse>>,
+    /// The other messages of a large value. The calls send heartbeats, also if the store is dropped.
+    rest: Option<(Streaming<GetResponse>, Calls)>,
 }
 
 /// Reads a value. Small values are received completely.
@@ -32,9 +32,9 @@ pub(crate) async fn read(calls: Calls, request: GetRequest) -> Result<ReceivedVa
         return Ok(ReceivedValue { first, rest: None });
     }
     // Large values have a stream of their own. The value may have changed since the first response.
-    let mut responses = calls.responses(request).await?;
+    let mut responses = calls.clone().responses(request).await?;
     let first = responses.message().await?.unwrap_or_default();
-    Ok(ReceivedValue { first, rest: Some(responses) })
+    Ok(ReceivedValue { first, rest: Some((responses, calls)) })
 }
 
 impl GetResponse {
@@ -56,10 +56,10 @@ impl ReceivedValue {
         };
         let body = match self.rest {
             None => Body::from_bytes(content),
-            Some(responses) => {
-                let rest = stream::try_unfold(responses, async |mut responses| {
+            Some(rest) => {
+                let rest = stream::try_unfold(rest, async |(mut responses, calls)| {
                     match responses.message().await.map_err(|status| Failure::from(status).into_error())? {
-                        Some(response) => Ok(Some((response.content, responses))),
+                        Some(response) => Ok(Some((response.content, (responses, calls)))),
                         None => Ok(None),
                     }
                 });

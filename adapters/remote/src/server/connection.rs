@@ -56,8 +56,7 @@ async fn accept_one(listener: &TcpListener) -> TcpStream {
     loop {
         match listener.accept().await {
             Ok((stream, _)) => {
-                // Otherwise a small response waits until the client has acknowledged the last one.
-                _ = stream.set_nodelay(true);
+                leasehold_grpc::set_low_latency(&stream);
                 return stream;
             }
             // The client disconnected early, or the process has no free file descriptor.
