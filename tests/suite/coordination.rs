@@ -54,9 +54,10 @@ async fn use_all(store_a: Store, store_b: Store) {
     use_elections(&store_a, &store_b).await;
     use_counters_and_ids(&store_a, &store_b).await;
     use_members_watches_and_latches(&store_a, &store_b).await;
-    for kind in [CoordinatorKind::Lease, CoordinatorKind::Leader] {
-        use_shards(&store_a, &store_b, kind).await;
-    }
+    tokio::join!(
+        use_shards(&store_a, &store_b, CoordinatorKind::Lease),
+        use_shards(&store_a, &store_b, CoordinatorKind::Leader),
+    );
 }
 
 async fn use_leases(store_a: &Store, store_b: &Store) {

@@ -160,8 +160,10 @@ mod tests {
 
     #[test]
     fn number_of_sessions_is_limited() {
-        let mut sessions = Sessions::default();
-        for number in 0..MAX_SESSIONS as u64 + 5 {
+        let max = MAX_SESSIONS as u64;
+        let session = |number| (number, Session { last_used: number, ..Session::default() });
+        let mut sessions = Sessions((0..max - 5).map(session).collect());
+        for number in max - 5..max + 5 {
             sessions.start(number, number);
         }
         assert_eq!((sessions.0.len(), *sessions.0.keys().next().unwrap()), (MAX_SESSIONS, 5));

@@ -12,7 +12,7 @@ use std::{
     thread,
 };
 
-use leasehold_conformance::{Fixture, Options, Subject};
+use leasehold_conformance::{Effort, Fixture, Options, Subject};
 use leasehold_fault_proxy::ReservedPort;
 use serde_json::Value;
 use tempfile::TempDir;
@@ -171,7 +171,7 @@ fn history_is_linearizable_while_leaders_fail() {
             }
             rounds
         });
-        for round in 0..6 {
+        for round in 0..Effort::from_environment().rounds(6) {
             group.replace_leader(round % 2 == 0);
         }
         is_finished.store(true, Ordering::Relaxed);
@@ -241,7 +241,7 @@ fn acknowledged_writes_survive_power_failures_of_all_members() {
         });
     }
     let mut written = Vec::new();
-    for _ in 0..4 {
+    for _ in 0..Effort::from_environment().rounds(4) {
         written.extend(acknowledged.iter().take(300));
         // Linux can report that a file was synced although its disk failed during the call. A real
         // power failure would end the program, too. So no call may be running.

@@ -97,11 +97,10 @@ pub(crate) fn wait_for_at_most<T>(
         if let Some(value) = poll() {
             return value;
         }
-        assert!(
-            SystemClock.monotonic().saturating_sub(started) < timeout,
-            "not true after {timeout:?}: {condition}"
-        );
-        thread::park_timeout(Duration::from_millis(5));
+        let waited = SystemClock.monotonic().saturating_sub(started);
+        assert!(waited < timeout, "not true after {timeout:?}: {condition}");
+        // Many polls start a process. At a constant rate, a long wait would occupy a core.
+        thread::park_timeout((waited / 10).clamp(Duration::from_millis(5), Duration::from_millis(200)));
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::{StreamExt, stream};
 use leasehold_conformance::{Effort, Options, Outcome, broken::Defect, cases, run_case};
 
 /// Returns a line for each of the cases that did not fail.
@@ -29,9 +30,8 @@ async fn cases_without_failure(defect: Defect, names: &[&str]) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn defects_are_detected_by_their_cases() {
-    let mut undetected = Vec::new();
-    for (defect, names) in Defect::ALL {
-        undetected.extend(cases_without_failure(*defect, names).await);
-    }
+    // Some defects are detected by a timeout. The others need not wait for it.
+    let runs = stream::iter(Defect::ALL).map(|(defect, names)| cases_without_failure(*defect, names));
+    let undetected = runs.buffer_unordered(3).concat().await;
     assert!(undetected.is_empty(), "not detected:\n{}", undetected.join("\n"));
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::{StreamExt, stream};
 use leasehold_conformance::AdvancedClock;
 use leasehold_conformance::Effort;
 use leasehold_core::{Capability, Error, ErrorKind, Store};
@@ -75,9 +76,10 @@ async fn member_that_was_away_receives_a_snapshot() {
     cluster.kill(other);
     let store = cluster.store(leader);
     store.delete("old").await.unwrap();
-    for number in 0..1_500 {
+    let put = async |number: u32| {
         store.put(format!("key-{}", number % 700), number.to_string()).await.unwrap();
-    }
+    };
+    stream::iter(0..1_500).for_each_concurrent(16, &put).await;
     cluster.restart(other).await;
     let keys = cluster.store(other).list("").await.unwrap();
     assert_eq!(keys.len(), 700);
