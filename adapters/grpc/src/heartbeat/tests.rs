@@ -104,7 +104,7 @@ async fn serve(connection: DuplexStream) {
         .http2_keepalive_timeout(Some(KEEP_ALIVE))
         .serve_with_incoming(service, stream::iter([io::Result::Ok(connection)]).chain(stream::pending()))
         .await
-        .unwrap();
+        .expect("the server runs");
 }
 
 /// Sends an empty response, and then the large ones.
