@@ -20,6 +20,9 @@ pub struct State {
     bytes: u64,
     /// The maximum of `bytes`.
     max_bytes: u64,
+    /// The wrapping sum of the hashes of all values.
+    checksum: u32,
+    hash: fn(&Key, &StoredValue) -> u32,
 }
 
 /// A value and its metadata.
@@ -66,7 +69,20 @@ impl State {
     ) -> Self {
         let values: BTreeMap<_, _> = values.into_iter().collect();
         let bytes = values.values().map(StoredValue::size).sum();
-        Self { values, writes, bytes, max_bytes }
+        Self { values, writes, bytes, max_bytes, checksum: 0, hash: |_, _| 0 }
+    }
+
+    /// Enables the [`checksum`](Self::checksum). Each write then hashes the old and the new value.
+    #[must_use]
+    pub fn with_checksum(self, hash: fn(&Key, &StoredValue) -> u32) -> Self {
+        let checksum = self.values().map(|(key, value)| hash(key, value)).fold(0, u32::wrapping_add);
+        Self { checksum, hash, ..self }
+    }
+
+    /// Returns a number that is equal for stores with equal values. Returns 0 unless
+    /// [`with_checksum`](Self::with_checksum) was called.
+    pub fn checksum(&self) -> u32 {
+        self.checksum
     }
 
     /// Returns all values in the order of their keys.
@@ -208,13 +224,16 @@ impl State {
             .collect()
     }
 
-    /// Stores or deletes a value, and updates the size of the store.
+    /// Stores or deletes a value, and updates the size and the checksum of the store.
     fn replace(&mut self, key: &Key, value: Option<StoredValue>) {
         self.bytes += value.as_ref().map_or(0, StoredValue::size);
+        let added = value.as_ref().map_or(0, |value| (self.hash)(key, value));
         let old = match value {
             Some(value) => self.values.insert(key.clone(), value),
             None => self.values.remove(key),
         };
+        let removed = old.as_ref().map_or(0, |old| (self.hash)(key, old));
+        self.checksum = self.checksum.wrapping_add(added).wrapping_sub(removed);
         self.bytes -= old.map_or(0, |old| old.size());
     }
 }
@@ -227,7 +246,7 @@ mod tests {
 
     #[test]
     fn failed_atomic_batch_restores_all_values() {
-        let mut state = State::new(1_000);
+        let mut state = State::new(1_000).with_checksum(|_, value| value.bytes[0].into());
         let now = SystemTime::UNIX_EPOCH;
         let [a, b, c] = ["a", "b", "c"].map(|key| Key::new(key).unwrap());
         let put = |text: &'static str| BatchStep::Put(text.into(), PutOptions::default());
@@ -246,5 +265,6 @@ mod tests {
         assert!(changed.is_empty());
         let after: Vec<_> = state.values().map(|(key, value)| (key.clone(), value.clone())).collect();
         assert_eq!((after, state.bytes()), (before, 6));
+        assert_eq!(state.checksum(), 2 * u32::from(b'o'));
     }
 }

@@ -1,10 +1,7 @@
 //! [`Group`]: reads and writes through the consensus of the members.
 
 use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, OnceLock, atomic::AtomicBool},
     time::Duration,
 };
 
@@ -64,8 +61,8 @@ pub(crate) struct Group {
     pub(crate) change: tokio::sync::Mutex<()>,
     /// Whether a leader has sent a message since the last check for a removal.
     pub(crate) has_leader_contact: AtomicBool,
-    /// Whether the group has removed this member.
-    pub(crate) is_removed: AtomicBool,
+    /// The error of all calls after this member has stopped itself.
+    pub(crate) stop_reason: OnceLock<Error>,
 }
 
 /// The result of sending a command to the leader once.
@@ -89,7 +86,7 @@ impl Group {
     ///   The outcome is unknown if the command may have been performed.
     /// - An error with the source [`SessionEnded`] if the session does not exist.
     pub(crate) async fn perform(&self, kind: CommandKind) -> Result<(OutcomeResponse, u64)> {
-        self.check_not_removed()?;
+        self.check_running()?;
         let command = Bytes::from(CommandMessage { time: 0, kind: Some(kind) }.encode_to_vec());
         if command.len() > MAX_COMMAND_BYTES {
             let message = "the operations are too large for one log entry; perform fewer in one batch";
@@ -170,7 +167,7 @@ impl Group {
     /// Returns [`Unavailable`](ErrorKind::Unavailable) if no majority of the members responds in
     /// time.
     pub(crate) async fn catch_up(&self) -> Result<()> {
-        self.check_not_removed()?;
+        self.check_running()?;
         let attempts = async {
             let mut retry = BACKOFF.timer(self.retry_time, &self.environment);
             loop {
@@ -240,13 +237,16 @@ impl Group {
         matches!(self.leader(), Some(None))
     }
 
-    /// Returns an error if this member knows that the group has removed it.
-    pub(crate) fn check_not_removed(&self) -> Result<()> {
-        if !self.is_removed.load(Ordering::SeqCst) {
-            return Ok(());
-        }
-        let message = "the member was removed from the group; use a new directory to join again";
-        Err(Error::new(ErrorKind::Unavailable, message))
+    /// Returns an error if this member has stopped itself.
+    pub(crate) fn check_running(&self) -> Result<()> {
+        self.stop_reason.get().cloned().map_or(Ok(()), Err)
+    }
+
+    /// Stops this member's part in the consensus. Later calls fail with `reason`.
+    pub(crate) async fn stop_with(&self, reason: Error) {
+        // Both fail only if the member has stopped already.
+        _ = self.stop_reason.set(reason);
+        _ = self.raft.shutdown().await;
     }
 
     /// Returns all members with their ids.

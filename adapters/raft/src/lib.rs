@@ -7,16 +7,18 @@
 // The members, and how they work together.
 mod builder;
 mod client;
+mod divergence;
 mod group;
 mod members;
 mod node;
 mod peers;
+mod removal;
 mod service;
 mod start;
 mod status;
 
 // The state that all members have.
-mod removal;
+mod checksums;
 mod replica;
 mod sessions;
 

@@ -2,6 +2,9 @@
 //!
 //! A field can be added under a new number. Numbers and types never change, because the members of
 //! a group can have different versions.
+//!
+//! A member stops at a command that it does not know. So a release that adds a kind of command must
+//! not send it until all members report that they know it.
 
 use std::collections::BTreeMap;
 
@@ -32,6 +35,7 @@ calls! {
     "GetReadIndex": ReadIndexRequest => ReadIndexResponse;
     "ChangeMembers": ChangeRequest => ChangeResponse;
     "CheckMember": CheckMemberRequest => CheckMemberResponse;
+    "GetChecksum": ChecksumRequest => ChecksumResponse;
     "GetStatus": StatusRequest => StatusResponse;
 }
 
@@ -306,6 +310,20 @@ pub(crate) struct CheckMemberRequest {
 pub(crate) struct CheckMemberResponse {
     #[prost(bool, tag = "1")]
     pub is_removed: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct ChecksumRequest {
+    /// The number of a log entry.
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct ChecksumResponse {
+    /// The checksum of all values after that entry, if the member knows it.
+    #[prost(fixed32, optional, tag = "1")]
+    pub checksum: Option<u32>,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]

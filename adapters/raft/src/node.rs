@@ -100,7 +100,7 @@ impl Node {
                 break "the member has stopped; start it again".to_owned();
             }
         };
-        self.group.check_not_removed().err().unwrap_or_else(|| Error::new(ErrorKind::Unexpected, message))
+        self.group.check_running().err().unwrap_or_else(|| Error::new(ErrorKind::Unexpected, message))
     }
 
     /// Stops the member. A leader first lets another member take over, for up to a second.

@@ -6,6 +6,7 @@
 use std::sync::{Arc, atomic::Ordering};
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
+use leasehold_core::{Error, ErrorKind};
 use tonic::Status;
 
 use crate::{
@@ -26,9 +27,8 @@ impl Group {
                 break;
             }
         }
-        self.is_removed.store(true, Ordering::SeqCst);
-        // It fails only if it has stopped already.
-        _ = self.raft.shutdown().await;
+        let message = "the member was removed from the group; use a new directory to join again";
+        self.stop_with(Error::new(ErrorKind::Unavailable, message)).await;
     }
 
     /// Answers the question of another member.

@@ -11,6 +11,7 @@ use leasehold_remote::protocol::{
 };
 
 use crate::{
+    checksums,
     engine::{LogId, StoredMembership},
     messages::{CommandKind, CommandMessage, OperationRequest},
     sessions::Sessions,
@@ -48,7 +49,7 @@ impl Replica {
     pub(crate) fn new(first_leader: u64) -> Self {
         Self {
             // Members reject writes above the limit before they are in the log.
-            values: State::restore([], first_leader >> 16, u64::MAX),
+            values: State::restore([], first_leader >> 16, u64::MAX).with_checksum(checksums::hash),
             sessions: Sessions::default(),
             applied: None,
             membership: StoredMembership::default(),

@@ -16,10 +16,10 @@ use crate::{
     engine::Vote,
     group::Group,
     messages::{
-        AppendRequest, AppendResponse, ChangeRequest, ChangeResponse, CheckMemberRequest, CommandMessage,
-        ReadIndexRequest, ReadIndexResponse, SnapshotRequest, SnapshotResponse, StatusRequest,
-        StatusResponse, TransferRequest, TransferResponse, VoteRequest, VoteResponse, WriteRequest,
-        WriteResponse,
+        AppendRequest, AppendResponse, ChangeRequest, ChangeResponse, CheckMemberRequest, ChecksumRequest,
+        CommandMessage, ReadIndexRequest, ReadIndexResponse, SnapshotRequest, SnapshotResponse,
+        StatusRequest, StatusResponse, TransferRequest, TransferResponse, VoteRequest, VoteResponse,
+        WriteRequest, WriteResponse,
     },
     peers::check_receiver,
 };
@@ -39,6 +39,7 @@ impl Group {
             ReadIndexRequest::PATH => Box::pin(call.unary(move |request| self.read_index(request))),
             ChangeRequest::PATH => Box::pin(call.unary(move |request| self.change(request))),
             CheckMemberRequest::PATH => Box::pin(call.unary(move |request| self.check_member(request))),
+            ChecksumRequest::PATH => Box::pin(call.unary(move |request| self.report_checksum(request))),
             StatusRequest::PATH => Box::pin(call.unary(move |request| self.report_status(request))),
             path => {
                 let message = format!("this member does not know the call {path}; update it");

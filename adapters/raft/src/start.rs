@@ -1,7 +1,11 @@
 //! Creates a group, joins one, and starts its members.
 
 use std::{
-    collections::BTreeMap, fs::DirBuilder, net::SocketAddr, os::unix::fs::DirBuilderExt, sync::Arc,
+    collections::BTreeMap,
+    fs::DirBuilder,
+    net::SocketAddr,
+    os::unix::fs::DirBuilderExt,
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -128,7 +132,7 @@ impl NodeBuilder {
             reads: ReadBarrier::default(),
             change: tokio::sync::Mutex::default(),
             has_leader_contact: false.into(),
-            is_removed: false.into(),
+            stop_reason: OnceLock::new(),
         });
         let store = GroupStore::new(group.clone(), ReadConsistency::Latest);
         let server = StoreServer::new(Store::new(store.clone()))
@@ -148,6 +152,7 @@ impl NodeBuilder {
         let mut tasks = JoinSet::new();
         tasks.spawn(group.clone().update_members(member));
         tasks.spawn(group.clone().stop_after_removal());
+        tasks.spawn(group.clone().stop_after_divergence());
         let consensus = Consensus { raft: group.raft.clone(), runtime: Handle::current() };
         Ok(Node { group, url, server, _tasks: tasks, _consensus: consensus })
     }

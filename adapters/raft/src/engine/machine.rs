@@ -9,7 +9,7 @@ use openraft::{
     impls::EntryPayload,
     storage::{EntryResponder, RaftStateMachine},
 };
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use prost::Message;
 
 use super::{
@@ -17,6 +17,7 @@ use super::{
     types::{Command, LogId, Snapshot, SnapshotMeta, StoredMembership, Types},
 };
 use crate::{
+    checksums::Checksums,
     messages::{CommandMessage, LogIdMessage},
     replica::Replica,
 };
@@ -25,6 +26,7 @@ use crate::{
 #[derive(Debug, Default)]
 pub(crate) struct SharedReplica {
     pub(crate) current: RwLock<Replica>,
+    pub(crate) checksums: Mutex<Checksums>,
     pub(crate) watches: Arc<WatchRegistry>,
 }
 
@@ -73,6 +75,7 @@ impl RaftStateMachine<Types> for Machine {
                 }
             };
             replica.applied = Some(entry.log_id);
+            self.replica.checksums.lock().record(entry.log_id.index, replica.values.checksum());
             drop(replica);
             changed.iter().for_each(|key| self.replica.watches.notify(key));
             if let Some(responder) = responder {

@@ -12,6 +12,7 @@ use tokio::sync::{Mutex, mpsc};
 
 use super::types::{LogId, Snapshot, SnapshotMeta, StoredMembership};
 use crate::{
+    checksums,
     messages::{SnapshotHeader, SnapshotPart, ValueMessage},
     replica::Replica,
     sessions::Sessions,
@@ -178,7 +179,7 @@ impl SnapshotFile {
         }
         let header = header.ok_or_else(|| damaged("a snapshot has no header"))?;
         Ok(Replica {
-            values: State::restore(values, header.writes, u64::MAX),
+            values: State::restore(values, header.writes, u64::MAX).with_checksum(checksums::hash),
             sessions,
             applied: header.applied.map(LogId::from),
             time: header.time,

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -149,11 +149,12 @@ impl Machine {
             reads: ReadBarrier::default(),
             change: tokio::sync::Mutex::default(),
             has_leader_contact: false.into(),
-            is_removed: false.into(),
+            stop_reason: OnceLock::new(),
         });
         self.world.set_process(self.number, Some(group.clone()));
         let mut tasks = JoinSet::new();
         self.world.spawn(&mut tasks, group.clone().update_members(self.member()));
+        self.world.spawn(&mut tasks, group.clone().stop_after_divergence());
         self.process = Some(Process { group, is_running, client: JoinSet::new(), _tasks: tasks });
         self.start_client();
     }

@@ -29,11 +29,12 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::try_join_all;
 use leasehold_conformance::{
     Effort,
     history::{CheckResult, Recorder, check},
 };
-use leasehold_core::ErrorKind;
+use leasehold_core::{ErrorKind, Key, Store};
 use openraft::{ChangeMembers, async_runtime::WatchReceiver};
 
 use self::{
@@ -214,6 +215,44 @@ fn removed_member_does_not_return() {
         assert_eq!(result.unwrap_err().kind(), ErrorKind::InvalidInput);
         first.change_members(Group::join_request(77, member)).await.expect("a new member can have the name");
     });
+}
+
+/// Each member differs in turn, so one of them is the leader. Another one starts from a snapshot.
+#[test]
+fn member_with_different_values_stops_alone() {
+    for damaged in 0..FIRST_MEMBERS {
+        simulate(0, async {
+            let (world, recorder) = (World::new(0, MACHINES), Recorder::new());
+            let mut machines: Vec<_> =
+                (0..FIRST_MEMBERS).map(|number| Machine::new(&world, &recorder, number)).collect();
+            Machine::create_group(&mut machines).await;
+            let write = async |store: Store, count| {
+                let puts = (0..count).map(|number| store.put(format!("n/{number}"), "1").into_future());
+                try_join_all(puts).await.expect("the group works");
+            };
+            write(machines[damaged].store(), 100).await;
+            let restarted = (damaged + 1) % FIRST_MEMBERS;
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            machines[restarted].stop().await;
+            machines[restarted].start().await;
+            for machine in &mut machines {
+                machine.stop_client().await;
+            }
+            tokio::time::sleep(Duration::from_secs(3)).await;
+
+            let group = world.process(damaged).expect("it runs");
+            let key = Key::new("only-here").unwrap();
+            group.replica.current.write().values.increment(&key, 1, std::time::UNIX_EPOCH).unwrap();
+            write(machines[restarted].store(), crate::checksums::INTERVAL).await;
+            tokio::time::sleep(Duration::from_secs(5)).await;
+            for (number, machine) in machines.iter().enumerate() {
+                match machine.store().get(&key).await {
+                    Ok(value) => assert!(number != damaged && value.is_none()),
+                    Err(error) => assert!(number == damaged && error.message().contains("differ"), "{error}"),
+                }
+            }
+        });
+    }
 }
 
 #[test]
