@@ -148,6 +148,8 @@ impl NodeBuilder {
 
     /// Sets the size of all values together, in bytes. The default is 2 GiB. All of them are in
     /// memory.
+    ///
+    /// Writes that replace values can use an eighth more, so that a full group still renews leases.
     #[must_use]
     pub fn max_state_bytes(mut self, bytes: u64) -> Self {
         self.max_state_bytes = bytes;
