@@ -22,6 +22,8 @@ mod mirror;
 #[expect(dead_code, reason = "other tests mount other filesystems")]
 mod mounted;
 #[cfg(all(feature = "raft", target_os = "linux"))]
+mod network;
+#[cfg(all(feature = "raft", target_os = "linux"))]
 mod network_faults;
 #[cfg(feature = "raft")]
 mod node;

@@ -1,16 +1,17 @@
 //! Clusters whose members have a network of their own. While clients read and write, members are
-//! killed, paused and cut off, run out of disk space, leave and join.
+//! killed, paused and cut off, receive late messages, run out of disk space, leave and join.
 //!
 //! The tests are skipped with a notice if the user may not create networks.
 
 use std::{
     array, fs,
     io::Write,
-    process::{self, Command, Stdio},
+    process::Command,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
+    thread,
     time::Duration,
 };
 
@@ -25,103 +26,26 @@ use tokio::{runtime::Runtime, task::JoinSet};
 
 use crate::{
     mounted::Mounted,
+    network::{HOSTS, Network},
     support::{Outcome, Running, leasehold, run, wait_for},
 };
 
-const MEMBERS: usize = 3;
+const MEMBERS: usize = HOSTS;
 /// The clients of each member.
 const CLIENTS: usize = 2;
+/// The tasks that read without pauses when a fault starts.
+const READERS: usize = 8;
+/// The clients that start at a member just before its repair.
+const LATE_CLIENTS: usize = 8;
+/// The time between the steps that end [`Fault::Delayed`].
+const DELAY: Duration = Duration::from_millis(100);
+/// The time for which the clients of the other members wait for a call. A longer wait would extend
+/// the fault until connections time out, which discards their late messages.
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause of a client between two calls. A history can contain 1,000 calls of each client.
 const PAUSE: Duration = Duration::from_millis(5);
 /// The number of calls of each client between two events.
 const STEP: u64 = 30;
-
-/// A network with one host for each member. This process can reach all of them.
-struct Network {
-    /// The start of the names of all interfaces.
-    name: String,
-    subnet: String,
-}
-
-impl Network {
-    fn new() -> Option<Self> {
-        let id = process::id();
-        let network = Self { name: format!("lh{id}"), subnet: format!("198.18.{}", id % 256) };
-        let Self { name, subnet } = &network;
-        let mut commands = format!(
-            "link add {name} type bridge\naddress add {subnet}.1/24 dev {name}\nlink set {name} up\n"
-        );
-        for host in 0..MEMBERS {
-            commands += &format!(
-                "netns add {name}-{host}\n\
-                 link add {name}v{host} type veth peer name eth0 netns {name}-{host}\n\
-                 link set {name}v{host} master {name} up\n"
-            );
-        }
-        let is_allowed = ip(&["-batch", "-"], &commands);
-        if !is_allowed {
-            eprintln!("NOTICE: this user may not create networks; the test is not run");
-            return None;
-        }
-        for host in 0..MEMBERS {
-            let address = network.address(host);
-            let commands = format!("address add {address}/24 dev eth0\nlink set lo up\nlink set eth0 up\n");
-            assert!(network.ip_on(host, &commands));
-        }
-        Some(network)
-    }
-
-    fn address(&self, host: usize) -> String {
-        format!("{}.{}", self.subnet, 10 + host)
-    }
-
-    /// Runs `ip` with these commands on a host.
-    fn ip_on(&self, host: usize, commands: &str) -> bool {
-        ip(&["-netns", &format!("{}-{host}", self.name), "-batch", "-"], commands)
-    }
-
-    /// Returns a command that runs `command` on a host.
-    fn on_host(&self, host: usize, command: &Command) -> Command {
-        // `ip netns exec` would also copy the mounts. The file systems of other tests would then
-        // stay busy.
-        let mut on_host = Command::new("nsenter");
-        on_host.arg(format!("--net=/run/netns/{}-{host}", self.name));
-        on_host.arg(command.get_program()).args(command.get_args());
-        if let Some(directory) = command.get_current_dir() {
-            on_host.current_dir(directory);
-        }
-        on_host
-    }
-
-    /// Drops what one host sends to another.
-    fn cut(&self, from: usize, to: usize) {
-        // No host has this hardware address.
-        let command = format!("neigh replace {} lladdr 02:00:00:00:00:01 dev eth0\n", self.address(to));
-        assert!(self.ip_on(from, &command));
-    }
-
-    fn repair(&self, from: usize, to: usize) {
-        assert!(self.ip_on(from, &format!("neigh delete {} dev eth0\n", self.address(to))));
-    }
-}
-
-impl Drop for Network {
-    fn drop(&mut self) {
-        for host in 0..MEMBERS {
-            ip(&["netns", "delete", &format!("{}-{host}", self.name)], "");
-        }
-        ip(&["link", "delete", &self.name], "");
-    }
-}
-
-/// Runs `ip`. Returns whether it was successful.
-fn ip(arguments: &[&str], input: &str) -> bool {
-    let command = Command::new("ip").args(arguments).stdin(Stdio::piped()).stderr(Stdio::null()).spawn();
-    let Ok(mut process) = command else { return false };
-    // If it has failed already, it does not read everything.
-    _ = process.stdin.take().unwrap().write_all(input.as_bytes());
-    process.wait().unwrap().success()
-}
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {
@@ -131,14 +55,41 @@ enum Fault {
     /// The member receives messages, but the others receive none of it.
     CannotSend,
     CannotReceive,
+    /// The member is paused. After it continues, it receives old messages, first those of one
+    /// member and then those of the other. They seem to confirm that it is still the leader.
+    Delayed,
     DiskFull,
     /// The member is removed from the group, and joins it again with an empty directory.
     Removed,
 }
 
-/// The faults that work with any program.
-const FAULTS: [Fault; 5] =
-    [Fault::Killed, Fault::Paused, Fault::CutOff, Fault::CannotSend, Fault::CannotReceive];
+impl Fault {
+    /// Returns the senders and receivers between which this fault drops packets.
+    fn links(self, member: usize) -> impl Iterator<Item = (usize, usize)> {
+        let links = others(member).into_iter().flat_map(move |other| [(member, other), (other, member)]);
+        links.filter(move |(from, _)| match self {
+            Self::CannotSend => *from == member,
+            Self::CannotReceive => *from != member,
+            _ => true,
+        })
+    }
+}
+
+const FAULTS: [Fault; 8] = [
+    Fault::Killed,
+    Fault::Paused,
+    Fault::CutOff,
+    Fault::CannotSend,
+    Fault::CannotReceive,
+    Fault::Delayed,
+    Fault::DiskFull,
+    Fault::Removed,
+];
+
+/// Returns the other members.
+fn others(member: usize) -> [usize; MEMBERS - 1] {
+    array::from_fn(|other| (member + 1 + other) % MEMBERS)
+}
 
 /// Members that run on the hosts of a network.
 struct Cluster {
@@ -165,35 +116,51 @@ impl Cluster {
     }
 
     fn inject(&mut self, fault: Fault, member: usize) {
-        let others = (0..MEMBERS).filter(|other| *other != member);
+        let [first, second] = others(member);
         match fault {
             Fault::Killed => drop(self.members[member].take()),
             Fault::Paused => self.members[member].as_ref().unwrap().pause(),
+            Fault::Delayed => {
+                self.network.start_queue(second, member);
+                self.inject(Fault::Paused, member);
+                self.network.start_queue(first, member);
+                // Later messages would report the new leader.
+                self.network.cut(second, member);
+                self.network.end_queue(second, member);
+            }
             Fault::DiskFull => {
                 let mut filler = fs::File::create(self.disks[member].path().join("filler")).unwrap();
                 while filler.write_all(&[7; 4096]).is_ok() {}
                 self.wait_for_end(member, "check its disk");
             }
             Fault::Removed => {
-                self.node((member + 1) % MEMBERS, "remove", Some(member)).expect(0);
+                self.node(first, "remove", Some(member)).expect(0);
                 self.wait_for_end(member, "was removed");
             }
-            Fault::CutOff | Fault::CannotSend | Fault::CannotReceive => others.for_each(|other| {
-                if !matches!(fault, Fault::CannotReceive) {
-                    self.network.cut(member, other);
-                }
-                if !matches!(fault, Fault::CannotSend) {
-                    self.network.cut(other, member);
-                }
-            }),
+            Fault::CutOff | Fault::CannotSend | Fault::CannotReceive => {
+                fault.links(member).for_each(|(from, to)| self.network.cut(from, to));
+            }
         }
     }
 
     fn repair(&mut self, fault: Fault, member: usize) {
-        let others = (0..MEMBERS).filter(|other| *other != member);
+        let [first, second] = others(member);
         match fault {
             Fault::Killed => self.start_member(member),
             Fault::Paused => self.members[member].as_ref().unwrap().signal("CONT"),
+            Fault::Delayed => {
+                // Otherwise `first` would report the new leader before the other messages arrive.
+                self.inject(Fault::Paused, first);
+                self.repair(Fault::Paused, member);
+                thread::sleep(DELAY);
+                self.network.end_queue(first, member);
+                for other in [first, second] {
+                    self.network.deliver_queue(other, member);
+                    thread::sleep(DELAY);
+                }
+                self.network.repair(second, member);
+                self.repair(Fault::Paused, first);
+            }
             Fault::DiskFull => {
                 fs::remove_file(self.disks[member].path().join("filler")).unwrap();
                 self.start_member(member);
@@ -203,14 +170,9 @@ impl Cluster {
                 self.start_member(member);
                 self.wait_for_voters();
             }
-            Fault::CutOff | Fault::CannotSend | Fault::CannotReceive => others.for_each(|other| {
-                if !matches!(fault, Fault::CannotReceive) {
-                    self.network.repair(member, other);
-                }
-                if !matches!(fault, Fault::CannotSend) {
-                    self.network.repair(other, member);
-                }
-            }),
+            Fault::CutOff | Fault::CannotSend | Fault::CannotReceive => {
+                fault.links(member).for_each(|(from, to)| self.network.repair(from, to));
+            }
         }
     }
 
@@ -253,14 +215,25 @@ impl Cluster {
         let recorder = Recorder::new();
         let is_finished = Arc::new(AtomicBool::new(false));
         let calls: [Arc<AtomicU64>; MEMBERS * CLIENTS] = Default::default();
+        let namespace = fastrand::u64(..).to_string();
+        let client = |number: usize, member: usize| {
+            let store = stores[member].namespace(&namespace).unwrap();
+            Client::new(number as u64, store, recorder.clone(), fastrand::u64(..))
+        };
+        let member_of = |number: usize| match fault {
+            // The late messages must confirm a read that has started after the election.
+            Fault::Delayed => others(member)[0],
+            _ => number % MEMBERS,
+        };
         let mut clients = JoinSet::new();
         for (number, calls) in calls.iter().enumerate() {
-            let store = stores[number % MEMBERS].namespace(format!("{fault:?}-{member}")).unwrap();
-            let mut client = Client::new(number as u64, store, recorder.clone(), fastrand::u64(..));
+            let mut client = client(number, member_of(number));
             let (is_finished, calls) = (is_finished.clone(), calls.clone());
+            let timeout = if member_of(number) == member { Duration::MAX } else { CALL_TIMEOUT };
             let run = async move {
                 while !is_finished.load(Ordering::Relaxed) && calls.fetch_add(1, Ordering::Relaxed) < 1_000 {
-                    client.call().await.unwrap();
+                    // After the timeout, the outcome of the call is unknown.
+                    tokio::time::timeout(timeout, client.call()).await.unwrap_or(Ok(())).unwrap();
                     tokio::time::sleep(PAUSE).await;
                 }
             };
@@ -271,13 +244,25 @@ impl Cluster {
             let load = |calls: &Arc<AtomicU64>| calls.load(Ordering::Relaxed);
             let before = calls.each_ref().map(load);
             wait_for(&format!("writes continue: {fault:?} {member}"), || {
-                let mut numbers = (0..calls.len()).filter(|number| Some(number % MEMBERS) != except);
+                let mut numbers = (0..calls.len()).filter(|number| Some(member_of(*number)) != except);
                 numbers.all(|number| load(&calls[number]) >= (before[number] + STEP).min(1_000)).then_some(())
             });
         };
+        // With these, the fault probably interrupts a read.
+        let mut readers = JoinSet::new();
+        for store in vec![stores[others(member)[0]].clone(); READERS] {
+            readers.spawn_on(async move { while store.get("ready").await.is_ok() {} }, runtime.handle());
+        }
         progress(None);
         self.inject(fault, member);
+        drop(readers);
         progress(Some(member));
+        // The other clients of the member still wait for calls from before the fault, which may
+        // return old values. These calls must not.
+        for number in calls.len()..calls.len() + LATE_CLIENTS {
+            let mut client = client(number, member);
+            clients.spawn_on(async move { client.call().await.unwrap() }, runtime.handle());
+        }
         let repaired_at = SystemClock.monotonic();
         self.repair(fault, member);
         for store in stores {
@@ -330,9 +315,8 @@ fn history_of_a_group_with_network_faults_is_linearizable() {
     let Some(mut cluster) = start_group(&directory) else { return };
     let runtime = Runtime::new().unwrap();
     let stores = cluster.open(&runtime);
-    let faults = FAULTS.into_iter().chain([Fault::DiskFull, Fault::Removed]);
     let mut faults: Vec<_> =
-        faults.flat_map(|fault| (0..MEMBERS).map(move |member| (fault, member))).collect();
+        FAULTS.into_iter().flat_map(|fault| (0..MEMBERS).map(move |member| (fault, member))).collect();
     fastrand::shuffle(&mut faults);
     faults.truncate(Effort::from_environment().rounds(faults.len()));
     for (fault, member) in faults {
@@ -341,10 +325,11 @@ fn history_of_a_group_with_network_faults_is_linearizable() {
     }
 }
 
-/// Shows what the same test finds in etcd. Set `LEASEHOLD_TEST_ETCD` to its path.
+/// Shows that the same test finds a real fault: the stale reads of etcd 3.4.20 to 3.4.41
+/// (etcd#20418). Set `LEASEHOLD_TEST_ETCD` to the path of such a version.
 #[test]
 #[ignore = "it tests another program"]
-fn history_of_etcd_with_network_faults_is_linearizable() {
+fn history_of_etcd_with_late_messages_has_a_stale_read() {
     let program = std::env::var("LEASEHOLD_TEST_ETCD").unwrap_or_else(|_| "etcd".to_owned());
     let directory = tempfile::tempdir().unwrap();
     let Some(network) = Network::new() else { return };
@@ -354,7 +339,6 @@ fn history_of_etcd_with_network_faults_is_linearizable() {
         let name = &names[member];
         let mut command = Command::new(&program);
         command.current_dir(directory.path()).args(["--name", &member.to_string(), "--log-level", "error"]);
-        command.args(["--heartbeat-interval", "100", "--election-timeout", "500"]);
         for (kind, port) in [("client", 2379), ("peer", 2380)] {
             let url = format!("http://{name}:{port}");
             let advertised =
@@ -368,14 +352,11 @@ fn history_of_etcd_with_network_faults_is_linearizable() {
     let mut cluster = Cluster::start(network, commands, urls);
     let runtime = Runtime::new().unwrap();
     let stores = cluster.open(&runtime);
-    let mut violations = Vec::new();
-    for (fault, member) in
-        FAULTS.into_iter().flat_map(|fault| (0..MEMBERS).map(move |member| (fault, member)))
-    {
-        let result = cluster.test_fault(&runtime, &stores, fault, member);
-        if result != CheckResult::Linearizable {
-            violations.push(format!("{fault:?} {member}: {result}"));
+    for member in (0..MEMBERS).cycle().take(100) {
+        let result = cluster.test_fault(&runtime, &stores, Fault::Delayed, member);
+        if let CheckResult::Violated { .. } = result {
+            return println!("{result}");
         }
     }
-    assert!(violations.is_empty(), "{}", violations.join("\n"));
+    panic!("the histories of etcd were linearizable; check its version");
 }
