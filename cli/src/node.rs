@@ -170,7 +170,10 @@ fn describe(status: &NodeStatus) -> String {
             member.name.clone(),
             if member.is_voter { "voter" } else { "observer" }.to_owned(),
             member.address.clone(),
-            member.lag.map_or_else(unknown, |entries| format!("{entries} entries")),
+            member
+                .lag
+                .zip(member.lag_ms)
+                .map_or_else(unknown, |(entries, ms)| format!("{entries} entries, {ms} ms")),
             member.last_response_ms.map_or_else(unknown, |millis| format!("{millis} ms ago")),
         ]);
     }

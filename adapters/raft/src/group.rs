@@ -19,7 +19,7 @@ use prost::Message;
 use tonic::Status;
 
 use crate::{
-    engine::{Command, DiskUsage, Raft, SharedReplica, SnapshotFiles},
+    engine::{Command, LogStatus, Raft, SharedReplica, SnapshotFiles},
     messages::{
         CommandKind, CommandMessage, Member, ReadIndexRequest, ReadIndexResponse, WriteRequest, WriteResponse,
     },
@@ -46,7 +46,7 @@ pub(crate) struct Group {
     pub(crate) name: String,
     pub(crate) raft: Raft,
     pub(crate) replica: Arc<SharedReplica>,
-    pub(crate) log: Arc<dyn DiskUsage>,
+    pub(crate) log: Arc<dyn LogStatus>,
     pub(crate) snapshots: SnapshotFiles,
     pub(crate) peers: Peers,
     pub(crate) max_value_bytes: u64,
@@ -145,10 +145,8 @@ impl Group {
     /// Performs a command if this member is the leader. Adds the time, so that all commands have
     /// that of one clock.
     pub(crate) async fn perform_as_leader(&self, command: Bytes) -> WriteResponse {
-        let now = self.environment.clock.wall().duration_since(std::time::SystemTime::UNIX_EPOCH);
-        let time = u64::try_from(now.unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
         // In protobuf, the last value of a field is valid.
-        let time = CommandMessage { time, kind: None }.encode_to_vec();
+        let time = CommandMessage { time: self.time(), kind: None }.encode_to_vec();
         let command = Bytes::from([&*command, &time].concat());
         match self.raft.client_write(Command(command)).await {
             Ok(response) => WriteResponse {
@@ -159,6 +157,12 @@ impl Group {
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => WriteResponse::default(),
             Err(_) => WriteResponse { is_unknown: true, ..WriteResponse::default() },
         }
+    }
+
+    /// Returns the time of this member, in milliseconds since 1970.
+    pub(crate) fn time(&self) -> u64 {
+        let now = self.environment.clock.wall().duration_since(std::time::SystemTime::UNIX_EPOCH);
+        u64::try_from(now.unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
     }
 
     /// Waits until this member has applied all writes that ended before this call.

@@ -45,6 +45,9 @@ pub struct MemberStatus {
     /// The number of log entries that it lacks. `None` if it does not respond. Only the leader
     /// knows this.
     pub lag: Option<u64>,
+    /// The age of the oldest write in the leader's log that it lacks, in milliseconds. `None` if
+    /// [`lag`](Self::lag) is.
+    pub lag_ms: Option<u64>,
     /// The time since it last responded to the leader, in milliseconds. Only the leader knows this.
     pub last_response_ms: Option<u64>,
 }
@@ -77,6 +80,8 @@ impl Group {
             let stored = metrics.replication.as_ref().map(|stored| {
                 if is_this { last } else { stored.get(id).copied().flatten().map_or(0, |id| id.index) }
             });
+            let stored = stored.filter(|_| responding.contains(id));
+            let age = |time| self.time().saturating_sub(time);
             let response = metrics.heartbeat.as_ref().and_then(|times| {
                 let millis = |time: std::time::Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
                 if is_this {
@@ -90,7 +95,9 @@ impl Group {
                 address: member.address.clone(),
                 // While voters are changed, the group still depends on the former ones.
                 is_voter: members.get_joint_config().iter().all(|voters| voters.contains(id)),
-                lag: stored.filter(|_| responding.contains(id)).map(|stored| last.saturating_sub(stored)),
+                lag: stored.map(|stored| last.saturating_sub(stored)),
+                lag_ms: stored
+                    .map(|stored| self.log.time_after(stored).filter(|_| stored < last).map_or(0, age)),
                 last_response_ms: response,
             }
         };

@@ -137,7 +137,9 @@ impl Group {
         }
         self.wait_for_status(other, "the member has caught up", |status| {
             let members = status["members"].as_array().unwrap();
-            members.iter().all(|member| member["lag"].as_u64().is_some_and(|lag| lag < 100))
+            members.iter().all(|member| {
+                member["lag"].as_u64().is_some_and(|lag| lag < 100) && member["lag_ms"].is_u64()
+            })
         });
     }
 }

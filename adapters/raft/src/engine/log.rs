@@ -24,7 +24,7 @@ use raft_log::{
 use tokio::sync::oneshot;
 
 use super::types::{Entry, LogId, Types, Vote};
-use crate::messages::{LogIdMessage, PayloadMessage, VoteMessage};
+use crate::messages::{CommandMessage, LogIdMessage, PayloadMessage, VoteMessage};
 
 /// The size of a log file. Full files are deleted when a snapshot contains their entries.
 const FILE_BYTES: usize = 64 << 20;
@@ -83,15 +83,24 @@ impl Log {
     }
 }
 
-/// A log that reports its size.
-pub(crate) trait DiskUsage: Debug + Send + Sync {
+/// The facts about a log that the status of a member contains.
+pub(crate) trait LogStatus: Debug + Send + Sync {
     /// Returns the size on disk, in bytes.
     fn bytes(&self) -> u64;
+
+    /// Returns the time of the first command after the entry `index`, in milliseconds since 1970.
+    /// Returns `None` if the log has no such command.
+    fn time_after(&self, index: u64) -> Option<u64>;
 }
 
-impl DiskUsage for Log {
+impl LogStatus for Log {
     fn bytes(&self) -> u64 {
         self.0.read().on_disk_size()
+    }
+
+    fn time_after(&self, index: u64) -> Option<u64> {
+        let command = self.0.read().read(index + 1, u64::MAX).find_map(|entry| entry.ok()?.1.0.command)?;
+        Some(CommandMessage::decode(command).ok()?.time)
     }
 }
 

@@ -9,7 +9,7 @@ mod snapshot_files;
 mod tests;
 mod types;
 
-pub(crate) use log::{DiskUsage, Log};
+pub(crate) use log::{Log, LogStatus};
 pub(crate) use machine::{Machine, SharedReplica};
 pub(crate) use network::Network;
 pub(crate) use snapshot_files::SnapshotFiles;

@@ -1,17 +1,23 @@
 //! openraft's own tests for logs and state machines.
 
-use openraft::{
-    StorageError,
-    testing::log::{StoreBuilder, Suite},
-};
 use std::sync::Arc;
 
 use leasehold_core::Store;
 use leasehold_fs::Fs;
+use openraft::{
+    StorageError,
+    impls::EntryPayload,
+    storage::{IOFlushed, RaftLogStorage},
+    testing::log::{StoreBuilder, Suite},
+};
+use prost::Message;
 use tempfile::TempDir;
 
-use super::{Log, LogId, Machine, SharedReplica, SnapshotFiles, types::Types};
-use crate::{messages::LogIdMessage, replica::Replica};
+use super::{Command, Entry, Log, LogId, LogStatus, Machine, SharedReplica, SnapshotFiles, types::Types};
+use crate::{
+    messages::{CommandMessage, LogIdMessage},
+    replica::Replica,
+};
 
 struct Builder;
 
@@ -28,6 +34,21 @@ impl StoreBuilder<Types, Log, Machine, TempDir> for Builder {
 #[tokio::test(flavor = "multi_thread")]
 async fn log_and_machine_pass_the_suite_of_openraft() {
     Suite::test_all(Builder).await.unwrap();
+}
+
+#[tokio::test]
+async fn log_returns_the_time_of_the_next_command() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut log = Log::open(directory.path()).unwrap();
+    let id = |index| LogId::from(LogIdMessage { index, ..LogIdMessage::default() });
+    let command =
+        |time| EntryPayload::Normal(Command(CommandMessage { time, kind: None }.encode_to_vec().into()));
+    let payloads = [EntryPayload::Blank, command(10), EntryPayload::Blank, command(30)];
+    let entries = payloads.into_iter().zip(0..).map(|(payload, index)| Entry { log_id: id(index), payload });
+    log.append(entries, IOFlushed::noop()).await.unwrap();
+    assert_eq!([0, 1, 2, 3].map(|index| log.time_after(index)), [Some(10), Some(30), Some(30), None]);
+    log.purge(id(1)).await.unwrap();
+    assert_eq!(log.time_after(0), Some(30));
 }
 
 #[tokio::test]

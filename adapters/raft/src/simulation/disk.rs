@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::world::World;
-use crate::engine::{DiskUsage, Entry, LogId, Types, Vote};
+use crate::engine::{Entry, LogId, LogStatus, Types, Vote};
 
 /// A file to which the log only appends, as in `raft-log`.
 #[derive(Clone, Debug, Default)]
@@ -138,9 +138,13 @@ impl SimulatedLog {
     }
 }
 
-impl DiskUsage for SimulatedLog {
+impl LogStatus for SimulatedLog {
     fn bytes(&self) -> u64 {
         0
+    }
+
+    fn time_after(&self, _: u64) -> Option<u64> {
+        None
     }
 }
 
