@@ -54,8 +54,8 @@ fn main() {
             }
         };
         for tasks in [1, 4, 16, 64] {
-            // A call that is sent alone shares no system calls with others; see decision 25.
-            let max_cpu = if tasks == 1 { 1.0 } else { 0.5 };
+            // The calls of a few tasks seldom share a system call; see decision 25.
+            let max_cpu = if tasks < 16 { 1.0 } else { 0.5 };
             all_goals_met &= Comparison::new(format!("{operation} 256 bytes"), 6_400, tasks)
                 .contender("remote", on_tasks(&clients, &remote, call))
                 .contender("S3", on_tasks(&clients, &bucket, call))
