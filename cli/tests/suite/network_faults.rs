@@ -143,6 +143,7 @@ impl Cluster {
         }
     }
 
+    #[expect(clippy::disallowed_methods, reason = "the delays are a part of the fault")]
     fn repair(&mut self, fault: Fault, member: usize) {
         let [first, second] = others(member);
         match fault {
@@ -257,6 +258,9 @@ impl Cluster {
         self.inject(fault, member);
         drop(readers);
         progress(Some(member));
+        // Calls that fail or time out count as progress, too.
+        let write = |store: &Store| runtime.block_on(store.put("ready", "").into_future()).ok();
+        wait_for("the other members write", || write(&stores[others(member)[0]]));
         // The other clients of the member still wait for calls from before the fault, which may
         // return old values. These calls must not.
         for number in calls.len()..calls.len() + LATE_CLIENTS {
@@ -266,7 +270,7 @@ impl Cluster {
         let repaired_at = SystemClock.monotonic();
         self.repair(fault, member);
         for store in stores {
-            wait_for("each member writes", || runtime.block_on(store.put("ready", "").into_future()).ok());
+            wait_for("each member writes", || write(store));
         }
         let delay = SystemClock.monotonic().saturating_sub(repaired_at);
         println!("{fault:?} {member}: each member has written {delay:.1?} after the repair");
