@@ -166,6 +166,35 @@ async fn wait_for_voters(world: &World, machine: usize, expected: &[usize]) {
     assert!(result.is_ok(), "there are {:?} voters instead of {expected:?}", voters(world, machine));
 }
 
+async fn wait_for_leader(world: &World) -> usize {
+    loop {
+        let is_leader = |machine: &usize| world.process(*machine).is_some_and(|group| group.is_leader());
+        match (0..MACHINES).find(is_leader) {
+            Some(leader) => return leader,
+            None => tokio::time::sleep(Duration::from_millis(1)).await,
+        }
+    }
+}
+
+/// It may have lost entries that the others have. In the same term, it would reuse their ids.
+#[test]
+fn restarted_leader_needs_a_new_election() {
+    simulate(0, async {
+        let (world, recorder) = (World::new(0, MACHINES), Recorder::new());
+        let mut machines: Vec<_> =
+            (0..FIRST_MEMBERS).map(|number| Machine::new(&world, &recorder, number)).collect();
+        Machine::create_group(&mut machines).await;
+        let term = |machine| world.process(machine).expect("it runs").status().term;
+        let leader = wait_for_leader(&world).await;
+        machines[leader].store().put("key", "value").await.expect("the group works");
+        let old_term = term(leader);
+        machines[leader].stop().await;
+        machines[leader].start().await;
+        while machines[leader].store().put("key", "value").await.is_err() {}
+        assert!(term(leader) > old_term);
+    });
+}
+
 #[test]
 fn next_leader_completes_a_change_of_the_voters() {
     simulate(0, async {
@@ -173,13 +202,7 @@ fn next_leader_completes_a_change_of_the_voters() {
         let mut machines: Vec<_> =
             (0..MACHINES).map(|number| Machine::new(&world, &recorder, number)).collect();
         Machine::create_group(&mut machines).await;
-        let leader = loop {
-            let is_leader = |machine: &usize| world.process(*machine).is_some_and(|group| group.is_leader());
-            match (0..MACHINES).find(is_leader) {
-                Some(leader) => break leader,
-                None => tokio::time::sleep(Duration::from_millis(1)).await,
-            }
-        };
+        let leader = wait_for_leader(&world).await;
         let (other, leaving) = ((leader + 1) % MACHINES, (leader + 2) % MACHINES);
         let group = world.process(leader).expect("it leads");
         // The voters can change when the leader has committed an entry.
