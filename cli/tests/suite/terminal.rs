@@ -110,9 +110,10 @@ fn stopped_job_keeps_lock_and_continues() {
     // Until it is stopped, the command could read what is typed next.
     terminal.read_until("leasehold: the command is stopped and keeps the lock");
     terminal.write("\n");
-    // The process that renews the lock is not stopped, but sleeps.
-    terminal.run("ps -o stat= --ppid $(jobs -p)");
-    terminal.read_until("S");
+    // The process that renews the lock is not stopped. It runs, sleeps or waits for the disk.
+    terminal.run("ps -o stat= --ppid $(jobs -p); echo done");
+    let lines = terminal.read_until("done");
+    assert!(lines.last().is_some_and(|state| state.starts_with(['R', 'S', 'D'])), "{lines:?}");
     terminal.run("$LH lock l -n -- true; echo code $?");
     terminal.read_until("code 75");
     terminal.run("fg");
