@@ -10,13 +10,13 @@ use std::{
 
 use http_body_util::{BodyExt, Full};
 use leasehold_core::{BoxFuture, Bytes};
-use leasehold_grpc::IncomingCall;
+use leasehold_grpc::{IncomingCall, Request};
 use tokio::sync::oneshot;
 use tonic::{ConnectError, body::Body};
 use tower::{BoxError, Service};
 
 use super::world::World;
-use crate::peers::MAX_MESSAGE_BYTES;
+use crate::{messages::WriteRequest, peers::MAX_MESSAGE_BYTES};
 
 /// The longest time after which a sender notices that its connection is dead, as in `peers.rs`.
 const MAX_TIMEOUT_MILLIS: u64 = 2_000;
@@ -60,6 +60,11 @@ impl Link {
             // A copy arrives at another time. Its response is ignored.
             let (ignored, _) = oneshot::channel();
             self.world.spawn_detached(self.clone().deliver(copy(content.clone()), ignored));
+            // A member relies on a refusal of its write, because TCP delivers no copies. A write
+            // arrives twice only if its sender has no response, and sends it again.
+            if head.uri.path() == WriteRequest::PATH {
+                return Err("the connection is dead".into());
+            }
         }
         self.world.spawn_detached(self.clone().deliver(copy(content), sender));
         match response.await {

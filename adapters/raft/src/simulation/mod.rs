@@ -13,7 +13,8 @@
 //! runs tasks that become ready together, so the runs of a seed differ. Some of them repeat the
 //! failure.
 //!
-//! `LEASEHOLD_EFFORT=full` runs as many seeds as CI.
+//! `LEASEHOLD_EFFORT=full` runs as many seeds as CI. `LEASEHOLD_SEEDS=1000` runs that many, which
+//! takes about half an hour.
 
 mod disk;
 mod link;
@@ -138,8 +139,10 @@ fn simulate(seed: u64, simulation: impl Future<Output = ()>) {
 
 #[test]
 fn group_with_faults_is_linearizable() {
-    let given = std::env::var("LEASEHOLD_SEED").ok().and_then(|seed| seed.parse::<u64>().ok());
-    for number in 0..Effort::from_environment().rounds(15) as u64 {
+    let variable = |name| std::env::var(name).ok().map(|number| number.parse::<u64>().expect(name));
+    let given = variable("LEASEHOLD_SEED");
+    let runs = variable("LEASEHOLD_SEEDS").unwrap_or(Effort::from_environment().rounds(15) as u64);
+    for number in 0..runs {
         let seed = given.unwrap_or(number);
         let result = catch_unwind(AssertUnwindSafe(|| simulate(seed, run(seed))));
         if let Err(panic) = result {
