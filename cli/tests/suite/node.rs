@@ -6,8 +6,8 @@ use std::{
     future::ready,
     path::PathBuf,
     sync::{
-        atomic::{AtomicBool, AtomicUsize, Ordering},
-        mpsc,
+        atomic::{AtomicUsize, Ordering},
+        mpsc::{self, TryRecvError},
     },
     thread,
 };
@@ -148,9 +148,10 @@ impl Group {
 fn history_is_linearizable_while_leaders_fail() {
     let mut group = Group::start();
     let url = group.url();
-    let is_finished = AtomicBool::new(false);
     thread::scope(|scope| {
-        let clients = scope.spawn(|| {
+        // A panic drops the sender, too. Otherwise the scope would never end.
+        let (running, finished) = mpsc::channel::<()>();
+        let clients = scope.spawn(move || {
             let runtime = tokio::runtime::Runtime::new().unwrap();
             let next_round = AtomicUsize::new(0);
             let subject = Subject::new("group with failing leaders", move || {
@@ -165,7 +166,7 @@ fn history_is_linearizable_while_leaders_fail() {
             });
             let options = Options::default().filter("concurrent_history_is_linearizable");
             let mut rounds = 0;
-            while !is_finished.load(Ordering::Relaxed) {
+            while finished.try_recv() == Err(TryRecvError::Empty) {
                 let report = runtime.block_on(leasehold_conformance::run(&subject, &options));
                 let failures: Vec<_> = report.failures().collect();
                 assert!(failures.is_empty(), "{failures:#?}");
@@ -176,7 +177,7 @@ fn history_is_linearizable_while_leaders_fail() {
         for round in 0..Effort::from_environment().rounds(6) {
             group.replace_leader(round % 2 == 0);
         }
-        is_finished.store(true, Ordering::Relaxed);
+        drop(running);
         assert!(clients.join().unwrap() > 0);
     });
 }
@@ -185,11 +186,11 @@ fn history_is_linearizable_while_leaders_fail() {
 fn acknowledged_writes_survive_if_all_members_are_killed() {
     let mut group = Group::start();
     let url = group.url();
-    let is_finished = AtomicBool::new(false);
     let written = thread::scope(|scope| {
-        let writer = scope.spawn(|| {
+        let (running, finished) = mpsc::channel::<()>();
+        let writer = scope.spawn(move || {
             let mut written = 0;
-            while !is_finished.load(Ordering::Relaxed) {
+            while finished.try_recv() == Err(TryRecvError::Empty) {
                 let key = format!("key-{written}");
                 if run(&mut leasehold(["put", "--store", &url, &key, "value"])).code != 0 {
                     break;
@@ -205,7 +206,7 @@ fn acknowledged_writes_survive_if_all_members_are_killed() {
         for index in 0..3 {
             group.restart(index);
         }
-        is_finished.store(true, Ordering::Relaxed);
+        drop(running);
         writer.join().unwrap()
     });
     let keys = run(&mut leasehold(["ls", "--store", &group.url()])).expect(0).stdout;

@@ -352,10 +352,10 @@ impl Drop for Running {
     fn drop(&mut self) {
         let _ = self.child.get_mut().kill();
         let _ = self.child.get_mut().wait();
-        // Other processes of the command have this pipe too. They must not outlive the store.
-        if let Some(reader) = self.stderr_reader.take()
-            && !thread::panicking()
-        {
+        if thread::panicking() {
+            eprintln!("stderr of process {}:\n{}", self.id(), self.stderr());
+        } else if let Some(reader) = self.stderr_reader.take() {
+            // Other processes of the command have this pipe too. They must not outlive the store.
             wait_for("all processes have ended", || reader.is_finished().then_some(()));
         }
     }
