@@ -77,8 +77,8 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
     let copied = copy(&migration).await?;
     if copied.failed > 0 {
         let message = format!(
-            "{} values were not copied; run the command again, with --verbose for the reasons",
-            copied.failed
+            "{} not copied; run the command again, with --verbose for the reasons",
+            output::count(copied.failed, "value was", "values were")
         );
         return Err(CliError::new(EXIT_FAILED, message));
     }
@@ -89,8 +89,8 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
     if let Some(result) = verified.as_ref().filter(|result| result.different > 0) {
         let keys: Vec<_> = result.different_keys.iter().take(10).map(|key| format!("{key:?}")).collect();
         let message = format!(
-            "{} values differ, among them {}; delete them from the new store, and run the command again",
-            result.different,
+            "{}, such as {}; delete the keys from the new store, and run the command again",
+            output::count(result.different, "value differs", "values differ"),
             keys.join(", ")
         );
         return Err(CliError::new(EXIT_FAILED, message));
@@ -108,9 +108,13 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
         }))?;
         return Ok(0);
     }
-    output::print_line(&format!("copied {} values ({})", copied.copied, HumanBytes(copied.copied_bytes)))?;
+    output::print_line(&format!(
+        "copied {} ({})",
+        output::values(copied.copied),
+        HumanBytes(copied.copied_bytes)
+    ))?;
     if let Some(result) = verified {
-        output::print_line(&format!("compared {} values: all are equal", result.equal))?;
+        output::print_line(&format!("compared {}: all are equal", output::values(result.equal)))?;
     }
     if has_ended {
         output::print_line("the migration has ended; use the new store from now on")?;
@@ -125,9 +129,8 @@ async fn copy(migration: &MigratingStore) -> Result<CopyStats, CliError> {
     let remaining = migration.remaining().await?;
     if remaining.omitted > 0 {
         output::print_note(&format!(
-            "{} files, directories or objects are not copied, because they have no valid key; keep the old \
-             store if you need them",
-            remaining.omitted
+            "skipping {} without a valid key; keep the old store if you need that data",
+            output::count(remaining.omitted, "file, directory or object", "files, directories or objects")
         ));
     }
     let mut progress = Progress::new(Some(remaining.bytes));

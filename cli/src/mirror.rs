@@ -128,12 +128,14 @@ async fn run_pass(mirror: &MirrorStore, json: bool) -> Result<u8, CliError> {
         let (compared, copied, failed) = (stats.compared, stats.copied, stats.failed);
         output::print_json(&json!({"compared": compared, "copied": copied, "failed": failed}))?;
     } else {
-        output::print_line(&format!("compared {} keys, copied {}", stats.compared, stats.copied))?;
+        let compared = output::count(stats.compared, "key", "keys");
+        output::print_line(&format!("compared {compared}, copied {}", stats.copied))?;
     }
     if stats.failed == 0 {
         return Ok(0);
     }
-    output::print_error(&format!("{} keys were not copied; see leasehold mirror verify", stats.failed));
+    let failed = output::count(stats.failed, "key was", "keys were");
+    output::print_error(&format!("{failed} not copied; see leasehold mirror verify"));
     Ok(EXIT_FAILED)
 }
 
@@ -171,8 +173,8 @@ fn print_check(check: &MirrorCheck, json: bool) -> Result<u8, CliError> {
         for key in &check.keys {
             output::print_line(key.as_str())?;
         }
-        let (compared, healed) = (check.compared, check.healed);
-        output::print_note(&format!("compared {compared} keys: {remaining} differ, {healed} were repaired"));
+        let (compared, healed) = (output::count(check.compared, "key", "keys"), check.healed);
+        output::print_note(&format!("compared {compared}: {remaining} different, {healed} repaired"));
     }
     Ok(if remaining == 0 { 0 } else { EXIT_FAILED })
 }

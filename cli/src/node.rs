@@ -170,17 +170,16 @@ fn describe(status: &NodeStatus) -> String {
             member.name.clone(),
             if member.is_voter { "voter" } else { "observer" }.to_owned(),
             member.address.clone(),
-            member
-                .lag
-                .zip(member.lag_ms)
-                .map_or_else(unknown, |(entries, ms)| format!("{entries} entries, {ms} ms")),
+            member.lag.zip(member.lag_ms).map_or_else(unknown, |(entries, ms)| {
+                format!("{}, {ms} ms", output::count(entries, "entry", "entries"))
+            }),
             member.last_response_ms.map_or_else(unknown, |millis| format!("{millis} ms ago")),
         ]);
     }
     format!(
-        "{leader}\n{} has {} values with {}, a log of {}, and a snapshot of {}.\n\n{}",
+        "{leader}\n{} has {} with {}, a log of {}, and a snapshot of {}.\n\n{}",
         status.name,
-        status.values,
+        output::values(status.values),
         ByteSize(status.value_bytes),
         ByteSize(status.log_bytes),
         ByteSize(status.snapshot_bytes.unwrap_or(0)),

@@ -117,6 +117,16 @@ pub(crate) fn print_note(message: &str) {
     }
 }
 
+/// Formats a number with the words that agree with it, such as "1 key was" or "2 keys were".
+pub(crate) fn count(number: u64, singular: &str, plural: &str) -> String {
+    format!("{number} {}", if number == 1 { singular } else { plural })
+}
+
+/// Formats a number of values, such as "1 value".
+pub(crate) fn values(number: u64) -> String {
+    count(number, "value", "values")
+}
+
 /// Formats a time as RFC 3339 in UTC, with a precision of one second.
 ///
 /// Times outside the years 1970 to 9999 become the nearest time inside.

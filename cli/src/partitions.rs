@@ -165,7 +165,7 @@ async fn move_partitions(partitioned: &PartitionedStore, arguments: &MoveArgs) -
     };
     match arguments.options.json {
         true => output::print_json(&json!({ "copied": copied }))?,
-        false => output::print_line(&format!("moved {copied} values"))?,
+        false => output::print_line(&format!("moved {}", output::values(copied)))?,
     };
     if partitioned.partitions().await?.iter().any(|range| range.leaves_marks) {
         output::print_note(UNFINISHED);

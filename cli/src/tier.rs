@@ -70,13 +70,15 @@ async fn run_pass(tiered: &TieredStore, json: bool) -> Result<u8, CliError> {
             "failed": stats.failed,
         }))?;
     } else {
-        let (moved, size, deleted) = (stats.moved, HumanBytes(stats.moved_bytes), stats.swept);
-        output::print_line(&format!("moved {moved} values ({size}), deleted {deleted} old ones"))?;
+        let (moved, size) = (output::values(stats.moved), HumanBytes(stats.moved_bytes));
+        let deleted = output::count(stats.swept, "old one", "old ones");
+        output::print_line(&format!("moved {moved} ({size}), deleted {deleted}"))?;
     }
     if stats.failed == 0 {
         return Ok(0);
     }
-    output::print_error(&format!("{} values were not moved or deleted; run the command again", stats.failed));
+    let failed = output::count(stats.failed, "value was", "values were");
+    output::print_error(&format!("{failed} not moved or deleted; run the command again"));
     Ok(EXIT_FAILED)
 }
 
@@ -92,7 +94,7 @@ async fn print_usage(tiered: &TieredStore, json: bool) -> Result<(), CliError> {
     for (name, values, bytes) in
         [("hot", usage.hot_values, usage.hot_bytes), ("cold", usage.cold_values, usage.cold_bytes)]
     {
-        output::print_line(&format!("{name:4}  {values} values, {}", HumanBytes(bytes)))?;
+        output::print_line(&format!("{name:4}  {}, {}", output::values(values), HumanBytes(bytes)))?;
     }
     Ok(())
 }

@@ -78,8 +78,8 @@ impl LsArgs {
         }
         if omitted.count() > 0 {
             output::print_note(&format!(
-                "{} files, directories or objects are not listed, because they have no valid key",
-                omitted.count()
+                "skipped {} without a valid key",
+                output::count(omitted.count(), "file, directory or object", "files, directories or objects")
             ));
         }
         Ok(())

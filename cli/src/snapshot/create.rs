@@ -65,16 +65,16 @@ impl CreateArgs {
         let snapshot = created?;
         if omitted.count() > 0 {
             output::print_note(&format!(
-                "{} files or objects were not saved, because their names are not valid keys",
-                omitted.count()
+                "skipped {} without a valid key",
+                output::count(omitted.count(), "file or object", "files or objects")
             ));
         }
         if self.json {
             output::print_json(&snapshot_json(&snapshot))?;
         } else {
             let (size, new) = (HumanBytes(snapshot.bytes), HumanBytes(snapshot.new_bytes));
-            let line = format!("{}  {} values, {size}, of which {new} are new", snapshot.id, snapshot.values);
-            output::print_line(&line)?;
+            let (id, values) = (&snapshot.id, output::values(snapshot.values));
+            output::print_line(&format!("{id}  {values}, {size}, of which {new} are new"))?;
         }
         Ok(0)
     }

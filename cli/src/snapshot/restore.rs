@@ -64,14 +64,16 @@ impl RestoreArgs {
                 "refused": stats.refused.count(),
             }))?;
         } else {
-            let (id, restored, unchanged) = (&snapshot.id, stats.restored, stats.unchanged);
-            output::print_line(&format!("{id}  restored {restored} values, {unchanged} were equal already"))?;
+            let (id, restored) = (&snapshot.id, output::values(stats.restored));
+            let unchanged = output::count(stats.unchanged, "was", "were");
+            output::print_line(&format!("{id}  restored {restored}, {unchanged} equal already"))?;
         }
         if stats.refused.count() == 0 {
             return Ok(0);
         }
-        let (count, keys) = (stats.refused.count(), first_keys(&stats.refused));
-        let message = format!("{count} keys have other values: {keys}; use --replace to restore them, too");
+        let count = output::count(stats.refused.count(), "key has another value", "keys have other values");
+        let keys = first_keys(&stats.refused);
+        let message = format!("{count}: {keys}; use --replace to restore all values");
         Err(CliError::new(EXIT_NEGATIVE, message))
     }
 }

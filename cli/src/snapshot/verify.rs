@@ -46,13 +46,15 @@ impl VerifyArgs {
             output::print_json(&line)?;
         }
         if damaged.count() > 0 {
-            let (count, keys) = (damaged.count(), first_keys(&damaged));
-            let message = format!("{count} values of snapshot {} are damaged: {keys}", snapshot.id);
+            let (count, keys) =
+                (output::count(damaged.count(), "value is", "values are"), first_keys(&damaged));
+            let message = format!("in snapshot {}, {count} damaged: {keys}", snapshot.id);
             return Err(CliError::new(EXIT_FAILED, message));
         }
         if !self.json {
             let what = if self.read { "intact" } else { "complete" };
-            output::print_line(&format!("{}  {} values are {what}", snapshot.id, snapshot.values))?;
+            let count = output::count(snapshot.values, "value is", "values are");
+            output::print_line(&format!("{}  {count} {what}", snapshot.id))?;
         }
         Ok(0)
     }

@@ -105,5 +105,5 @@ fn init_and_migrate_report_files_that_are_not_values() {
     let stderr = |arguments: &[&str]| run(leasehold(arguments).current_dir(&directory)).expect(0).stderr;
     assert!(stderr(&["init", "fs:old"]).contains("1 subdirectories or files did not become values"));
     assert_eq!(stderr(&["init", "fs:new"]), "");
-    assert!(stderr(&["migrate", "fs:old", "fs:new", "--offline"]).contains("are not copied"));
+    assert!(stderr(&["migrate", "fs:old", "fs:new", "--offline"]).contains("without a valid key"));
 }

@@ -22,7 +22,7 @@ fn mirror_commands_copy_and_compare_all_keys() {
     // A program that writes to home without the mirror.
     run(&mut leasehold(["--store", &home, "put", "report", "43 orders"])).expect(0);
     assert_eq!(command(&["mirror", "verify"]).expect(4).stdout, "report\n");
-    assert_eq!(command(&["mirror", "run"]).expect(0).stdout, "compared 1 keys, copied 1\n");
+    assert_eq!(command(&["mirror", "run"]).expect(0).stdout, "compared 1 key, copied 1\n");
     assert_eq!(command(&["mirror", "verify", "--contents"]).expect(0).stdout, "");
     let status = run(&mut leasehold(["mirror", "status", file, "--json"])).expect(0).json();
     assert!(status["last_pass"].is_string() && status["error"].is_null(), "{status}");

@@ -50,7 +50,7 @@ fn snapshot_is_created_listed_verified_restored_and_pruned() {
 
     new.run(["put", "users/42", "linus"]).expect(0);
     let refused = new.run(["snapshot", "restore", backup, id]).expect(1);
-    assert!(refused.stderr.contains("1 keys have other values: \"users/42\""), "{refused:?}");
+    assert!(refused.stderr.contains("1 key has another value: \"users/42\""), "{refused:?}");
     new.run(["snapshot", "restore", backup, id, "--prefix", "x", "--replace"])
         .expect_error(1, "starts with \"x\"");
     assert_eq!(new.run(["get", "users/42"]).expect(0).stdout, "linus");

@@ -28,8 +28,8 @@ fn tier_run_moves_values_and_status_counts_them() {
     let file = file.to_str().unwrap();
     let command = |arguments: &[&str]| run(&mut leasehold(["--config", file].iter().chain(arguments)));
     command(&["put", "report", "42 orders"]).expect(0);
-    assert_eq!(command(&["tier", "run"]).expect(0).stdout, "moved 1 values (9 B), deleted 0 old ones\n");
-    assert_eq!(command(&["tier", "status"]).expect(0).stdout, "hot   0 values, 0 B\ncold  1 values, 9 B\n");
+    assert_eq!(command(&["tier", "run"]).expect(0).stdout, "moved 1 value (9 B), deleted 0 old ones\n");
+    assert_eq!(command(&["tier", "status"]).expect(0).stdout, "hot   0 values, 0 B\ncold  1 value, 9 B\n");
     let status = run(&mut leasehold(["tier", "status", file, "--json"])).expect(0).json();
     assert_eq!(status["cold"]["values"], 1);
     assert_eq!(command(&["get", "report"]).expect(0).stdout, "42 orders");
