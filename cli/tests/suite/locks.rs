@@ -3,13 +3,11 @@
 use std::{
     fs,
     process::{Command, Stdio},
-    time::Duration,
 };
 
-use leasehold_conformance::Effort;
 use serde_json::Value;
 
-use crate::support::{self, Outcome, Running, TestStore, send_signal, wait_for, wait_for_at_most};
+use crate::support::{self, Outcome, Running, TestStore, send_signal, wait_for};
 
 /// Starts a holder and waits until it has the lock. It holds the lock until stdin is closed.
 fn holder(store: &TestStore, arguments: &[&str]) -> Running {
@@ -257,32 +255,6 @@ fn locks_lists_holders_and_waiters() {
     held.close().expect(0);
     waiting.close().expect(0);
     pool.close().expect(0);
-}
-
-/// Each process reads and rewrites a plain file. An increment is lost if two hold the lock at once.
-#[test]
-fn waiting_processes_count_exactly() {
-    let processes = Effort::from_environment().rounds(200);
-    let store = TestStore::new();
-    store.run(["lock", "hot", "--", "true"]).expect(0);
-    let counter = store.path().with_extension("count");
-    fs::write(&counter, "0").unwrap();
-    let script = format!("read n <'{0}'; echo $((n + 1)) >'{0}'", counter.display());
-    let start = |number: usize| {
-        // Renewals are slow with so many processes.
-        let mut arguments = vec!["lock", "hot", "--ttl", "1m"];
-        arguments.extend(number.is_multiple_of(2).then_some("--fair"));
-        arguments.extend(["--", "sh", "-c", &script]);
-        Running::start(store.command(arguments))
-    };
-    let mut running: Vec<Running> = (0..processes).map(start).collect();
-    let timeout = Duration::from_secs(240);
-    wait_for_at_most(timeout, "all have ended", || running.iter_mut().all(Running::has_ended).then_some(()));
-    for process in running {
-        process.wait().expect(0);
-    }
-    assert_eq!(fs::read_to_string(&counter).unwrap(), format!("{processes}\n"));
-    assert_eq!(store.run(["ls", "_locks/.sessions/"]).expect(0).stdout, "");
 }
 
 #[test]

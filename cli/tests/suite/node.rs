@@ -101,6 +101,8 @@ impl Group {
 
     fn status(&self, index: usize) -> Option<Value> {
         let outcome = self.node(["status", &format!("{}.toml", NAMES[index]), "--json"]);
+        // The test prints this if it fails.
+        print!("{}{}", outcome.stdout, outcome.stderr);
         (outcome.code == 0).then(|| outcome.json())
     }
 
@@ -189,15 +191,10 @@ fn acknowledged_writes_survive_if_all_members_are_killed() {
     let written = thread::scope(|scope| {
         let (running, finished) = mpsc::channel::<()>();
         let writer = scope.spawn(move || {
-            let mut written = 0;
-            while finished.try_recv() == Err(TryRecvError::Empty) {
-                let key = format!("key-{written}");
-                if run(&mut leasehold(["put", "--store", &url, &key, "value"])).code != 0 {
-                    break;
-                }
-                written += 1;
-            }
-            written
+            // On a busy machine, a write can also fail before the members are killed.
+            let put = |key: &String| run(&mut leasehold(["put", "--store", &url, key, "value"])).code == 0;
+            let numbers = (0..).take_while(|_| finished.try_recv() == Err(TryRecvError::Empty));
+            numbers.map(|number| format!("key-{number}")).filter(put).collect::<Vec<_>>()
         });
         wait_for("some values exist", || (group.status(0)?["values"].as_u64()? > 10).then_some(()));
         for index in 0..3 {
@@ -210,9 +207,9 @@ fn acknowledged_writes_survive_if_all_members_are_killed() {
         writer.join().unwrap()
     });
     let keys = run(&mut leasehold(["ls", "--store", &group.url()])).expect(0).stdout;
-    for number in 0..written {
-        let key = format!("key-{number}");
-        assert!(keys.lines().any(|line| line == key), "{key} is lost of {written}");
+    assert!(!written.is_empty());
+    for key in written {
+        assert!(keys.lines().any(|line| line == key), "{key} is lost");
     }
 }
 
