@@ -36,7 +36,8 @@ enum GeoCommand {
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Stop the programs in all regions, and change `write-anywhere` in all stack files. Then run this \
-command in one region. All keys keep their values. If it is interrupted, run it again.
+command in one region. All keys keep their values. A program that still runs receives errors until \
+you restart it. If the command is interrupted, run it again.
 
 Example:
   leasehold geo set-patterns stack.toml --dry-run")]

@@ -1,14 +1,14 @@
 //! [`Geo`]: stores each key in the region where it is used, with copies in all other regions.
 
 mod pattern_change;
+mod pattern_guard;
+mod stored_patterns;
 #[cfg(test)]
 mod tests;
 
 use std::{collections::BTreeSet, fmt::Write, sync::Arc, time::Duration};
 
-use leasehold_core::{
-    Capability, Error, Json, Key, KeyPattern, PatternMap, Prefix, Result, StorageAdapter, Store,
-};
+use leasehold_core::{Capability, Error, Key, KeyPattern, PatternMap, Prefix, Result, StorageAdapter, Store};
 
 use crate::{
     agreement::{Member, Record, agree_with_available},
@@ -17,13 +17,10 @@ use crate::{
     reserved_keys::{FOLDER, ReservedKeys},
     route::RouteAdapter,
 };
+use pattern_guard::PatternGuard;
+use stored_patterns::join_settings;
 
 pub use pattern_change::GeoPatternChange;
-
-/// The text before the write-anywhere patterns in the settings that the regions store.
-///
-/// Programs that do not know these patterns have other settings, so they refuse the regions.
-const ANYWHERE_SETTING: &str = ", and write-anywhere = ";
 
 /// Combines stores in several regions. Each key has a home region, and copies in all others.
 ///
@@ -59,7 +56,8 @@ const ANYWHERE_SETTING: &str = ", and write-anywhere = ";
 /// # Cost
 ///
 /// A read in the region of the process costs up to 0.7 µs more than with the store alone. For each
-/// write, three requests between the home region and each other one.
+/// write, three requests between the home region and each other one. While a process uses a region,
+/// it reads the settings there every 2 s.
 ///
 /// # Examples
 ///
@@ -178,34 +176,15 @@ impl Geo {
     /// # Cost
     /// One read for each store.
     pub async fn open(self) -> Result<MirrorStore> {
-        let at = self.index(&self.region)?;
-        let (members, settings, patterns) = self.layout()?;
-        let missing_reads = self.missing_reads()?;
+        // A wrong name must be refused before the settings are stored.
+        self.index(&self.region)?;
+        self.missing_reads()?;
+        let (members, settings, _) = self.layout()?;
+        let now = |member: &Member<'_>| member.store.environment().clock.boottime();
+        let started: Vec<_> = members.iter().map(now).collect();
         let (reserved, stores) = agree_with_available(&members, &settings).await?;
-
-        let regions = Arc::new(patterns.clone());
-        let (mut adapters, mut all_copies) = (Vec::new(), Vec::new());
-        for (home, store) in stores.iter().enumerate() {
-            let others = stores.iter().enumerate().filter(|(index, _)| *index != home);
-            let (indexes, copies): (Vec<_>, Vec<_>) = others.unzip();
-            let nearest = indexes.iter().position(|index| *index == at);
-            let reads = Some(ReadSettings { nearest, timeout: self.read_timeout });
-            let scope = self.scope(home, &regions, &reserved);
-            let settings = MirrorSettings { waits_for_copies: false, reads };
-            let (adapter, copies) = connect(store, &copies, scope, settings);
-            adapters.push(Arc::new(adapter) as Arc<dyn StorageAdapter>);
-            all_copies.extend(copies);
-        }
-        let anywhere = (!self.anywhere.is_empty()).then(|| {
-            let names = self.regions.iter().map(|(name, _)| name);
-            Replication::new(Regions::new(names.zip(&stores), at, regions, &reserved))
-        });
-        if let Some(replication) = anywhere.clone() {
-            adapters.push(Arc::new(AnywhereAdapter { replication, missing_reads }));
-        }
-        let environment = self.regions[at].1.environment().clone();
-        let store = Store::new(RouteAdapter::new(adapters, patterns, reserved)).with_environment(environment);
-        Ok(MirrorStore::new(store, all_copies, anywhere))
+        let guard = |(store, started)| PatternGuard::wrap(store, self.anywhere.clone(), started);
+        self.combine(&stores.into_iter().zip(started).map(guard).collect::<Vec<_>>(), reserved)
     }
 
     /// Checks that the `lost` regions can be restored from the others, and counts their values.
@@ -239,6 +218,35 @@ impl Geo {
         Box::pin(RestorePlan::new(&members, &settings, &lost, scope, is_source)).await
     }
 
+    /// Combines the stores of the regions, whose records the caller has checked.
+    fn combine(&self, stores: &[Store], reserved: ReservedKeys) -> Result<MirrorStore> {
+        let (at, patterns, missing_reads) =
+            (self.index(&self.region)?, self.layout()?.2, self.missing_reads()?);
+        let regions = Arc::new(patterns.clone());
+        let (mut adapters, mut all_copies) = (Vec::new(), Vec::new());
+        for (home, store) in stores.iter().enumerate() {
+            let others = stores.iter().enumerate().filter(|(index, _)| *index != home);
+            let (indexes, copies): (Vec<_>, Vec<_>) = others.unzip();
+            let nearest = indexes.iter().position(|index| *index == at);
+            let reads = Some(ReadSettings { nearest, timeout: self.read_timeout });
+            let scope = self.scope(home, &regions, &reserved);
+            let settings = MirrorSettings { waits_for_copies: false, reads };
+            let (adapter, copies) = connect(store, &copies, scope, settings);
+            adapters.push(Arc::new(adapter) as Arc<dyn StorageAdapter>);
+            all_copies.extend(copies);
+        }
+        let anywhere = (!self.anywhere.is_empty()).then(|| {
+            let names = self.regions.iter().map(|(name, _)| name);
+            Replication::new(Regions::new(names.zip(stores), at, regions, &reserved))
+        });
+        if let Some(replication) = anywhere.clone() {
+            adapters.push(Arc::new(AnywhereAdapter { replication, missing_reads }));
+        }
+        let environment = self.regions[at].1.environment().clone();
+        let store = Store::new(RouteAdapter::new(adapters, patterns, reserved)).with_environment(environment);
+        Ok(MirrorStore::new(store, all_copies, anywhere))
+    }
+
     /// Checks the settings. Returns the members, the text for their records, and the index of the
     /// region of each pattern. Write-anywhere patterns have the index after the last region.
     fn layout(&self) -> Result<(Vec<Member<'_>>, String, PatternMap<usize>)> {
@@ -249,10 +257,7 @@ impl Geo {
             patterns.insert(pattern.clone(), self.index(region)?);
         }
         write!(settings, "other keys in {}", self.regions[0].0).expect("a string can be written");
-        if !self.anywhere.is_empty() {
-            settings += ANYWHERE_SETTING;
-            settings += &String::from_utf8_lossy(&Json(&self.anywhere).to_bytes()?);
-        }
+        let settings = join_settings(settings, &self.anywhere)?;
         for (name, store) in &self.regions {
             if Key::from_name(name)?.segments().count() > 1 {
                 return Err(Error::invalid_input(format!("region {name:?} has a slash; use another name")));
@@ -297,12 +302,4 @@ impl Geo {
             Error::invalid_input(format!("region {region:?} has no store; add it, or correct the name"))
         })
     }
-}
-
-/// Splits stored settings into those of the homes, and the write-anywhere patterns.
-fn split_settings(settings: &str) -> (&str, Vec<String>) {
-    let split = settings.split_once(ANYWHERE_SETTING);
-    let parsed =
-        split.and_then(|(homes, patterns)| Some((homes, Json::from_bytes(patterns.as_bytes()).ok()?)));
-    parsed.unwrap_or((settings, Vec::new()))
 }

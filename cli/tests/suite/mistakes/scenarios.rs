@@ -126,14 +126,25 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         members: &["eu"],
         added: &["us"],
         prepare: |world| {
-            let regions = "[{ name = 'eu', url = '{eu}' }, { name = 'us', url = '{us}', keys = 'b/*' }]";
-            world.stack("stack", &format!("{{ region = 'eu', regions = {regions} }}"));
+            world.stack("stack", &regions(""));
             history(world, "stack.toml", Some("mirror run stack.toml"));
             world.lose("us");
             world.create("us");
         },
         commands: &["mirror restore stack.toml --region us"],
         recover: |search| recover_mirror(search.run("mirror restore stack.toml --region us")),
+        ..MIRROR
+    },
+    Scenario {
+        name: "geo set-patterns",
+        members: &["eu", "us"],
+        prepare: |world| {
+            world.stack("stack", &regions("write-anywhere = 'a/*',"));
+            history(world, "stack.toml", Some("mirror run stack.toml"));
+            replace_stack(world, &regions("write-anywhere = 'b/*',"));
+        },
+        commands: &["geo set-patterns stack.toml --allow-removal"],
+        recover: |search| recover_mirror(search.read("before.toml")),
         ..MIRROR
     },
     MIGRATE,
@@ -321,6 +332,12 @@ fn tiered(world: &mut World, settings: &str) {
 fn mirrored(world: &mut World, copies: &str) {
     world.stack("stack", &format!("{{ home = '{{home}}', copies = [{copies}] }}"));
     history(world, "stack.toml", Some("mirror run stack.toml"));
+}
+
+/// Returns a store in which us is the home of `b/*`.
+fn regions(settings: &str) -> String {
+    let regions = "[{ name = 'eu', url = '{eu}' }, { name = 'us', url = '{us}', keys = 'b/*' }]";
+    format!("{{ region = 'eu', {settings} regions = {regions} }}")
 }
 
 fn routed(world: &mut World) {

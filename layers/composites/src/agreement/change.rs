@@ -15,7 +15,7 @@ use crate::{phase::Phase, reserved_keys::ReservedKeys};
 
 /// A change that has begun. If it is interrupted, the composite opens only after it was repeated.
 ///
-/// Processes that have opened the composite before do not notice the change.
+/// Processes that have opened the composite before notice the change only if they read a record.
 #[derive(Debug)]
 #[must_use = "the composite cannot be opened before `commit`"]
 pub(crate) struct MemberChange {
@@ -61,10 +61,7 @@ impl MemberChange {
         command: &str,
     ) -> Result<Self> {
         let change = Self::plan(anchor, members, origin).await?;
-        let mark = |mut record: Record| {
-            (record.id, record.changing) = (change.id.clone(), Some(command.to_owned()));
-            record
-        };
+        let mark = |record| change.marked(record, command);
         let new_record = |role| mark(Record::new(String::new(), role, settings, Phase::Active));
         let mut creation = Creation::default();
         for member in members {
@@ -77,6 +74,17 @@ impl MemberChange {
         })
         .await?;
         Ok(change)
+    }
+
+    /// Marks the records of all `members` like that of the anchor, for processes that watch them.
+    ///
+    /// # Errors
+    /// The error of a store.
+    pub(crate) async fn mark(&self, members: &[Member<'_>], command: &str) -> Result<()> {
+        for member in members {
+            update(member.store, |stored| stored.map(|record| self.marked(record, command))).await?;
+        }
+        Ok(())
     }
 
     /// Ends the change: writes the records of `members`, and ends those of the `removed` stores.
@@ -117,6 +125,11 @@ impl MemberChange {
             update(member.store, |stored| stored.map(settled)).await?;
         }
         Ok(())
+    }
+
+    fn marked(&self, mut record: Record, command: &str) -> Record {
+        (record.id, record.changing) = (self.id.clone(), Some(command.to_owned()));
+        record
     }
 
     async fn plan(anchor_store: &Store, members: &[Member<'_>], origin: Option<&str>) -> Result<Self> {

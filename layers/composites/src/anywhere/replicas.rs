@@ -77,7 +77,8 @@ impl Replicas {
 
     /// Replaces the merged records with an ordinary value in the region `home`.
     ///
-    /// The record at home changes last. So an interrupted call can be repeated.
+    /// A record is deleted only after the same one was read at home, and that one changes last. So
+    /// an interrupted call can be repeated.
     ///
     /// # Errors
     /// Returns [`Conflict`](ErrorKind::Conflict) if the records differ or have a loser.

@@ -1,14 +1,21 @@
 //! [`GeoPatternChange`]: changes the write-anywhere patterns of regions that exist already.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
 };
 
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{Error, Key, ListOptions, Result};
 
-use super::{Geo, split_settings};
+use super::{
+    Geo,
+    pattern_guard::PATTERNS_TTL,
+    stored_patterns::{COMMAND, split_settings},
+};
 use crate::{
     agreement::{MemberChange, find},
     anywhere::{Regions, Replicas},
@@ -16,8 +23,8 @@ use crate::{
     phase::Phase,
 };
 
-/// The command that continues an interrupted change.
-const COMMAND: &str = "leasehold geo set-patterns";
+/// The time that a change allows for calls that have passed their check of the patterns.
+const CALL_TIME: Duration = Duration::from_secs(3);
 
 /// A change of the write-anywhere patterns that was checked and has written nothing yet.
 ///
@@ -31,8 +38,10 @@ pub struct GeoPatternChange {
     /// The number of keys that receive a home. It includes deleted ones.
     pub removed: u64,
     geo: Geo,
-    /// The settings with the stored patterns, unless an interrupted change keeps them from opening.
-    previous: Option<Geo>,
+    /// The store with the stored patterns. It also works after an interrupted change.
+    previous: MirrorStore,
+    /// Whether the regions have the patterns of `geo` already.
+    is_done: bool,
     /// The regions with the stored patterns, and with those of `geo`.
     before: Arc<Regions>,
     after: Arc<Regions>,
@@ -53,7 +62,7 @@ impl Geo {
         let (members, settings, _) = self.layout()?;
         // After an interrupted change, the regions can have different patterns.
         let mut before = Self { anywhere: Default::default(), ..self.clone() };
-        let mut is_settled = true;
+        let mut is_done = true;
         for member in &members {
             let record = find(member.store).await?.1.filter(|record| {
                 record.phase == Phase::Active
@@ -69,7 +78,7 @@ impl Geo {
                 );
                 return Err(Error::invalid_input(message).with_store(member.store));
             };
-            is_settled &= record.changing.is_none();
+            is_done &= record.changing.is_none() && record.settings() == settings;
             for pattern in split_settings(record.settings()).1 {
                 before = before.write_anywhere(&pattern)?;
             }
@@ -83,10 +92,11 @@ impl Geo {
             let stores = geo.regions.iter().map(|(name, store)| (name, store));
             Ok(Regions::new(stores, geo.index(&geo.region)?, Arc::new(geo.layout()?.2), &reserved))
         };
-        let previous = is_settled.then(|| before.clone());
+        let stores: Vec<_> = self.regions.iter().map(|(_, store)| store.clone()).collect();
+        let previous = before.combine(&stores, reserved.clone())?;
         let (before, after) = (regions(&before)?, regions(self)?);
         let mut change =
-            GeoPatternChange { added: 0, removed: 0, geo: self.clone(), previous, before, after };
+            GeoPatternChange { added: 0, removed: 0, geo: self.clone(), previous, is_done, before, after };
         change.added = change.count_added().await?;
         change.removed = change.check_removed(false).await?;
         Ok(change)
@@ -96,8 +106,9 @@ impl Geo {
 impl GeoPatternChange {
     /// Gives the keys of removed patterns their home, stores the patterns, and opens the store.
     ///
-    /// Stop the processes in all regions first. Then [run a pass](MirrorStore::run) before you
-    /// start them. Until then, only its former home has the value of a key of an added pattern.
+    /// The calls of processes that still run with the previous patterns fail from then on. The
+    /// change waits 5 s for that. [Run a pass](MirrorStore::run) before you start processes again.
+    /// Until then, only its former home has the value of a key of an added pattern.
     ///
     /// # Errors
     /// Those of [`Geo::plan_patterns`], and of the pass with which the change starts.
@@ -105,15 +116,20 @@ impl GeoPatternChange {
     /// # Cancel safety
     /// The store cannot be opened until a change was planned and run again, with any patterns.
     pub async fn run(self) -> Result<MirrorStore> {
-        // Records replace the copies of added keys. So home must have all that the copies have.
-        // Single keys may fail, such as the records of a process that has missed a removal.
-        if let Some(previous) = self.previous.clone() {
-            Box::pin(previous.open().await?.run()).await?;
+        if self.is_done {
+            return self.geo.open().await;
         }
+        // Records replace the copies of added keys. So home must have all that the copies have, and
+        // the gates of this pass refuse a home that is an old copy. Single keys may fail.
+        Box::pin(self.previous.run()).await?;
         // Conflicts must be found while the store can still be opened to resolve them.
         self.check_removed(true).await?;
         let (members, settings, homes) = self.geo.layout()?;
         let change = MemberChange::begin(members[0].store, &members, &settings, COMMAND).await?;
+        change.mark(&members, COMMAND).await?;
+        members[0].store.environment().clock.sleep(PATTERNS_TTL + CALL_TIME).await;
+        // Processes could write until they saw the marks.
+        self.check_removed(true).await?;
         let move_home = |replicas: Replicas| {
             let home = homes.get(&replicas.key).copied().unwrap_or(0);
             replicas.move_home(&self.geo.regions[home].0)
@@ -156,8 +172,8 @@ impl GeoPatternChange {
             replicas.check()?;
             if replicas.has_conflict() {
                 return Err(Error::invalid_input(format!(
-                    "{:?} has a conflict, so its pattern must stay; with the previous stack file, run `leasehold \
-                     mirror run` and resolve it with `leasehold geo conflicts`",
+                    "{:?} has a conflict, so its pattern must stay; with the previous stack file, run `{COMMAND}` \
+                     and resolve it with `leasehold geo conflicts`",
                     replicas.key
                 )));
             }

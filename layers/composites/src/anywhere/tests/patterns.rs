@@ -1,13 +1,17 @@
 //! Patterns that are added to and removed from regions with keys.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, mem, time::Duration};
 
-use futures_util::stream::TryStreamExt;
+use futures_util::{
+    future::{join, join_all},
+    stream::TryStreamExt,
+};
 use leasehold_core::{Attributes, ErrorKind, Key, Store};
 use leasehold_layers::{Fault, FaultInjection, OperationKind};
 use leasehold_memory::Memory;
+use tokio::time::{Instant, sleep, timeout};
 
-use super::world::{ASIA, EU, US, World};
+use super::world::{ASIA, EU, HOUR, NAMES, Process, US, World};
 use crate::store_content::{backup, keys, text};
 
 async fn set_patterns(world: &mut World, patterns: &[&'static str]) -> (u64, u64) {
@@ -86,27 +90,101 @@ async fn values_from_before_the_first_open_are_adopted() {
     assert_eq!(values, ["coffee", "tea"]);
 }
 
+/// Each region has a process that writes and deletes until it is refused.
 #[tokio::test(start_paused = true)]
-async fn put_of_a_process_that_missed_the_change_is_kept() {
+async fn process_that_misses_a_change_loses_no_write() {
+    for (before, after) in [(&[][..], &["carts/**"][..]), (&["carts/**"], &[])] {
+        let mut world = World::new();
+        world.patterns = before.to_vec();
+        let running = world.start_all().await;
+        let writers =
+            join_all(running.iter().zip(NAMES).map(|(process, name)| write_until_refused(process, name)));
+        let change = async {
+            sleep(Duration::from_millis(700)).await;
+            set_patterns(&mut world, after).await;
+        };
+        let (acknowledged, ()) = join(writers, change).await;
+        let acknowledged = Vec::from_iter(BTreeSet::from_iter(acknowledged.concat()));
+        for process in world.start_all().await {
+            assert_eq!(keys(process.store()).await, acknowledged);
+        }
+        for process in &running {
+            let error = process.store().get("carts/a").await.unwrap_err();
+            assert!(error.message().contains("restart this process with the current ones"), "{error}");
+        }
+    }
+}
+
+/// Returns the keys that must exist afterwards.
+async fn write_until_refused(process: &Process, name: &str) -> Vec<String> {
+    let mut keys = Vec::new();
+    for round in 0..100 {
+        let key = format!("carts/{name}-{}", round / 3);
+        let result = match round % 3 == 2 && round % 2 == 0 {
+            true => process.store().delete(&key).await.map(|()| keys.retain(|kept| *kept != key)),
+            false => process.store().put(&key, "tea").await.map(|_| keys.push(key)),
+        };
+        if let Err(error) = result {
+            assert!(!error.is_indeterminate() && error.message().contains("set-patterns"), "{error}");
+            return keys;
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+    panic!("the process was not refused");
+}
+
+#[tokio::test(start_paused = true)]
+async fn change_to_the_same_patterns_stops_no_process() {
+    let mut world = World::new();
+    let (running, start) = (world.start(US).await, Instant::now());
+    set_patterns(&mut world, &["carts/**"]).await;
+    assert_eq!(start.elapsed(), Duration::ZERO);
+    sleep(HOUR).await;
+    running.store().put("carts/a", "tea").await.unwrap();
+}
+
+/// The process has passed its check of the patterns, and its put arrives after the change.
+#[tokio::test(start_paused = true)]
+async fn late_put_after_an_addition_is_kept() {
     let mut world = with_homes();
-    let running = world.start(EU).await;
+    world.merge().await;
     set_patterns(&mut world, &["carts/**"]).await;
     world.start(US).await.write_alone("carts/a", "tea").await;
     world.merge().await;
-    running.write_alone("carts/a", "coffee").await;
+    world.stores[EU].put("carts/a", "coffee").await.unwrap();
     world.merge().await;
     assert_eq!(world.start(ASIA).await.conflict("carts/a").await.unwrap().values().count(), 2);
 }
 
 #[tokio::test(start_paused = true)]
-async fn put_of_a_process_that_missed_a_removal_is_kept() {
+async fn late_put_after_a_removal_is_kept() {
     let mut world = World::new();
-    let running = world.start(US).await;
+    world.start(US).await.write_alone("carts/a", "tea").await;
+    let record = world.stores[US].get("carts/a").await.unwrap().unwrap().bytes().await.unwrap();
+    world.stores[US].delete("carts/a").await.unwrap();
     set_patterns(&mut world, &[]).await;
-    running.write_alone("carts/a", "tea").await;
+    world.stores[US].put("carts/a", record).await.unwrap();
     assert!(!world.start(EU).await.geo.run().await.unwrap().is_complete());
     set_patterns(&mut world, &["carts/**"]).await;
     assert_eq!(text(world.start(EU).await.store(), "carts/a").await.unwrap(), "tea");
+}
+
+#[tokio::test(start_paused = true)]
+async fn repeated_change_refuses_an_old_home() {
+    let mut world = with_homes();
+    world.merge().await;
+    let old_home = backup(&world.stores[EU]).await;
+    world.start(EU).await.write_alone("carts/a", "tea").await;
+    world.patterns = vec!["carts/**"];
+    let change = world.geo(EU).plan_patterns().await.unwrap();
+    timeout(Duration::from_secs(1), change.run()).await.unwrap_err();
+
+    // Only the copies have the cart, and the pattern would hide them.
+    let home = mem::replace(&mut world.stores[EU], old_home);
+    world.geo(EU).plan_patterns().await.unwrap().run().await.unwrap_err();
+    world.stores[EU] = home;
+    set_patterns(&mut world, &["carts/**"]).await;
+    assert_eq!(text(world.start(US).await.store(), "carts/a").await.unwrap(), "tea");
 }
 
 #[tokio::test(start_paused = true)]
