@@ -136,7 +136,9 @@ impl Store {
             return Ok(());
         }
         let message = match capabilities.weakened_by(capability) {
-            Some(layer) => format!("{layer} removes {capability}, which is needed here; leave it out"),
+            Some(layer) => {
+                format!("{layer} removes {capability}, which is needed here; use the store below it")
+            }
             None => {
                 format!("the store does not offer {capability}, which is needed here; use another store")
             }
