@@ -50,6 +50,7 @@ impl TrimArgs {
         };
         let plan = format!("{} before {before}", messages(count));
         if self.dry_run {
+            log.check_removal().await?;
             let doubt = doubt.map(|doubt| format!("; {doubt}")).unwrap_or_default();
             return output::print_line(&format!("would remove {plan}{doubt}")).map(drop);
         }
@@ -93,6 +94,7 @@ impl DeleteArgs {
             count.map(|count| format!(" with {}", messages(count))).unwrap_or_default()
         );
         if self.dry_run {
+            Log::open(&store, name).await?.with_opener(&opener()).check_removal().await?;
             return output::print_line(&format!("would delete {plan}")).map(drop);
         }
         if count != Some(0) && !self.force {

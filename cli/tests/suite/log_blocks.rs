@@ -85,8 +85,10 @@ fn unmounted_or_foreign_store_fails_each_command_that_needs_it() {
         for command in [
             "read jobs",
             "compact jobs",
+            "trim jobs --before end --dry-run",
             "trim jobs --before end --force",
             "repair jobs --cut",
+            "delete jobs --dry-run",
             "delete jobs --force",
         ] {
             stores.run(&format!("log {command}")).expect_error(4, "cannot be used");
@@ -125,7 +127,9 @@ fn migrated_or_mirrored_log_deletes_blocks_only_after_adoption() {
         commands.iter().for_each(|line| drop(stores.run(line).expect(0)));
         stores.assert_whole("b");
         assert!(stores.run("--store b log show jobs").expect(4).stderr.contains("--adopt"));
-        stores.run("--store b log delete jobs --force").expect_error(2, "--adopt");
+        for option in ["--dry-run", "--force"] {
+            stores.run(&format!("--store b log delete jobs {option}")).expect_error(2, "--adopt");
+        }
         stores.run("--store b log repair jobs --adopt").expect(0);
         stores.run("--store b log trim jobs --before 1 --force").expect(0);
     }

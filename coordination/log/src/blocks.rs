@@ -86,8 +86,15 @@ impl Blocks {
         };
         let store = retry(&self.home, write).await?;
         // This makes all earlier copies of the home old, so that they cannot delete the block.
-        if let Err(error) = Gate::open(&self.home, &store, &self.gate_name(), GateOptions::default()).await {
-            tracing::debug!(%error, "the gate has no new checkpoint");
+        match Gate::open(&self.home, &store, &self.gate_name(), GateOptions::default()).await {
+            Ok(_) => {}
+            // The gate accepts another copy of the home, which must not delete the block either.
+            Err(error) if error.kind() == ErrorKind::InvalidInput => {
+                let mark =
+                    || async { store.put(self.fork_key(), Bytes::new()).await.and(store.flush().await) };
+                retry(&self.home, mark).await.map_err(|error| member.unusable(error))?;
+            }
+            Err(error) => tracing::debug!(%error, "the gate has no new checkpoint"),
         }
         Ok(())
     }
@@ -127,6 +134,11 @@ impl Blocks {
             Err(error) if error.kind() == ErrorKind::Corrupt => Ok(None),
             result => result.map_err(|error| member.unusable(error)),
         }
+    }
+
+    /// Returns the key that exists in a block store if two copies of the home have written to it.
+    fn fork_key(&self) -> String {
+        format!("{}forked", self.folder())
     }
 
     fn gate_name(&self) -> String {

@@ -45,9 +45,10 @@ impl Blocks {
     pub(crate) async fn adopt(&self, member: &Member) -> Result<()> {
         let adopt = || async {
             let store = self.opener.connect(member).await?;
-            Gate::replace_decider(&self.home, &store, &self.gate_name(), GateOptions::default()).await
+            Gate::replace_decider(&self.home, &store, &self.gate_name(), GateOptions::default()).await?;
+            store.delete(self.fork_key()).await.and(store.flush().await)
         };
-        retry(&self.home, adopt).await.map(drop)
+        retry(&self.home, adopt).await
     }
 
     async fn open_gate(&self, member: &Member, dry_run: bool) -> Result<Gate> {
@@ -57,13 +58,21 @@ impl Blocks {
 
     pub(crate) async fn gate(&self, store: &Store, dry_run: bool) -> Result<Gate> {
         let options = GateOptions { dry_run, ..GateOptions::default() };
-        Gate::open(&self.home, store, &self.gate_name(), options).await.map_err(|error| match error.kind() {
+        let gate = Gate::open(&self.home, store, &self.gate_name(), options).await;
+        let gate = gate.map_err(|error| match error.kind() {
             ErrorKind::InvalidInput => Error::invalid_input(
                 "the blocks belong to another copy of this log; use that one, or run `leasehold log repair \
                  NAME --adopt` if it is never used again",
             )
             .with_source(error),
             _ => error,
-        })
+        })?;
+        match store.head(self.fork_key()).await? {
+            None => Ok(gate),
+            Some(_) => Err(Error::invalid_input(
+                "another copy of this log has written blocks, too; if it is never used again, run `leasehold \
+                 log repair NAME --adopt` here",
+            )),
+        }
     }
 }

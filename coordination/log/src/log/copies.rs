@@ -21,6 +21,20 @@ impl Log {
         self.survey(Depth::List).await
     }
 
+    /// Checks that the block stores allow [`trim`](Self::trim) and
+    /// [`delete_with`](Self::delete_with), which start with the same check. This does not write.
+    ///
+    /// # Errors
+    /// - [`Unavailable`](leasehold_core::ErrorKind::Unavailable) if a block store cannot be used.
+    /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the blocks belong to another
+    ///   copy of the log.
+    pub async fn check_removal(&self) -> Result<()> {
+        match &self.blocks {
+            Some(blocks) => blocks.check_deletion().await,
+            None => Ok(()),
+        }
+    }
+
     /// Reads all copies of all blocks, and writes the missing and damaged ones again.
     ///
     /// Returns what is still missing, or `None` if the log has no block stores. It is safe while
@@ -82,7 +96,8 @@ impl Log {
     ///
     /// A copy of the store of a log names the same blocks. It can read them, but retention,
     /// [`trim`](Self::trim) and [`delete_with`](Self::delete_with) fail there. Call this after such
-    /// a copy has replaced the original, as after a migration.
+    /// a copy has replaced the original, as after a migration. If both have written blocks, they
+    /// fail in both until one calls this.
     pub async fn adopt_blocks(&self) -> Result<()> {
         self.check_store().await?;
         let blocks = self.require_blocks()?;

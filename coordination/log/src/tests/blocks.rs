@@ -1,6 +1,6 @@
 //! Logs whose segments are in other stores, which are lost, damaged and mixed up.
 
-use std::{collections::BTreeMap, future::ready, sync::Arc};
+use std::{collections::BTreeMap, future::ready, ops::Range, sync::Arc};
 
 use leasehold_core::{
     Error,
@@ -49,10 +49,25 @@ impl Site {
         let site = Self::new();
         Log::create(&site.home, "log").block_stores(stores).opener(&site.opener()).await.unwrap();
         for block in 0..blocks {
-            append_numbers(&site.log().await.writer(), 2 * block..2 * block + 2).await;
-            site.log().await.compact().await.unwrap();
+            site.write_block(2 * block..2 * block + 2).await;
         }
         site
+    }
+
+    async fn write_block(&self, numbers: Range<u64>) {
+        append_numbers(&self.log().await.writer(), numbers).await;
+        self.log().await.compact().await.unwrap();
+    }
+
+    /// Returns a copy of the store of the log, with the same block stores.
+    async fn copy_home(&self) -> Self {
+        Self { home: copy(&self.home, store(10)).await, mounted: self.mounted.clone() }
+    }
+
+    async fn assert_cannot_delete(&self) {
+        assert_fails(self.log().await.check_removal().await, InvalidInput, "another copy");
+        assert_fails(self.log().await.trim(at(2)).await, InvalidInput, "another copy");
+        assert_fails(Log::delete_with(&self.home, "log", &self.opener()).await, InvalidInput, "another copy");
     }
 
     fn opener(&self) -> Opener {
@@ -87,7 +102,7 @@ impl Site {
         counts
     }
 
-    async fn assert_has(&self, expected: std::ops::Range<u64>) {
+    async fn assert_has(&self, expected: Range<u64>) {
         assert_eq!(numbers(self.log().await.read_all()).await.unwrap(), Vec::from_iter(expected));
     }
 
@@ -221,19 +236,32 @@ async fn retention_trim_and_delete_remove_all_copies() {
 #[tokio::test(start_paused = true)]
 async fn old_copy_of_the_home_deletes_blocks_only_after_adoption() {
     let site = Site::with_log(BlockStores::new(["a"]), 1).await;
-    let clone = Site { home: copy(&site.home, store(10)).await, mounted: site.mounted.clone() };
-    // Both get other messages at the same offsets.
-    for (site, numbers) in [(&site, 2..4), (&clone, 7..9)] {
-        append_numbers(&site.log().await.writer(), numbers).await;
-        site.log().await.compact().await.unwrap();
-    }
-    assert_eq!(numbers(clone.log().await.read_all()).await.unwrap(), [0, 1, 7, 8]);
-    assert_fails(clone.log().await.trim(at(4)).await, InvalidInput, "another copy");
-    assert_fails(Log::delete_with(&clone.home, "log", &clone.opener()).await, InvalidInput, "another copy");
+    let clone = site.copy_home().await;
+    site.write_block(2..4).await;
+    clone.assert_cannot_delete().await;
     site.assert_has(0..4).await;
     clone.log().await.adopt_blocks().await.unwrap();
-    assert_fails(site.log().await.trim(at(4)).await, InvalidInput, "another copy");
+    site.assert_cannot_delete().await;
     clone.log().await.trim(at(2)).await.unwrap();
+}
+
+/// The gate accepts the home that writes first, which need not be the original.
+#[tokio::test(start_paused = true)]
+async fn two_homes_that_write_blocks_delete_none() {
+    let site = Site::with_log(BlockStores::new(["a"]), 1).await;
+    let clone = site.copy_home().await;
+    // Both get other messages at the same offsets.
+    clone.write_block(7..9).await;
+    site.write_block(2..4).await;
+    assert!(block_keys(&site.store("a")).await.last().unwrap().ends_with("/forked"));
+    clone.assert_cannot_delete().await;
+    site.assert_cannot_delete().await;
+    assert_eq!(numbers(clone.log().await.read_all()).await.unwrap(), [0, 1, 7, 8]);
+    site.assert_has(0..4).await;
+
+    site.log().await.adopt_blocks().await.unwrap();
+    clone.assert_cannot_delete().await;
+    site.log().await.trim(at(2)).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
