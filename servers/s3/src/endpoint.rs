@@ -29,6 +29,7 @@ use crate::{
     },
     errors::not_implemented,
     host_names::HostNames,
+    metadata,
     report::RunningRequest,
     request_log::RequestLog,
 };
@@ -169,6 +170,7 @@ impl Endpoint {
             parts.uri = path_style(&parts.uri, &bucket)?;
         }
         accepted_headers::check_request(&parts)?;
+        metadata::check_encoded_words(&parts.headers)?;
         // As on S3, a range that is not understood is ignored.
         let range = parts.headers.get(header::RANGE).and_then(|range| range.to_str().ok());
         if range.is_none_or(|range| dto::Range::parse(range).is_err()) {

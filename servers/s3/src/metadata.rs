@@ -101,6 +101,21 @@ fn standard_value(headers: &HeaderMap, name: &'static str) -> S3Result<String> {
     headers.get(name).map_or(Ok(String::new()), |value| ascii_value(name, value).map(str::to_owned))
 }
 
+/// Rejects metadata with the word `=?=` among words of RFC 2047, on which `s3s` 0.14 panics.
+pub(crate) fn check_encoded_words(headers: &HeaderMap) -> S3Result<()> {
+    for (name, value) in headers.iter().filter(|(name, _)| name.as_str().starts_with(USER_METADATA)) {
+        let value = str::from_utf8(value.as_bytes()).unwrap_or_default().trim();
+        if value.starts_with("=?") && value.ends_with("?=") && value.split_whitespace().any(|it| it == "=?=")
+        {
+            return Err(s3_error!(
+                InvalidArgument,
+                "the header {name:?} is malformed; encode it as in RFC 2047"
+            ));
+        }
+    }
+    Ok(())
+}
+
 fn unsupported(name: &str) -> S3Error {
     s3_error!(
         NotImplemented,
