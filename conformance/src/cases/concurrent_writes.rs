@@ -61,23 +61,25 @@ enum Start {
     Written,
 }
 
-/// Runs rounds of concurrent puts with the same precondition.
-async fn check_races(context: &CaseContext, start: Start, rounds: usize) -> CaseResult {
+/// Runs rounds of concurrent puts with the same precondition, for each state of the key in turn.
+async fn check_races(context: &CaseContext, series: &[(Start, usize)]) -> CaseResult {
     let (handles, mut writers) = (context.handles(HANDLES).await?, context.clients());
-    for round in context.repeat(rounds) {
-        if round > 0 && context.is_over_budget() {
-            writers = writers.min(FEW_WRITERS);
+    for &(start, rounds) in series {
+        for round in context.repeat(rounds) {
+            if round > 0 && context.is_over_budget() {
+                writers = writers.min(FEW_WRITERS);
+            }
+            let (mut key, mut results) = race_puts(&handles, start, writers, round).await?;
+            // Some servers let each writer of a key wait for a second, so the last ones time out.
+            let is_lost = |error: &Error| error.is_indeterminate() || error.is_retryable();
+            let is_overloaded = results.iter().any(|result| result.as_ref().is_err_and(is_lost))
+                && results.iter().flatten().count() <= 1;
+            if is_overloaded && context.has_time_budget() && writers > FEW_WRITERS {
+                writers = FEW_WRITERS;
+                (key, results) = race_puts(&handles, start, writers, round).await?;
+            }
+            expect_winner_stored(context, &handles, &key, &results).await?;
         }
-        let (mut key, mut results) = race_puts(&handles, start, writers, round).await?;
-        // Some servers let each writer of a key wait for a second, so that the last ones time out.
-        let is_lost = |error: &Error| error.is_indeterminate() || error.is_retryable();
-        let is_overloaded = results.iter().any(|result| result.as_ref().is_err_and(is_lost))
-            && results.iter().flatten().count() <= 1;
-        if is_overloaded && context.has_time_budget() && writers > FEW_WRITERS {
-            writers = FEW_WRITERS;
-            (key, results) = race_puts(&handles, start, writers, round).await?;
-        }
-        expect_winner_stored(context, &handles, &key, &results).await?;
     }
     Ok(())
 }
@@ -138,12 +140,11 @@ async fn expect_winner_stored(
 }
 
 async fn concurrent_put_if_absent_has_one_winner(context: CaseContext) -> CaseResult {
-    check_races(&context, Start::New, 25).await?;
-    check_races(&context, Start::Deleted, 10).await
+    check_races(&context, &[(Start::New, 25), (Start::Deleted, 10)]).await
 }
 
 async fn concurrent_put_if_match_has_one_winner(context: CaseContext) -> CaseResult {
-    check_races(&context, Start::Written, 35).await
+    check_races(&context, &[(Start::Written, 35)]).await
 }
 
 async fn concurrent_delete_if_match_has_one_winner(context: CaseContext) -> CaseResult {
