@@ -144,7 +144,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
             replace_stack(world, &regions("write-anywhere = 'b/*',"));
         },
         commands: &["geo set-patterns stack.toml --allow-removal"],
-        recover: |search| recover_mirror(search.read("before.toml")),
+        recover: recover_regions,
         ..MIRROR
     },
     MIGRATE,
@@ -409,6 +409,18 @@ fn recover_tiered(search: &mut Search) {
 fn recover_mirror(search: &mut Search) {
     for id in search.read("stack.toml").read_members().ids("mirror kept stack.toml --json") {
         search.run(&format!("mirror recover stack.toml --id {id}")).read("stack.toml");
+    }
+}
+
+fn recover_regions(search: &mut Search) {
+    recover_mirror(search.read("before.toml"));
+    // The last write may not have reached the other region. Its record contains it unchanged.
+    search.print_many("--store eu.toml get a/last");
+    if search.missing().is_err() {
+        let region = search.world.victim;
+        search.world.lose(region);
+        search.world.create(region);
+        search.run(&format!("mirror restore before.toml --region {region}")).read("before.toml");
     }
 }
 

@@ -72,8 +72,8 @@ impl Geo {
             });
             let Some(record) = record else {
                 let message = format!(
-                    "the store is not {} with these homes of keys, or another change was interrupted; change \
-                     only write-anywhere in the stack file",
+                    "the store is not {} with these homes of keys, or another change was interrupted; check all \
+                     URLs and mounts, and change only write-anywhere in the stack file",
                     member.role
                 );
                 return Err(Error::invalid_input(message).with_store(member.store));
