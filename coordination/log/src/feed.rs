@@ -12,6 +12,8 @@ use crate::{StoredMessage, partition::Partition, scan::Scan, slot::Slot};
 const POLLS: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
 /// The time after which an idle reader reads the root. Its next slot may be compacted already.
 const ROOT_INTERVAL: Duration = Duration::from_secs(10);
+/// The number of chunks of a segment that a reader requests at the same time, after its first one.
+const CHUNKS_AHEAD: usize = 4;
 /// The number of decoded messages at which no further slot is decoded.
 const ENOUGH_MESSAGES: usize = 1024;
 
@@ -69,6 +71,8 @@ impl Feed {
                 true if !self.follows || scan.tail.cursor.closed => return Ok(None),
                 true => wait(scan, &mut self.changes).await?,
             };
+            // A follower reads all partitions at the same time, so it would need too much memory.
+            scan.chunks = if self.follows { 1 } else { CHUNKS_AHEAD };
             self.offset = self.offset.or((is_end || !slots.is_empty()).then_some(start));
             (self.slots, self.is_end) = (slots.into(), is_end);
         }

@@ -1,5 +1,8 @@
 //! Reads the slots with messages of one partition in order, from segments and from single keys.
 
+use std::iter;
+
+use futures_util::future::{OptionFuture, join, join_all};
 use leasehold_core::{Error, Result};
 
 use crate::{
@@ -21,7 +24,9 @@ pub(crate) struct Scan {
     pub(crate) offset: u64,
     /// Whether the scan continues at the first offset if its own was removed.
     pub(crate) skips_removed: bool,
-    /// The name and the index of the segment that was read last.
+    /// The number of chunks of a segment that are read at the same time.
+    pub(crate) chunks: usize,
+    /// The name and the index of the segment that was found last.
     segment: Option<(SegmentId, Vec<IndexEntry>)>,
 }
 
@@ -43,7 +48,7 @@ impl Scan {
         if offset < tail.cursor.offset {
             tail.rewind();
         }
-        Self { tail, offset, skips_removed: false, segment: None }
+        Self { tail, offset, skips_removed: false, chunks: 1, segment: None }
     }
 
     /// Returns the next slots, and whether the end follows them. The first slot can start before
@@ -75,32 +80,67 @@ impl Scan {
 
     /// Reads slots of a segment from the offset on. Returns none if the offset was removed.
     async fn read_segment(&mut self) -> Result<Vec<Slot>> {
-        let (offset, partition) = (self.offset, self.tail.partition.clone());
+        let (offset, partition) = (self.offset, &self.tail.partition.clone());
         if !self.segment.as_ref().is_some_and(|(id, _)| id.offsets.contains(&offset)) {
             self.segment = partition.find_segment(offset).await?;
         }
-        let error = |state| damaged(format!("the segment with offset {offset} of {partition} is {state}"));
         if let Some((id, index)) = &self.segment {
             let entries = &index[index.iter().rposition(|entry| entry.offset <= offset).unwrap_or(0)..];
-            let start = entries[0].bytes.start;
-            let count = entries.partition_point(|entry| entry.bytes.end - start <= CHUNK_BYTES).max(1);
-            let decode = |bytes| {
-                let slots = decode_slots(&entries[..count], bytes)?;
-                let has_offset =
-                    slots.first().is_some_and(|slot| (slot.offset..slot.after().offset).contains(&offset));
-                if has_offset { Ok(slots) } else { Err(error("damaged")) }
-            };
-            if let Some(slots) =
-                partition.read_segment(id, start..entries[count - 1].bytes.end, decode).await?
-            {
+            let reads = chunks(entries).take(self.chunks).map(|it| read_chunk(partition, id, it, offset));
+            // The index of the next segment is read together with the end of this one.
+            let reads_end = self.chunks > 1 && chunks(entries).count() <= self.chunks;
+            let has_next = reads_end && id.offsets.end < self.tail.cursor.offset;
+            let next = OptionFuture::from(has_next.then(|| partition.find_segment(id.offsets.end)));
+            let (results, next) = join(join_all(reads), next).await;
+            let mut results = results.into_iter();
+            if let Some(mut slots) = results.next().transpose()?.flatten() {
+                // A later chunk that has failed is read again when it is the first one.
+                while let Some(Ok(Some(chunk))) = results.next()
+                    && slots.last().is_some_and(|last| last.after().offset == chunk[0].offset)
+                {
+                    slots.extend(chunk);
+                }
+                if let Some(Ok(next)) = next {
+                    self.segment = next;
+                }
                 return Ok(slots);
             }
         }
         self.segment = None;
         self.tail.read_root().await?;
         let state = if partition.blocks.is_some() { "missing or damaged in all stores" } else { "missing" };
-        if offset < self.tail.root.first { Ok(Vec::new()) } else { Err(error(state)) }
+        if offset < self.tail.root.first { Ok(Vec::new()) } else { Err(unreadable(partition, offset, state)) }
     }
+}
+
+/// Divides consecutive slots into those of one request each.
+fn chunks(mut entries: &[IndexEntry]) -> impl Iterator<Item = &[IndexEntry]> {
+    iter::from_fn(move || {
+        let start = entries.first()?.bytes.start;
+        let count = entries.partition_point(|entry| entry.bytes.end - start <= CHUNK_BYTES).max(1);
+        entries.split_off(..count)
+    })
+}
+
+/// Reads the slots of `chunk` up to a damaged one. The first of them must not end before `offset`.
+async fn read_chunk(
+    partition: &Partition,
+    id: &SegmentId,
+    chunk: &[IndexEntry],
+    offset: u64,
+) -> Result<Option<Vec<Slot>>> {
+    let offset = offset.max(chunk[0].offset);
+    let decode = |bytes| {
+        let slots = decode_slots(chunk, bytes)?;
+        let has_offset =
+            slots.first().is_some_and(|slot| (slot.offset..slot.after().offset).contains(&offset));
+        if has_offset { Ok(slots) } else { Err(unreadable(partition, offset, "damaged")) }
+    };
+    partition.read_segment(id, chunk[0].bytes.start..chunk[chunk.len() - 1].bytes.end, decode).await
+}
+
+fn unreadable(partition: &Partition, offset: u64, state: &str) -> Error {
+    damaged(format!("the segment with offset {offset} of {partition} is {state}"))
 }
 
 /// Returns the error for an offset after the cursor of `tail`, which is at the end.

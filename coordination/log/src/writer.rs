@@ -2,6 +2,7 @@
 
 mod append;
 mod appender;
+mod queue;
 mod request;
 mod round;
 mod router;
@@ -40,7 +41,8 @@ impl Log {
 /// A writer, created by [`Log::writer`] or [`Log::take_over`].
 ///
 /// It sends an append immediately if no put is in flight. Otherwise it collects the appends of all
-/// callers for the next put. Nothing is acknowledged before it is stored.
+/// callers for the next put. With concurrent callers, it waits a sixteenth of the time of a put for
+/// their next appends, at most 5 ms. Nothing is acknowledged before it is stored.
 ///
 /// Dropping the writer is safe, but interrupts its compaction. Prefer [`close`](Self::close).
 ///

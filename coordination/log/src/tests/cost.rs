@@ -12,7 +12,7 @@ use super::{
     network::{Network, Weather},
     numbers,
 };
-use crate::{Log, Message};
+use crate::{Log, Message, slot::Slot};
 
 #[tokio::test(start_paused = true)]
 async fn shared_slot_costs_a_put_and_a_get() {
@@ -44,6 +44,47 @@ async fn exclusive_slot_costs_a_put_and_eight_are_in_flight() {
     try_join_all((0..8).map(|_| writer.append(large.clone()).into_future())).await.unwrap();
     assert_eq!(network.take_requests(), "8 put");
     assert!(start.elapsed() < Duration::from_millis(100), "the simulated time of one put");
+}
+
+#[tokio::test(start_paused = true)]
+async fn owner_sends_the_next_full_slot_after_each_put() {
+    let network = Network::new(0, 1024);
+    let log = Log::create(&network.store(), "log").exclusive().await.unwrap();
+    let writer = log.take_over(0, Token::new(1)).await.unwrap();
+    let message = |number: u64| Message::new(format!("{number:0700}"));
+    network.set_weather(Weather::Slow);
+    // The round starts with a single slot.
+    let writer = &writer;
+    let append = |number: u64| async move {
+        sleep(Duration::from_millis(number.min(1))).await;
+        writer.append(message(number)).await
+    };
+    try_join_all((0..32).map(append)).await.unwrap();
+    assert_eq!(numbers(log.read_all()).await.unwrap().len(), 32);
+    // Each slot names the cursor that was confirmed when it was sent. Slot 0 is the fence.
+    let partition = &log.all_partitions(&log.settings().await.unwrap())[0];
+    for number in 9..32 {
+        let slot = Slot::decode(&partition.read_slot(number).await.unwrap().unwrap()).unwrap().unwrap();
+        assert_eq!(slot.confirmed.slot, number - 7);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn callers_that_append_again_share_each_put() {
+    let network = Network::new(0, u64::MAX);
+    let log = Log::create(&network.store(), "log").exclusive().await.unwrap();
+    let writer = &log.take_over(0, Token::new(1)).await.unwrap();
+    network.set_weather(Weather::Slow);
+    // Each caller needs a moment between its calls, and they start at different times.
+    let call = |start| async move {
+        sleep(Duration::from_millis(start)).await;
+        for _ in 0..20 {
+            writer.append(Message::new("0")).await.unwrap();
+            sleep(Duration::from_millis(1)).await;
+        }
+    };
+    join_all([0, 10, 20].map(call)).await;
+    assert_eq!(keys(log.store(), "slots/").await.len(), 1 + 21);
 }
 
 #[tokio::test(start_paused = true)]

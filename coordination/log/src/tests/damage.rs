@@ -8,12 +8,13 @@ use leasehold_core::{
     ErrorKind::{Corrupt, InvalidInput},
     Store,
 };
+use leasehold_memory::Memory;
 
 use super::{
     FOLDER, append_numbers, assert_fails, at, backup::save, keys, log_with, network::store, numbers,
 };
 use crate::{
-    Log,
+    Log, Message,
     backup::{Import, ImportStart},
     progress::Progress,
     record::Record,
@@ -53,6 +54,30 @@ async fn changed_byte_or_truncation_is_reported_with_an_offset() {
             }
         }
         store.put(&key, original).await.unwrap();
+    }
+}
+
+/// The segment has four chunks of eight slots. A reader requests the last three at the same time.
+#[tokio::test(start_paused = true)]
+async fn damage_in_a_later_chunk_skips_no_message() {
+    let store = Store::new(Memory::new());
+    let log = log_with(&store, 0).await;
+    let writer = log.writer();
+    for _ in 0..32 {
+        writer.append(Message::new(vec![0; 950 << 10])).await.unwrap();
+    }
+    log.compact().await.unwrap();
+    let key = keys(&store, "segments/").await.remove(0);
+    let original = value(&store, &key).await;
+    for first_damaged in [12, 15, 16] {
+        let mut changed = original.to_vec();
+        changed[decode_index(&original).unwrap().unwrap()[first_damaged].bytes.end as usize - 9] ^= 1;
+        store.put(&key, changed).await.unwrap();
+        let mut reader = log.read_all();
+        for offset in 0..first_damaged as u64 {
+            assert_eq!(reader.next().await.unwrap().unwrap().position, at(offset));
+        }
+        assert_fails(reader.next().await, Corrupt, &format!("offset {first_damaged} "));
     }
 }
 

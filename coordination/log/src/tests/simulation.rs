@@ -90,7 +90,9 @@ impl World {
             false => self.log.writer(),
         };
         loop {
-            let calls = (0..=self.network.below(6)).map(|_| self.append(&writer, number));
+            // Some bursts have more slots than an owner sends at the same time.
+            let most = if self.log.is_exclusive() && self.network.below(4) == 0 { 40 } else { 6 };
+            let calls = (0..=self.network.below(most)).map(|_| self.append(&writer, number));
             let results: Result<()> = join_all(calls).await.into_iter().collect();
             if self.log.is_exclusive() {
                 results?;

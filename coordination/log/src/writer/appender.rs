@@ -2,28 +2,31 @@
 
 use std::{collections::VecDeque, time::Duration};
 
-use futures_util::{FutureExt, future::join};
+use futures_util::{
+    FutureExt,
+    future::{Shared, join},
+};
 use leasehold_core::{BoxFuture, Environment, Error, ErrorKind, Result};
 use tokio::{sync::mpsc::UnboundedReceiver, task::JoinSet};
 
 use super::{
+    queue::Queue,
     request::Request,
-    round::{Pending, Round},
+    round::{MAX_PIPELINE, Pending, Round},
 };
 use crate::{
     Log,
     compaction::{Goal, SLOTS_PER_COMPACTION, compact},
-    partition::{Partition, max_body_bytes},
-    slot::{Kind, Slot},
+    partition::Partition,
     tail::Tail,
 };
 
-/// The number of slots that an owner sends at the same time.
-const MAX_PIPELINE: usize = 8;
 /// The time for which a writer pauses between its puts after it has noticed another one.
 const YIELD_FOR: Duration = Duration::from_secs(10);
 /// The longest put time that determines such a pause.
 const MAX_PUT_TIME: Duration = Duration::from_secs(1);
+/// The longest time for which a writer waits for the next calls of concurrent callers.
+const MAX_GATHER_TIME: Duration = Duration::from_millis(5);
 /// The idle time after which a shared writer catches up first. Its slot may be compacted by then.
 const STALE_AFTER: Duration = Duration::from_secs(10);
 /// The time after which a busy owner reads the root, to notice a process that waits to fence it.
@@ -34,7 +37,13 @@ pub(super) struct Ownership {
     /// The id of the writer's fence.
     pub(super) fence: u64,
     /// Completes when the writer must stop.
-    pub(super) until: BoxFuture<'static, ()>,
+    pub(super) until: Shared<BoxFuture<'static, ()>>,
+}
+
+impl Ownership {
+    fn has_ended(&self) -> bool {
+        self.until.clone().now_or_never().is_some()
+    }
 }
 
 pub(super) struct Appender {
@@ -44,7 +53,7 @@ pub(super) struct Appender {
     /// `None` before the first put, and after an error.
     tail: Option<Tail>,
     ownership: Option<Ownership>,
-    queue: VecDeque<Request>,
+    queue: Queue,
     compaction: JoinSet<()>,
     lost_races: u32,
     /// Times on the monotonic clock.
@@ -55,16 +64,16 @@ pub(super) struct Appender {
 }
 
 impl Appender {
-    pub(super) fn shared(log: &Log, partition: Partition) -> Self {
+    pub(super) fn shared(log: &Log, partition: Partition, requests: UnboundedReceiver<Request>) -> Self {
         let environment = log.store().environment().clone();
         let now = environment.clock.monotonic();
         Self {
             log: log.clone(),
+            queue: Queue::new(partition.clone(), requests),
             partition,
             environment,
             tail: None,
             ownership: None,
-            queue: VecDeque::new(),
             compaction: JoinSet::new(),
             lost_races: 0,
             last_round: now,
@@ -74,64 +83,39 @@ impl Appender {
         }
     }
 
-    pub(super) fn exclusive(log: &Log, tail: Tail, ownership: Ownership) -> Self {
+    pub(super) fn exclusive(
+        log: &Log,
+        tail: Tail,
+        ownership: Ownership,
+        requests: UnboundedReceiver<Request>,
+    ) -> Self {
         let partition = tail.partition.clone();
-        Self { tail: Some(tail), ownership: Some(ownership), ..Self::shared(log, partition) }
+        Self { tail: Some(tail), ownership: Some(ownership), ..Self::shared(log, partition, requests) }
     }
 
     /// Appends until the channel ends, or a shared partition is closed. Returns the calls that
     /// remain then, and the compaction that is running.
-    pub(super) async fn run(
-        mut self,
-        mut requests: UnboundedReceiver<Request>,
-    ) -> (Vec<Request>, JoinSet<()>) {
-        while self.ownership.is_some() || !self.tail.as_ref().is_some_and(|tail| tail.cursor.closed) {
-            if self.queue.is_empty() {
-                let Some(request) = requests.recv().await else { break };
-                self.enqueue(request);
-            }
+    pub(super) async fn run(mut self) -> (Vec<Request>, JoinSet<()>) {
+        while (self.ownership.is_some() || !self.tail.as_ref().is_some_and(|tail| tail.cursor.closed))
+            && self.queue.wait().await
+        {
             self.pause().await;
-            self.receive(&mut requests);
+            self.queue.receive();
             if let Err(error) = self.append().await {
-                self.receive(&mut requests);
-                self.queue.drain(..).for_each(|request| request.reject(&error));
+                self.queue.reject(&error);
                 self.tail = None;
-                while let Some(request) = if self.ownership.is_some() { requests.recv().await } else { None }
-                {
-                    request.reject(&stopped(&error));
+                while self.ownership.is_some() && self.queue.wait().await {
+                    self.queue.reject(&stopped(&error));
                 }
             }
         }
-        requests.close();
-        while let Some(request) = requests.recv().await {
-            self.queue.push_back(request);
-        }
-        (self.queue.into(), self.compaction)
-    }
-
-    fn receive(&mut self, requests: &mut UnboundedReceiver<Request>) {
-        while let Ok(request) = requests.try_recv() {
-            self.enqueue(request);
-        }
-    }
-
-    fn enqueue(&mut self, request: Request) {
-        let is_other = |number: &u32| *number != self.partition.position(0).partition;
-        match request.partition.filter(is_other) {
-            Some(number) => request.reject(&Error::invalid_input(format!(
-                "this writer owns {}; take over partition {number} to append there",
-                self.partition
-            ))),
-            None => self.queue.push_back(request),
-        }
+        (self.queue.close().await, self.compaction)
     }
 
     /// Waits for other writers, and for more calls if the first one lingers.
     async fn pause(&mut self) {
-        let is_full =
-            self.queue.iter().map(|it| it.body.len()).sum::<usize>() >= max_body_bytes(self.log.store());
-        let linger =
-            self.queue.front().filter(|_| self.lost_races == 0 && !is_full).map(|first| first.linger);
+        let lingers = self.lost_races == 0 && !self.queue.is_full();
+        let linger = self.queue.calls.front().filter(|_| lingers).map(|first| first.linger);
         let clock = &self.environment.clock;
         let delay = self.next_put.saturating_sub(clock.monotonic()).max(linger.unwrap_or_default());
         if !delay.is_zero() {
@@ -147,6 +131,8 @@ impl Appender {
         if let Some(last) = pending.back().map(|last| last.slot.number) {
             let first = tail.cursor.slot;
             if self.send(&mut tail, pending).await? {
+                // An owner can have added slots to its round.
+                let last = if self.ownership.is_some() { tail.cursor.slot - 1 } else { last };
                 self.compact_if_due(&tail, first, last);
             }
         }
@@ -162,7 +148,7 @@ impl Appender {
         let is_stale = now.saturating_sub(self.last_round) >= STALE_AFTER && self.ownership.is_none();
         let has_yielded = now < self.yields_until && self.lost_races == 0;
         let expects_other =
-            self.queue.front().and_then(|first| first.at).is_some_and(|at| at != tail.cursor.offset);
+            self.queue.calls.front().and_then(|first| first.at).is_some_and(|at| at != tail.cursor.offset);
         if is_stale || has_yielded || expects_other {
             let last = tail.cursor.last;
             tail.catch_up().await?;
@@ -173,13 +159,13 @@ impl Appender {
         Ok(tail)
     }
 
-    fn check_ownership(&mut self, tail: &Tail) -> Result<()> {
-        let Some(ownership) = &mut self.ownership else { return Ok(()) };
+    fn check_ownership(&self, tail: &Tail) -> Result<()> {
+        let Some(ownership) = &self.ownership else { return Ok(()) };
         let reason = if tail.cursor.closed {
             "the log was resized or deleted".to_owned()
         } else if tail.cursor.owner != ownership.fence {
             format!("a writer with token {} has taken over", tail.cursor.token)
-        } else if (&mut ownership.until).now_or_never().is_some() {
+        } else if ownership.has_ended() {
             "its lease has ended".to_owned()
         } else {
             return Ok(());
@@ -193,26 +179,14 @@ impl Appender {
     /// another offset.
     fn fill_slots(&mut self, tail: &Tail) -> VecDeque<Pending> {
         let (mut pending, mut cursor) = (VecDeque::new(), tail.cursor);
-        let max_bytes = max_body_bytes(self.log.store());
-        while pending.len() < if self.ownership.is_some() { MAX_PIPELINE } else { 1 } {
-            let (mut requests, mut bytes, mut count) = (Vec::new(), 0, 0);
-            while let Some(request) = self.queue.pop_front_if(|next| {
-                bytes + next.body.len() <= max_bytes
-                    && next.at.is_none_or(|at| at == cursor.offset + u64::from(count))
-            }) {
-                (bytes, count) = (bytes + request.body.len(), count + request.count);
-                requests.push(request);
-            }
-            if requests.is_empty() {
-                break;
-            }
-            let bodies: Vec<_> = requests.iter().map(|request| request.body.clone()).collect();
-            let slot = Slot::new(Kind::Messages(count), cursor, tail.cursor, &bodies, &self.environment);
-            cursor = slot.after();
-            pending.push_back(Pending { slot, requests, may_exist: false });
+        while pending.len() < if self.ownership.is_some() { MAX_PIPELINE } else { 1 }
+            && let Some(next) = self.queue.take_slot(cursor, tail.cursor)
+        {
+            cursor = next.slot.after();
+            pending.push_back(next);
         }
         // Only the cursor is certain. The offset of a later call depends on who wins the race.
-        if let Some(request) = self.queue.pop_front_if(|_| pending.is_empty()) {
+        if let Some(request) = self.queue.calls.pop_front_if(|_| pending.is_empty()) {
             let (partition, end, at) = (&self.partition, cursor.offset, request.at.unwrap_or_default());
             request.reject(&Error::conflict(format!(
                 "the next offset of {partition} is {end}, not {at}; read the log and decide again"
@@ -228,7 +202,16 @@ impl Appender {
         let reads_root = is_owner && start.saturating_sub(self.last_root_read) >= ROOT_INTERVAL;
         let partition = &self.partition;
         let root = async { if reads_root { partition.read_root().await.ok() } else { None } };
-        let (result, root) = join(Round { tail: &mut *tail, pending, is_owner }.run(), root).await;
+        let calls: usize = pending.iter().map(|pending| pending.requests.len()).sum();
+        // The round must end for the next read of the root, and for a process that waits.
+        let (queue, clock) = (&mut self.queue, &self.environment.clock);
+        let ownership = self.ownership.as_ref().filter(|_| start >= self.yields_until);
+        let refill = &mut |cursor, confirmed| {
+            ownership.filter(|it| clock.monotonic() < start + ROOT_INTERVAL && !it.has_ended())?;
+            queue.receive();
+            queue.is_full().then(|| queue.take_slot(cursor, confirmed))?
+        };
+        let (result, root) = join(Round { tail: &mut *tail, pending, is_owner, refill }.run(), root).await;
         let ((lost, put_time), now) = (result?, self.environment.clock.monotonic());
         if let Some((root, _)) = root {
             tail.root.contention = tail.root.contention.max(root.contention);
@@ -241,9 +224,16 @@ impl Appender {
         if has_won && now < self.yields_until {
             let put_time = put_time.min(MAX_PUT_TIME);
             self.next_put = now + self.environment.jitter(put_time * 3);
+        } else if has_won {
+            self.queue.receive();
+            // Callers often append again at once. Without a pause they would miss the next put, so
+            // each of their calls would take two.
+            if calls + self.queue.calls.len() > 1 && !self.queue.is_full() {
+                self.next_put = now + (put_time / 16).min(MAX_GATHER_TIME);
+            }
         }
         self.lost_races = if has_won { 0 } else { self.lost_races + 1 };
-        lost.into_iter().rev().for_each(|request| self.queue.push_front(request));
+        lost.into_iter().rev().for_each(|request| self.queue.calls.push_front(request));
         tail.report_lost_races(self.lost_races).await?;
         Ok(has_won)
     }

@@ -10,11 +10,15 @@ use leasehold_core::{Error, ErrorKind, Result};
 
 use super::request::Request;
 use crate::{
+    cursor::Cursor,
     partition::Partition,
     retry::Retries,
     slot::Slot,
     tail::{Step, Tail},
 };
+
+/// The number of slots that an owner sends at the same time.
+pub(super) const MAX_PIPELINE: usize = 8;
 
 /// A slot that is not acknowledged, with the calls whose messages it has.
 #[derive(Debug)]
@@ -26,12 +30,14 @@ pub(super) struct Pending {
 }
 
 /// Consecutive slots that are sent at the same time. The first one is at the cursor.
-#[derive(Debug)]
 pub(super) struct Round<'a> {
     pub(super) tail: &'a mut Tail,
     pub(super) pending: VecDeque<Pending>,
     /// Whether the writer is the owner of an exclusive partition, as far as it knows.
     pub(super) is_owner: bool,
+    /// Returns one more slot, if the round may continue. It receives the cursor after the pending
+    /// slots, and the confirmed one.
+    pub(super) refill: &'a mut (dyn FnMut(Cursor, Cursor) -> Option<Pending> + Send),
 }
 
 impl Round<'_> {
@@ -93,8 +99,16 @@ impl Round<'_> {
             // A put also succeeds if compaction has deleted the key. An owner's cannot: it would
             // have conflicted with a fence or a void slot before.
             if result.is_ok() && in_doubt == 0 && (self.is_owner || !self.tail.is_compacted().await?) {
+                let mut end = self.pending[self.pending.len() - 1].slot.after();
                 self.tail.cursor = self.pending[0].slot.after();
                 self.acknowledge();
+                while self.pending.len() < MAX_PIPELINE
+                    && let Some(next) = (self.refill)(end, self.tail.cursor)
+                {
+                    end = next.slot.after();
+                    puts.push_back(put(&next));
+                    self.pending.push_back(next);
+                }
             } else {
                 in_doubt += 1;
                 failure = failure.or(result.err());
@@ -127,7 +141,7 @@ impl Round<'_> {
     }
 
     /// Returns whether the first pending slot is valid and below the floor.
-    async fn is_first_in_segment(&self) -> Result<bool> {
+    async fn is_first_in_segment(&mut self) -> Result<bool> {
         let (partition, floor) = (&self.tail.partition, self.tail.root.floor);
         let Some(Pending { slot, may_exist, .. }) = self.pending.front() else { return Ok(false) };
         if slot.number >= floor.slot || slot.after().offset > floor.offset {

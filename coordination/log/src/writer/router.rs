@@ -80,7 +80,7 @@ impl Router {
             let sender = senders.entry(number).or_insert_with(|| {
                 let (sender, receiver) = mpsc::unbounded_channel();
                 let partition = self.log.partition(generation.number, number);
-                appenders.spawn(Appender::shared(&self.log, partition).run(receiver));
+                appenders.spawn(Appender::shared(&self.log, partition, receiver).run());
                 sender
             });
             remaining.extend(sender.send(request).err().map(|closed| closed.0));

@@ -71,11 +71,13 @@ impl TakeOver {
                 break tail;
             }
         };
-        let ownership = Ownership { fence: tail.cursor.owner, until };
-        let appender = Appender::exclusive(&log, tail, ownership);
-        Ok(Writer::spawn(&log, |requests| async move {
-            let (_, mut compaction) = appender.run(requests).await;
-            compaction.join_next().await;
+        let ownership = Ownership { fence: tail.cursor.owner, until: until.shared() };
+        Ok(Writer::spawn(&log, |requests| {
+            let appender = Appender::exclusive(&log, tail, ownership, requests);
+            async move {
+                let (_, mut compaction) = appender.run().await;
+                compaction.join_next().await;
+            }
         }))
     }
 }
