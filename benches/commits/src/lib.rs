@@ -28,6 +28,8 @@ impl Bucket {
     pub async fn start() -> Self {
         let server = ServerProcess::start("s3").expect("the server starts");
         let bucket = S3::bucket("bucket").region("us-east-1").endpoint(&server.address);
+        // GlassDB needs this, and the server has it.
+        let bucket = bucket.conditional_delete(true);
         let direct = Store::new(bucket.access_key("access", "secret").await.expect("the bucket opens"));
         Self { delayed: direct.clone().layer(Delay.into_layer()), direct, _server: server }
     }
