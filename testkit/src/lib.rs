@@ -5,6 +5,8 @@
 
 #![expect(clippy::unwrap_used, reason = "a tool fails its test by panicking")]
 
+#[cfg(feature = "captured-log")]
+mod captured_log;
 #[cfg(feature = "coordinators")]
 pub mod coordinators;
 #[cfg(feature = "etcd")]
@@ -27,6 +29,8 @@ mod text;
 mod wait;
 mod wall_clock;
 
+#[cfg(feature = "captured-log")]
+pub use captured_log::CapturedLog;
 pub use hooks::{Hooked, Hooks};
 pub use mounted::Mounted;
 pub use skip::skip;

@@ -33,7 +33,11 @@ static RECEIVERS: Mutex<Vec<mpsc::UnboundedSender<Fields>>> = Mutex::new(Vec::ne
 /// Returns all further warnings, including those of other tests.
 fn warnings() -> mpsc::UnboundedReceiver<Fields> {
     static SUBSCRIBE: Once = Once::new();
-    SUBSCRIBE.call_once(|| tracing::subscriber::set_global_default(Warnings).unwrap());
+    SUBSCRIBE.call_once(|| {
+        tracing::subscriber::set_global_default(Warnings).unwrap();
+        // An event that another test has reached during that call would stay disabled.
+        tracing::callsite::rebuild_interest_cache();
+    });
     let (sender, receiver) = mpsc::unbounded_channel();
     RECEIVERS.lock().push(sender);
     receiver

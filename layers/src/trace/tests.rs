@@ -1,43 +1,18 @@
-use std::{io, sync::Arc};
-
 use leasehold_core::Store;
 use leasehold_memory::Memory;
-use parking_lot::Mutex;
-use tracing_subscriber::fmt::format::FmtSpan;
+use leasehold_testkit::CapturedLog;
 
 use super::*;
 
-#[derive(Clone, Default)]
-struct LogBuffer(Arc<Mutex<Vec<u8>>>);
-
-impl io::Write for LogBuffer {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.lock().extend_from_slice(bytes);
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
 /// Runs a few calls and returns what a subscriber logs about them.
 async fn logged_spans(trace: Trace) -> Vec<String> {
-    let log = LogBuffer::default();
-    let writer = log.clone();
-    let subscriber = tracing_subscriber::fmt()
-        .with_max_level(tracing::Level::DEBUG)
-        .with_span_events(FmtSpan::CLOSE)
-        .with_ansi(false)
-        .with_writer(move || writer.clone())
-        .finish();
-    let _guard = tracing::subscriber::set_default(subscriber);
+    let log = CapturedLog::start(tracing::Level::DEBUG);
     let store = Store::new(Memory::new()).layer(trace);
     store.put("users/7", "secret value").await.unwrap();
     store.put("users/7", "secret value").if_absent().await.unwrap_err();
     store.list("").await.unwrap();
     assert!(store.put_many([("a", "secret value"), ("b", "secret value")]).await.iter().all(Result::is_ok));
-    String::from_utf8(log.0.lock().clone()).unwrap().lines().map(str::to_owned).collect()
+    log.text().lines().map(str::to_owned).collect()
 }
 
 #[tokio::test]

@@ -99,28 +99,12 @@ pub(super) fn remove(parent: &OwnedFd, name: &str) {
 
 #[cfg(test)]
 mod tests {
-    use std::{
-        fs::File,
-        io::Write,
-        path::Path,
-        sync::{Arc, Mutex},
-    };
+    use std::{fs::File, path::Path};
+
+    use leasehold_testkit::CapturedLog;
 
     use super::*;
     use crate::staging::StagingDir;
-
-    #[derive(Clone, Default)]
-    struct LogBuffer(Arc<Mutex<Vec<u8>>>);
-
-    impl Write for LogBuffer {
-        fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-            self.0.lock().unwrap().write(bytes)
-        }
-
-        fn flush(&mut self) -> std::io::Result<()> {
-            Ok(())
-        }
-    }
 
     #[test]
     fn staging_directory_of_dead_process_is_removed_and_logged() {
@@ -130,18 +114,11 @@ mod tests {
         std::fs::write(stage.join("dead.lock"), "").unwrap();
         std::fs::write(stage.join("dead/0"), "half a value").unwrap();
 
-        let log = LogBuffer::default();
-        let writer = log.clone();
-        let subscriber = tracing_subscriber::fmt()
-            .with_max_level(tracing::Level::DEBUG)
-            .with_writer(move || writer.clone())
-            .finish();
+        let log = CapturedLog::start(tracing::Level::DEBUG);
         let root = Root::open(Path::new(directory.path()), false).unwrap();
-        let _staging_dir = tracing::subscriber::with_default(subscriber, || {
-            StagingDir::create(&root, &Environment::default()).unwrap()
-        });
+        let _staging_dir = StagingDir::create(&root, &Environment::default()).unwrap();
         assert!(!stage.join("dead").exists() && !stage.join("dead.lock").exists());
-        let log = String::from_utf8(log.0.lock().unwrap().clone()).unwrap();
+        let log = log.text();
         assert!(log.contains("staging directory") && log.contains("dead"), "{log}");
     }
 
