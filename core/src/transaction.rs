@@ -11,9 +11,9 @@ use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 
 pub(crate) use access_set::AccessSet;
-use access_set::{MAX_BYTES, ReadValue, too_large};
+use access_set::{Index, MAX_BYTES, ReadValue, too_large};
 
-use crate::{Error, IntoBody, IntoKey, Json, Key, Object, Result, Store};
+use crate::{Error, IntoBody, IntoKey, Json, Object, Result, Store};
 
 /// The reads and writes of one attempt of [`Store::transaction`]. Clones share the attempt.
 ///
@@ -31,9 +31,13 @@ use crate::{Error, IntoBody, IntoKey, Json, Key, Object, Result, Store};
 /// error.
 #[derive(Clone)]
 pub struct Transaction {
+    shared: Arc<Shared>,
+}
+
+struct Shared {
     store: Store,
     /// `None` after the attempt has ended.
-    attempt: Arc<Mutex<Option<Attempt>>>,
+    attempt: Mutex<Option<Attempt>>,
 }
 
 #[derive(Default)]
@@ -60,19 +64,19 @@ impl Transaction {
         &self,
         keys: impl IntoIterator<Item = K>,
     ) -> Result<Vec<Option<Bytes>>> {
-        let keys = keys.into_iter().map(|key| self.add(key)).collect::<Result<Vec<_>>>()?;
-        let unknown = self.access(|accesses| Ok(accesses.unknown(&keys)))?;
-        let objects = match &unknown[..] {
+        let indexes = keys.into_iter().map(|key| self.add(key)).collect::<Result<Vec<_>>>()?;
+        let (unknown, keys) = self.access(|accesses| Ok(accesses.unknown(&indexes)))?;
+        let objects = match &keys[..] {
             [] => Vec::new(),
             // In a database, a batch costs more than a single read.
-            [key] => vec![self.store.get(key).await],
-            _ => self.store.get_many(unknown.clone()).await,
+            [key] => vec![self.shared.store.get(key).await],
+            _ => self.shared.store.get_many(keys).await,
         };
-        for (key, object) in unknown.iter().zip(objects) {
-            let value = receive(object).await.map_err(|error| error.with_context("transaction", key));
-            self.access(|accesses| accesses.record_read(key, value?))?;
+        for (index, object) in unknown.into_iter().zip(objects) {
+            let value = receive(object).await;
+            self.access(|accesses| accesses.record_read(index, value))?;
         }
-        self.access(|accesses| Ok(keys.iter().map(|key| accesses.value(key)).collect()))
+        self.access(|accesses| Ok(indexes.iter().map(|index| accesses.value(*index)).collect()))
     }
 
     /// Reads a value that is stored as JSON. Returns `None` if the key does not exist.
@@ -81,7 +85,8 @@ impl Transaction {
     /// Returns [`Corrupt`](crate::ErrorKind::Corrupt) if the value is not JSON that fits `T`. The
     /// transaction can still commit then. Otherwise as for [`get`](Self::get).
     pub async fn get_json<T: DeserializeOwned>(&self, key: impl IntoKey + Send) -> Result<Option<T>> {
-        let key = self.add(key)?;
+        let key = key.into_key();
+        let key = self.access(|_| key)?;
         let value = self.get(&key).await?.map(|bytes| Json::from_bytes(&bytes)).transpose();
         value.map_err(|error| error.with_context("transaction", &key))
     }
@@ -94,11 +99,9 @@ impl Transaction {
     /// Returns [`InvalidInput`](crate::ErrorKind::InvalidInput) if `value` is a stream or cannot be
     /// serialized, and the errors of [`Transaction`].
     pub fn put(&self, key: impl IntoKey, value: impl IntoBody) -> Result<()> {
-        let key = self.add(key)?;
         let is_stream = |_| Error::invalid_input("a transaction cannot write a stream; pass its bytes");
         let bytes = value.into_body().and_then(|body| body.try_into_bytes().map_err(is_stream));
-        let bytes = bytes.map_err(|error| error.with_context("transaction", &key));
-        self.access(|accesses| accesses.record_write(&key, Some(bytes?)))
+        self.write(key, bytes.map(Some))
     }
 
     /// Writes a value as JSON at the commit.
@@ -114,12 +117,13 @@ impl Transaction {
     /// # Errors
     /// The errors of [`Transaction`].
     pub fn delete(&self, key: impl IntoKey) -> Result<()> {
-        let key = self.add(key)?;
-        self.access(|accesses| accesses.record_write(&key, None))
+        self.write(key, Ok(None))
     }
 
     pub(crate) fn begin(store: &Store) -> Self {
-        Self { store: store.clone(), attempt: Arc::new(Mutex::new(Some(Attempt::default()))) }
+        Self {
+            shared: Arc::new(Shared { store: store.clone(), attempt: Mutex::new(Some(Attempt::default())) }),
+        }
     }
 
     /// Ends the attempt, also for all clones.
@@ -127,9 +131,14 @@ impl Transaction {
         self.attempt().take().expect("only the creator ends an attempt")
     }
 
-    fn add(&self, key: impl IntoKey) -> Result<Key> {
+    fn add(&self, key: impl IntoKey) -> Result<Index> {
         let key = key.into_key();
         self.access(|accesses| accesses.add(key?))
+    }
+
+    fn write(&self, key: impl IntoKey, value: Result<Option<Bytes>>) -> Result<()> {
+        let key = key.into_key();
+        self.access(|accesses| accesses.add(key?).and_then(|index| accesses.record_write(index, value)))
     }
 
     /// Calls `step`, and remembers its error.
@@ -144,13 +153,13 @@ impl Transaction {
     }
 
     fn attempt(&self) -> MutexGuard<'_, Option<Attempt>> {
-        self.attempt.lock().expect("no code of the caller runs under the lock")
+        self.shared.attempt.lock().expect("no code of the caller runs under the lock")
     }
 }
 
 impl fmt::Debug for Transaction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Transaction({})", self.store)
+        write!(f, "Transaction({})", self.shared.store)
     }
 }
 

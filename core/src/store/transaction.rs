@@ -113,7 +113,7 @@ impl Store {
     async fn all_or_conflict(&self, operations: Vec<Operation>) -> Result<Option<Vec<Outcome>>> {
         let count = operations.len();
         let has_writes = operations.iter().any(|operation| !matches!(operation, Operation::Get(..)));
-        let (mut outcomes, mut errors) = (Vec::new(), Vec::new());
+        let (mut outcomes, mut errors) = (Vec::with_capacity(count), Vec::new());
         for result in self.batch(operations, BatchOptions::atomic()).await {
             match result {
                 Ok(outcome) => outcomes.push(outcome),

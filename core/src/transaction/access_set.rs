@@ -1,7 +1,5 @@
 //! The keys that a transaction has read and written, and the batch that commits them.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use bytes::Bytes;
 
 use crate::{
@@ -15,13 +13,19 @@ const MAX_KEYS: usize = 100;
 /// The size of all values of a transaction, in bytes.
 pub(super) const MAX_BYTES: usize = 4 << 20;
 
-/// The keys that a transaction has read and written.
+/// The keys that a transaction has read and written, in the order of their first use.
+///
+/// A transaction has few keys, and often only two or three. A map would cost more than it saves.
 #[derive(Default)]
-pub(crate) struct AccessSet(BTreeMap<Key, Access>);
+pub(crate) struct AccessSet(Vec<Access>);
 
-/// The accesses to one key. In both fields, `Some(None)` stands for a key without a value.
-#[derive(Default)]
+/// The position of a key in its [`AccessSet`].
+#[derive(Clone, Copy, PartialEq)]
+pub(super) struct Index(usize);
+
+/// The accesses to one key. `Some(None)` stands for a key without a value.
 struct Access {
+    key: Key,
     read: Option<Option<ReadValue>>,
     written: Option<Option<Bytes>>,
 }
@@ -35,12 +39,12 @@ pub(super) struct ReadValue {
 impl AccessSet {
     /// Returns `true` if the transaction has put or deleted a key.
     pub(crate) fn has_writes(&self) -> bool {
-        self.0.values().any(|access| access.written.is_some())
+        self.0.iter().any(|access| access.written.is_some())
     }
 
     /// Returns each key that was read, with its version or `None` if it was missing.
     pub(crate) fn reads(&self) -> Vec<(&Key, Option<&Version>)> {
-        let reads = self.0.iter().filter_map(|(key, access)| Some((key, access.read.as_ref()?)));
+        let reads = self.0.iter().filter_map(|access| Some((&access.key, access.read.as_ref()?)));
         reads.map(|(key, value)| (key, value.as_ref().map(|value| &value.metadata.version))).collect()
     }
 
@@ -50,10 +54,11 @@ impl AccessSet {
     /// unchanged. Otherwise two transactions could each change what the other one has read.
     pub(crate) fn into_commit(self) -> Vec<Operation> {
         let mut operations = Vec::with_capacity(self.0.len());
-        for (key, access) in self.0 {
+        for access in self.0 {
+            let (value, key) = (access.value(), access.key);
             let put = |bytes: Bytes, options| Operation::Put(key.clone(), bytes.into(), options);
             let delete = |options| Operation::Delete(key.clone(), options);
-            match (access.value(), access.read) {
+            match (value, access.read) {
                 (Some(bytes), Some(Some(ReadValue { metadata, .. }))) => {
                     let options = PutOptions::from(Precondition::Matches(metadata.version));
                     operations.push(put(bytes, options.attributes(metadata.attributes)));
@@ -77,46 +82,57 @@ impl AccessSet {
     }
 
     /// Adds a key before it is read or written.
-    pub(super) fn add(&mut self, key: Key) -> Result<Key> {
+    pub(super) fn add(&mut self, key: Key) -> Result<Index> {
+        if let Some(index) = self.0.iter().position(|access| access.key == key) {
+            return Ok(Index(index));
+        }
         let problem = if InternalFolder::of(&key).is_some() {
             // Even a read would write the key, and so disturb the holder of a lease.
             "Leasehold keeps its own state in this key; use another key".to_owned()
-        } else if self.0.len() == MAX_KEYS && !self.0.contains_key(&key) {
+        } else if self.0.len() == MAX_KEYS {
             format!("a transaction has at most {MAX_KEYS} keys; nothing was written, use fewer keys")
         } else {
-            self.0.entry(key.clone()).or_default();
-            return Ok(key);
+            self.0.push(Access { key, read: None, written: None });
+            return Ok(Index(self.0.len() - 1));
         };
         Err(Error::invalid_input(problem).with_context("transaction", &key))
     }
 
-    /// Returns those of `keys` that were neither read nor written, each of them once.
-    pub(super) fn unknown(&self, keys: &[Key]) -> Vec<Key> {
-        let is_unknown = |key: &&Key| matches!(self.0[*key], Access { read: None, written: None });
-        keys.iter().filter(is_unknown).collect::<BTreeSet<_>>().into_iter().cloned().collect()
+    /// Returns the keys among `indexes` that were neither read nor written, each of them once.
+    pub(super) fn unknown(&self, indexes: &[Index]) -> (Vec<Index>, Vec<Key>) {
+        let accesses = self.0.iter().enumerate().map(|(index, access)| (Index(index), access));
+        accesses
+            .filter(|(index, access)| {
+                access.read.is_none() && access.written.is_none() && indexes.contains(index)
+            })
+            .map(|(index, access)| (index, access.key.clone()))
+            .collect()
     }
 
     /// Returns the value that a key has in the transaction.
-    pub(super) fn value(&self, key: &Key) -> Option<Bytes> {
-        self.0[key].value()
+    pub(super) fn value(&self, index: Index) -> Option<Bytes> {
+        self.0[index.0].value()
     }
 
-    pub(super) fn record_read(&mut self, key: &Key, value: Option<ReadValue>) -> Result<()> {
+    /// Records the result of a read. Returns its error with the key.
+    pub(super) fn record_read(&mut self, index: Index, value: Result<Option<ReadValue>>) -> Result<()> {
         // If two reads of a key overlap, the caller may already have used the first result.
-        self.0.entry(key.clone()).or_default().read.get_or_insert(value);
-        self.check_size(key)
+        let recorded = value.map(|value| _ = self.0[index.0].read.get_or_insert(value));
+        self.check(index, recorded)
     }
 
-    pub(super) fn record_write(&mut self, key: &Key, value: Option<Bytes>) -> Result<()> {
-        self.0.entry(key.clone()).or_default().written = Some(value);
-        self.check_size(key)
+    /// Records a put, or a delete for `None`. Returns the error of `value` with the key.
+    pub(super) fn record_write(&mut self, index: Index, value: Result<Option<Bytes>>) -> Result<()> {
+        let recorded = value.map(|value| self.0[index.0].written = Some(value));
+        self.check(index, recorded)
     }
 
-    fn check_size(&self, key: &Key) -> Result<()> {
-        match self.0.values().map(Access::size).sum::<usize>() {
+    fn check(&self, index: Index, recorded: Result<()>) -> Result<()> {
+        let checked = recorded.and_then(|()| match self.0.iter().map(Access::size).sum::<usize>() {
             ..=MAX_BYTES => Ok(()),
-            _ => Err(too_large().with_context("transaction", key)),
-        }
+            _ => Err(too_large()),
+        });
+        checked.map_err(|error| error.with_context("transaction", &self.0[index.0].key))
     }
 }
 
