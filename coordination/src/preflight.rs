@@ -96,8 +96,8 @@ async fn check(store: &Store) -> Result<()> {
         if !capabilities.supports(capability) {
             let message = match capabilities.weakened_by(capability) {
                 Some(layer) => format!(
-                    "coordination needs a store that is {capability}, and the layer {layer} removes that \
-                     capability; use the store without this layer"
+                    "coordination needs a store that is {capability}, and {layer} removes that capability; \
+                     use the store below it"
                 ),
                 None => format!(
                     "coordination needs a store that is {capability}, and this store does not claim to be; \
