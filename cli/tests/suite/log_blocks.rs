@@ -136,6 +136,20 @@ fn migrated_or_mirrored_log_deletes_blocks_only_after_adoption() {
 }
 
 #[test]
+fn deletion_in_a_copied_directory_keeps_the_blocks() {
+    let stores = Stores::with_log("--block-store a");
+    run(Command::new("cp").args(["-a", "home", "copy"]).current_dir(&stores.0)).expect(0);
+    stores.assert_whole("copy");
+    for command in ["trim jobs --before 2", "delete jobs"] {
+        stores.run(&format!("--store copy log {command} --force")).expect_error(2, "another copy");
+    }
+    stores.assert_whole("home");
+    // A directory that was renamed is still the original.
+    stores.rename("home", "moved");
+    stores.run("--store moved log delete jobs --force").expect(0);
+}
+
+#[test]
 fn mistyped_secret_or_unencrypted_address_creates_no_log() {
     let stores = Stores::new();
     let create = |address: &str| stores.run(&format!("log create jobs --block-store {address}"));

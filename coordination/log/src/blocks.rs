@@ -9,14 +9,12 @@
 mod deletion;
 mod layout;
 mod opener;
+mod origin;
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, future::select, stream::FuturesUnordered};
-use leasehold_core::{
-    Bytes, Error, ErrorKind, Result, Store,
-    safety::{Gate, GateOptions},
-};
+use leasehold_core::{Bytes, Error, ErrorKind, Result, Store, safety::GateOptions};
 
 pub use layout::{BlockStores, Placement};
 pub(crate) use layout::{Layout, Member};
@@ -86,7 +84,7 @@ impl Blocks {
         };
         let store = retry(&self.home, write).await?;
         // This makes all earlier copies of the home old, so that they cannot delete the block.
-        match Gate::open(&self.home, &store, &self.gate_name(), GateOptions::default()).await {
+        match self.gate_of_original(&store, GateOptions::default()).await {
             Ok(_) => {}
             // The gate accepts another copy of the home, which must not delete the block either.
             Err(error) if error.kind() == ErrorKind::InvalidInput => {

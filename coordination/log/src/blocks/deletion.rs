@@ -41,14 +41,17 @@ impl Blocks {
         Ok(())
     }
 
-    /// Makes the home the only store that may delete these blocks in `member`.
-    pub(crate) async fn adopt(&self, member: &Member) -> Result<()> {
-        let adopt = || async {
-            let store = self.opener.connect(member).await?;
-            Gate::replace_decider(&self.home, &store, &self.gate_name(), GateOptions::default()).await?;
-            store.delete(self.fork_key()).await.and(store.flush().await)
-        };
-        retry(&self.home, adopt).await
+    /// Makes the home the only store that may delete these blocks.
+    pub(crate) async fn adopt(&self) -> Result<()> {
+        for member in &self.layout().await?.stores {
+            let adopt = || async {
+                let store = self.opener.connect(member).await?;
+                Gate::replace_decider(&self.home, &store, &self.gate_name(), GateOptions::default()).await?;
+                store.delete(self.fork_key()).await.and(store.flush().await)
+            };
+            retry(&self.home, adopt).await?;
+        }
+        retry(&self.home, || self.record_origin()).await
     }
 
     async fn open_gate(&self, member: &Member, dry_run: bool) -> Result<Gate> {
@@ -57,22 +60,27 @@ impl Blocks {
     }
 
     pub(crate) async fn gate(&self, store: &Store, dry_run: bool) -> Result<Gate> {
-        let options = GateOptions { dry_run, ..GateOptions::default() };
-        let gate = Gate::open(&self.home, store, &self.gate_name(), options).await;
-        let gate = gate.map_err(|error| match error.kind() {
+        // After a fork, the gate may accept the copy, so its error could recommend the wrong one.
+        if store.head(self.fork_key()).await?.is_some() {
+            return Err(Error::invalid_input(
+                "another copy of this log has written blocks, too; run `leasehold log repair NAME --adopt` in \
+                 the copy that stays, if the other one is never used again",
+            ));
+        }
+        let gate = self.gate_of_original(store, GateOptions { dry_run, ..GateOptions::default() }).await;
+        gate.map_err(|error| match error.kind() {
             ErrorKind::InvalidInput => Error::invalid_input(
                 "the blocks belong to another copy of this log; use that one, or run `leasehold log repair \
                  NAME --adopt` if it is never used again",
             )
             .with_source(error),
             _ => error,
-        })?;
-        match store.head(self.fork_key()).await? {
-            None => Ok(gate),
-            Some(_) => Err(Error::invalid_input(
-                "another copy of this log has written blocks, too; if it is never used again, run `leasehold \
-                 log repair NAME --adopt` here",
-            )),
-        }
+        })
+    }
+
+    /// Opens a gate. Fails with `InvalidInput` if the home is a copy, or another copy is newer.
+    pub(super) async fn gate_of_original(&self, store: &Store, options: GateOptions) -> Result<Gate> {
+        self.check_origin().await?;
+        Gate::open(&self.home, store, &self.gate_name(), options).await
     }
 }

@@ -100,11 +100,7 @@ impl Log {
     /// fail in both until one calls this.
     pub async fn adopt_blocks(&self) -> Result<()> {
         self.check_store().await?;
-        let blocks = self.require_blocks()?;
-        for member in &blocks.layout().await?.stores {
-            blocks.adopt(member).await?;
-        }
-        Ok(())
+        self.require_blocks()?.adopt().await
     }
 
     fn require_blocks(&self) -> Result<&Blocks> {

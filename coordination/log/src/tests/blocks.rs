@@ -59,9 +59,18 @@ impl Site {
         self.log().await.compact().await.unwrap();
     }
 
-    /// Returns a copy of the store of the log, with the same block stores.
-    async fn copy_home(&self) -> Self {
+    /// Returns a copy of the store of the log, with new versions and the same block stores.
+    async fn copy_values_of_home(&self) -> Self {
         Self { home: copy(&self.home, store(10)).await, mounted: self.mounted.clone() }
+    }
+
+    /// Returns a copy that only the gates can recognise, as that of a database or a disk.
+    async fn copy_home(&self) -> Self {
+        let clone = self.copy_values_of_home().await;
+        for key in block_keys(&clone.home).await {
+            clone.home.delete(key).await.unwrap();
+        }
+        clone
     }
 
     async fn assert_cannot_delete(&self) {
@@ -245,6 +254,18 @@ async fn old_copy_of_the_home_deletes_blocks_only_after_adoption() {
     clone.log().await.trim(at(2)).await.unwrap();
 }
 
+#[tokio::test(start_paused = true)]
+async fn copy_of_an_idle_home_deletes_blocks_only_after_adoption() {
+    let site = Site::with_log(BlockStores::new(["a"]), 2).await;
+    let clone = site.copy_values_of_home().await;
+    clone.assert_cannot_delete().await;
+    site.assert_has(0..4).await;
+    site.log().await.check_removal().await.unwrap();
+    clone.log().await.adopt_blocks().await.unwrap();
+    site.assert_cannot_delete().await;
+    clone.log().await.trim(at(2)).await.unwrap();
+}
+
 /// The gate accepts the home that writes first, which need not be the original.
 #[tokio::test(start_paused = true)]
 async fn two_homes_that_write_blocks_delete_none() {
@@ -254,8 +275,10 @@ async fn two_homes_that_write_blocks_delete_none() {
     clone.write_block(7..9).await;
     site.write_block(2..4).await;
     assert!(block_keys(&site.store("a")).await.last().unwrap().ends_with("/forked"));
-    clone.assert_cannot_delete().await;
-    site.assert_cannot_delete().await;
+    for copy in [&clone, &site] {
+        copy.assert_cannot_delete().await;
+        assert_fails(copy.log().await.check_removal().await, InvalidInput, "the copy that stays");
+    }
     assert_eq!(numbers(clone.log().await.read_all()).await.unwrap(), [0, 1, 7, 8]);
     site.assert_has(0..4).await;
 
