@@ -137,7 +137,7 @@ impl StagedFile {
         Ok(staged)
     }
 
-    /// Appends `bytes` to the file.
+    /// Appends `bytes` to the file. After an error, the file is empty and must be dropped.
     pub(crate) fn write(&mut self, mut bytes: &[u8]) -> Result<()> {
         while !bytes.is_empty() {
             match rustix::io::write(&self.file, bytes) {
@@ -146,7 +146,11 @@ impl StagedFile {
                     self.size += written as u64;
                 }
                 Err(Errno::INTR) => {}
-                Err(errno) => return Err(from_errno(errno)),
+                Err(errno) => {
+                    // Removing the file frees no space while a starting child process has it open.
+                    let _ = fs::ftruncate(&self.file, 0);
+                    return Err(from_errno(errno));
+                }
             }
         }
         Ok(())
@@ -246,4 +250,24 @@ fn create_lock(parent: &OwnedFd, environment: &Environment) -> Result<(String, O
         ErrorKind::Unavailable,
         "no staging directory could be created, because other processes removed it each time; try again",
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use leasehold_testkit::Mounted;
+
+    use super::*;
+
+    #[test]
+    fn failed_write_frees_space_while_the_file_is_open_elsewhere() {
+        let Some(mounted) = Mounted::new("tmpfs", "size=1m") else { return };
+        let root = Root::open(mounted.path(), false).unwrap();
+        let staging_dir = StagingDir::create(&root, &Environment::default()).unwrap();
+        let stage = || StagedFile::create(&staging_dir, &Attributes::new()).unwrap();
+        let mut staged = stage();
+        let _inherited_by_a_child = staged.file.try_clone().unwrap();
+        assert_eq!(staged.write(&vec![7; 2 << 20]).unwrap_err().kind(), ErrorKind::StorageFull);
+        drop(staged);
+        stage().write(b"small").unwrap();
+    }
 }
