@@ -1,7 +1,7 @@
 //! Recognises a copy of the store of a log while the original is idle.
 //!
 //! A gate cannot do that, because both have the same content. But in a directory, a copied value
-//! has another version. So the store has a key that never changes, and another key with its version.
+//! has another version. So the store has one key that never changes, and another with its version.
 
 use leasehold_core::{Bytes, Error, Result};
 
