@@ -3,6 +3,7 @@
 mod cache;
 mod chain;
 mod context;
+mod process;
 
 use std::fmt;
 

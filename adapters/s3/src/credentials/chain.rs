@@ -5,11 +5,12 @@ use std::collections::HashMap;
 use leasehold_core::{Error, ErrorKind, Result};
 use reqsign_aws_v4::{
     AssumeRoleCredentialProvider, AssumeRoleWithWebIdentityCredentialProvider as WebIdentity, Credential,
-    ECSCredentialProvider, EnvCredentialProvider, IMDSv2CredentialProvider, ProcessCredentialProvider,
+    ECSCredentialProvider, EnvCredentialProvider, IMDSv2CredentialProvider,
     RequestSigner, SSOCredentialProvider, StaticCredentialProvider,
 };
 use reqsign_core::{Context, ProvideCredential, Signer};
 
+use super::process::CredentialProcess;
 use crate::shared_config::SharedConfig;
 
 /// The largest number of roles that a profile can assume one after the other.
@@ -170,7 +171,7 @@ impl CredentialChain {
             }));
         }
         if let Some(command) = profile.get("credential_process") {
-            return self.load_from(&source, ProcessCredentialProvider::new().with_command(command)).await;
+            return self.load_from(&source, CredentialProcess(command.to_owned())).await;
         }
         if profile.get("login_session").is_some() {
             return Err(profile.unsupported("login_session"));

@@ -1,13 +1,11 @@
-//! Gives reqsign access to the environment variables, files, processes and services that provide
-//! credentials.
+//! Gives reqsign access to the environment variables, files and services that provide credentials.
 
-use std::{collections::HashMap, env, fs, path::PathBuf, process::Stdio, sync::Arc, time::Duration};
+use std::{collections::HashMap, env, fs, path::PathBuf, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header};
 use leasehold_core::Environment;
-use reqsign_core::{CommandExecute, CommandOutput, Context, Env, Error, FileRead, HttpSend, Result};
-use tokio::process::Command;
+use reqsign_core::{Context, Env, Error, FileRead, HttpSend, Result};
 
 use crate::{
     http::{Network, is_link_local},
@@ -27,7 +25,6 @@ pub(crate) fn context(network: Arc<Network>, environment: Environment, variables
     Context::new()
         .with_env(variables)
         .with_file_read(FileReader)
-        .with_command_execute(Shell)
         .with_http_send(ServiceClient { network, environment, sts_endpoint })
 }
 
@@ -82,26 +79,6 @@ impl FileRead for FileReader {
         let content = content.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&content);
         // The files contain a token or JSON. Editors add a line break at the end.
         Ok(content.trim_ascii_end().to_vec())
-    }
-}
-
-/// Runs a `credential_process` in a shell, as AWS specifies. reqsign has split the command at white
-/// space.
-#[derive(Debug)]
-struct Shell;
-
-impl CommandExecute for Shell {
-    async fn command_execute<'a>(
-        &'a self,
-        program: &'a str,
-        arguments: &'a [&'a str],
-    ) -> Result<CommandOutput> {
-        let (shell, option) = if cfg!(windows) { ("cmd", "/C") } else { ("sh", "-c") };
-        let line = [&[program], arguments].concat().join(" ");
-        let mut command = Command::new(shell);
-        let output = command.args([option, &line]).stdin(Stdio::null()).kill_on_drop(true).output().await?;
-        let status = output.status.code().unwrap_or(-1);
-        Ok(CommandOutput { status, stdout: output.stdout, stderr: output.stderr })
     }
 }
 

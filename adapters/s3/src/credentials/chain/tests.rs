@@ -167,6 +167,23 @@ async fn first_configured_source_provides_credentials() {
     );
 }
 
+#[cfg(unix)]
+#[tokio::test]
+async fn credential_process_keeps_its_quotes() {
+    let machine = Machine::new("").await;
+    let print = r#"printf '{"Version": 1, "AccessKeyId": "%s", "SecretAccessKey": "hush"}' "$1""#;
+    let (spaced, plain) = (machine.file("my keys", print), machine.file("keys", print));
+    for (line, expected) in [
+        (format!(r#"sh "{spaced}" prod"#), "prod"),
+        (format!(r#"sh {plain} "prod  reader""#), "prod  reader"),
+        (format!(r#"sh -c "sh {plain} prod""#), "prod"),
+        (format!("sh {plain} 'prod reader'"), "prod reader"),
+    ] {
+        machine.file(".aws/config", &format!("[default]\ncredential_process = {line}"));
+        assert_eq!(machine.access_key_id(None).await, expected, "{line}");
+    }
+}
+
 #[tokio::test]
 async fn supported_profiles_provide_credentials() {
     let role = "role_arn = arn:aws:iam::123456789012:role/r";
