@@ -130,6 +130,7 @@ mod tests {
 
     #[test]
     fn changed_or_cut_certificate_is_not_issued_by_the_original() {
+        #[expect(deprecated, reason = "the other provider, aws-lc, takes minutes to compile")]
         let algorithms = rustls::crypto::ring::default_provider().signature_verification_algorithms.all;
         let signed = CertificateParams::default().self_signed(&KeyPair::generate().unwrap()).unwrap();
         let original = Certificate::parse(signed.der()).unwrap();

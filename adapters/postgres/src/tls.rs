@@ -102,6 +102,7 @@ impl TlsSettings {
 
     /// Reads the files, and returns the configuration of a new connection.
     pub(crate) fn load(&self) -> Result<ClientConfig> {
+        #[expect(deprecated, reason = "the other provider, aws-lc, takes minutes to compile")]
         let provider = Arc::new(ring::default_provider());
         let verifier = Verifier {
             roots: (self.check != Check::Nothing).then(|| self.roots()).transpose()?,

@@ -66,6 +66,7 @@ fn removed_authority_loses_its_open_connections() {
         let mut roots = RootCertStore::empty();
         roots.add(certificate("ca.crt")).unwrap();
         let key = PrivateKeyDer::from_pem_file(site.path(&format!("{name}.key"))).unwrap();
+        #[expect(deprecated, reason = "the other provider, aws-lc, takes minutes to compile")]
         let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
         let config = config.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots);
         let config = config.with_client_auth_cert(vec![certificate(&format!("{name}.crt"))], key).unwrap();

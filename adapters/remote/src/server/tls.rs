@@ -24,6 +24,7 @@ impl ServerTls {
     /// Parses PEM texts. Errors have no source, because that could quote a line of the key.
     pub(super) fn new(certificate: &[u8], key: &[u8], client_ca: Option<&[u8]>) -> Result<Self> {
         let provider = CryptoProvider::get_default().cloned();
+        #[expect(deprecated, reason = "the other provider, aws-lc, takes minutes to compile")]
         let provider = provider.unwrap_or_else(|| Arc::new(ring::default_provider()));
         let verifier = match client_ca {
             Some(pem) => {

@@ -28,6 +28,7 @@ pub(super) fn client_config(default_bundle: Option<&str>) -> Result<ClientConfig
         let message = "this machine has no root certificates; install ca-certificates, or set AWS_CA_BUNDLE";
         return Err(Error::new(ErrorKind::Unavailable, message));
     }
+    #[expect(deprecated, reason = "the other provider, aws-lc, takes minutes to compile")]
     let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
         .expect("ring offers the cipher suites of every default version");

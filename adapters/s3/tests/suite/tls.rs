@@ -30,6 +30,7 @@ const LARGE: usize = 24 << 20;
 pub(crate) async fn start_tls(backend: SocketAddr) -> (CertifiedKey<KeyPair>, String, Arc<AtomicUsize>) {
     let names = ["127.0.0.1".to_owned(), "s3.example".to_owned()];
     let certified = generate_simple_self_signed(names).unwrap();
+    #[expect(deprecated, reason = "the other provider, aws-lc, takes minutes to compile")]
     let mut config = ServerConfig::builder_with_provider(ring::default_provider().into())
         .with_safe_default_protocol_versions()
         .unwrap()
