@@ -1,0 +1,8 @@
+//! Tests of `Store` and of the gate, on a store in memory.
+
+mod gate;
+mod list;
+mod middleware;
+mod namespace;
+mod transaction;
+mod values;
