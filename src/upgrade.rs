@@ -1,4 +1,4 @@
-//! Converts a store that commit `2d6a083` wrote.
+//! Converts a store that preview 1 wrote.
 //!
 //! `records.rs` knows the old formats, `value.rs` reads and writes a value through its layers, and
 //! `conversion.rs` visits all values. The other crates only recognize old data and refuse it.
@@ -16,7 +16,7 @@ use leasehold_layers::Encrypt;
 use self::{conversion::Conversion, holders::Holders};
 use crate::{Stack, url::IfMissing};
 
-/// Converts the store at a URL, a path or a stack file from the formats of commit `2d6a083`.
+/// Converts the store at a URL, a path or a stack file from the formats of preview 1.
 ///
 /// Stop all programs of that commit first. `.await` on the returned builder converts the records in
 /// all namespaces, and encrypts the attributes of encrypted values. It needs their keys, from a
@@ -70,7 +70,7 @@ pub struct Upgrade {
 #[must_use = "values may have been skipped"]
 #[non_exhaustive]
 pub struct UpgradeReport {
-    /// Whether the store was a directory that only programs of commit `2d6a083` could open.
+    /// Whether the store was a directory that only programs of preview 1 could open.
     pub old_directory: bool,
     /// The number of values that were converted, or that a dry run would convert.
     pub converted: u64,

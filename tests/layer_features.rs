@@ -1,4 +1,4 @@
-//! A program of `bc13b7e` that enables features on `leasehold-layers`, and not on `leasehold`.
+//! A program of preview 2 that enables features on `leasehold-layers`, and not on `leasehold`.
 //!
 //! `scripts/check-alone` compiles it with these features.
 

@@ -47,6 +47,7 @@ mod tier;
 mod ui;
 mod unreadable;
 mod upgrade;
+mod version;
 
 use std::{env, ffi::OsString, process::ExitCode, time::Duration};
 
@@ -64,7 +65,8 @@ type Cli = CommandLine<Command>;
 
 /// A key-value store, locks and leader election on a directory or a bucket
 #[derive(Parser, Debug)]
-#[command(name = "leasehold", version, after_help = exit::HELP, max_term_width = 100)]
+#[command(name = "leasehold", version, long_version = version::LONG.as_str())]
+#[command(after_help = exit::HELP, max_term_width = 100)]
 struct CommandLine<C: Subcommand> {
     /// The store: a directory, s3://BUCKET/PREFIX, or another URL of `leasehold help stores`
     #[arg(long, value_name = "URL", env = "LEASEHOLD_STORE", hide_env_values = true)]
@@ -126,7 +128,7 @@ enum Command {
     Geo(geo::GeoArgs),
     /// Show and move the partitions of a store that consists of several
     Partitions(partitions::PartitionsArgs),
-    /// Convert a store that Leasehold 2d6a083 wrote
+    /// Convert a store that Leasehold preview 1 wrote
     Upgrade(upgrade::UpgradeArgs),
     /// Change which store has which keys
     Routes(routes::RoutesArgs),

@@ -1,7 +1,6 @@
 //! Tests that the commands and flags of all releases are still accepted.
 //!
-//! Each release has a file `tests/released/RELEASE.flags`. To add one, set `LEASEHOLD_RECORD` to
-//! the name of the release, and run this test.
+//! Each release has a file `tests/released/RELEASE.flags`, which `scripts/record-release` writes.
 
 use std::{collections::BTreeSet, env, fs, io::Write, path::Path};
 

@@ -1,4 +1,4 @@
-//! The command `upgrade`: converts a store that commit `2d6a083` wrote.
+//! The command `upgrade`: converts a store that preview 1 wrote.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -17,7 +17,7 @@ const MAX_REASONS: u64 = 20;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Stop all programs of Leasehold 2d6a083 first. They refuse a directory afterwards. If values are \
+Stop all programs of Leasehold preview 1 first. They refuse a directory afterwards. If values are \
 encrypted, give the stack file with their keys. Stores of later versions need no upgrade.
 
 The command can be interrupted and repeated. It converts all namespaces of the store.

@@ -1,4 +1,4 @@
-//! Recognizes the records of commit `2d6a083`, which have the format number of the current ones.
+//! Recognizes the records of preview 1, which have the format number of the current ones.
 //!
 //! They are refused until `leasehold::upgrade` has converted them.
 
@@ -20,7 +20,7 @@ pub(crate) const MEMBERS: &str = "_cluster/members/info/";
 /// Returns the error for an old record.
 pub(crate) fn error() -> Error {
     Error::invalid_input(
-        "the record has the format of Leasehold 2d6a083 and was not changed; stop the programs of that \
+        "the record has the format of Leasehold preview 1 and was not changed; stop the programs of that \
          version, and run `leasehold upgrade` on the store",
     )
 }

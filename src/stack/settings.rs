@@ -1,6 +1,6 @@
 //! The settings of each layer, as they are written in the file.
 //!
-//! The aliases are the names of commit `2d6a083`. They are accepted, but not documented.
+//! The aliases are the names of preview 1. They are accepted, but not documented.
 
 use std::{path::Path, time::Duration};
 

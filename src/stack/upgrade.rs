@@ -1,4 +1,4 @@
-//! The stack files of commit `2d6a083`: they have one store, whose path started at the working
+//! The stack files of preview 1: they have one store, whose path started at the working
 //! directory.
 
 use leasehold_core::{Error, Result};

@@ -1,4 +1,4 @@
-//! The records of commit `2d6a083` and their current form, without input or output.
+//! The records of preview 1 and their current form, without input or output.
 //!
 //! A record is recognized by its key and by all of its fields. No current record matches.
 

@@ -7,9 +7,9 @@ use leasehold_core::{
     store_url::{StoreUrl, decode},
 };
 
-/// A parameter of directories at commit `2d6a083`. It selected an optimization and has no effect.
+/// A parameter of directories at preview 1. It selected an optimization and has no effect.
 pub(super) const REUSE_FILES: &str = "reuse_files";
-/// A parameter of S3 at commit `2d6a083`. It lets [`open`](crate::open) create the bucket.
+/// A parameter of S3 at preview 1. It lets [`open`](crate::open) create the bucket.
 pub(super) const CREATE: &str = "create";
 /// The parameters that are accepted, but that errors do not suggest.
 const HIDDEN: [&str; 2] = [REUSE_FILES, CREATE];

@@ -6,12 +6,14 @@
 #![expect(clippy::unwrap_used, reason = "a failed assumption fails the test")]
 
 mod backends;
+mod bridge;
 mod composites;
 mod content;
 mod coordination;
 mod fields;
 #[cfg(feature = "raft")]
 mod group;
+mod records;
 mod s3_endpoint;
 mod sample;
 mod shards;

@@ -1,4 +1,4 @@
-//! The upgrade of stores that commit `2d6a083` wrote, and the names that it used.
+//! The upgrade of stores that preview 1 wrote, and the names that it used.
 
 #![allow(clippy::unwrap_used, reason = "these are tests")]
 

@@ -38,13 +38,13 @@ pub(crate) struct Layout {
 pub(crate) enum Generation {
     #[default]
     Current,
-    /// Only those of commit `2d6a083`.
+    /// Only those of preview 1.
     Old,
     /// None, because it has old and current records.
     Upgrading,
 }
 
-/// The format file of commit `2d6a083`, and of a directory during its upgrade.
+/// The format file of preview 1, and of a directory during its upgrade.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct OldLayout {
@@ -61,7 +61,7 @@ impl Generation {
                 "the upgrade of the store is not finished; run `leasehold upgrade` on it again"
             }
             _ => {
-                "the store has the format of Leasehold 2d6a083 and was not changed; stop the programs of \
+                "the store has the format of Leasehold preview 1 and was not changed; stop the programs of \
                  that version, and run `leasehold upgrade` on it"
             }
         })

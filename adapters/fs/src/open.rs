@@ -148,7 +148,7 @@ impl FsBuilder {
         self
     }
 
-    /// Also opens a directory of commit `2d6a083`. Only `leasehold::upgrade` may use it.
+    /// Also opens a directory of preview 1. Only `leasehold::upgrade` may use it.
     #[doc(hidden)]
     pub fn for_upgrade(mut self) -> Self {
         self.for_upgrade = true;

@@ -1,4 +1,4 @@
-//! The steps with which `leasehold::upgrade` changes the format file of commit `2d6a083`.
+//! The steps with which `leasehold::upgrade` changes the format file of preview 1.
 
 use leasehold_core::{Error, ErrorKind, Result};
 

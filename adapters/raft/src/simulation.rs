@@ -13,7 +13,7 @@
 //! runs tasks that become ready together, so the runs of a seed differ. Some of them repeat the
 //! failure.
 //!
-//! `LEASEHOLD_EFFORT=full` runs as many seeds as CI. `LEASEHOLD_SEEDS=1000` runs that many, which
+//! `LEASEHOLD_EFFORT=full` runs 15 seeds. `LEASEHOLD_SEEDS=1000` runs that many, which
 //! takes about half an hour.
 
 mod disk;

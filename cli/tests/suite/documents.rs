@@ -50,6 +50,14 @@ fn manual_lists_each_page() {
     }
 }
 
+#[test]
+fn each_stored_format_has_a_sample() {
+    let formats = fs::read_to_string(root().join("docs/formats.md")).unwrap();
+    // The sample is the last column.
+    let rows: Vec<_> = formats.lines().filter(|row| row.ends_with("| none |")).collect();
+    assert!(rows.is_empty(), "{rows:#?}");
+}
+
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate is in the workspace")
 }

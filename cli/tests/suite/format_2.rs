@@ -1,4 +1,4 @@
-//! Opens the sample of tiered stores, mirrors and repositories in the formats after `bc13b7e`.
+//! Opens the sample of tiered stores, mirrors and repositories in the formats after preview 2.
 
 use std::{path::Path, process::Command};
 

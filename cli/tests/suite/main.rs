@@ -58,6 +58,8 @@ mod services;
 mod site;
 mod snapshot;
 mod snapshot_mistakes;
+#[cfg(feature = "sqlite")]
+mod sqlite;
 mod stores;
 mod support;
 mod takeover;

@@ -2,10 +2,9 @@
 //!
 //! Each release has a file `tests/released/RELEASE.output`. It has shell commands, each followed by
 //! its exit code and by the types of its JSON fields. Commands after an empty line get a new
-//! directory. For a new release, write only the commands into a file, set `LEASEHOLD_RECORD` to its
-//! path and `LEASEHOLD_RECORD_WITH` to the released program, and run this test.
+//! directory. `scripts/record-release` writes such a file for the commands in `commands.txt`.
 
-use std::{collections::BTreeSet, env, fs, path::Path};
+use std::{collections::BTreeSet, env, fs, io::Write, path::Path};
 
 use serde_json::Value;
 
@@ -27,21 +26,26 @@ field() { sed -n "s/.*\"$1\":\"\([^\"]*\)\".*/\1/p"; }
 
 #[test]
 fn released_exit_codes_and_json_fields_are_printed() {
-    if let (Ok(path), Ok(program)) = (env::var("LEASEHOLD_RECORD"), env::var("LEASEHOLD_RECORD_WITH")) {
-        let commands = fs::read_to_string(&path).unwrap();
-        let sections: Vec<_> = commands.split("\n\n").map(|section| record(section, &program)).collect();
-        fs::write(path, sections.join("\n")).unwrap();
-    }
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released");
-    let mut sections = 0;
-    for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
-        if path.extension().is_some_and(|extension| extension == "output") {
-            let text = fs::read_to_string(path).unwrap();
-            let is_built = |section: &&str| cfg!(feature = "raft") || !section.contains("$LH node");
-            sections += text.split("\n\n").filter(is_built).map(check).count();
-        }
+    if let (Ok(release), Ok(program)) = (env::var("LEASEHOLD_RECORD"), env::var("LEASEHOLD_RECORD_WITH")) {
+        let commands = fs::read_to_string(folder.join("commands.txt")).unwrap();
+        let sections: Vec<_> = commands.split("\n\n").map(|section| record(section, &program)).collect();
+        let mut file = fs::File::create_new(folder.join(format!("{release}.output"))).unwrap();
+        file.write_all(sections.join("\n").as_bytes()).unwrap();
     }
-    assert!(sections > 0);
+    let paths = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    let outputs = paths.filter(|path| path.extension().is_some_and(|extension| extension == "output"));
+    let outputs: Vec<_> = outputs.map(|path| fs::read_to_string(path).unwrap()).collect();
+    // Most sections are equal in all releases, and run once.
+    let sections: BTreeSet<_> = outputs.iter().flat_map(|text| text.trim_end().split("\n\n")).collect();
+    assert!(!sections.is_empty());
+    sections.into_iter().filter(|section| is_built(section)).for_each(check);
+}
+
+/// Returns `true` if this build has the features that the commands of `section` need.
+fn is_built(section: &str) -> bool {
+    (cfg!(feature = "raft") || !section.contains("$LH node"))
+        && (cfg!(feature = "gossip") || !section.contains("--seed"))
 }
 
 fn check(section: &str) {

@@ -270,7 +270,8 @@ fn commands_work_on_azure() {
 #[test]
 #[ignore = "needs an account"]
 fn real_bucket_passes_all_checks() {
-    // CI runs all ignored tests, and has no account. So this is not a skip that it must allow.
+    // `scripts/check-release` runs all ignored tests without an account. So this is not a skip
+    // that it must allow.
     let Ok(url) = std::env::var("LEASEHOLD_TEST_BUCKET") else {
         return eprintln!("SKIPPED: set LEASEHOLD_TEST_BUCKET to the URL of a bucket");
     };

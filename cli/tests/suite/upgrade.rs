@@ -1,4 +1,4 @@
-//! The command `upgrade`, and the command lines of commit `2d6a083`.
+//! The command `upgrade`, and the command lines of preview 1.
 
 use std::fs;
 

@@ -41,7 +41,7 @@ impl IdRange {
 
     /// Returns the name of the sequence that allocated the range.
     ///
-    /// It is empty for the text of commit `2d6a083`, which has no name. Any sequence accepts such a
+    /// It is empty for the text of preview 1, which has no name. Any sequence accepts such a
     /// range, but none allocates its IDs again.
     pub fn sequence(&self) -> &str {
         &self.sequence

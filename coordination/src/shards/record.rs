@@ -23,7 +23,7 @@ struct StoredMap {
     format: u64,
     version: u64,
     token: Token,
-    /// Applications can have stored a map of commit `2d6a083` under a key of their own.
+    /// Applications can have stored a map of preview 1 under a key of their own.
     #[serde(alias = "places")]
     groups: Vec<ShardGroup>,
 }

@@ -14,7 +14,7 @@
 //!
 //! A failure prints its seed. `LEASEHOLD_SEED=17 cargo test -p leasehold-coordination
 //! simulation::locks` repeats that run. `LEASEHOLD_SEEDS=10000` runs more seeds, and
-//! `LEASEHOLD_EFFORT=full` runs the same number as CI.
+//! `LEASEHOLD_EFFORT=full` runs ten times the default.
 
 mod barriers;
 mod elections;

@@ -36,7 +36,7 @@ pub(super) fn encrypt(
     Attributes::new().with(ENCRYPTED, &BASE64_STANDARD_NO_PAD.encode(bytes))
 }
 
-/// Returns whether `stored` can be the attributes of commit `2d6a083`, which were not encrypted.
+/// Returns whether `stored` can be the attributes of preview 1, which were not encrypted.
 pub(super) fn are_plain(stored: &Attributes) -> bool {
     // A shorter value has no tag, so it is an attribute of the application with the same name.
     let is_encrypted = stored.get(ENCRYPTED).is_some_and(|value| value.len() * 3 / 4 > TAG_BYTES);
@@ -50,7 +50,7 @@ pub(super) fn are_plain(stored: &Attributes) -> bool {
 
 pub(super) fn not_encrypted() -> Error {
     Error::invalid_input(
-        "the attributes of the value are not encrypted and may be forged; if Leasehold 2d6a083 wrote them, \
+        "the attributes of the value are not encrypted and may be forged; if Leasehold preview 1 wrote them, \
          run `leasehold upgrade` with the stack file, otherwise write the value again",
     )
 }

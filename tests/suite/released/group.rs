@@ -66,6 +66,23 @@ async fn group_continues_from_snapshot_and_log() {
     }
 }
 
+#[tokio::test]
+async fn recovered_group_continues() {
+    let _addresses = reserve_addresses().await;
+    let sample = Sample::unpack("52fdd59/recovered");
+    let mut nodes = Vec::new();
+    for (name, address) in MEMBERS {
+        nodes.push(start(&sample, name, address).await);
+    }
+    for (node, key) in nodes.iter().zip(["before", "after"]) {
+        assert_eq!(read(&node.store(), key).await, "the recovery");
+    }
+    assert_eq!(nodes[2].store().increment("counter", 1).await.unwrap(), 43);
+    for node in nodes {
+        node.stop().await;
+    }
+}
+
 /// The names of the parts depend on the name of the store and on its versions. Unlike a directory,
 /// a group keeps both when it is unpacked.
 #[tokio::test]

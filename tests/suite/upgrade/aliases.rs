@@ -1,4 +1,4 @@
-//! The stack settings and URL parameters of commit `2d6a083`.
+//! The stack settings and URL parameters of preview 1.
 
 use leasehold::{Stack, Store, memory::Memory};
 use leasehold_s3_server::S3Server;

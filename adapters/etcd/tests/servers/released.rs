@@ -5,7 +5,7 @@ use leasehold_etcd::Etcd;
 use leasehold_testkit::etcd::{Cluster, call_json};
 
 #[tokio::test]
-async fn keys_of_bc13b7e_continue() {
+async fn keys_of_preview_2_continue() {
     let Some(cluster) = Cluster::start(1).await else { return };
     // Waits until the cluster is ready.
     cluster.store().await;
@@ -31,5 +31,22 @@ async fn keys_of_bc13b7e_continue() {
     let next = store.put("kept/0", "new").if_match(version.clone()).await.unwrap();
     assert!(store.delete("kept/0").if_match(version).await.unwrap_err().is_conflict());
     store.delete("kept/0").if_match(next).await.unwrap();
+    assert_eq!(store.increment("counter", 1).await.unwrap(), 43);
+}
+
+#[tokio::test]
+async fn attributes_of_preview_3_continue() {
+    let Some(cluster) = Cluster::start(1).await else { return };
+    cluster.store().await;
+    // Attributes count only if they have the revision of their value.
+    let sample = include_str!("../../../../tests/samples/52fdd59/etcd.jsonl");
+    let puts: Vec<_> = sample.lines().map(|put| format!(r#"{{"request_put":{put}}}"#)).collect();
+    call_json(cluster.address(0), "kv/txn", &format!(r#"{{"success":[{}]}}"#, puts.join(",")));
+    let store = Store::new(Etcd::connect(cluster.addresses()).prefix("app").await.unwrap());
+
+    let owned = store.head("owned").await.unwrap().unwrap();
+    assert_eq!(owned.attributes.get("owner"), Some("ada"));
+    store.put("owned", "new").if_match(owned.version).await.unwrap();
+    assert!(store.head("owned").await.unwrap().unwrap().attributes.is_empty());
     assert_eq!(store.increment("counter", 1).await.unwrap(), 43);
 }

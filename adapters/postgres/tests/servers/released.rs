@@ -4,7 +4,7 @@ use leasehold_core::{Attributes, Version};
 use leasehold_testkit::postgres::Server;
 
 #[tokio::test]
-async fn dump_of_bc13b7e_continues() {
+async fn dump_of_preview_2_continues() {
     let Some(server) = Server::shared() else { return };
     server.wait_until_ready().await;
     let dump = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/samples/bc13b7e/postgres.sql");

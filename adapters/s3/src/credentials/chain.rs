@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use leasehold_core::{Error, ErrorKind, Result};
 use reqsign_aws_v4::{
     AssumeRoleCredentialProvider, AssumeRoleWithWebIdentityCredentialProvider as WebIdentity, Credential,
-    ECSCredentialProvider, EnvCredentialProvider, IMDSv2CredentialProvider,
-    RequestSigner, SSOCredentialProvider, StaticCredentialProvider,
+    ECSCredentialProvider, EnvCredentialProvider, IMDSv2CredentialProvider, RequestSigner,
+    SSOCredentialProvider, StaticCredentialProvider,
 };
 use reqsign_core::{Context, ProvideCredential, Signer};
 

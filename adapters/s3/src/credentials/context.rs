@@ -22,10 +22,11 @@ const METADATA_TIMEOUT: Duration = Duration::from_secs(1);
 /// Creates the context for reqsign, with the variables of this process or of a test.
 pub(crate) fn context(network: Arc<Network>, environment: Environment, variables: impl Env) -> Context {
     let sts_endpoint = variables.var("AWS_ENDPOINT_URL_STS").or_else(|| variables.var("AWS_ENDPOINT_URL"));
-    Context::new()
-        .with_env(variables)
-        .with_file_read(FileReader)
-        .with_http_send(ServiceClient { network, environment, sts_endpoint })
+    Context::new().with_env(variables).with_file_read(FileReader).with_http_send(ServiceClient {
+        network,
+        environment,
+        sts_endpoint,
+    })
 }
 
 /// Returns the region of this EC2 instance, or `None` on any other machine.

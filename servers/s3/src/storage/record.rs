@@ -29,10 +29,10 @@ pub(super) fn encode<T: Serialize>(content: &T) -> Result<Bytes> {
 /// `InvalidInput` if it needs an upgrade. `Corrupt` if it has another format or is not a record.
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
     let Some(format) = Json::<FormatNumber>::from_bytes(bytes)?.format else {
-        // The records of commit `2d6a083` have the same fields, but no number.
+        // The records of preview 1 have the same fields, but no number.
         Json::<T>::from_bytes(bytes)?;
         return Err(Error::invalid_input(
-            "the record has the format of Leasehold 2d6a083; run `leasehold upgrade` on the store of this server",
+            "the record has the format of Leasehold preview 1; run `leasehold upgrade` on the store of this server",
         ));
     };
     if format != FORMAT {

@@ -15,7 +15,8 @@ mod rust;
 
 use std::{
     collections::BTreeSet,
-    fs,
+    env, fs,
+    io::Write,
     path::{Path, PathBuf},
 };
 
@@ -34,6 +35,12 @@ fn proto_files_match_the_rust_types() {
 
 #[test]
 fn released_definitions_are_unchanged() {
+    // `scripts/record-release` sets the variable.
+    if let Ok(release) = env::var("LEASEHOLD_RECORD") {
+        let path = repository().join(format!("tests/samples/{release}/protocols.txt"));
+        let mut file = fs::File::create_new(path).unwrap();
+        proto::definitions().iter().for_each(|line| writeln!(file, "{line}").unwrap());
+    }
     let mut lists = files(&repository().join("tests/samples"), "txt");
     lists.retain(|path| path.ends_with("protocols.txt"));
     assert!(!lists.is_empty());
