@@ -5,6 +5,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a tool fails its test by panicking")]
 
+pub mod callers;
 #[cfg(feature = "captured-log")]
 mod captured_log;
 #[cfg(feature = "coordinators")]
