@@ -184,6 +184,9 @@ mod documents {
     #[doc = include_str!("../docs/getting-started.md")]
     struct GettingStarted;
 
+    #[doc = include_str!("../docs/adapter-guide.md")]
+    struct AdapterGuide;
+
     #[doc = include_str!("../docs/coordination.md")]
     struct Coordination;
 

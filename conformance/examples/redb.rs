@@ -8,10 +8,9 @@ use std::{fmt, ops::Bound, path::Path, process::ExitCode, sync::Arc, time::Durat
 use futures_util::{StreamExt, TryStreamExt, stream};
 use leasehold_conformance::{Effort, Fixture, Options, Subject, Use, run};
 use leasehold_core::{
-    Backoff, BatchOptions, Body, BoxStream, Bytes, Capabilities, Capability, ChangeStream, DeleteOptions,
-    Entry, Environment, Error, ErrorKind, GetOptions, GetResult, Key, Limits, ListOptions, Metadata, Object,
-    Operation, Outcome, Precondition, ProcessRegistry, PutOptions, Result, StorageAdapter, Store, Version,
-    WatchScope, async_trait, batch_by_key, increment_with_cas,
+    Backoff, Body, BoxStream, Bytes, Capabilities, Capability, DeleteOptions, Entry, Environment, Error,
+    ErrorKind, GetOptions, GetResult, Key, Limits, ListOptions, Metadata, Object, Precondition, PutOptions,
+    Result, StorageAdapter, Store, Version, async_trait, increment_with_cas,
 };
 use redb::{Database, ReadOnlyTable, ReadableDatabase, ReadableTable, TableDefinition};
 
@@ -180,20 +179,8 @@ impl StorageAdapter for Redb {
         increment_with_cas(self, key, delta, &backoff, &Environment::default()).await
     }
 
-    async fn batch(&self, operations: Vec<Operation>, options: BatchOptions) -> Vec<Result<Outcome>> {
-        batch_by_key(self, operations, options, 4).await
-    }
-
     async fn flush(&self) -> Result<()> {
         Ok(()) // a commit is on the disk when it returns
-    }
-
-    async fn watch(&self, _: &WatchScope) -> Result<Option<ChangeStream>> {
-        Ok(None) // callers poll
-    }
-
-    fn process_registry(&self) -> Option<Arc<dyn ProcessRegistry>> {
-        None
     }
 }
 

@@ -84,6 +84,7 @@ impl fmt::Display for ContentVersions {
 }
 
 #[async_trait]
+#[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for ContentVersions {
     fn capabilities(&self) -> Capabilities {
         let claimed = Capabilities::none(self.inner.capabilities().limits())

@@ -65,8 +65,3 @@ pub use run::{check_access, run, run_each, run_until};
 pub use run_case::{run_case, test_case, test_case_with};
 pub use subject::{Fixture, Subject};
 pub use verdict::{Use, Verdict};
-
-/// Compiles and runs the example of the adapter guide.
-#[cfg(doctest)]
-#[doc = include_str!("../../docs/adapter-guide.md")]
-struct AdapterGuide;

@@ -29,7 +29,7 @@ impl Wait {
     ///
     /// Opening a store, `connect` and `join` fail after some seconds of an outage, so that a wrong
     /// address is noticed. Wrap them in this method if your program must also start during an
-    /// outage. `environment` provides the clock.
+    /// outage.
     ///
     /// `call` must be idempotent, because it is also repeated after an unknown outcome. A running
     /// call is not cancelled at the time limit.
@@ -44,11 +44,22 @@ impl Wait {
     /// # let store = leasehold_core::Store::new(leasehold_memory::Memory::new());
     /// let node = Node::new("node-1")?;
     /// let connect = || Elections::connect(store.clone(), node.clone());
-    /// let elections = Wait::Forever.retry(store.environment(), connect).await?;
+    /// let elections = Wait::Forever.until_available(connect).await?;
     /// let leadership = elections.campaign("scheduler").await?;
     /// # leadership.resign().await
     /// # }
     /// ```
+    pub async fn until_available<T, F>(self, call: impl FnMut() -> F) -> Result<T>
+    where
+        F: IntoFuture<Output = Result<T>>,
+    {
+        self.retry(&Environment::default(), call).await
+    }
+
+    /// Works like [`until_available`](Self::until_available), with the clock of `environment`.
+    ///
+    /// # Errors
+    /// A permanent error immediately, and the last transient one after the time limit.
     pub async fn retry<T, F>(self, environment: &Environment, mut call: impl FnMut() -> F) -> Result<T>
     where
         F: IntoFuture<Output = Result<T>>,

@@ -8,6 +8,7 @@ use futures_util::{future::BoxFuture, stream::BoxStream};
 use crate::{
     BatchOptions, Body, Capabilities, ChangeStream, DeleteOptions, Entry, GetOptions, GetResult, Key,
     ListOptions, Metadata, Operation, Outcome, ProcessRegistry, PutOptions, Result, Version, WatchScope,
+    batch_by_key::default_batch, counter::default_increment,
 };
 
 /// A backend that stores values under keys, or a layer around another adapter.
@@ -19,8 +20,9 @@ use crate::{
 /// `docs/adapter-guide.md` in the repository explains a complete adapter step by step. The crate
 /// `leasehold-conformance` tests an adapter against the promises below.
 ///
-/// Methods that later releases add have a default implementation. A layer that does not forward
-/// such a method would hide that of the adapter below it. So put
+/// An adapter implements `capabilities`, `get`, `put`, `delete`, `list` and `flush`. The other
+/// methods, and those that later releases add, have a default that is correct but can be slow. A
+/// layer that does not forward such a method hides the faster one of the adapter below it. So put
 /// `#[deny(clippy::missing_trait_methods)]` on the `impl` of a layer.
 ///
 /// # Promises
@@ -89,7 +91,13 @@ pub trait StorageAdapter: fmt::Debug + fmt::Display + Send + Sync + 'static {
     /// Returns the version, size and attributes of a value without reading its content.
     ///
     /// Returns `None` if the key does not exist.
-    async fn head(&self, key: &Key) -> Result<Option<Metadata>>;
+    ///
+    /// The default reads an empty range with [`get`](Self::get).
+    async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
+        let options = GetOptions { range: (0..0).into(), ..GetOptions::default() };
+        let result = self.get(key, options).await.map_err(|error| error.replace_operation("head"))?;
+        Ok(result.found().map(|object| object.metadata))
+    }
 
     /// Reads a value, or a range of it.
     ///
@@ -139,21 +147,34 @@ pub trait StorageAdapter: fmt::Debug + fmt::Display + Send + Sync + 'static {
     /// so that each write has its own version. See
     /// [`encode_unique_counter`](crate::encode_unique_counter).
     ///
+    /// The default is [`increment_with_cas`](crate::increment_with_cas) with 100 attempts.
+    ///
     /// # Errors
     /// Returns [`InvalidInput`](crate::ErrorKind::InvalidInput) and changes nothing if the value is
     /// not an integer, or if the sum does not fit into 64 bits.
-    async fn increment(&self, key: &Key, delta: i64) -> Result<i64>;
+    async fn increment(&self, key: &Key, delta: i64) -> Result<i64> {
+        default_increment(self, key, delta).await
+    }
 
     /// Performs many operations and returns one result for each, in the same order.
     ///
     /// Operations on the same key run in the given order. Operations on different keys may run in
     /// any order.
-    async fn batch(&self, operations: Vec<Operation>, options: BatchOptions) -> Vec<Result<Outcome>>;
+    ///
+    /// The default is [`batch_by_key`](crate::batch_by_key()) with 16 keys at a time. It rejects
+    /// each atomic batch, so an adapter that claims
+    /// [`AtomicBatch`](crate::Capability::AtomicBatch) must replace it.
+    async fn batch(&self, operations: Vec<Operation>, options: BatchOptions) -> Vec<Result<Outcome>> {
+        default_batch(self, operations, options).await
+    }
 
     /// Waits until all previously acknowledged writes are stored.
     ///
     /// Most adapters acknowledge a write only after storing it, so they return immediately. A layer
-    /// that delays writes sends them now.
+    /// that delays writes sends them now, and each layer then calls the adapter below it.
+    ///
+    /// This method has no default. With one, a layer that left it out would report the delayed
+    /// writes below it as stored.
     ///
     /// # Errors
     /// Returns an error if a delayed write failed.
@@ -168,17 +189,25 @@ pub trait StorageAdapter: fmt::Debug + fmt::Display + Send + Sync + 'static {
     /// Returns `None` if the caller must poll instead. An adapter that does not claim
     /// [`Watch`](crate::Capability::Watch) always returns `None`. One that claims it does so while
     /// the operating system has no resources for another watch. For the same reason, a stream can
-    /// end at any time.
+    /// end at any time. The default returns `None`.
     ///
     /// # Cancel safety
     /// Dropping the future leaves no subscription behind.
-    async fn watch(&self, scope: &WatchScope) -> Result<Option<ChangeStream>>;
+    async fn watch(&self, scope: &WatchScope) -> Result<Option<ChangeStream>> {
+        let _ = scope;
+        Ok(None)
+    }
 
     /// Returns the register of the processes that use this store.
     ///
     /// Returns `None` if the store cannot know whether a process is running. That is usual for a
     /// store that several machines use. A layer returns the registry of the adapter that it wraps.
-    fn process_registry(&self) -> Option<Arc<dyn ProcessRegistry>>;
+    ///
+    /// The default returns `None`. The lease of a process that has ended is then free after its
+    /// time to live.
+    fn process_registry(&self) -> Option<Arc<dyn ProcessRegistry>> {
+        None
+    }
 }
 
 #[async_trait]

@@ -4,7 +4,10 @@ use std::collections::HashMap;
 
 use futures_util::stream::{self, StreamExt};
 
-use crate::{BatchOptions, Key, Operation, Outcome, Result, StorageAdapter, validate_batch};
+use crate::{BatchOptions, Capability, Key, Operation, Outcome, Result, StorageAdapter, validate_batch};
+
+/// The number of keys that the default batch processes at the same time.
+const MAX_CONCURRENT_KEYS: usize = 16;
 
 /// Performs a batch by calling `get`, `put` and `delete` of `adapter` for each operation.
 ///
@@ -22,6 +25,28 @@ pub async fn batch_by_key(
     if let Some(rejected) = validate_batch(&adapter.capabilities(), &operations, options) {
         return rejected;
     }
+    perform_all(adapter, operations, max_keys).await
+}
+
+/// The default of [`StorageAdapter::batch`].
+pub(crate) async fn default_batch<A: StorageAdapter + ?Sized>(
+    adapter: &A,
+    operations: Vec<Operation>,
+    options: BatchOptions,
+) -> Vec<Result<Outcome>> {
+    // A layer can repeat the claim of the store below it. Single calls would break that promise.
+    let capabilities = adapter.capabilities().without(Capability::AtomicBatch);
+    if let Some(rejected) = validate_batch(&capabilities, &operations, options) {
+        return rejected;
+    }
+    perform_all(adapter, operations, MAX_CONCURRENT_KEYS).await
+}
+
+async fn perform_all<A: StorageAdapter + ?Sized>(
+    adapter: &A,
+    operations: Vec<Operation>,
+    max_keys: usize,
+) -> Vec<Result<Outcome>> {
     let count = operations.len();
     let mut by_key: HashMap<Key, Vec<(usize, Operation)>> = HashMap::new();
     for (position, operation) in operations.into_iter().enumerate() {
@@ -45,7 +70,7 @@ pub async fn batch_by_key(
     results.into_iter().map(|result| result.expect("every operation belongs to one key's list")).collect()
 }
 
-async fn perform(adapter: &dyn StorageAdapter, operation: Operation) -> Result<Outcome> {
+async fn perform<A: StorageAdapter + ?Sized>(adapter: &A, operation: Operation) -> Result<Outcome> {
     match operation {
         Operation::Get(key, options) => adapter.get(&key, options).await.map(Outcome::Got),
         Operation::Put(key, body, options) => adapter.put(&key, body, options).await.map(Outcome::Put),

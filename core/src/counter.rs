@@ -71,6 +71,28 @@ pub async fn increment_with_cas(
     backoff: &Backoff,
     environment: &Environment,
 ) -> Result<i64> {
+    add_with_cas(adapter, key, delta, backoff, environment).await
+}
+
+/// The default of [`StorageAdapter::increment`].
+pub(crate) async fn default_increment<A: StorageAdapter + ?Sized>(
+    adapter: &A,
+    key: &Key,
+    delta: i64,
+) -> Result<i64> {
+    let sum = add_with_cas(adapter, key, delta, &Backoff::default(), &Environment::default()).await;
+    sum.map_err(|error| {
+        error.replace_operation("increment").with_context("increment", key).with_store(adapter)
+    })
+}
+
+async fn add_with_cas<A: StorageAdapter + ?Sized>(
+    adapter: &A,
+    key: &Key,
+    delta: i64,
+    backoff: &Backoff,
+    environment: &Environment,
+) -> Result<i64> {
     let capabilities = adapter.capabilities();
     if !capabilities.supports(Capability::ConditionalPut) {
         return Err(Error::unsupported(Capability::ConditionalPut));

@@ -6,14 +6,11 @@ use async_trait::async_trait;
 use futures_util::stream::BoxStream;
 
 use crate::{
-    Backoff, BatchOptions, Body, Capabilities, Capability, ChangeStream, DeleteOptions, Entry, Environment,
-    GetOptions, GetResult, Key, Layer, ListOptions, Metadata, Operation, Outcome, ProcessRegistry,
-    PutOptions, Result, StorageAdapter, Version, WatchScope, batch_by_key, increment_with_cas,
+    BatchOptions, Body, Capabilities, Capability, ChangeStream, DeleteOptions, Entry, GetOptions, GetResult,
+    Key, Layer, ListOptions, Metadata, Operation, Outcome, ProcessRegistry, PutOptions, Result,
+    StorageAdapter, Version, WatchScope, batch_by_key::default_batch, counter::default_increment,
     validate_batch,
 };
-
-/// The number of keys of a batch that are processed at the same time.
-const MAX_CONCURRENT_KEYS: usize = 16;
 
 /// A layer that implements only the calls that it observes or changes.
 ///
@@ -171,15 +168,12 @@ impl<M: Middleware> StorageAdapter for MiddlewareAdapter<M> {
     }
 
     async fn increment(&self, key: &Key, delta: i64) -> Result<i64> {
-        let sum = increment_with_cas(self, key, delta, &Backoff::default(), &Environment::default()).await;
-        sum.map_err(|error| {
-            error.replace_operation("increment").with_context("increment", key).with_store(self)
-        })
+        default_increment(self, key, delta).await
     }
 
     async fn batch(&self, operations: Vec<Operation>, options: BatchOptions) -> Vec<Result<Outcome>> {
         if !options.atomic {
-            return batch_by_key(self, operations, options, MAX_CONCURRENT_KEYS).await;
+            return default_batch(self, operations, options).await;
         }
         match validate_batch(&self.capabilities(), &operations, options) {
             Some(rejected) => rejected,

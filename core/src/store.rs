@@ -8,14 +8,14 @@ mod update;
 
 use std::{fmt, sync::Arc};
 
-use serde::de::DeserializeOwned;
+use serde::{Serialize, de::DeserializeOwned};
 
 pub use delimited_list::{DelimitedList, ListItem};
 pub use request::{ConditionalGet, Delete, Get, List, Put};
 pub use update::{Change, Value};
 
 use crate::{
-    Capabilities, Capability, Clock, Environment, Error, ErrorKind, IntoBody, IntoKey, Layer, Limits,
+    Capabilities, Capability, Clock, Environment, Error, ErrorKind, IntoBody, IntoKey, Json, Layer, Limits,
     MAX_KEY_BYTES, Metadata, Namespace, Prefix, Result, StorageAdapter,
 };
 
@@ -30,7 +30,7 @@ use crate::{
 /// | to | use |
 /// |---|---|
 /// | read and write a value | [`get`](Store::get), [`put`](Store::put), [`delete`](Store::delete) |
-/// | read and write JSON | [`get_json`](Store::get_json), [`put`](Store::put) with [`Json`](crate::Json) |
+/// | read and write JSON | [`get_json`](Store::get_json), [`put_json`](Store::put_json) |
 /// | create a value only once | [`put`](Store::put) with [`if_absent`](Put::if_absent) |
 /// | change a value that others change too | [`update`](Store::update), [`compare_and_swap`](Store::compare_and_swap) |
 /// | change several keys together | [`transaction`](Store::transaction) |
@@ -38,6 +38,12 @@ use crate::{
 /// | find keys | [`list`](Store::list) |
 /// | access many keys at once | [`get_many`](Store::get_many), [`put_many`](Store::put_many), [`batch`](Store::batch) |
 ///
+/// # Cancel safety
+/// Each call can be dropped, for example at a deadline. A write that was dropped is applied once or
+/// not at all, and can still be applied later. So treat it like an
+/// [indeterminate](Error::is_indeterminate) error: repeat it only with a precondition.
+///
+/// # Examples
 /// ```
 /// # use leasehold_core::{Json, Store};
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold_core::Result<()> {
@@ -179,7 +185,7 @@ impl Store {
 
     /// Reads a value that is stored as JSON. Returns `None` if the key does not exist.
     ///
-    /// Write such a value with `put(key, `[`Json`](crate::Json)`(value))`.
+    /// Write such a value with [`put_json`](Store::put_json).
     ///
     /// # Errors
     /// Returns [`Corrupt`](ErrorKind::Corrupt) if the value is not JSON that fits `T`, or an error
@@ -196,6 +202,20 @@ impl Store {
     /// errors.
     pub fn put(&self, key: impl IntoKey, body: impl IntoBody) -> Put<'_> {
         Put::new(&*self.adapter, key.into_key(), body.into_body())
+    }
+
+    /// Writes a value as JSON. It is short for `put(key, `[`Json`]`(value))`.
+    ///
+    /// ```
+    /// # use leasehold_core::{Result, Store};
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<()> {
+    /// # let store = Store::new(leasehold_memory::Memory::new());
+    /// store.put_json("ports", &[80, 443]).if_absent().await?;
+    /// assert_eq!(store.get_json("ports").await?, Some([80, 443]));
+    /// # Ok(()) }
+    /// ```
+    pub fn put_json<T: Serialize + ?Sized>(&self, key: impl IntoKey, value: &T) -> Put<'_> {
+        self.put(key, Json(value))
     }
 
     /// Deletes a value. Succeeds if the key does not exist.

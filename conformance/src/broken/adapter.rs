@@ -128,6 +128,7 @@ impl fmt::Display for DefectiveAdapter {
 }
 
 #[async_trait]
+#[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for DefectiveAdapter {
     fn capabilities(&self) -> Capabilities {
         let capabilities = self.inner.capabilities();

@@ -3,7 +3,8 @@
 use std::future::IntoFuture;
 
 use futures_util::future::BoxFuture;
-use leasehold_core::{Body, Change, Error, IntoBody, IntoKey, Key, Result};
+use leasehold_core::{Body, Change, Error, IntoBody, IntoKey, Json, Key, Result};
+use serde::Serialize;
 
 use super::store::FencedStore;
 
@@ -47,13 +48,18 @@ impl FencedStore {
     /// # let leases = Leases::connect(store.clone(), Node::new("node-1")?).await?;
     /// let lease = leases.acquire("users").await?;
     /// let users = lease.fenced(store.namespace("users")?);
-    /// users.put("42", Json("ada")).await?;
+    /// users.put_json("42", "ada").await?;
     /// assert!(users.put("42", Json("grace")).if_absent().await.is_err_and(|error| error.is_conflict()));
     /// assert_eq!(users.get_json::<String>("42").await?.as_deref(), Some("ada"));
     /// # Ok(()) }
     /// ```
     pub fn put(&self, key: impl IntoKey, value: impl IntoBody) -> FencedPut<'_> {
         FencedPut { store: self, key: self.checked(key), body: value.into_body(), if_absent: false }
+    }
+
+    /// Writes a value as JSON. It is short for `put(key, `[`Json`]`(value))`.
+    pub fn put_json<T: Serialize + ?Sized>(&self, key: impl IntoKey, value: &T) -> FencedPut<'_> {
+        self.put(key, Json(value))
     }
 }
 

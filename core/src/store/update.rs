@@ -150,6 +150,13 @@ impl Store {
     ///   [`is_indeterminate`](Error::is_indeterminate) returns `true`, the change may have been
     ///   applied, and the update does not retry it.
     ///
+    /// # Panics
+    /// A panic in `change` reaches the caller. Nothing was written, and the store remains usable.
+    ///
+    /// # Cancel safety
+    /// An update that was dropped is applied once or not at all. Another call applies `change`
+    /// again.
+    ///
     /// # Cost
     /// One read and one conditional write for each attempt.
     pub async fn update(

@@ -1,8 +1,11 @@
 //! Layers that implement only some calls.
 
+use std::fmt;
+
 use leasehold_core::{
-    BatchOptions, Body, Capability, DeleteOptions, Error, ErrorKind, Key, Middleware, Operation, Outcome,
-    PutOptions, Result, StorageAdapter, Store, Version, async_trait,
+    BatchOptions, Body, BoxStream, Capabilities, Capability, DeleteOptions, Entry, Error, ErrorKind,
+    GetOptions, GetResult, Key, ListOptions, Middleware, Operation, Outcome, PutOptions, Result,
+    StorageAdapter, Store, Version, WatchScope, async_trait,
 };
 use leasehold_memory::Memory;
 
@@ -85,4 +88,64 @@ async fn middleware_with_atomic_batches_receives_them() {
     assert_eq!(replace(&store, "frozen", BatchOptions::atomic()).await, [ErrorKind::PermissionDenied; 2]);
     assert_eq!(replace(&store, "other", BatchOptions::atomic()).await, []);
     assert_eq!(store.get_json("other").await.unwrap(), Some(5));
+}
+
+/// A layer with only the required methods, which repeats all claims of the store below it.
+#[derive(Debug)]
+struct Minimal(Memory);
+
+impl fmt::Display for Minimal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("minimal:")
+    }
+}
+
+#[async_trait]
+impl StorageAdapter for Minimal {
+    fn capabilities(&self) -> Capabilities {
+        self.0.capabilities()
+    }
+
+    async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
+        self.0.get(key, options).await
+    }
+
+    async fn put(&self, key: &Key, body: Body, options: PutOptions) -> Result<Version> {
+        self.0.put(key, body, options).await
+    }
+
+    async fn delete(&self, key: &Key, options: DeleteOptions) -> Result<()> {
+        self.0.delete(key, options).await
+    }
+
+    fn list(&self, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
+        self.0.list(options)
+    }
+
+    async fn flush(&self) -> Result<()> {
+        self.0.flush().await
+    }
+}
+
+#[tokio::test]
+async fn adapter_defaults_use_the_required_methods() {
+    let store = Store::new(Minimal(Memory::new()));
+    assert!(store.head("k").await.unwrap().is_none());
+    for value in ["", "40"] {
+        let version = store.put_many([("k", value)]).await.remove(0).unwrap();
+        let metadata = store.head("k").await.unwrap().unwrap();
+        assert_eq!((metadata.version, metadata.size), (version, value.len() as u64));
+    }
+    assert_eq!(store.increment("k", 2).await.unwrap(), 42);
+    assert!(store.adapter().watch(&WatchScope::Key(Key::new("k").unwrap())).await.unwrap().is_none());
+}
+
+#[tokio::test]
+async fn adapter_default_batch_refuses_a_claimed_atomic_batch() {
+    let store = Store::new(Minimal(Memory::new()));
+    assert!(store.capabilities().supports(Capability::AtomicBatch));
+    let put = Operation::Put(Key::new("k").unwrap(), "v".into(), PutOptions::default());
+    let error = store.batch(vec![put], BatchOptions::atomic()).await.remove(0).unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Unsupported(Capability::AtomicBatch));
+    assert!(store.get("k").await.unwrap().is_none());
 }

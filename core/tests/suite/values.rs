@@ -1,6 +1,6 @@
 //! The types that a store accepts and returns as values.
 
-use leasehold_core::{Bytes, ErrorKind, Json, Store};
+use leasehold_core::{Bytes, ErrorKind, Store};
 use leasehold_memory::Memory;
 
 #[tokio::test]
@@ -19,7 +19,7 @@ async fn put_borrowed_value_stores_its_bytes() {
 async fn get_json_returns_the_value_or_names_the_cause() {
     let store = Store::new(Memory::new());
     assert_eq!(store.get_json::<u8>("k").await.unwrap(), None);
-    store.put("k", Json(7)).await.unwrap();
+    store.put_json("k", &7).await.unwrap();
     assert_eq!(store.get_json("k").await.unwrap(), Some(7));
     for (value, advice) in [("[7]", "the type"), ("\u{1}", "layers")] {
         store.put("k", value).await.unwrap();
