@@ -2,11 +2,13 @@
 
 use std::{
     future::{Future, IntoFuture, poll_fn},
+    panic::AssertUnwindSafe,
     task::Poll,
     time::Duration,
 };
 
 use futures_util::{
+    FutureExt,
     future::BoxFuture,
     stream::{self, BoxStream, StreamExt, TryStreamExt},
 };
@@ -24,7 +26,7 @@ pub(crate) async fn read_with_timeout<T>(
     limit: Duration,
     call: BoxFuture<'_, Result<T>>,
 ) -> Result<T> {
-    within(clock, limit, call).await.unwrap_or_else(|| Err(timed_out(limit)))
+    response(clock, limit, call).await?
 }
 
 /// Awaits a write for at most `limit`, then returns an indeterminate `Timeout`: the write may still
@@ -34,13 +36,26 @@ pub(crate) async fn write_with_timeout<T>(
     limit: Duration,
     call: BoxFuture<'_, Result<T>>,
 ) -> Result<T> {
-    within(clock, limit, call).await.unwrap_or_else(|| Err(timed_out(limit).indeterminate()))
+    response(clock, limit, call).await.map_err(Error::indeterminate)?
+}
+
+/// Awaits `call`. Returns an error if it has no result, because it is too slow or panics.
+async fn response<T>(clock: &dyn Clock, limit: Duration, call: BoxFuture<'_, T>) -> Result<T> {
+    // A panic would end the renewals, the heartbeats or a coordinator, and no caller would see it.
+    let result = within(clock, limit, AssertUnwindSafe(call).catch_unwind()).await;
+    result.ok_or_else(|| timed_out(limit))?.map_err(|_| {
+        Error::new(ErrorKind::Unexpected, "the store panicked; this is a bug in its adapter or in a layer")
+    })
 }
 
 /// Awaits `call` for at most `limit`. Creates no timer if the call completes immediately.
-async fn within<T>(clock: &dyn Clock, limit: Duration, mut call: BoxFuture<'_, T>) -> Option<T> {
+pub(crate) async fn within<T>(
+    clock: &dyn Clock,
+    limit: Duration,
+    mut call: impl Future<Output = T> + Unpin,
+) -> Option<T> {
     let mut timer = None;
-    poll_fn(|context| match call.as_mut().poll(context) {
+    poll_fn(|context| match call.poll_unpin(context) {
         Poll::Ready(output) => Poll::Ready(Some(output)),
         Poll::Pending => {
             timer.get_or_insert_with(|| clock.sleep(limit)).as_mut().poll(context).map(|()| None)

@@ -123,7 +123,8 @@ impl Latch {
     /// Any permanent error of the store. Transient errors are retried until the time limit.
     ///
     /// # Cancel safety
-    /// The future can be dropped and created again at any time.
+    /// The future can be dropped and created again at any time. Each call starts with a read, so a
+    /// deadline must be longer than that.
     ///
     /// # Cost
     /// One read, and one read each second while waiting. It returns no content if nothing has

@@ -3,6 +3,7 @@
 //! - `client` is the entry point, `request` and `multi_request` are the requests, and `lock` is the
 //!   acquired [`Lock`].
 //! - `acquisition` waits for a lock, and `release` releases it. `break_lock` ends its holders.
+//! - `dropped_claims` withdraws the requests that a caller has dropped.
 //! - `pace` decides how often a waiting request reads.
 //! - `state` is the algorithm without input or output: the holders and the queue of one lock.
 //! - `session` keeps all locks of a process alive, and detects processes that have stopped.
@@ -14,6 +15,7 @@ mod break_lock;
 mod client;
 mod deadlock;
 mod deadlock_detection;
+mod dropped_claims;
 mod inner;
 mod lock;
 mod mode;

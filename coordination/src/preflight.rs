@@ -1,11 +1,17 @@
 //! Checks that a store implements conditional writes correctly, before anything depends on them.
 
-use std::{future::IntoFuture, sync::Arc, time::Duration};
+use std::{
+    future::IntoFuture,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use futures_util::future::{BoxFuture, join_all};
 use leasehold_core::{Backoff, Capability, Error, ErrorKind, Json, Precondition, Result, Store, Version};
 use serde::{Deserialize, Serialize};
-use tokio::sync::OnceCell;
 
 use crate::call::{CALL_WITHIN, read_with_timeout, retry_transient, write_with_timeout};
 
@@ -51,7 +57,7 @@ struct Place {
 ///
 /// The test needs permission to write. Without it, the test is postponed until the client writes.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct StoreCheck(Arc<OnceCell<()>>);
+pub(crate) struct StoreCheck(Arc<AtomicBool>);
 
 impl StoreCheck {
     /// Checks `store` like [`check_store`], but also succeeds if the caller may only read it.
@@ -70,7 +76,12 @@ impl StoreCheck {
 
     /// Checks `store` unless it has passed already.
     pub(crate) async fn for_writes(&self, store: &Store) -> Result<()> {
-        self.0.get_or_try_init(|| check_store(store)).await.copied()
+        // Concurrent callers do not wait for each other, because a runtime can be idle.
+        if !self.0.load(Ordering::Relaxed) {
+            check_store(store).await?;
+            self.0.store(true, Ordering::Relaxed);
+        }
+        Ok(())
     }
 }
 

@@ -119,7 +119,8 @@ impl Elections {
     /// As for [`observe`](Elections::observe), but transient errors are retried until the limit.
     ///
     /// # Cancel safety
-    /// The future can be dropped and created again at any time.
+    /// The future can be dropped and created again at any time. Each call starts with two reads, so
+    /// a deadline must be longer than these.
     ///
     /// # Cost
     /// Two reads each second while waiting. If the store reports

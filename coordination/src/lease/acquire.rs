@@ -41,6 +41,9 @@ use crate::{Ttl, Wait, wait::without_limit};
 /// If the future is dropped while a write is in flight, the write is completed in the background.
 /// The lease is then released if it was acquired.
 ///
+/// A later request of the same [`Leases`](crate::Leases) continues the wait for a dead holder. So
+/// repeated requests take the lease over, also if each is much shorter than its time to live.
+///
 /// # Cost
 /// One conditional put if this process released the lease last, otherwise one read and one
 /// conditional put. On a directory, the first request creates a small file, which lasts as long as

@@ -31,11 +31,13 @@ impl HolderProcess {
     pub(super) async fn id_for_record(&self, store: &Store) -> Option<RecordedProcess> {
         let registry = store.adapter().process_registry()?;
         let register = || async {
-            let clock = &*store.environment().clock;
-            let entry = read_with_timeout(clock, CALL_WITHIN, registry.register()).await?;
+            let entry = registry.register().await?;
             Ok::<_, Error>(Arc::new(Registration { entry: Some(entry), records: AtomicUsize::new(0) }))
         };
-        let registration = self.0.get_or_try_init(register).await.ok()?.clone();
+        // The limit includes the wait for another request, whose runtime can be idle.
+        let registration = Box::pin(self.0.get_or_try_init(register));
+        let clock = &*store.environment().clock;
+        let registration = read_with_timeout(clock, CALL_WITHIN, registration).await.ok()?.clone();
         registration.records.fetch_add(1, Ordering::Relaxed);
         Some(RecordedProcess(registration))
     }

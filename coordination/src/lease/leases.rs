@@ -60,6 +60,9 @@ impl Leases {
     /// belong to the runtime that opened them. If your program may block that runtime, open a
     /// separate store for the leases on another one.
     ///
+    /// A panic in an adapter or a layer becomes the error
+    /// [`Unexpected`](leasehold_core::ErrorKind::Unexpected), so that it ends no background task.
+    ///
     /// # Errors
     /// - [`Unsupported`](leasehold_core::ErrorKind::Unsupported) if the store lacks one of the
     ///   capabilities, or fails the test.

@@ -99,6 +99,7 @@ impl LockAcquisition {
             session: session.id.clone(),
             shared: mode == LockMode::Shared,
         };
+        let pace = inner.last_grant(&name).map_or(Pace::new(now), Pace::resume);
         Ok(Self {
             inner,
             owner,
@@ -118,7 +119,7 @@ impl LockAcquisition {
             next_session_check: now,
             next_deadlock_check: now + DEADLOCK_CHECK_INTERVAL,
             own_lock_warning: OwnLockWarning::default(),
-            pace: Pace::new(now),
+            pace,
         })
     }
 
@@ -165,14 +166,13 @@ impl LockAcquisition {
                 }
                 return Ok(Some(self.lock(token)));
             }
-            if self.waiter.is_over() && self.wait != Wait::Try {
-                return self.withdraw().await;
-            }
             let poll = self.inner.ttl.poll();
             self.pace.update(state.token, status, self.now());
+            self.inner.set_last_grant(&self.name, self.pace.last_grant());
             let first_check = self.pace.first_session_check(poll);
-            let checks_sessions =
-                self.wait == Wait::Try || self.now() >= self.next_session_check.max(first_check);
+            // However short the wait is, it checks once. Otherwise it would replace no dead holder.
+            let is_last_round = self.waiter.is_over();
+            let checks_sessions = is_last_round || self.now() >= self.next_session_check.max(first_check);
             if checks_sessions && self.find_expired_sessions(&state).await? {
                 continue;
             }
@@ -182,6 +182,9 @@ impl LockAcquisition {
             }
             if self.wait == Wait::Try {
                 return Ok(None);
+            }
+            if is_last_round {
+                return self.withdraw().await;
             }
             if self.now() >= self.next_deadlock_check {
                 self.own_lock_warning.check(&self.name, &state, &self.session.id, self.now());
@@ -253,6 +256,9 @@ impl LockAcquisition {
                 let before = state.clone();
                 for session in &ended {
                     state.evict(session);
+                }
+                for id in self.inner.dropped_claims.ids(self.record.key()) {
+                    state.leave(&id);
                 }
                 let status = state.enter(claim, permits, queue_policy)?;
                 let output = (status, state.clone());
@@ -374,21 +380,15 @@ impl Drop for LockAcquisition {
         }
         let (inner, owner, name) = (self.inner.clone(), self.owner.clone(), self.name.clone());
         let (record, session, id) = (self.record.clone(), self.session.clone(), self.claim.id.clone());
+        let leave = |state: &mut LockState, id: &str| _ = state.leave(id);
+        let withdrawal = claim_may_exist.then(|| inner.dropped_claims.withdraw(record, session, id, leave));
         let leases = self.inner.leases.clone();
         let pending = self.inner.pending_release();
         // If the thread cannot be started, the claim ends with the session.
         let _ = leases.in_background(Box::pin(async move {
             let _pending = pending;
-            if claim_may_exist {
-                // Always writes, also if the claim is not in the record: a new version makes a
-                // delayed write of the claim fail.
-                let remove = || -> BoxFuture<'_, _> {
-                    Box::pin(record.change(|state| {
-                        state.leave(&id);
-                        Ok(Transition::Write(()))
-                    }))
-                };
-                session.remove_claim(remove).await;
+            if let Some(withdrawal) = withdrawal {
+                withdrawal.await;
             }
             if wait_stored {
                 let _ = store_wait(&inner, &owner, WaitUpdate::Ended(&name)).await;

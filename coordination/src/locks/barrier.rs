@@ -37,8 +37,12 @@ use crate::{
 /// - Any other error of the store that persists. Transient errors are retried for 10 s.
 ///
 /// # Cancel safety
-/// If the future is dropped, the arrival is withdrawn in the background, unless the barrier has
-/// opened.
+/// If the future is dropped, the arrival is withdrawn in the background. A later request of the same
+/// [`Locks`](crate::Locks) replaces it, so a party is not counted twice.
+///
+/// The barrier can open before the withdrawal. The caller is not notified of that, and its next
+/// request waits for the next opening. So use [`within`](BarrierRequest::within) for a deadline: it
+/// returns whether the barrier has opened.
 ///
 /// # Cost
 /// One conditional put, and one read if another process has changed the record.
@@ -181,6 +185,10 @@ impl BarrierState {
         Ok(next)
     }
 
+    fn leave(&mut self, id: &str) {
+        self.arrived.retain(|arrival| arrival.id != id);
+    }
+
     fn remove_sessions(&mut self, sessions: &[String]) {
         self.arrived.retain(|arrival| !sessions.contains(&arrival.session));
     }
@@ -222,6 +230,7 @@ impl BarrierTask {
         loop {
             let arrived = self.record.change(|barrier| {
                 barrier.remove_sessions(ended);
+                self.inner.dropped_claims.ids(self.record.key()).iter().for_each(|id| barrier.leave(id));
                 barrier.arrive(arrival, parties).map(Transition::Write)
             });
             match arrived.await {
@@ -308,7 +317,7 @@ impl BarrierTask {
             .record
             .change(|barrier| {
                 let opened = barrier.generation >= generation;
-                barrier.arrived.retain(|arrival| arrival.id != *id);
+                barrier.leave(id);
                 Ok(if opened { Transition::Keep(true) } else { Transition::Write(false) })
             })
             .await?;
@@ -324,19 +333,9 @@ impl Drop for BarrierTask {
             return;
         }
         let (record, id, session) = (self.record.clone(), self.arrival.id.clone(), self.session.clone());
-        let leases = self.inner.leases.clone();
+        let withdrawal = self.inner.dropped_claims.withdraw(record, session, id, BarrierState::leave);
         // If the thread cannot be started, the arrival ends with the session.
-        let _ = leases.in_background(Box::pin(async move {
-            // Always writes, also if the arrival is not in the record: a new version makes a
-            // delayed write of the arrival fail.
-            let remove = || -> BoxFuture<'_, _> {
-                Box::pin(record.change(|barrier| {
-                    barrier.arrived.retain(|arrival| arrival.id != id);
-                    Ok(Transition::Write(()))
-                }))
-            };
-            session.remove_claim(remove).await;
-        }));
+        let _ = self.inner.leases.in_background(withdrawal);
     }
 }
 

@@ -278,6 +278,9 @@ impl Locks {
     ///
     /// # Errors
     /// Any error of the store. The locks are then free after the time to live.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the session may still be open. Call the method again.
     pub async fn close(&self) -> Result<()> {
         self.inner.close().await
     }

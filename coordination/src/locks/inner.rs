@@ -1,13 +1,19 @@
 //! The state that all clones of one [`Locks`](crate::Locks) share.
 
-use std::{collections::HashMap, fmt, sync::Arc};
+use std::{collections::HashMap, fmt, pin::pin, sync::Arc};
 
 use leasehold_core::{Error, Key, Result, Store};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::{session::Session, state::LockState};
-use crate::{Leases, Ttl, cas_record::CasRecord, lease::PREFIX, node::check_name};
+use super::{dropped_claims::DroppedClaims, pace::LastGrant, session::Session, state::LockState};
+use crate::{
+    Leases, Ttl,
+    call::{CALL_WITHIN, within},
+    cas_record::CasRecord,
+    lease::PREFIX,
+    node::check_name,
+};
 
 /// The maximum number of cached records. Beyond it the cache is cleared, which costs one read for
 /// each.
@@ -17,10 +23,19 @@ pub(super) struct LocksInner {
     pub(super) leases: Leases,
     pub(super) ttl: Ttl,
     /// The session of new claims.
-    session: tokio::sync::Mutex<Option<Arc<Session>>>,
+    session: Mutex<Option<Arc<Session>>>,
+    /// Held while a session is opened, so that concurrent requests open only one.
+    opening: tokio::sync::Mutex<()>,
+    pub(super) dropped_claims: DroppedClaims,
     /// The number of releases that run in the background.
     pending_releases: Arc<watch::Sender<usize>>,
-    records: Mutex<HashMap<String, Arc<CasRecord<LockState>>>>,
+    records: Mutex<HashMap<String, KnownLock>>,
+}
+
+/// The state of a lock that outlasts a request.
+struct KnownLock {
+    record: Arc<CasRecord<LockState>>,
+    last_grant: Option<LastGrant>,
 }
 
 impl LocksInner {
@@ -28,7 +43,9 @@ impl LocksInner {
         Self {
             leases,
             ttl,
-            session: tokio::sync::Mutex::new(session.map(Arc::new)),
+            session: Mutex::new(session.map(Arc::new)),
+            opening: tokio::sync::Mutex::default(),
+            dropped_claims: DroppedClaims::default(),
             pending_releases: Arc::default(),
             records: Mutex::default(),
         }
@@ -40,22 +57,37 @@ impl LocksInner {
 
     /// Returns the session of new claims. Opens one if there is none or the last one has ended.
     pub(super) async fn session(&self) -> Result<Arc<Session>> {
-        let mut session = self.session.lock().await;
-        match &*session {
-            Some(open) if open.validity().end_reason().is_none() => Ok(open.clone()),
-            _ => {
-                let opened = Arc::new(Session::open(&self.leases, self.ttl).await?);
-                *session = Some(opened.clone());
-                Ok(opened)
-            }
+        if let Some(session) = self.valid_session() {
+            return Ok(session);
         }
+        let _turn = self.wait_for_opening().await;
+        if let Some(session) = self.valid_session() {
+            return Ok(session);
+        }
+        let opened = Arc::new(Session::open(&self.leases, self.ttl).await?);
+        let mut session = self.session.lock();
+        // A request that did not wait any longer can have opened one meanwhile.
+        let other = session.take().filter(|other| other.validity().end_reason().is_none());
+        Ok(session.insert(other.unwrap_or(opened)).clone())
+    }
+
+    fn valid_session(&self) -> Option<Arc<Session>> {
+        self.session.lock().clone().filter(|session| session.validity().end_reason().is_none())
+    }
+
+    /// Waits until no other request opens a session. The wait is limited, because the runtime of
+    /// that request can be idle.
+    async fn wait_for_opening(&self) -> Option<tokio::sync::MutexGuard<'_, ()>> {
+        within(&*self.store().environment().clock, CALL_WITHIN, pin!(self.opening.lock())).await
     }
 
     /// Waits for the releases in the background, at most for the time to live, and closes the
     /// session.
     pub(super) async fn close(&self) -> Result<()> {
         self.wait_for_releases().await;
-        match self.session.lock().await.take() {
+        let _turn = self.wait_for_opening().await;
+        let session = self.session.lock().take();
+        match session {
             Some(session) => session.close().await,
             None => Ok(()),
         }
@@ -86,15 +118,26 @@ impl LocksInner {
     /// `InvalidInput` if the name is not valid.
     pub(super) fn record(&self, name: &str) -> Result<Arc<CasRecord<LockState>>> {
         let mut records = self.records.lock();
-        if let Some(record) = records.get(name) {
-            return Ok(record.clone());
+        if let Some(known) = records.get(name) {
+            return Ok(known.record.clone());
         }
         let record = Arc::new(CasRecord::new(self.store().clone(), lock_key(name)?));
         if records.len() >= MAX_RECORDS {
             records.clear();
         }
-        records.insert(name.to_owned(), record.clone());
+        records.insert(name.to_owned(), KnownLock { record: record.clone(), last_grant: None });
         Ok(record)
+    }
+
+    /// Returns the last grant of the lock `name` that an earlier request has seen.
+    pub(super) fn last_grant(&self, name: &str) -> Option<LastGrant> {
+        self.records.lock().get(name)?.last_grant
+    }
+
+    pub(super) fn set_last_grant(&self, name: &str, grant: LastGrant) {
+        if let Some(known) = self.records.lock().get_mut(name) {
+            known.last_grant = Some(grant);
+        }
     }
 }
 

@@ -8,12 +8,15 @@ use crate::Token;
 /// The shortest interval between two reads that no reported change causes.
 const MIN_INTERVAL: Duration = Duration::from_millis(20);
 
+/// The last token of a lock, and the monotonic time at which this process first saw it.
+pub(super) type LastGrant = (Token, Duration);
+
 /// How long the lock has had its holder, as far as a waiting request knows.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pace {
     /// The last token that was granted.
     token: Token,
-    /// The monotonic time at which the request first saw it.
+    /// The monotonic time at which this process first saw it.
     since: Duration,
     /// `true` if the last read found no place in the queue.
     is_outside: bool,
@@ -25,6 +28,16 @@ pub(super) struct Pace {
 impl Pace {
     pub(super) fn new(now: Duration) -> Self {
         Self { token: Token::new(0), since: now, is_outside: false, passed_over: None }
+    }
+
+    /// Continues after an earlier request. Otherwise a caller with a short deadline would never
+    /// reach the [first check of the sessions](Self::first_session_check).
+    pub(super) fn resume((token, since): LastGrant) -> Self {
+        Self { token, ..Self::new(since) }
+    }
+
+    pub(super) fn last_grant(&self) -> LastGrant {
+        (self.token, self.since)
     }
 
     /// Updates the pace after a read that returned the last token `token`.

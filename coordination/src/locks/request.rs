@@ -44,6 +44,10 @@ use crate::{Wait, wait::without_limit};
 /// If the future is dropped, the request leaves the queue in the background. The lock is released
 /// if it was acquired.
 ///
+/// A later request starts at the end of the queue, but continues the wait for a dead holder. It
+/// needs the time of six requests to replace one. A deadlock is only detected by a request that
+/// waits for a second.
+///
 /// # Cost
 /// One conditional put if this process last saw the state of the lock, otherwise one more read. The
 /// put acquires the lock or enters the queue.

@@ -146,7 +146,8 @@ impl Members {
     /// time limit.
     ///
     /// # Cancel safety
-    /// The call can be cancelled and repeated at any time; no change is lost.
+    /// The call can be cancelled and repeated at any time; no change is lost. Each call starts with
+    /// a [`list`](Members::list), so a deadline must be longer than that.
     ///
     /// # Cost
     /// One [`list`](Members::list) at least three times in the shortest time to live of all

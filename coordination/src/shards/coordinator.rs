@@ -67,6 +67,10 @@ pub trait ShardCoordinator: fmt::Debug + Send + Sync + 'static {
     /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the shard does not exist, or
     ///   if this node already owns it.
     /// - The store's error if it is permanent or lasts longer than `wait`.
+    ///
+    /// # Cancel safety
+    /// A [`LeaseCoordinator`](super::LeaseCoordinator) withdraws a request that is dropped. A leader
+    /// can still execute it. The shard then arrives as [`ShardEvent::Assigned`].
     async fn acquire(&self, shard: ShardId, wait: Wait) -> Result<Option<ShardGuard>>;
 
     /// Releases a shard, so that another node can own it. The same as [`ShardGuard::release`].
@@ -96,7 +100,8 @@ pub trait ShardCoordinator: fmt::Debug + Send + Sync + 'static {
     /// Returns the store's error if it is permanent or lasts longer than `wait`.
     ///
     /// # Cancel safety
-    /// The call can be cancelled and repeated at any time.
+    /// The call can be cancelled and repeated at any time. Each call first reads all assignments, so
+    /// a deadline must be longer than that.
     async fn watch(&self, known: Option<&Assignments>, wait: Wait) -> Result<Option<Assignments>>;
 
     /// Leaves the cluster: this node gets no more shards, and all of its shards are revoked.
@@ -107,6 +112,9 @@ pub trait ShardCoordinator: fmt::Debug + Send + Sync + 'static {
     ///
     /// # Errors
     /// Returns the store's error. Other nodes then treat this node as dead after its time to live.
+    ///
+    /// # Cancel safety
+    /// If it is cancelled, the node has stopped, but may remain listed as dead.
     async fn leave(&self) -> Result<()>;
 }
 

@@ -4,6 +4,7 @@
 mod barriers;
 mod change_notifications;
 mod contention;
+mod deadlines;
 mod elections;
 mod events;
 mod fenced;
@@ -19,5 +20,6 @@ mod sessions;
 mod shard_settings;
 mod shards;
 mod support;
+mod threads;
 mod waiting;
 mod watching;
