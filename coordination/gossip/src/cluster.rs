@@ -74,7 +74,10 @@ impl Cluster {
     /// - [`Unavailable`](ErrorKind::Unavailable) if no seed responds in time. A seed does not
     ///   respond to another key.
     /// - [`InvalidInput`](ErrorKind::InvalidInput) if there is no seed, if one is not on loopback
-    ///   and there is no key, or if there are more than 20,000 nodes.
+    ///   and there is no key, if there are more than 20,000 nodes, or outside of a Tokio runtime.
+    ///
+    /// # Panics
+    /// Panics if the Tokio runtime was built without I/O or without timers.
     ///
     /// # Cost
     /// One round trip for about ten members.

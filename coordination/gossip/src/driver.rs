@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use leasehold_coordination::membership::LeaveReason;
 use leasehold_core::{Clock, SystemClock};
 use parking_lot::Mutex;
 use tokio::{sync::watch, time};
@@ -24,7 +25,14 @@ impl Driver {
     }
 
     /// Handles datagrams and timers until the node no longer takes part.
-    pub(crate) async fn run(self: Arc<Self>) {
+    ///
+    /// The node also leaves if the future is dropped, as it is when its runtime shuts down.
+    pub(crate) fn run(self: Arc<Self>) -> impl Future<Output = ()> {
+        let running = Running(self);
+        async move { running.0.handle_events().await }
+    }
+
+    async fn handle_events(&self) {
         while self.status.borrow().left.is_none() {
             let pause = self.machine.lock().deadline().saturating_sub(SystemClock.monotonic());
             let datagram = time::timeout(pause, self.socket.receive()).await.ok().flatten();
@@ -52,5 +60,16 @@ impl Driver {
         for (to, content) in datagrams {
             self.socket.send(to, &content).await;
         }
+    }
+}
+
+/// Ends the membership when it is dropped, so that no caller uses a view that cannot change.
+struct Running(Arc<Driver>);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let mut machine = self.0.machine.lock();
+        machine.status.left.get_or_insert(LeaveReason::Left);
+        self.0.status.send_replace(machine.status.clone());
     }
 }

@@ -1,6 +1,6 @@
 //! A node that takes part in gossip.
 
-use std::{fmt, net::SocketAddr, sync::Arc, time::Duration};
+use std::{fmt, net::SocketAddr, sync::Arc};
 
 use leasehold_coordination::{
     Node, NodeName, Wait,
@@ -8,7 +8,6 @@ use leasehold_coordination::{
 };
 use leasehold_core::{Clock, Error, ErrorKind, Result, SystemClock, async_trait};
 use parking_lot::MutexGuard;
-use tokio::time;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::{
@@ -19,8 +18,10 @@ use crate::{
 
 /// A member of a [`Cluster`](crate::Cluster), with its view of the others.
 ///
-/// A task on the current Tokio runtime responds to probes. If this is dropped without
-/// [`leave`](Gossip::leave), the others declare the node dead.
+/// A task on the Tokio runtime that has joined responds to probes. While that runtime is idle or
+/// blocked, the view does not change, and the node seems dead. If the runtime shuts down, the node
+/// no longer takes part. If this is dropped without [`leave`](Gossip::leave), the others declare the
+/// node dead.
 ///
 /// The methods of [`Membership`] read the view from memory. It includes this node, and lists a dead
 /// node for an hour. They return [`Fenced`](ErrorKind::Fenced) if the node no longer takes part.
@@ -117,14 +118,18 @@ impl Membership for Gossip {
     }
 
     async fn changed(&self, generation: u64, wait: Wait) -> Result<Option<MembershipView>> {
-        let limit = match wait {
-            Wait::Try => Duration::ZERO,
-            Wait::For(limit) => limit,
-            Wait::Forever => Duration::MAX,
+        let limit = async {
+            match wait {
+                Wait::Try => {}
+                // The timers of Tokio would panic on a thread without a runtime.
+                Wait::For(limit) => SystemClock.sleep(limit).await,
+                Wait::Forever => std::future::pending().await,
+            }
         };
-        match time::timeout(limit, self.wait_for(|status| status.generation != generation)).await {
-            Ok(_) => self.list().await.map(Some),
-            Err(_) => Ok(None),
+        tokio::select! {
+            biased;
+            _ = self.wait_for(|status| status.generation != generation) => self.list().await.map(Some),
+            () = limit => Ok(None),
         }
     }
 

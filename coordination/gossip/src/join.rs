@@ -33,8 +33,11 @@ const MIN_TTL: Duration = Duration::from_secs(1);
 /// - [`Unavailable`](leasehold_core::ErrorKind::Unavailable) if no seed responds in time. A seed
 ///   does not respond to another key.
 /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if an address other than loopback
-///   is used without a key, or if a setting is outside of its limits.
+///   is used without a key, if a setting is outside of its limits, or outside of a Tokio runtime.
 /// - [`Unexpected`](leasehold_core::ErrorKind::Unexpected) if the address cannot be bound.
+///
+/// # Panics
+/// Panics if the Tokio runtime was built without I/O or without timers.
 ///
 /// # Cancel safety
 /// If it is cancelled, other nodes may have seen the node. They then declare it dead.

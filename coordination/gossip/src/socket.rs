@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use leasehold_core::{Error, ErrorKind, Result};
-use tokio::net::UdpSocket;
+use tokio::{net::UdpSocket, runtime::Handle};
 use tracing::debug;
 
 use crate::seal::{Keys, MAX_DATAGRAM_BYTES};
@@ -18,6 +18,8 @@ pub(crate) struct Socket {
 impl Socket {
     pub(crate) async fn bind(address: SocketAddr, keys: Keys) -> Result<Self> {
         require_key(address, &keys)?;
+        Handle::try_current()
+            .map_err(|_| Error::invalid_input("gossip needs a Tokio runtime; call it from within one"))?;
         let failed = |source| {
             let message = format!("cannot listen on {address}: {source}; use another address");
             Error::new(ErrorKind::Unexpected, message).with_source(source)

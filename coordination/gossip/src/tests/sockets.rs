@@ -7,6 +7,7 @@ use leasehold_coordination::{
     membership::{LeaveReason, MemberState, Membership, MembershipView, NodeMetadata, Role},
 };
 use leasehold_core::ErrorKind;
+use leasehold_testkit::callers::{FirstRuntime, Ticks, across_runtimes, outside_tokio};
 use tokio::{net::UdpSocket, time::timeout};
 
 use crate::{Cluster, Gossip, Join};
@@ -57,6 +58,41 @@ async fn changed_without_a_change_returns_none() {
     let generation = alone.list().await.unwrap().generation;
     assert_eq!(alone.changed(generation, Wait::Try).await.unwrap(), None);
     assert!(alone.changed(generation + 1, Wait::Try).await.unwrap().is_some());
+}
+
+#[tokio::test]
+async fn changed_that_is_dropped_at_each_tick_returns_the_change() {
+    let seed = join(&cluster(8, &[]), "a").await.unwrap();
+    let generation = seed.list().await.unwrap().generation;
+    let ticks = Ticks::all().next().unwrap();
+    let changed = ticks.until_ok(TIMEOUT, async || seed.changed(generation, Wait::Forever).await);
+    let (view, _other) = tokio::join!(changed, join(&cluster(8, &[&seed]), "b").into_future());
+    assert_eq!(view.unwrap().members.len(), 2);
+}
+
+#[test]
+fn node_whose_runtime_has_ended_has_left() {
+    let first = async || join(&cluster(9, &[]), "a").await.unwrap();
+    across_runtimes(first, async |node, first_runtime| {
+        if first_runtime == FirstRuntime::Idle {
+            node.leave().await.unwrap();
+        }
+        assert_eq!(node.left().await, LeaveReason::Left);
+        assert_eq!(node.list().await.unwrap_err().kind(), ErrorKind::Fenced);
+    });
+}
+
+#[tokio::test]
+async fn outside_of_tokio_a_member_works_and_a_join_is_refused() {
+    let seed = join(&cluster(10, &[]), "a").await.unwrap();
+    let cluster = cluster(10, &[&seed]);
+    outside_tokio(async || {
+        for error in [join(&cluster, "b").await.unwrap_err(), cluster.list().await.unwrap_err()] {
+            assert!(error.kind() == ErrorKind::InvalidInput && error.message().contains("Tokio"), "{error}");
+        }
+        let generation = seed.list().await.unwrap().generation;
+        assert_eq!(seed.changed(generation, Wait::For(Duration::from_millis(1))).await.unwrap(), None);
+    });
 }
 
 #[tokio::test]
