@@ -71,12 +71,14 @@ const MAX_IN_FLIGHT: usize = 4;
 ///
 /// # Cancel safety
 ///
-/// Dropping the future of a write does not cancel the write: it stays in the batch.
+/// Dropping the future of a write does not cancel the write: it stays in the batch. A flush that
+/// is dropped loses no error, and the writes are still sent.
 ///
 /// # Cost
 ///
 /// Each write costs one allocation and one task switch. The layer needs a running Tokio runtime,
-/// because tasks send the batches.
+/// because tasks send the batches. If several runtimes use it, each of them runs these tasks, so an
+/// idle one delays no other.
 ///
 /// # Position in a stack
 ///

@@ -33,6 +33,9 @@ mod metrics;
 mod operation_kind;
 mod read_only;
 mod retry;
+mod shared_tasks;
+#[cfg(test)]
+mod tests;
 mod timeout;
 mod trace;
 #[cfg(feature = "verify")]

@@ -17,6 +17,7 @@ use super::{
     overlay::Overlay,
     queue::{BatchLimits, Queue, QueueSize, QueuedWrite, WriteRequest},
 };
+use crate::shared_tasks::SharedTasks;
 
 /// The number of times that a completed batch yields, so that its callers can add to the next one.
 const MAX_YIELDS: usize = 64;
@@ -32,16 +33,19 @@ pub(super) struct BatchDispatcher {
     overlay: Option<Arc<Overlay>>,
     /// Notified when writes complete or batches are sent.
     progress: Notify,
-    /// Notified when a runtime has shut down that had to send something.
-    abandoned: Notify,
+    tasks: SharedTasks,
+    /// Notified when a write may depend on a task that the runtime of its caller does not have.
+    tasks_changed: Notify,
 }
 
 struct DispatcherState {
     queue: Queue<ResultSender>,
     /// The deadlines for which a [`FlushTimer`] is running.
     timers: BTreeSet<Duration>,
-    /// The runtime of the last write. It runs the tasks if the current thread has no runtime.
+    /// The runtime of the last call. It runs the tasks if the current thread has no runtime.
     runtime: Option<Handle>,
+    /// `true` if more than one runtime has used the layer.
+    has_several_runtimes: bool,
     closed: bool,
 }
 
@@ -60,13 +64,15 @@ impl BatchDispatcher {
                 queue,
                 timers: BTreeSet::new(),
                 runtime: None,
+                has_several_runtimes: false,
                 closed: false,
             }),
             inner,
             environment,
             overlay,
             progress: Notify::new(),
-            abandoned: Notify::new(),
+            tasks: SharedTasks::default(),
+            tasks_changed: Notify::new(),
         })
     }
 
@@ -81,7 +87,7 @@ impl BatchDispatcher {
 
     /// Adds a write to the queue, and waits for its result.
     ///
-    /// If the runtime of another caller had to send it, and shuts down, this one continues.
+    /// If the runtime of another caller had to send it, but is idle or has ended, this one does.
     ///
     /// # Errors
     /// The outer error means that nothing was queued. The inner one has no result, because the
@@ -92,15 +98,15 @@ impl BatchDispatcher {
         request: WriteRequest,
         hold: Duration,
     ) -> Result<Result<Result<Outcome>, RecvError>> {
-        let mut abandoned = self.abandoned.notified();
+        let mut tasks_changed = self.tasks_changed.notified();
         let mut result = self.submit(key, request, hold, |_| ())?;
         loop {
             tokio::select! {
                 biased;
                 result = &mut result => return Ok(result),
-                () = abandoned => {}
+                () = tasks_changed => {}
             }
-            abandoned = self.abandoned.notified();
+            tasks_changed = self.tasks_changed.notified();
             self.dispatch(self.state.lock());
         }
     }
@@ -113,7 +119,7 @@ impl BatchDispatcher {
         hold: Duration,
         on_number: impl FnOnce(u64),
     ) -> Result<oneshot::Receiver<Result<Outcome>>> {
-        let runtime = Handle::try_current().map_err(|source| {
+        Handle::try_current().map_err(|source| {
             let message = "batching needs a Tokio runtime; call it from within one";
             Error::invalid_input(message).with_source(source)
         })?;
@@ -124,7 +130,6 @@ impl BatchDispatcher {
         }
         let now = self.environment.clock.monotonic();
         on_number(state.queue.push(key.clone(), request, sender, now, hold));
-        state.runtime = Some(runtime);
         self.dispatch(state);
         Ok(receiver)
     }
@@ -132,6 +137,9 @@ impl BatchDispatcher {
     /// Sends all batches that are ready and starts a timer for the remaining writes.
     fn dispatch(self: &Arc<Self>, mut state: MutexGuard<'_, DispatcherState>) {
         let Some(runtime) = Handle::try_current().ok().or_else(|| state.runtime.clone()) else { return };
+        let previous = state.runtime.replace(runtime.clone());
+        state.has_several_runtimes |= previous.is_some_and(|previous| previous.id() != runtime.id());
+        let has_several_runtimes = state.has_several_runtimes;
         let now = self.environment.clock.monotonic();
         let batches: Vec<_> = std::iter::from_fn(|| state.queue.next_batch(now)).collect();
         let deadline = state.queue.next_deadline();
@@ -141,11 +149,16 @@ impl BatchDispatcher {
         // The lock must be free here: a runtime that has shut down drops a spawned task
         // immediately, and dropping the task takes the lock.
         let sent_any = !batches.is_empty();
+        self.tasks.adopt(&runtime);
         for writes in batches {
-            runtime.spawn(InFlightBatch { dispatcher: self.clone(), writes, has_slot: true }.run());
+            self.tasks
+                .spawn(&runtime, InFlightBatch { dispatcher: self.clone(), writes, has_slot: true }.run());
         }
         if let Some(deadline) = sooner {
-            runtime.spawn(FlushTimer { dispatcher: self.clone(), deadline }.run());
+            self.tasks.spawn(&runtime, FlushTimer { dispatcher: self.clone(), deadline }.run());
+        }
+        if has_several_runtimes && (sent_any || sooner.is_some()) {
+            self.tasks_changed.notify_waiters();
         }
         if sent_any {
             // The queue has free capacity again.
@@ -295,7 +308,7 @@ impl BatchDispatcher {
 
 /// A batch that a task is sending.
 ///
-/// If the runtime drops the task, the outcome of its writes is unknown, and their callers receive
+/// If all runtimes drop the task, the outcome of its writes is unknown, and their callers receive
 /// an indeterminate error.
 struct InFlightBatch {
     dispatcher: Arc<BatchDispatcher>,
@@ -337,7 +350,7 @@ impl Drop for InFlightBatch {
         if self.has_slot {
             self.dispatcher.state.lock().queue.release_slot();
             self.dispatcher.progress.notify_waiters();
-            self.dispatcher.abandoned.notify_waiters();
+            self.dispatcher.tasks_changed.notify_waiters();
         }
     }
 }
@@ -361,7 +374,7 @@ impl FlushTimer {
 impl Drop for FlushTimer {
     fn drop(&mut self) {
         if self.dispatcher.state.lock().timers.remove(&self.deadline) {
-            self.dispatcher.abandoned.notify_waiters();
+            self.dispatcher.tasks_changed.notify_waiters();
         }
     }
 }

@@ -603,17 +603,20 @@ fn writes_continue_after_the_runtime_of_other_callers_shuts_down() {
     let (first, second) = (runtime(), runtime());
     let test = group_commit();
     // The batches of the first runtime occupy all slots.
+    let mut gates = Vec::new();
     first.block_on(async {
         for number in 0..4 {
             let gate = test.faults.hold(OperationKind::Batch);
             let store = test.store.clone();
             tokio::spawn(async move { store.put(format!("first-{number}"), "v").await });
             gate.arrived().await;
+            gates.push(gate);
         }
     });
     let mut put = test.store.put("second", "v").into_future();
     second.block_on(async { assert!((&mut put).now_or_never().is_none()) });
     drop(first);
+    gates.iter().for_each(Gate::open);
     second.block_on(put).unwrap();
 }
 

@@ -25,14 +25,13 @@ use std::{
 };
 
 use leasehold_core::{ByteRange, GetOptions, GetResult, Key, Metadata, Object, Result, StorageAdapter};
-use tokio::sync::Semaphore;
 
 use self::{
     admission::{Admission, ReadStart},
     part::{PART_BYTES, PartId, Partition, ValueId},
     part_index::PartIndex,
     part_store::PartStore,
-    part_writer::{PartWriter, pending_permits},
+    part_writer::{PartWriter, PendingParts},
     response::Response,
     value_reader::{ReadError, StartedObject, ValueReader},
 };
@@ -49,18 +48,17 @@ pub(super) struct DiskSettings {
     capacity: u64,
     pub(super) part_bytes: u64,
     /// Limits the memory of the parts that wait to be written, for all stores together.
-    pending: Arc<Semaphore>,
+    pending: PendingParts,
 }
 
 impl DiskSettings {
     #[cfg_attr(not(feature = "verify"), expect(dead_code, reason = "only `on_disk` calls it"))]
     pub(super) fn new(store: Arc<dyn StorageAdapter>, capacity: u64) -> Self {
-        Self { store, capacity, part_bytes: PART_BYTES, pending: pending_permits() }
+        Self { store, capacity, part_bytes: PART_BYTES, pending: PendingParts::new() }
     }
 
     pub(super) async fn wait_until_idle(&self) {
-        let all = part_writer::MAX_PENDING_UNITS as u32;
-        drop(self.pending.acquire_many(all).await.expect("the semaphore is never closed"));
+        self.pending.written().await;
     }
 }
 

@@ -2,32 +2,51 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::future::{AbortHandle, FutureExt, abortable};
 use leasehold_core::{Bytes, Clock};
 use parking_lot::Mutex;
 use tokio::{
     runtime::Handle,
     sync::{OwnedSemaphorePermit, Semaphore, mpsc},
-    task::JoinSet,
 };
 
 use super::{part::PartId, part_index::disk_usage, part_store::PartStore};
+use crate::shared_tasks::SharedTasks;
 
 /// The smallest amount of memory that is counted for a part that waits to be written.
 const PENDING_UNIT_BYTES: usize = 64 << 10;
 /// Limits the memory of all waiting parts to 16 MiB.
-pub(super) const MAX_PENDING_UNITS: usize = (16 << 20) / PENDING_UNIT_BYTES;
+const MAX_PENDING_UNITS: usize = (16 << 20) / PENDING_UNIT_BYTES;
 /// How long nothing is written after parts could not be listed or deleted.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(60);
 
-/// Returns the permits for the parts that wait to be written.
-pub(super) fn pending_permits() -> Arc<Semaphore> {
-    Arc::new(Semaphore::new(MAX_PENDING_UNITS))
+/// The parts of all stores of a cache that wait to be written, and the tasks that write them.
+#[derive(Clone, Debug)]
+pub(super) struct PendingParts {
+    permits: Arc<Semaphore>,
+    tasks: Arc<SharedTasks>,
+}
+
+impl PendingParts {
+    pub(super) fn new() -> Self {
+        Self { permits: Arc::new(Semaphore::new(MAX_PENDING_UNITS)), tasks: Arc::default() }
+    }
+
+    /// Waits until no part is pending.
+    pub(super) async fn written(&self) {
+        if let Ok(runtime) = Handle::try_current() {
+            self.tasks.adopt(&runtime);
+        }
+        drop(
+            self.permits.acquire_many(MAX_PENDING_UNITS as u32).await.expect("the semaphore is never closed"),
+        );
+    }
 }
 
 /// Sends parts to a task that writes them one after another. Dropping it stops the task.
 pub(super) struct PartWriter {
     settings: WriterSettings,
-    pending: Arc<Semaphore>,
+    pending: PendingParts,
     task: Mutex<Option<WriterTask>>,
 }
 
@@ -41,8 +60,13 @@ struct WriterSettings {
 
 struct WriterTask {
     jobs: mpsc::UnboundedSender<Job>,
-    /// Aborts the task when it is dropped.
-    _task: JoinSet<()>,
+    abort: AbortHandle,
+}
+
+impl Drop for WriterTask {
+    fn drop(&mut self) {
+        self.abort.abort();
+    }
 }
 
 struct Job {
@@ -56,7 +80,7 @@ impl PartWriter {
     pub(super) fn new(
         parts: Arc<PartStore>,
         capacity: u64,
-        pending: Arc<Semaphore>,
+        pending: PendingParts,
         clock: Arc<dyn Clock>,
     ) -> Self {
         let settings = WriterSettings { parts, scan_interval_bytes: capacity / 16, clock };
@@ -75,10 +99,11 @@ impl PartWriter {
 
     fn submit(&self, part: PartId, bytes: Option<Bytes>) {
         let units = bytes.as_ref().map_or(0, Bytes::len).div_ceil(PENDING_UNIT_BYTES).max(1);
-        let Ok(permit) = self.pending.clone().try_acquire_many_owned(units as u32) else { return };
         let Ok(runtime) = Handle::try_current() else { return };
+        self.pending.tasks.adopt(&runtime);
+        let Ok(permit) = self.pending.permits.clone().try_acquire_many_owned(units as u32) else { return };
         let mut task = self.task.lock();
-        // The task also ends with its runtime.
+        // The task also ends with its runtimes.
         if task.as_ref().is_none_or(|task| task.jobs.is_closed()) {
             *task = Some(self.start(&runtime));
         }
@@ -89,9 +114,9 @@ impl PartWriter {
 
     fn start(&self, runtime: &Handle) -> WriterTask {
         let (jobs, received) = mpsc::unbounded_channel();
-        let mut task = JoinSet::new();
-        task.spawn_on(run(self.settings.clone(), received), runtime);
-        WriterTask { jobs, _task: task }
+        let (task, abort) = abortable(run(self.settings.clone(), received));
+        self.pending.tasks.spawn(runtime, task.map(drop));
+        WriterTask { jobs, abort }
     }
 }
 
