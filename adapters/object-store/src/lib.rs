@@ -3,6 +3,7 @@
 //! - [`ObjectStoreAdapter`] makes any [`object_store::ObjectStore`] usable as a Leasehold
 //!   [`Store`](leasehold_core::Store). A [`StoreProfile`] states what the object store guarantees.
 //! - [`AsObjectStore`] makes any Leasehold store usable as an [`object_store::ObjectStore`].
+//!   `docs/object-store.md` in the repository shows it with SlateDB and DataFusion.
 //!
 //! Two optional features open buckets directly: `gcp` adds `Google` for Google Cloud Storage, and
 //! `azure` adds `Azure` for Azure Blob Storage.
@@ -40,4 +41,7 @@ pub use as_object_store::AsObjectStore;
 pub use azure::Azure;
 #[cfg(feature = "gcp")]
 pub use google::Google;
+/// The crate `object_store`, in the version that the bridge uses.
+#[doc(no_inline)]
+pub use object_store;
 pub use store_profile::{StoreProfile, VersionSource};
