@@ -10,8 +10,7 @@ const FENCED_MAGIC: &[u8] = b"leasehold-fenced/";
 
 /// A value to be stored as JSON.
 ///
-/// [`Store::put_json`](crate::Store::put_json) is a short form for single values. Read it back with
-/// [`Store::get_json`](crate::Store::get_json) or
+/// Read it back with [`Store::get_json`](crate::Store::get_json) or
 /// [`Object::json`](crate::Object::json):
 ///
 /// ```
