@@ -190,6 +190,9 @@ mod documents {
     #[doc = include_str!("../docs/coordination.md")]
     struct Coordination;
 
+    #[doc = include_str!("../docs/deadlines.md")]
+    struct Deadlines;
+
     #[cfg(feature = "gossip")]
     #[doc = include_str!("../docs/gossip.md")]
     struct Gossip;
@@ -205,6 +208,10 @@ mod documents {
     #[cfg(feature = "stack")]
     #[doc = include_str!("../docs/layers.md")]
     struct Layers;
+
+    #[cfg(feature = "object-store")]
+    #[doc = include_str!("../docs/object-store.md")]
+    struct ObjectStore;
 
     #[cfg(feature = "layers")]
     #[doc = include_str!("../docs/testing.md")]

@@ -20,8 +20,8 @@ use crate::{
 ///
 /// A task on the Tokio runtime that has joined responds to probes. While that runtime is idle or
 /// blocked, the view does not change, and the node seems dead. If the runtime shuts down, the node
-/// no longer takes part. If this is dropped without [`leave`](Gossip::leave), the others declare the
-/// node dead.
+/// no longer takes part. If this is dropped without [`leave`](Gossip::leave), the others declare
+/// the node dead.
 ///
 /// The methods of [`Membership`] read the view from memory. It includes this node, and lists a dead
 /// node for an hour. They return [`Fenced`](ErrorKind::Fenced) if the node no longer takes part.

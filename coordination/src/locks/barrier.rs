@@ -37,8 +37,8 @@ use crate::{
 /// - Any other error of the store that persists. Transient errors are retried for 10 s.
 ///
 /// # Cancel safety
-/// If the future is dropped, the arrival is withdrawn in the background. A later request of the same
-/// [`Locks`](crate::Locks) replaces it, so a party is not counted twice.
+/// If the future is dropped, the arrival is withdrawn in the background. A later request of the
+/// same [`Locks`](crate::Locks) replaces it, so a party is not counted twice.
 ///
 /// The barrier can open before the withdrawal. The caller is not notified of that, and its next
 /// request waits for the next opening. So use [`within`](BarrierRequest::within) for a deadline: it

@@ -30,7 +30,7 @@ impl DroppedClaims {
         self.0.lock().get(key).map(|claims| claims.ids.clone()).unwrap_or_default()
     }
 
-    /// Adds a claim, and returns the task that withdraws it. `remove` removes one claim from a state.
+    /// Adds a claim, and returns the task that withdraws it. `remove` changes the state.
     ///
     /// The task ends when the claim is withdrawn, or its session has ended.
     pub(super) fn withdraw<S: State>(

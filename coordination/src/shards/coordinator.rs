@@ -69,8 +69,8 @@ pub trait ShardCoordinator: fmt::Debug + Send + Sync + 'static {
     /// - The store's error if it is permanent or lasts longer than `wait`.
     ///
     /// # Cancel safety
-    /// A [`LeaseCoordinator`](super::LeaseCoordinator) withdraws a request that is dropped. A leader
-    /// can still execute it. The shard then arrives as [`ShardEvent::Assigned`].
+    /// A [`LeaseCoordinator`](super::LeaseCoordinator) withdraws a request that is dropped. A
+    /// leader can still execute it. The shard then arrives as [`ShardEvent::Assigned`].
     async fn acquire(&self, shard: ShardId, wait: Wait) -> Result<Option<ShardGuard>>;
 
     /// Releases a shard, so that another node can own it. The same as [`ShardGuard::release`].
@@ -100,8 +100,8 @@ pub trait ShardCoordinator: fmt::Debug + Send + Sync + 'static {
     /// Returns the store's error if it is permanent or lasts longer than `wait`.
     ///
     /// # Cancel safety
-    /// The call can be cancelled and repeated at any time. Each call first reads all assignments, so
-    /// a deadline must be longer than that.
+    /// The call can be cancelled and repeated at any time. Each call first reads all assignments,
+    /// so a deadline must be longer than that.
     async fn watch(&self, known: Option<&Assignments>, wait: Wait) -> Result<Option<Assignments>>;
 
     /// Leaves the cluster: this node gets no more shards, and all of its shards are revoked.

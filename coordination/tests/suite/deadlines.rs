@@ -253,3 +253,17 @@ async fn shard_of_a_dead_node_is_acquired_on_request() {
         assert!(new.unwrap().token() > old.token() && !old.is_valid());
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn shard_of_a_dropped_request_to_the_leader_arrives_as_an_event() {
+    let ticks = Ticks::all().find(|ticks| !ticks.latency.is_zero()).unwrap();
+    let (network, shard) = (Network::new(ticks), ShardId::new(0));
+    let leader = LeaderCoordinator::join(network.store.clone(), node("a"), 1).await.unwrap();
+    let Some(ShardEvent::Assigned(old)) = leader.next_event().await else { panic!() };
+    let caller = LeaderCoordinator::join(network.caller.clone(), node("b"), 1).await.unwrap();
+    // The request is stored after one and a half of these times.
+    assert!(timeout(2 * ticks.latency, caller.acquire(shard, Wait::Forever)).await.is_err());
+    timeout(TTL, old.revoked()).await.unwrap();
+    old.release().await.unwrap();
+    assert!(matches!(timeout(TTL, caller.next_event()).await.unwrap(), Some(ShardEvent::Assigned(_))));
+}
