@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     Node, Ttl,
-    call::{CALL_WITHIN, write_with_timeout},
+    call::{CALL_WITHIN, retry_transient, write_with_timeout},
     cas_record::{CasRecord, Transition},
     lease::renewal::RenewalThread,
 };
@@ -120,7 +120,7 @@ impl IntoFuture for Join {
                 .await?;
             let status = watch::Sender::new(MemberStatus { draining: false, left: None });
             let inner = Arc::new(MemberInner { node, ttl, record, members, status, renewal_thread });
-            inner.send_heartbeat().await?;
+            retry_transient(store.environment(), || inner.send_heartbeat()).await?;
             let heartbeats = run_heartbeats(Arc::downgrade(&inner), inner.status.subscribe());
             inner.renewal_thread.spawn(Box::pin(heartbeats))?;
             Ok(Member { inner })

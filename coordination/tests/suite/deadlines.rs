@@ -8,7 +8,7 @@ use leasehold_coordination::{
     shards::{LeaderCoordinator, LeaseCoordinator, ShardCoordinator, ShardEvent, ShardId},
 };
 use leasehold_core::Store;
-use leasehold_layers::FaultInjection;
+use leasehold_layers::{Fault, FaultInjection, OperationKind};
 use leasehold_memory::Memory;
 use leasehold_testkit::callers::Ticks;
 use tokio::time::{sleep, timeout};
@@ -266,4 +266,12 @@ async fn shard_of_a_dropped_request_to_the_leader_arrives_as_an_event() {
     timeout(TTL, old.revoked()).await.unwrap();
     old.release().await.unwrap();
     assert!(matches!(timeout(TTL, caller.next_event()).await.unwrap(), Some(ShardEvent::Assigned(_))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn join_repeats_a_first_heartbeat_that_is_lost() {
+    let network = Network::new(Ticks::all().next().unwrap());
+    network.faults.next_on("_cluster/members/heartbeats/a", OperationKind::Put, Fault::LoseRequest).unwrap();
+    Members::join(network.mortal.clone(), node("a")).await.unwrap();
+    assert_eq!(network.faults.injected().lost_requests, 1);
 }
