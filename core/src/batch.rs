@@ -110,7 +110,7 @@ pub fn validate_batch(
     let error: &dyn Fn() -> Error = if operations.len() > limit {
         &|| Error::invalid_input(format!("a batch has at most {limit} operations; split it"))
     } else if options.atomic && !capabilities.supports(Capability::AtomicBatch) {
-        &|| Error::unsupported(Capability::AtomicBatch)
+        &|| capabilities.unsupported(Capability::AtomicBatch)
     } else {
         return None;
     };

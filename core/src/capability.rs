@@ -1,8 +1,8 @@
 //! The optional features and guarantees that a store can claim.
 
-use std::fmt;
+use std::{array, fmt};
 
-use crate::{Error, Limits, Precondition, PutOptions, Result};
+use crate::{Error, ErrorKind, Limits, Precondition, PutOptions, Result};
 
 /// An optional feature or guarantee of a store.
 ///
@@ -95,25 +95,20 @@ impl fmt::Display for Capability {
 pub struct Capabilities {
     bits: u32,
     limits: Limits,
-    weakened: Option<Weakened>,
-}
-
-/// The capabilities that a layer removed, and the layer's description.
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct Weakened {
-    bits: u32,
-    layer: &'static str,
+    /// The layer that removed each capability, by the number of the capability.
+    removed_by: [Option<&'static str>; Capability::ALL.len()],
 }
 
 impl Capabilities {
     /// Returns an empty set with the given limits.
     pub const fn none(limits: Limits) -> Self {
-        Self { bits: 0, limits, weakened: None }
+        Self { bits: 0, limits, removed_by: [None; Capability::ALL.len()] }
     }
 
     /// Adds `capability`.
     #[must_use]
-    pub const fn with(self, capability: Capability) -> Self {
+    pub const fn with(mut self, capability: Capability) -> Self {
+        self.removed_by[capability as usize] = None;
         Self { bits: self.bits | capability.bit(), ..self }
     }
 
@@ -125,8 +120,8 @@ impl Capabilities {
 
     /// Removes `capabilities` and records that a layer is the reason.
     ///
-    /// `layer` describes the layer for error messages, for example "the write-behind batch". If
-    /// several layers of a stack remove capabilities, only the lowest one is recorded. See
+    /// `layer` describes the layer for error messages, for example "the write-behind batch". It
+    /// is only recorded for the capabilities that were claimed. See
     /// [`weakened_by`](Self::weakened_by).
     #[must_use]
     pub const fn weakened<const N: usize>(
@@ -134,15 +129,13 @@ impl Capabilities {
         layer: &'static str,
         capabilities: [Capability; N],
     ) -> Self {
-        let mut removed = 0;
         let mut index = 0;
         while index < N {
-            removed |= self.bits & capabilities[index].bit();
+            if self.supports(capabilities[index]) {
+                self.bits &= !capabilities[index].bit();
+                self.removed_by[capabilities[index] as usize] = Some(layer);
+            }
             index += 1;
-        }
-        self.bits &= !removed;
-        if self.weakened.is_none() && removed != 0 {
-            self.weakened = Some(Weakened { bits: removed, layer });
         }
         self
     }
@@ -152,12 +145,10 @@ impl Capabilities {
     /// A store that consists of several others claims this.
     #[must_use]
     pub fn intersection(self, other: Self) -> Self {
-        let bits = self.bits & other.bits;
-        let removed_by = |weakened: &Weakened| weakened.bits & !bits != 0;
         Self {
-            bits,
+            bits: self.bits & other.bits,
             limits: self.limits.min(other.limits),
-            weakened: self.weakened.filter(removed_by).or(other.weakened.filter(removed_by)),
+            removed_by: array::from_fn(|number| self.removed_by[number].or(other.removed_by[number])),
         }
     }
 
@@ -165,7 +156,23 @@ impl Capabilities {
     ///
     /// Errors use it to say which layer to leave out.
     pub fn weakened_by(&self, capability: Capability) -> Option<&'static str> {
-        self.weakened.filter(|weakened| weakened.bits & capability.bit() != 0).map(|weakened| weakened.layer)
+        self.removed_by[capability as usize]
+    }
+
+    /// Records that `layer` has removed the capabilities of `inner` that lack another reason.
+    pub(crate) fn attributed_to(mut self, layer: &'static str, inner: &Self) -> Self {
+        for removed in (Self { bits: inner.bits & !self.bits, ..self }).iter() {
+            self.removed_by[removed as usize].get_or_insert(layer);
+        }
+        self
+    }
+
+    /// Returns the error for a call that needs the missing `capability`.
+    pub(crate) fn unsupported(&self, capability: Capability) -> Error {
+        let Some(layer) = self.weakened_by(capability) else { return Error::unsupported(capability) };
+        let message =
+            format!("{layer} removes {capability}, which this call needs; use a store without that");
+        Error::new(ErrorKind::Unsupported(capability), message)
     }
 
     /// Replaces the limits.
@@ -197,7 +204,7 @@ impl Capabilities {
         ];
         let is_missing = |(capability, is_required): &_| *is_required && !self.supports(*capability);
         if let Some((missing, _)) = required.into_iter().find(is_missing) {
-            return Err(Error::unsupported(missing));
+            return Err(self.unsupported(missing));
         }
         let (size, limit) = (options.attributes.bytes(), self.limits.max_attributes_bytes);
         if size > limit {
@@ -239,5 +246,17 @@ mod tests {
             assert_eq!(common.limits(), limits);
             assert_eq!(common.weakened_by(Capability::Watch), Some("the cache"));
         }
+    }
+
+    #[test]
+    fn weakened_by_names_the_last_layer_for_each_capability() {
+        use Capability::{AtomicBatch, Attributes, Durable};
+        let store = Capabilities::none(Limits::default()).with(AtomicBatch).with(Attributes);
+        let atomic =
+            store.weakened("route", [AtomicBatch]).with(AtomicBatch).weakened("atomic", [Attributes]);
+        assert_eq!(atomic.weakened_by(AtomicBatch), None);
+        let top = atomic.weakened("top", [AtomicBatch, Attributes, Durable]);
+        let layers = [AtomicBatch, Attributes, Durable].map(|capability| top.weakened_by(capability));
+        assert_eq!(layers, [Some("top"), Some("atomic"), None]);
     }
 }

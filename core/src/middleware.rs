@@ -137,7 +137,8 @@ impl<M> fmt::Display for MiddlewareAdapter<M> {
 #[deny(clippy::missing_trait_methods)]
 impl<M: Middleware> StorageAdapter for MiddlewareAdapter<M> {
     fn capabilities(&self) -> Capabilities {
-        let capabilities = self.middleware.capabilities(self.inner.capabilities());
+        let inner = self.inner.capabilities();
+        let capabilities = self.middleware.capabilities(inner).attributed_to(type_name::<M>(), &inner);
         match M::ATOMIC_BATCHES {
             true => capabilities,
             false => capabilities.weakened("a middleware without ATOMIC_BATCHES", [Capability::AtomicBatch]),

@@ -58,8 +58,16 @@ impl Store {
     {
         let context = |error: Error| error.replace_operation("transaction").with_store(self);
         if !self.capabilities().supports(Capability::AtomicBatch) {
-            let message =
-                "the store does not offer atomic-batch, which transactions need; add the layer Atomic";
+            let message = match self.capabilities().weakened_by(Capability::AtomicBatch) {
+                Some(layer) => format!(
+                    "{layer} removes atomic-batch, which transactions need; change that, or have the layer \
+                     Atomic above it and not below"
+                ),
+                None => {
+                    "the store does not offer atomic-batch, which transactions need; add the layer Atomic"
+                        .to_owned()
+                }
+            };
             return Err(context(Error::new(ErrorKind::Unsupported(Capability::AtomicBatch), message)).into());
         }
         for capability in [Capability::Linearizable, Capability::ConditionalPut] {

@@ -324,6 +324,7 @@ async fn store_without_a_capability_is_refused_first() {
         let error = result.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Unsupported(capability));
         assert_eq!(error.message().contains("the layer Atomic"), capability == Capability::AtomicBatch);
+        assert!(error.message().contains(&format!("::Without removes {capability}")), "{error}");
     }
 }
 
