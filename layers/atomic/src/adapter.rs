@@ -13,7 +13,7 @@ use leasehold_core::{
 
 use crate::{
     batch::{Batch, Failure, MAX_KEYS},
-    keys, list, read,
+    keys, list, marker, read,
     storage::{Extent, Storage},
     write::Writer,
 };
@@ -39,7 +39,7 @@ impl AtomicAdapter {
         // `ConditionalDelete`.
         let capabilities = below
             .with(Capability::AtomicBatch)
-            .weakened("the layer Atomic", [Capability::Attributes, Capability::Watch])
+            .weakened("the layer Atomic", [Capability::Attributes])
             .with_limits(Limits { max_value_bytes: storage.max_value_bytes(), ..below.limits() });
         Self { writer: Writer::new(storage.clone(), abort_after), storage, capabilities }
     }
@@ -91,6 +91,16 @@ impl AtomicAdapter {
         error.replace_operation(operation).with_context(operation, key).with_store(self)
     }
 
+    /// Returns `true` if callers may see `key`, which passes through.
+    ///
+    /// A client of a server would take the marker as a sign that it lacks the layer.
+    fn is_visible(&self, operation: &'static str, key: &Key) -> Result<bool> {
+        if keys::is_announcement(key) {
+            return Err(self.describe(marker::second_layer(), operation, key));
+        }
+        Ok(!keys::is_reserved(key))
+    }
+
     /// Returns `true` if a write of `key` goes to the store unchanged.
     fn forwards_write(&self, operation: &'static str, key: &Key) -> Result<bool> {
         keys::check_not_reserved(key).map_err(|error| self.describe(error, operation, key))?;
@@ -119,7 +129,7 @@ impl StorageAdapter for AtomicAdapter {
 
     async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
         if keys::passes_through(key) {
-            return self.inner().head(key).await;
+            return if self.is_visible("head", key)? { self.inner().head(key).await } else { Ok(None) };
         }
         let head = async {
             self.prepare().await?;
@@ -130,7 +140,10 @@ impl StorageAdapter for AtomicAdapter {
 
     async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
         if keys::passes_through(key) {
-            return self.inner().get(key, options).await;
+            return match self.is_visible("get", key)? {
+                true => self.inner().get(key, options).await,
+                false => Ok(GetResult::NotFound),
+            };
         }
         let get = async {
             self.prepare().await?;
@@ -204,9 +217,9 @@ impl StorageAdapter for AtomicAdapter {
         self.inner().flush().await
     }
 
-    /// Returns `None`, because a commit changes values without a write of their keys.
-    async fn watch(&self, _: &WatchScope) -> Result<Option<ChangeStream>> {
-        Ok(None)
+    /// Notifies of a commit when its intents are replaced, which follows immediately.
+    async fn watch(&self, scope: &WatchScope) -> Result<Option<ChangeStream>> {
+        self.inner().watch(scope).await
     }
 
     fn process_registry(&self) -> Option<Arc<dyn ProcessRegistry>> {

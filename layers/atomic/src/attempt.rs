@@ -23,6 +23,12 @@ const RESEND: Backoff = Backoff {
     max_backoff: Duration::from_millis(640),
 };
 
+/// The time for which other writers of a handle wait for the removal of committed intents, as a
+/// multiple of the time that the attempt has taken.
+const CLEANUP_FACTOR: u32 = 4;
+/// The shortest such time.
+const MIN_CLEANUP_TIME: Duration = Duration::from_millis(50);
+
 /// One attempt to commit a batch of several keys.
 #[derive(Debug)]
 pub(crate) struct Attempt {
@@ -33,7 +39,9 @@ pub(crate) struct Attempt {
     pub(crate) record: StoredRecord,
     pub(crate) changes: Vec<Change>,
     pub(crate) reservation: Reservation,
-    pub(crate) _locks: Arc<LockedKeys>,
+    pub(crate) locks: Arc<LockedKeys>,
+    /// Other processes probably write the same keys.
+    pub(crate) is_contended: bool,
 }
 
 /// The change of one key. A key that is only read has the same old and new value.
@@ -61,7 +69,8 @@ pub(crate) enum Verdict {
 impl Attempt {
     /// Performs the attempt. Sends a commit immediately, and any other verdict at the end.
     pub(crate) async fn run(mut self, caller: oneshot::Sender<Verdict>) {
-        let intents = join_all(self.changes.iter().map(|change| self.write_intent(change))).await;
+        let start = self.storage.environment.clock.monotonic();
+        let intents = self.write_intents().await;
         let errors: Vec<&Error> = intents.iter().filter_map(|intent| intent.as_ref().err()).collect();
         let (verdict, record) = match errors.iter().find(|error| !error.is_conflict()) {
             None if errors.is_empty() => self.commit().await,
@@ -69,8 +78,12 @@ impl Attempt {
             None => (Verdict::Contended, Some(self.record.clone())),
             Some(error) => (Verdict::of_error((*error).clone()), Some(self.record.clone())),
         };
+        self.reservation.renew();
         match verdict {
             Verdict::Committed => {
+                // The runtime of this task can be idle as soon as the caller has its result.
+                let time = self.storage.environment.clock.monotonic().saturating_sub(start);
+                self.locks.expire_after(time.saturating_mul(CLEANUP_FACTOR).max(MIN_CLEANUP_TIME));
                 _ = caller.send(verdict);
                 if self.replace_intents(intents, true).await {
                     self.reservation.finished = record;
@@ -86,6 +99,23 @@ impl Attempt {
                 _ = caller.send(verdict);
             }
         }
+    }
+
+    /// Returns the number of keys that are written before the others.
+    fn leading_keys(&self) -> usize {
+        usize::from(self.is_contended)
+    }
+
+    /// Returns the result for each change, or only for the first one if that has failed alone.
+    async fn write_intents(&self) -> Vec<Result<Version>> {
+        // The first key chooses one of several rivals. Otherwise each could take some of the keys,
+        // and all would have to remove their intents.
+        let (first, others) = self.changes.split_at(self.leading_keys());
+        let mut intents = join_all(first.iter().map(|change| self.write_intent(change))).await;
+        if intents.iter().all(Result::is_ok) {
+            intents.extend(join_all(others.iter().map(|change| self.write_intent(change))).await);
+        }
+        intents
     }
 
     async fn write_intent(&self, change: &Change) -> Result<Version> {
@@ -128,7 +158,10 @@ impl Attempt {
     /// Replaces the intents with the new or the old values. Returns `true` if all are gone.
     async fn replace_intents(&self, intents: Vec<Result<Version>>, is_committed: bool) -> bool {
         let replace = |(change, intent)| self.replace_intent(change, intent, is_committed);
-        let replaced = join_all(self.changes.iter().zip(intents).map(replace)).await;
+        let mut changes = self.changes.iter().zip(intents);
+        // If the store limits the writes of a key, only the first one is refused and repeated.
+        let mut replaced = join_all(changes.by_ref().take(self.leading_keys()).map(replace)).await;
+        replaced.extend(join_all(changes.map(replace)).await);
         let error = replaced.into_iter().find_map(Result::err);
         error.inspect(|error| tracing::warn!(%error, "an intent remains until the next write")).is_none()
     }

@@ -94,6 +94,11 @@ impl fmt::Display for Value {
 }
 
 impl Content {
+    /// Returns `true` if the key does not exist for callers until it is written again.
+    pub(crate) fn is_tombstone(&self) -> bool {
+        self.value.size.is_none() && self.intent.is_none()
+    }
+
     pub(crate) fn encode(&self, key: &Key) -> Bytes {
         let mut line = format!("{MAGIC}{FORMAT} {} {:016x} {}", hash(key), self.nonce, self.value);
         let mut new: &[u8] = &[];

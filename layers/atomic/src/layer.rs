@@ -20,8 +20,10 @@ use crate::adapter::AtomicAdapter;
 /// The store below must have [`Linearizable`](leasehold_core::Capability::Linearizable) and
 /// [`ConditionalPut`](leasehold_core::Capability::ConditionalPut). Otherwise calls fail with
 /// [`Unsupported`](leasehold_core::ErrorKind::Unsupported). The layer removes
-/// [`Attributes`](leasehold_core::Capability::Attributes) and
-/// [`Watch`](leasehold_core::Capability::Watch).
+/// [`Attributes`](leasehold_core::Capability::Attributes).
+///
+/// A stack has the layer once. Above another one, also that of a server, calls fail with
+/// [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput).
 ///
 /// An atomic batch has at most 100 keys, and writes at most 4 MiB. A value has at most 4 MiB, and
 /// less than half of the limit of the store. A larger value that existed before can be read,
@@ -30,9 +32,12 @@ use crate::adapter::AtomicAdapter;
 /// # Cancel safety
 /// A batch that has begun to write continues in a task, also if its future is dropped. After the
 /// commit, that task removes the traces of the batch. [`flush`](leasehold_core::Store::flush) waits
-/// for these tasks, and dropping the last handle ends them. That loses no data. But reads then need
-/// more requests, and a batch that was not committed delays writers for
-/// [`abort_after`](Self::abort_after).
+/// for these tasks. They stop if the last handle is dropped, or if their runtime is idle or ends.
+/// That loses no data. But reads then need more requests, watches notice the commit only when they
+/// poll, and a batch that was not committed delays writers for [`abort_after`](Self::abort_after).
+///
+/// The handle remembers how long it has waited for such a batch. So writes with a shorter deadline
+/// succeed if they are repeated.
 ///
 /// # Cost
 /// | call | requests |
@@ -40,7 +45,7 @@ use crate::adapter::AtomicAdapter;
 /// | transaction with n keys | 2n gets and 2n + 1 puts; it returns after 4 round trips |
 /// | get | 1 get; 2 or 3 while a batch changes the key |
 /// | put, delete | 1 get, 1 put |
-/// | list | 1 more get for each key, also for each deleted one |
+/// | list | 1 more get for each key, and for each tombstone that is new to the handle |
 ///
 /// The first batches of a handle need a few more. A deleted key permanently keeps a tombstone of
 /// about 100 bytes.
@@ -79,6 +84,8 @@ impl Atomic {
     ///
     /// Every value is safe. A long time delays writers after a crash. A short time aborts batches
     /// that are only slow, which then start again.
+    ///
+    /// It also limits how long a write or a flush waits for a stalled call of the same handle.
     pub fn abort_after(mut self, wait: Duration) -> Self {
         self.abort_after = wait;
         self

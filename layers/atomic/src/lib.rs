@@ -16,6 +16,8 @@
 //! | `read`, `list` | find the committed value of a key |
 //! | `write`, `blockers` | read the keys of a batch, abort other batches, and repeat attempts |
 //! | `attempt` | writes the intents, commits, and replaces the intents |
+//! | `recovery` | frees the keys of a write that was dropped |
+//! | `contention`, `key_locks`, `tombstones` | save requests; no invariant depends on them |
 //!
 //! # Invariants
 //!
@@ -29,6 +31,7 @@ mod adapter;
 mod attempt;
 mod batch;
 mod blockers;
+mod contention;
 mod header;
 mod id;
 mod key_locks;
@@ -41,8 +44,10 @@ mod model;
 mod read;
 mod record;
 mod record_pool;
+mod recovery;
 mod storage;
 mod tasks;
+mod tombstones;
 mod write;
 
 pub use layer::Atomic;

@@ -39,6 +39,9 @@ async fn committed(storage: &Storage, entry: Result<Entry>) -> Result<Option<Ent
     if keys::passes_through(&entry.key) {
         return Ok(Some(entry).filter(|entry| !keys::is_reserved(&entry.key)));
     }
+    if storage.tombstones.contains(&entry.key, &entry.metadata.version) {
+        return Ok(None);
+    }
     match read_key(storage, &entry.key, Extent::Header).await {
         Ok(state) => Ok(state
             .metadata()

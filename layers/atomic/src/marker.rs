@@ -1,8 +1,11 @@
 //! The marker, which shows that a store is used through the layer, and in which format.
 
-use leasehold_core::{Error, ErrorKind, GetOptions, Precondition, Result, StorageAdapter};
+use futures_util::{TryStreamExt, future::try_join};
+use leasehold_core::{
+    Capability, Error, ErrorKind, GetOptions, ListOptions, Precondition, Prefix, Result, StorageAdapter,
+};
+use parking_lot::Mutex;
 use serde::Deserialize;
-use tokio::sync::OnceCell;
 
 use crate::keys;
 
@@ -13,34 +16,66 @@ const MAX_MARKER_BYTES: u64 = 4096;
 const MAX_ATTEMPTS: usize = 4;
 
 /// What a handle knows about the marker.
+///
+/// The first calls can all read it. With a lock, a call that is not polled would block the others.
 #[derive(Debug, Default)]
 pub(crate) struct Marker {
-    /// Whether the marker existed at the first call of the handle.
-    existed: OnceCell<bool>,
-    created: OnceCell<()>,
+    /// Whether the marker exists, or `None` if it must be read.
+    exists: Mutex<Option<bool>>,
 }
 
 impl Marker {
     /// Announces the layer to the store and checks the format, once. Returns `true` if the marker
-    /// existed then.
+    /// is known to exist.
     pub(crate) async fn prepare_read(&self, store: &dyn StorageAdapter) -> Result<bool> {
-        let announce = async || {
-            // A store that `leasehold::open` returns refuses the layer's keys until this request.
-            let announcement = keys::announcement();
-            let both = futures_util::future::try_join(store.head(&announcement), exists(store));
-            both.await.map(|(_, exists)| exists)
-        };
-        self.existed.get_or_try_init(announce).await.copied()
+        if let Some(exists) = *self.exists.lock() {
+            return Ok(exists);
+        }
+        // A store that `leasehold::open` returns refuses the layer's keys until this request. A
+        // store that has the layer refuses the request.
+        let (_, exists) = try_join(store.head(&keys::announcement()), exists(store)).await?;
+        if exists && is_hidden_from_lists(store).await {
+            return Err(second_layer());
+        }
+        let mut known = self.exists.lock();
+        *known = Some(exists).max(*known);
+        Ok(exists)
     }
 
     /// Creates the marker, once. Reads do not, so that a layer that was added by mistake changes
     /// nothing.
     pub(crate) async fn prepare_write(&self, store: &dyn StorageAdapter) -> Result<()> {
-        if !self.prepare_read(store).await? {
-            self.created.get_or_try_init(|| create(store)).await?;
+        let mut attempts = 0;
+        while !self.prepare_read(store).await? {
+            attempts += 1;
+            let content = format!(r#"{{"format":{FORMAT}}}"#);
+            match store.put(&keys::marker(), content.into(), Precondition::Absent.into()).await {
+                Ok(_) => *self.exists.lock() = Some(true),
+                // If this call is dropped, the next one reads the marker before it sends it again.
+                Err(error)
+                    if attempts < MAX_ATTEMPTS && (error.is_conflict() || error.is_indeterminate()) =>
+                {
+                    self.exists.lock().take_if(|exists| !*exists);
+                }
+                Err(error) => return Err(nothing_changed(error)),
+            }
         }
         Ok(())
     }
+}
+
+/// Returns the error for a layer above another one. Its headers would be part of the values.
+pub(crate) fn second_layer() -> Error {
+    Error::invalid_input(
+        "the store has the layer Atomic already, below this one or on its server; remove the upper one",
+    )
+}
+
+/// Returns `true` for the layer on a server of preview 3, which accepts the announcement.
+async fn is_hidden_from_lists(store: &dyn StorageAdapter) -> bool {
+    let prefix = Prefix::new(keys::marker().as_str()).expect("a key is a prefix");
+    store.capabilities().supports(Capability::AtomicBatch)
+        && matches!(store.list(ListOptions::prefix(prefix)).try_next().await, Ok(None))
 }
 
 /// Checks that this program knows the format of something that the layer has stored.
@@ -73,22 +108,6 @@ async fn exists(store: &dyn StorageAdapter) -> Result<bool> {
     let Some(object) = store.get(&key, GetOptions::default()).await?.found() else { return Ok(false) };
     let checked = object.body.receive(MAX_MARKER_BYTES).await.and_then(|json| check_json_format(&json));
     checked.map(|()| true).map_err(|error| error.with_context("get", &key))
-}
-
-async fn create(store: &dyn StorageAdapter) -> Result<()> {
-    let mut result = Ok(());
-    for _ in 0..MAX_ATTEMPTS {
-        let content = format!(r#"{{"format":{FORMAT}}}"#);
-        result = match store.put(&keys::marker(), content.into(), Precondition::Absent.into()).await {
-            Ok(_) => return Ok(()),
-            Err(error) if error.is_conflict() || error.is_indeterminate() => Err(error),
-            Err(error) => return Err(error),
-        };
-        if exists(store).await? {
-            return Ok(());
-        }
-    }
-    result.map_err(nothing_changed)
 }
 
 /// Converts the error of a write that changes no value for callers, even if it was applied.

@@ -109,3 +109,16 @@ fn lost_commit_and_reused_record() {
     // The second batch conflicts with its own finishing of the first one, so it needs a retry.
     explore(1, [write_both(A, "t").retries(1), write_both(A, "u").retries(1)]);
 }
+
+#[test]
+fn dropped_write_that_frees_its_key() {
+    explore(1, [write_both(A, "t").retries(1), Script::new(A, [Op::Put(Y, "v")]).dropped()]);
+}
+
+/// Shows why nothing removes tombstones while programs run: a late copy of the intent finds its key
+/// missing again, and the deleted value returns.
+#[test]
+#[should_panic(expected = "T1: a batch changed the values twice")]
+fn purge_of_a_tombstone_is_unsafe() {
+    explore(2, [write_both(A, "t"), Script::new(A, [Op::Delete(X)]), Script::new(A, [Op::Purge(X)])]);
+}

@@ -1,5 +1,7 @@
 //! Finds the committed values of keys. Readers never wait and never write.
 
+use std::time::Duration;
+
 use futures_util::future::try_join_all;
 use leasehold_core::{
     Attributes, Bytes, Error, ErrorKind, GetOptions, GetResult, Key, Metadata, Object, Precondition, Result,
@@ -22,10 +24,20 @@ pub(crate) struct KeyState {
     pub(crate) value: Value,
     /// The precondition that holds in the store until the key changes.
     pub(crate) base: Precondition,
-    /// A batch that has an intent on the key and can still commit, with its record.
-    pub(crate) pending: Option<(Id, StoredRecord)>,
+    /// The key has an intent, whose batch may be decided.
+    pub(crate) has_intent: bool,
+    pub(crate) pending: Option<Pending>,
     /// The metadata in the store.
     stored: Option<Metadata>,
+}
+
+/// A batch that has an intent on a key, and can still commit.
+#[derive(Clone, Debug)]
+pub(crate) struct Pending {
+    pub(crate) batch: Id,
+    pub(crate) record: StoredRecord,
+    /// The age of the intent, if the store knows it.
+    pub(crate) age: Option<Duration>,
 }
 
 /// A key whose committed value is not known.
@@ -39,7 +51,7 @@ impl Damage {
     /// Returns a state for writes that do not depend on the old value.
     pub(crate) fn into_unknown_value(self) -> KeyState {
         let value = Value::new(Id::UNWRITTEN, Some(Bytes::new()));
-        KeyState { value, base: self.base, pending: None, stored: None }
+        KeyState { value, base: self.base, has_intent: false, pending: None, stored: None }
     }
 }
 
@@ -118,19 +130,21 @@ pub(crate) async fn read_together(storage: &Storage, keys: &[Key]) -> Result<Vec
 }
 
 /// Returns the states of `keys`, each from another moment.
-pub(crate) async fn read_keys(storage: &Storage, keys: &[Key]) -> Result<Vec<KeyState>> {
+async fn read_keys(storage: &Storage, keys: &[Key]) -> Result<Vec<KeyState>> {
     try_join_all(keys.iter().map(|key| read_key(storage, key, Extent::Whole))).await
 }
 
 pub(crate) async fn read_key(storage: &Storage, key: &Key, extent: Extent) -> Result<KeyState> {
-    inspect_key(storage, key, extent).await?.map_err(|damage| damage.error)
+    inspect_key(storage, key, extent, || ()).await?.map_err(|damage| damage.error)
 }
 
-/// Returns the state of a key, or its damage.
+/// Returns the state of a key, or its damage. Calls `on_intent` before the reads that an intent
+/// adds.
 pub(crate) async fn inspect_key(
     storage: &Storage,
     key: &Key,
     extent: Extent,
+    on_intent: impl Fn(),
 ) -> Result<Result<KeyState, Damage>> {
     // The nonce of an intent whose record was already used again.
     let mut ended = None;
@@ -145,17 +159,23 @@ pub(crate) async fn inspect_key(
         let Some(Content { nonce, value, intent }) = stored.content else {
             return damage("the header of the layer Atomic is damaged");
         };
-        let mut state = KeyState { value, base: base.clone(), pending: None, stored: stored.metadata };
+        let has_intent = intent.is_some();
+        let mut state =
+            KeyState { value, base: base.clone(), has_intent, pending: None, stored: stored.metadata };
         // The intents of a committed batch are gone before its record is used again (T5). So an
         // intent that is still there was aborted.
         let Some(intent) = intent.filter(|_| ended != Some(nonce)) else { return Ok(Ok(state)) };
+        on_intent();
         let record = storage.get_record(intent.record).await?;
         if record.record.sequence > intent.sequence {
             ended = Some(nonce);
             continue;
         }
         match record.record.decision(intent.batch, intent.sequence) {
-            Decision::Pending => state.pending = Some((intent.batch, record)),
+            Decision::Pending => {
+                let age = state.stored.as_ref().and_then(|metadata| metadata.age);
+                state.pending = Some(Pending { batch: intent.batch, record, age });
+            }
             // The store knows when the intent was written, which is earlier than the commit.
             Decision::Committed => {
                 state.value = intent.value;

@@ -14,6 +14,7 @@ use crate::{
     keys,
     marker::Marker,
     record::Record,
+    tombstones::Tombstones,
 };
 
 /// The number of times that an intent is read and replaced, if responses are lost.
@@ -24,6 +25,7 @@ const MAX_SETTLE_ATTEMPTS: usize = 4;
 pub(crate) struct Storage {
     pub(crate) inner: Arc<dyn StorageAdapter>,
     pub(crate) environment: Environment,
+    pub(crate) tombstones: Tombstones,
     marker: Marker,
 }
 
@@ -63,7 +65,7 @@ impl StoredKey {
 
 impl Storage {
     pub(crate) fn new(inner: Arc<dyn StorageAdapter>, environment: Environment) -> Self {
-        Self { inner, environment, marker: Marker::default() }
+        Self { inner, environment, tombstones: Tombstones::default(), marker: Marker::default() }
     }
 
     /// Returns the size of the largest value. An intent has two values and the header.
@@ -106,6 +108,9 @@ impl Storage {
             Err(DecodeError::Damaged) => None,
             Err(DecodeError::Foreign(error)) => return Err(error.with_context("get", key)),
         };
+        if content.as_ref().is_some_and(Content::is_tombstone) {
+            self.tombstones.insert(key, &metadata.version);
+        }
         Ok(StoredKey { metadata: Some(metadata), content })
     }
 
@@ -118,7 +123,11 @@ impl Storage {
         intent: Option<Intent>,
     ) -> Result<Version> {
         let content = Content { nonce: self.environment.random.next_u64(), value, intent };
-        self.inner.put(key, content.encode(key).into(), base.into()).await
+        let version = self.inner.put(key, content.encode(key).into(), base.into()).await?;
+        if content.is_tombstone() {
+            self.tombstones.insert(key, &version);
+        }
+        Ok(version)
     }
 
     pub(crate) async fn get_record(&self, number: u16) -> Result<StoredRecord> {

@@ -3,7 +3,7 @@
 use std::pin::pin;
 
 use futures_util::future::select;
-use leasehold_core::Environment;
+use leasehold_core::{BoxFuture, Environment};
 use tokio::{runtime::Handle, sync::watch};
 use tracing::Instrument;
 
@@ -12,19 +12,18 @@ use tracing::Instrument;
 pub(crate) struct Tasks(watch::Sender<()>);
 
 impl Tasks {
-    /// Starts `work` in a task. Without a runtime, performs it before it returns.
-    pub(crate) async fn start(
+    /// Starts `work` in a task. Without a runtime, returns it instead.
+    pub(crate) fn start(
         &self,
         environment: &Environment,
         work: impl Future<Output = ()> + Send + 'static,
-    ) {
+    ) -> Option<BoxFuture<'static, ()>> {
         let mut owner = self.0.subscribe();
         // Nothing is ever sent, so `changed` returns when the owner is dropped.
         let task = async move { _ = select(pin!(owner.changed()), pin!(work)).await };
-        let Some(task) = environment.clock.adopt_task(Box::pin(task.in_current_span())) else { return };
-        match Handle::try_current() {
-            Ok(runtime) => _ = runtime.spawn(task),
-            Err(_) => task.await,
-        }
+        let task = environment.clock.adopt_task(Box::pin(task.in_current_span()))?;
+        let Ok(runtime) = Handle::try_current() else { return Some(task) };
+        runtime.spawn(task);
+        None
     }
 }

@@ -82,6 +82,7 @@ fn perform(script: &Script, truth: &Truth) -> Option<(Vec<Seen>, Written)> {
             Op::Create(key, _) if truth[key].is_some() => return None,
             Op::Put(key, data) | Op::Create(key, data) => written[key] = Some(Some(data.into())),
             Op::Delete(key) => written[key] = Some(None),
+            Op::Purge(_) => {}
         }
     }
     Some((read, written))

@@ -20,6 +20,8 @@ pub(super) struct Script {
     pub(super) retries: usize,
     /// Whether the last one of several parallel requests arrives first.
     pub(super) is_reversed: bool,
+    /// Whether the call is dropped at its last wait. The tasks of the process then continue.
+    pub(super) is_dropped: bool,
 }
 
 /// An operation on the key with this number.
@@ -30,6 +32,9 @@ pub(super) enum Op {
     /// A put if the key is missing.
     Create(usize, &'static str),
     Delete(usize),
+    /// Removes a tombstone below the layer, with a conditional delete. It is the only operation of
+    /// its script.
+    Purge(usize),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -87,7 +92,7 @@ pub(super) struct Process {
 
 impl Script {
     pub(super) fn new<const N: usize>(record: u16, ops: [Op; N]) -> Self {
-        Self { ops: ops.to_vec(), record, retries: 0, is_reversed: false }
+        Self { ops: ops.to_vec(), record, retries: 0, is_reversed: false, is_dropped: false }
     }
 
     pub(super) fn has_puts(&self) -> bool {
@@ -96,6 +101,10 @@ impl Script {
 
     pub(super) fn retries(self, retries: usize) -> Self {
         Self { retries, ..self }
+    }
+
+    pub(super) fn dropped(self) -> Self {
+        Self { is_dropped: true, ..self }
     }
 
     pub(super) fn reversed(self) -> Self {

@@ -10,7 +10,11 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
+use futures_util::{
+    FutureExt, StreamExt,
+    future::{AbortHandle, abortable},
+    stream::FuturesUnordered,
+};
 use leasehold_core::*;
 use leasehold_memory::Memory;
 use leasehold_testkit::{Hooked, Hooks};
@@ -21,7 +25,7 @@ use super::{
     contents::{ContentNumber, Contents, KEYS},
     process::{Op, Report, Request, Response, Script, Write},
 };
-use crate::{Atomic, keys};
+use crate::{Atomic, header::Content, keys};
 
 /// Returns the request that follows `responses`, and the result that the layer has returned.
 pub(super) fn replay(
@@ -38,11 +42,18 @@ pub(super) fn replay(
     let environment = Environment { clock: world.clone(), random: world.clone() };
     let store = ScriptedStore { world: world.clone(), contents: contents.clone(), other_keys: Memory::new() };
     let layer = Atomic::new().abort_after(Duration::ZERO).with_environment(environment);
-    let store = Store::new(Hooked(store)).layer(layer);
+    let below = Store::new(Hooked(store));
+    let store = below.clone().layer(layer);
 
     let mut report = None;
     let mut tasks = FuturesUnordered::new();
-    tasks.push(call(&store, script).map(Some).boxed());
+    let call = match script.ops[..] {
+        [Op::Purge(key)] => purge(&below, key).boxed(),
+        _ => call(&store, script).boxed(),
+    };
+    let (call, abort) = abortable(call);
+    *world.call.lock() = script.is_dropped.then_some(abort);
+    tasks.push(call.map(|report| Some(report.unwrap_or(Report::Unknown))).boxed());
     let mut responses = responses.iter();
     loop {
         // A task can start another one, which can wake the first one.
@@ -66,6 +77,7 @@ async fn call(store: &Store, script: &Script) -> Report {
         Op::Put(number, data) => Operation::Put(key(number), data.into(), PutOptions::default()),
         Op::Create(number, data) => Operation::Put(key(number), data.into(), Precondition::Absent.into()),
         Op::Delete(number) => Operation::Delete(key(number), DeleteOptions::default()),
+        Op::Purge(_) => unreachable!("a purge is no part of a batch"),
     });
     let mut seen = Vec::new();
     for result in store.batch(operations.collect(), BatchOptions::atomic()).await {
@@ -83,12 +95,26 @@ async fn call(store: &Store, script: &Script) -> Report {
     Report::Applied(seen)
 }
 
+async fn purge(below: &Store, number: usize) -> Report {
+    let key = Key::new(KEYS[number]).unwrap();
+    if let Some(object) = below.get(&key).await.unwrap() {
+        let (version, bytes) = (object.version().clone(), object.bytes().await.unwrap());
+        let content = Content::decode(&key, &bytes, bytes.len() as u64).unwrap();
+        if content.is_some_and(|content| content.is_tombstone()) {
+            _ = below.delete(&key).if_match(version).await;
+        }
+    }
+    Report::Applied(Vec::new())
+}
+
 /// Everything that the layer can observe.
 #[derive(Default)]
 struct World {
     /// The next random number. Its lowest bits choose the commit record, and do not change.
     random: AtomicU64,
     retries: AtomicUsize,
+    /// The call, if it is dropped at its last wait.
+    call: Mutex<Option<AbortHandle>>,
     tasks: Mutex<Vec<BoxFuture<'static, ()>>>,
     requests: Mutex<VecDeque<(Request, oneshot::Sender<Response>)>>,
 }
@@ -120,6 +146,7 @@ impl Clock for World {
 
     fn sleep(&self, _: Duration) -> BoxFuture<'static, ()> {
         if self.retries.load(Relaxed) == 0 {
+            self.call.lock().iter().for_each(AbortHandle::abort);
             return pending().boxed();
         }
         self.retries.fetch_sub(1, Relaxed);

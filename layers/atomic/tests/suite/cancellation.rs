@@ -50,7 +50,7 @@ async fn dropped_handle_ends_its_tasks() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn batches_wait_while_128_are_unfinished() {
+async fn at_most_128_batches_are_finished_in_tasks() {
     let network = Network::to(&Memory::new());
     let store = network.open(0);
     network.disturb(|key, bytes| match key.starts_with('_') || is_intent(bytes) {
@@ -65,7 +65,29 @@ async fn batches_wait_while_128_are_unfinished() {
     timeout(HOUR, join_all(batches)).await.unwrap_err();
     assert_eq!(committed.load(Ordering::Relaxed), 128);
     assert_eq!(Handle::current().metrics().num_alive_tasks(), 128);
-    timeout(HOUR, store.flush()).await.unwrap_err();
+
+    // The stalled tasks do not delay other batches, and only delay the first flush.
+    network.disturb(|_, _| Fate::Delivered);
+    timeout(10 * ROUND_TRIP, put_all(&store, &["c", "d"], "1")).await.unwrap().unwrap();
+    for limit in [Duration::from_secs(4), ROUND_TRIP] {
+        timeout(limit, store.flush()).await.unwrap().unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn flush_after_a_long_pause_still_waits_for_the_cleanup() {
+    let memory = Memory::new();
+    let network = Network::to(&memory);
+    let store = network.open(0);
+    // The first removal of an intent fails after a minute, and is then repeated.
+    let mut lost = Some(Fate::Lost { is_applied: false });
+    network.disturb(move |key, bytes| {
+        lost.take_if(|_| key.len() == 1 && !is_intent(bytes)).unwrap_or(Fate::Delivered)
+    });
+    put_all(&store, &["a", "b"], "1").await.unwrap();
+    sleep(Duration::from_secs(59)).await;
+    store.flush().await.unwrap();
+    assert_eq!(intents(&memory).await, 0);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use leasehold_core::{Result, Store};
 use leasehold_memory::Memory;
 use tokio::time::{Instant, sleep};
 
-use crate::network::{Fate, Network, ROUND_TRIP, is_intent, put_all};
+use crate::network::{Fate, Network, ROUND_TRIP, is_intent, is_record, put_all};
 
 /// Returns a handle that has committed a batch before, so it knows the marker and a record.
 async fn used_handle(memory: &Memory) -> (Network, Store) {
@@ -82,8 +82,44 @@ async fn calls_on_one_key_need_one_get_and_at_most_one_put() {
     assert_eq!((round_trips(store.put("a", "1")).await, network.take_counts()), (2, (1, 1)));
     assert_eq!((round_trips(store.delete("a")).await, network.take_counts()), (2, (1, 1)));
     assert_eq!((round_trips(store.delete("never")).await, network.take_counts()), (1, (1, 0)));
-    // The list reads the value of `b` and the tombstone of `a`.
-    assert_eq!((round_trips(store.list("")).await, network.take_counts()), (1, (2, 0)));
+    // The list reads the value of `b`, and knows the tombstone of `a`.
+    assert_eq!((round_trips(store.list("")).await, network.take_counts()), (1, (1, 0)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn list_reads_a_tombstone_at_most_once() {
+    let memory = Memory::new();
+    let ((own_network, own), (network, store)) = (used_handle(&memory).await, used_handle(&memory).await);
+    for key in &keys("banned/", 200) {
+        own.transaction(|tx| async move { tx.get(key).await.and_then(|_| tx.put("a", "1")) }).await.unwrap();
+    }
+    own.flush().await.unwrap();
+    own_network.take_counts();
+    for (store, network, reads) in [(&own, &own_network, 0), (&store, &network, 200), (&store, &network, 0)] {
+        assert!(store.list("banned/").await.unwrap().is_empty());
+        assert_eq!(network.take_counts(), (reads, 0));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn list_finds_a_key_that_a_commit_has_created_over_a_tombstone() {
+    let memory = Memory::new();
+    let ((_, store), (network, other)) = (used_handle(&memory).await, used_handle(&memory).await);
+    store.delete("a").await.unwrap();
+    // The commit arrives a minute after the intents, and they stay.
+    let mut first = Some(Fate::Lost { is_applied: false });
+    network.disturb(move |key, bytes| match is_record(key) {
+        true => first.take().unwrap_or(Fate::Delivered),
+        false if is_intent(bytes) => Fate::Delivered,
+        false => Fate::Stuck,
+    });
+    let before_commit = async {
+        sleep(10 * ROUND_TRIP).await;
+        store.list("a").await
+    };
+    let (listed, committed) = tokio::join!(before_commit, put_all(&other, &["a", "b"], "1"));
+    committed.unwrap();
+    assert_eq!((listed.unwrap().len(), store.list("a").await.unwrap().len()), (0, 1));
 }
 
 #[tokio::test(start_paused = true)]

@@ -2,10 +2,13 @@
 
 #![allow(clippy::unwrap_used, reason = "these are tests")]
 
+mod callers;
 mod cancellation;
 mod conformance;
+mod contention;
 mod cost;
 mod damage;
+mod layering;
 mod limits;
 mod network;
 mod outcomes;

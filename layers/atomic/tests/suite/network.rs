@@ -10,7 +10,7 @@ use leasehold_core::*;
 use leasehold_memory::Memory;
 use leasehold_testkit::{Hooked, Hooks};
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 pub(crate) const ROUND_TRIP: Duration = Duration::from_millis(20);
 
@@ -140,6 +140,15 @@ pub(crate) async fn put_all<K: AsRef<str>>(store: &Store, keys: &[K], value: imp
     let mut errors: Vec<Error> = results.into_iter().filter_map(Result::err).collect();
     errors.sort_by_key(Error::is_conflict);
     errors.into_iter().next().map_or(Ok(()), Err)
+}
+
+/// Leaves the intents of a batch that writes `a` and `b`, and was not committed.
+pub(crate) async fn crash_before_commit(memory: &Memory, record: u16) {
+    let network = Network::to(memory);
+    network.disturb_commits(Fate::Stuck);
+    timeout(Duration::from_secs(1), put_all(&network.open(record), &["a", "b"], "crashed"))
+        .await
+        .unwrap_err();
 }
 
 /// Returns the text of each key, or `-` if it is missing.

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use leasehold_core::{ErrorKind, Store};
 use leasehold_memory::Memory;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
-use crate::network::{Fate, Network, intents, is_intent, is_record, put_all, texts};
+use crate::network::{Fate, Network, crash_before_commit, intents, is_intent, is_record, put_all, texts};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -14,13 +14,6 @@ const SECOND: Duration = Duration::from_secs(1);
 fn disturb_first_commit(network: &Network, fate: Fate) {
     let mut fate = Some(fate);
     network.disturb(move |key, _| fate.take_if(|_| is_record(key)).unwrap_or(Fate::Delivered));
-}
-
-/// Leaves the intents of a batch that writes `a` and `b`, and was not committed.
-async fn crash_before_commit(memory: &Memory, record: u16) {
-    let network = Network::to(memory);
-    network.disturb_commits(Fate::Stuck);
-    timeout(SECOND, put_all(&network.open(record), &["a", "b"], "crashed")).await.unwrap_err();
 }
 
 #[tokio::test(start_paused = true)]
