@@ -3,6 +3,8 @@
 //! The layer writes a marker before its first value. It can be in any namespace, so the guard lists
 //! those in a record at the root. The keys are named here, because programs that are built without
 //! the layer open such stores, too.
+//!
+//! A layer below the guard, as on a server, hides these keys. So its clients are not refused.
 
 use std::{
     collections::BTreeSet,
@@ -10,7 +12,7 @@ use std::{
 };
 
 use futures_util::future::join;
-use leasehold_core::{Change, Error, ErrorKind, Key, Result, Store, safety::InternalFolder};
+use leasehold_core::{Capability, Change, Error, ErrorKind, Key, Result, Store, safety::InternalFolder};
 use serde::{Deserialize, Serialize};
 
 const MARKER: &str = "_cluster/atomic/format";
@@ -38,7 +40,7 @@ pub(super) struct AtomicGuard {
     is_combined: bool,
     /// Where the layer is used. It is read once.
     marked: OnceLock<Prefixes>,
-    /// Where the layer is above this handle, or its marker is gone.
+    /// Where this handle is used with the layer, or the marker is gone.
     allowed: RwLock<Prefixes>,
 }
 
@@ -59,7 +61,7 @@ impl AtomicGuard {
         }
         let marked = self.marked().await?;
         while let Some(prefix) = self.owner(marked, key) {
-            if self.has_marker(prefix).await? {
+            if self.has_marker(prefix).await? && !self.is_layer_below(prefix).await {
                 let namespace = namespace_phrase(prefix);
                 return Err(Error::invalid_input(format!(
                     "the store is used through the layer Atomic{namespace}, and other access would break its \
@@ -151,6 +153,12 @@ impl AtomicGuard {
         };
         marked.extend(has_marker?.then(String::new));
         Ok(marked)
+    }
+
+    /// Returns `true` for the layer on a server of preview 3, which hides its marker only in lists.
+    async fn is_layer_below(&self, prefix: &str) -> bool {
+        self.store.capabilities().supports(Capability::AtomicBatch)
+            && self.store.list(format!("{prefix}{MARKER}")).await.is_ok_and(|entries| entries.is_empty())
     }
 
     async fn has_marker(&self, prefix: &str) -> Result<bool> {
