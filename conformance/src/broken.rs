@@ -88,6 +88,8 @@ pub enum Defect {
     ExaggeratesAges,
     /// Reports running processes as ended.
     ReportsProcessesEnded,
+    /// Accepts conditions in atomic batches, but performs them as plain gets.
+    IgnoresConditions,
 }
 
 impl Defect {
@@ -100,6 +102,10 @@ impl Defect {
         (
             Self::IgnoresIfMatch,
             &["put_if_match_old_version_conflicts", "concurrent_put_if_match_has_one_winner"],
+        ),
+        (
+            Self::IgnoresConditions,
+            &["atomic_batch_condition_only_compares", "transactions_on_missing_keys_have_no_write_skew"],
         ),
         (Self::IgnoresIfMatchOnDelete, &["delete_if_match_old_version_conflicts"]),
         (

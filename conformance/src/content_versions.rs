@@ -158,6 +158,10 @@ impl StorageAdapter for ContentVersions {
         batch_by_key(self, operations, options, 16).await
     }
 
+    fn accepts_conditions(&self) -> bool {
+        false
+    }
+
     async fn flush(&self) -> Result<()> {
         self.inner.flush().await
     }

@@ -182,6 +182,7 @@ macro_rules! for_each_case {
             concurrent_atomic_batches_have_one_winner
             transactions_on_existing_keys_have_no_write_skew
             transactions_on_missing_keys_have_no_write_skew
+            atomic_batch_condition_only_compares
             get_many_returns_one_result_per_key
             put_many_returns_one_result_per_value
             increment_missing_key_starts_at_zero

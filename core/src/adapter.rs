@@ -168,6 +168,18 @@ pub trait StorageAdapter: fmt::Debug + fmt::Display + Send + Sync + 'static {
         default_batch(self, operations, options).await
     }
 
+    /// Returns `true` if atomic batches may contain [conditions](GetOptions::condition).
+    ///
+    /// A transaction then only compares the keys that it has read and not written. Otherwise it
+    /// writes them again unchanged, which is equally correct. The call is cheap and does no I/O.
+    ///
+    /// An adapter that returns `true` never ignores a condition. If it cannot check one at the
+    /// moment, it rejects the batch with [`Unsupported`](crate::ErrorKind::Unsupported). A layer
+    /// forwards this call only if it passes on the gets of an atomic batch with their options.
+    fn accepts_conditions(&self) -> bool {
+        false
+    }
+
     /// Waits until all previously acknowledged writes are stored.
     ///
     /// Most adapters acknowledge a write only after storing it, so they return immediately. A layer
@@ -275,6 +287,10 @@ impl<A: StorageAdapter + ?Sized> StorageAdapter for Arc<A> {
 
     async fn batch(&self, operations: Vec<Operation>, options: BatchOptions) -> Vec<Result<Outcome>> {
         (**self).batch(operations, options).await
+    }
+
+    fn accepts_conditions(&self) -> bool {
+        (**self).accepts_conditions()
     }
 
     async fn flush(&self) -> Result<()> {

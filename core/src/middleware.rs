@@ -51,6 +51,12 @@ pub trait Middleware: Sized + Send + Sync + 'static {
     /// [`atomic_batch`](Self::atomic_batch).
     const ATOMIC_BATCHES: bool = false;
 
+    /// Lets transactions compare the keys that they have only read, instead of writing them again.
+    ///
+    /// Set it if [`atomic_batch`](Self::atomic_batch) passes on each get with its options. See
+    /// [`StorageAdapter::accepts_conditions`].
+    const CONDITIONS: bool = false;
+
     /// Returns the capabilities and limits of the layer, given those of the store below it.
     fn capabilities(&self, inner: Capabilities) -> Capabilities {
         inner
@@ -180,6 +186,10 @@ impl<M: Middleware> StorageAdapter for MiddlewareAdapter<M> {
             Some(rejected) => rejected,
             None => self.middleware.atomic_batch(&*self.inner, operations).await,
         }
+    }
+
+    fn accepts_conditions(&self) -> bool {
+        M::ATOMIC_BATCHES && M::CONDITIONS && self.inner.accepts_conditions()
     }
 
     async fn flush(&self) -> Result<()> {

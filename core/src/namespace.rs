@@ -188,6 +188,10 @@ impl StorageAdapter for Namespaced {
             .collect()
     }
 
+    fn accepts_conditions(&self) -> bool {
+        self.inner.accepts_conditions()
+    }
+
     async fn flush(&self) -> Result<()> {
         self.inner.flush().await.map_err(|error| self.map_error(error))
     }

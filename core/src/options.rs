@@ -43,6 +43,8 @@ pub struct GetOptions {
     pub range: ByteRange,
     /// Reads the value only if its version differs from this one.
     pub if_none_match: Option<Version>,
+    /// Whether the key must have the version `if_none_match`, or be missing if that is `None`.
+    pub(crate) is_condition: bool,
 }
 
 impl GetOptions {
@@ -60,6 +62,26 @@ impl GetOptions {
     pub fn if_none_match(mut self, version: Version) -> Self {
         self.if_none_match = Some(version);
         self
+    }
+
+    /// Returns the precondition of a get that is a condition of an atomic batch.
+    ///
+    /// Such a get reads no value and changes nothing. Its result is
+    /// [`NotModified`](crate::GetResult::NotModified) if the precondition holds at the moment at
+    /// which the batch is applied. Otherwise the batch fails with
+    /// [`Conflict`](crate::ErrorKind::Conflict). Only an adapter that
+    /// [accepts conditions](crate::StorageAdapter::accepts_conditions) receives one.
+    pub fn condition(&self) -> Option<Precondition> {
+        self.is_condition
+            .then(|| self.if_none_match.clone().map_or(Precondition::Absent, Precondition::Matches))
+    }
+
+    /// Returns the condition that a key has `version`, or is missing if that is `None`.
+    ///
+    /// Internal, because an adapter that does not accept conditions would ignore it.
+    #[doc(hidden)]
+    pub fn expecting(version: Option<Version>) -> Self {
+        Self { if_none_match: version, is_condition: true, ..Self::default() }
     }
 }
 

@@ -17,3 +17,6 @@ pub use gate::{DEFAULT_GRACE, Evidence, Gate, GateOptions};
 pub use grace::{Deferred, Kept, KeptValues};
 pub use internal_folder::InternalFolder;
 pub use store_id::StoreId;
+
+/// The first bytes of each value that a fenced store has written.
+pub const FENCED_PREFIX: &str = "leasehold-fenced/";

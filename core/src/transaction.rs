@@ -10,8 +10,8 @@ use std::{
 use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 
-pub(crate) use access_set::AccessSet;
-use access_set::{Index, MAX_BYTES, ReadValue, too_large};
+pub(crate) use access_set::{AccessSet, Conditions, ReadValue};
+use access_set::{Index, MAX_BYTES, too_large};
 
 use crate::{Error, IntoBody, IntoKey, Json, Object, Result, Store};
 
@@ -93,7 +93,8 @@ impl Transaction {
 
     /// Writes a value at the commit.
     ///
-    /// The value keeps its attributes if the transaction has read it before.
+    /// The value keeps its attributes if the transaction has read it before. A fenced value can
+    /// only be changed by the transaction of its fenced store.
     ///
     /// # Errors
     /// Returns [`InvalidInput`](crate::ErrorKind::InvalidInput) if `value` is a stream or cannot be

@@ -115,6 +115,10 @@ impl<I: Interceptor> StorageAdapter for Intercepted<I> {
         self.interceptor.call(call, self.inner.batch(operations, options)).await
     }
 
+    fn accepts_conditions(&self) -> bool {
+        self.inner.accepts_conditions()
+    }
+
     async fn flush(&self) -> Result<()> {
         self.inner.flush().await
     }

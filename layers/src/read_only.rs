@@ -126,6 +126,10 @@ impl StorageAdapter for ReadOnlyAdapter {
         results.into_iter().map(result).collect()
     }
 
+    fn accepts_conditions(&self) -> bool {
+        false
+    }
+
     async fn flush(&self) -> Result<()> {
         self.0.flush().await
     }

@@ -232,6 +232,10 @@ impl StorageAdapter for TimeoutAdapter {
         results.into_iter().map(|result| result.map(limit_body)).collect()
     }
 
+    fn accepts_conditions(&self) -> bool {
+        self.inner.accepts_conditions()
+    }
+
     async fn flush(&self) -> Result<()> {
         let timed_out = |_| Err(self.timeout.indeterminate_error().with_operation("flush").with_store(self));
         self.timeout.run(self.inner.flush()).await.unwrap_or_else(timed_out)

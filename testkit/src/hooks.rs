@@ -105,6 +105,10 @@ impl<H: Hooks> StorageAdapter for Hooked<H> {
         self.0.batch(operations, options).await
     }
 
+    fn accepts_conditions(&self) -> bool {
+        false
+    }
+
     async fn flush(&self) -> Result<()> {
         self.0.inner().flush().await
     }

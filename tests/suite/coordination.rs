@@ -274,6 +274,16 @@ async fn coordination_on_s3_works_through_every_layer() {
 }
 
 #[tokio::test]
+async fn condition_only_compares_through_every_layer() {
+    for (name, add_layer) in SUPPORTED_LAYERS {
+        let store = add_layer(leasehold::open("mem:").await.unwrap());
+        let version = store.put("config", "1").await.unwrap();
+        store.transaction(async |tx| tx.put("copy", tx.get("config").await?.unwrap())).await.unwrap();
+        assert_eq!(store.head("config").await.unwrap().unwrap().version, version, "{name}");
+    }
+}
+
+#[tokio::test]
 async fn connect_without_linearizable_names_the_layer() {
     let weakening_layers: [(&str, LayerFn); 2] = [
         ("the cache of bounded staleness", |store| {

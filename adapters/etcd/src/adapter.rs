@@ -70,6 +70,10 @@ impl StorageAdapter for Etcd {
         self.perform_batch(operations, options).await
     }
 
+    fn accepts_conditions(&self) -> bool {
+        true
+    }
+
     /// Returns immediately, because a write is acknowledged only after most members have stored it.
     async fn flush(&self) -> Result<()> {
         Ok(())

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use leasehold_core::{
-    BatchOptions, BatchStep, Error, Key, Operation, Outcome, Precondition, Result, StorageAdapter,
+    BatchOptions, BatchStep, Error, GetResult, Key, Operation, Outcome, Precondition, Result, StorageAdapter,
     all_or_none, batch_by_key, validate_batch,
 };
 
@@ -147,7 +147,12 @@ fn simulate(steps: &[(Key, BatchStep)], before: &Values, revision: i64) -> Simul
         let value = values.entry(key.clone()).or_default();
         let version = value.as_ref().map(|value| value::version(value.revision));
         match step {
-            BatchStep::Get(options) => value::get(value.as_ref(), options).map(Outcome::Got),
+            BatchStep::Get(options) => match options.condition() {
+                Some(condition) => {
+                    condition.check(version.as_ref()).map(|()| Outcome::Got(GetResult::NotModified))
+                }
+                None => value::get(value.as_ref(), options).map(Outcome::Got),
+            },
             BatchStep::Put(bytes, options) => {
                 options.precondition.check(version.as_ref())?;
                 *value =

@@ -181,6 +181,10 @@ impl StorageAdapter for Memory {
         results
     }
 
+    fn accepts_conditions(&self) -> bool {
+        true
+    }
+
     async fn flush(&self) -> Result<()> {
         Ok(())
     }

@@ -140,7 +140,13 @@ impl State {
     /// - [`StorageFull`](ErrorKind::StorageFull) if the store has no capacity for the value.
     pub fn perform(&mut self, key: &Key, step: BatchStep, now: SystemTime) -> Result<Outcome> {
         match step {
-            BatchStep::Get(options) => self.get(key, &options).map(Outcome::Got),
+            BatchStep::Get(options) => match options.condition() {
+                Some(condition) => {
+                    condition.check(self.values.get(key).map(|stored| &stored.version))?;
+                    Ok(Outcome::Got(GetResult::NotModified))
+                }
+                None => self.get(key, &options).map(Outcome::Got),
+            },
             BatchStep::Put(bytes, options) => {
                 options.precondition.check(self.values.get(key).map(|stored| &stored.version))?;
                 let version = Version::new((self.writes + 1).to_string());

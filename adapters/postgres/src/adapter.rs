@@ -58,6 +58,10 @@ impl StorageAdapter for Postgres {
         self.perform_batch(operations, options).await
     }
 
+    fn accepts_conditions(&self) -> bool {
+        true
+    }
+
     /// Returns immediately, because the server acknowledges a write after it has stored it.
     async fn flush(&self) -> Result<()> {
         Ok(())

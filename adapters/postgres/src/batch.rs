@@ -4,10 +4,11 @@ use std::{pin::Pin, slice};
 
 use futures_util::future::{self, FutureExt, MaybeDone};
 use leasehold_core::{
-    BatchOptions, BatchStep, Key, Operation, Outcome, PutOptions, Result, StorageAdapter, all_or_none,
-    validate_batch,
+    Attributes, BatchOptions, BatchStep, Bytes, GetResult, Key, Operation, Outcome, Precondition, PutOptions,
+    Result, StorageAdapter, all_or_none, validate_batch,
 };
-use tokio_postgres::{Client, types::Type};
+use tokio_postgres::{Client, Row, types::Type};
+use uuid::Uuid;
 
 use crate::{
     attempts::Attempts,
@@ -84,8 +85,7 @@ impl Inner {
         steps: &[Prepared],
         atomic: bool,
     ) -> Result<Result<Vec<Result<Outcome>>, RolledBack>> {
-        let writes =
-            steps.iter().any(|(_, step)| matches!(step, Ok(BatchStep::Put(..) | BatchStep::Delete(_))));
+        let writes = steps.iter().any(|(_, step)| step.as_ref().is_ok_and(|step| !is_read(step)));
         let connection = self.pool.get(if writes { Access::Write } else { Access::Read }).await?;
         // Dropping the connection ends the transaction.
         let results = match self.run_steps(&connection, steps, atomic).await {
@@ -110,7 +110,7 @@ impl Inner {
         steps: &[Prepared],
         atomic: bool,
     ) -> Result<Vec<Result<Outcome>>, RolledBack> {
-        let reads = steps.iter().any(|(_, step)| matches!(step, Ok(BatchStep::Get(_))));
+        let reads = steps.iter().any(|(_, step)| step.as_ref().is_ok_and(is_read));
         // The reads of an atomic batch must see the same state.
         let isolation = if atomic && reads { "REPEATABLE READ" } else { "READ COMMITTED" };
         let begin = begin(isolation, LOCK_TIMEOUT);
@@ -175,6 +175,10 @@ impl Inner {
         };
         Ok(match step {
             BatchStep::Get(options) => {
+                if let Some(condition) = options.condition() {
+                    let locked = self.lock(client, key, &condition).await?;
+                    return Ok(locked.map(|()| Outcome::Got(GetResult::NotModified)));
+                }
                 let query = GetQuery::new(key, options);
                 let rows = client.query_typed(query.statement(self), &query.parameters()).await?;
                 query.result(&rows).map(Outcome::Got)
@@ -201,6 +205,52 @@ impl Inner {
             },
         })
     }
+
+    /// Checks a condition, and keeps other writers from the key until the transaction ends.
+    async fn lock(
+        &self,
+        client: &Client,
+        key: &Key,
+        condition: &Precondition,
+    ) -> Result<Result<()>, RolledBack> {
+        let rows = match condition {
+            Precondition::Matches(version) => match parse_version(version) {
+                Ok(expected) => {
+                    let parameters: [Parameter<'_>; 2] =
+                        [(&key.as_str(), Type::TEXT), (&expected, Type::UUID)];
+                    client.query_typed(&self.statements.lock, &parameters).await?
+                }
+                Err(error) => return Ok(Err(error)),
+            },
+            Precondition::Absent | Precondition::None => self.lock_missing(client, key).await?,
+        };
+        Ok(write_result(&rows).and_then(|locked| locked.map(drop).ok_or_else(|| conflict(condition))))
+    }
+
+    /// Inserts a row for `key` and deletes it again. Returns the result of the insert.
+    ///
+    /// A missing key has no row to lock. But its entry in the primary key makes all other inserts
+    /// wait, also those of older programs, which would not know an advisory lock.
+    async fn lock_missing(&self, client: &Client, key: &Key) -> Result<Vec<Row>, RolledBack> {
+        // `notify.sql` sends no notifications for this version.
+        let version: Parameter<'_> = (&Uuid::nil(), Type::UUID);
+        let empty = Bytes::new();
+        let row = NewRow::new(key, &empty, &Attributes::new(), &Precondition::Absent, false)
+            .expect("only an expected version can be invalid");
+        let put = [&[version.clone()][..], &row.parameters()].concat();
+        let delete = [version.clone(), (&key.as_str(), Type::TEXT), version, (&false, Type::BOOL)];
+        let (inserted, _) = future::try_join(
+            client.query_typed(&self.statements.put, &put),
+            client.query_typed(&self.statements.delete, &delete),
+        )
+        .await?;
+        Ok(inserted)
+    }
+}
+
+/// Returns `true` for a get that is no condition. A condition locks its key like a write.
+fn is_read(step: &BatchStep) -> bool {
+    matches!(step, BatchStep::Get(options) if options.condition().is_none())
 }
 
 /// Polls a future once, so that it sends its statement.

@@ -36,6 +36,12 @@ const DELETE: &str = "SELECT {delete}($1, $2, $3, $4), {filtered}";
 /// Adds `$3` to the counter `$2`.
 const INCREMENT: &str = "SELECT {increment}($1, $2, $3), {filtered}";
 
+/// Locks the row of the key `$1` if it has the version `$2`. The result is that of a write.
+///
+/// The lock is exclusive. With `FOR SHARE`, a series of transactions could starve a writer.
+const LOCK: &str =
+    "SELECT (SELECT 0::bigint FROM {values} WHERE key = $1 AND version = $2 FOR UPDATE), {filtered}";
+
 /// Records the operation `$1`, which is a batch.
 const RECORD: &str = "INSERT INTO {operations} (operation) VALUES ($1)";
 
@@ -85,6 +91,7 @@ pub(crate) struct Statements {
     pub(crate) put: String,
     pub(crate) delete: String,
     pub(crate) increment: String,
+    pub(crate) lock: String,
     pub(crate) record: String,
     pub(crate) claim: String,
     pub(crate) forget: String,
@@ -103,6 +110,7 @@ impl Statements {
             put: fill(PUT),
             delete: fill(DELETE),
             increment: fill(INCREMENT),
+            lock: fill(LOCK),
             record: fill(RECORD),
             claim: fill(CLAIM),
             forget: fill(FORGET),

@@ -68,6 +68,10 @@ impl StorageAdapter for R2 {
         batch_by_key(self, operations, options, OPERATIONS_IN_FLIGHT).await
     }
 
+    fn accepts_conditions(&self) -> bool {
+        false
+    }
+
     async fn flush(&self) -> Result<()> {
         Ok(())
     }

@@ -18,7 +18,8 @@ use leasehold_core::{
 use leasehold_grpc::{Answer, IncomingCall};
 use leasehold_remote::protocol::{
     BatchOperation, BatchRequest, IncrementRequest, OutcomeRequest, OutcomeResponse, ReplicatedStore,
-    Session, SessionEnded, WriteId, WriteResponse, fits_into_request, to_message, to_outcome,
+    Session, SessionEnded, WriteId, WriteResponse, conditions_unsupported, fits_into_request, to_message,
+    to_outcome,
 };
 
 use crate::{
@@ -78,11 +79,11 @@ impl GroupStore {
     /// Performs a write once.
     async fn write(&self, command: impl Fn(WriteId) -> CommandKind) -> Result<WriteResponse> {
         let (outcome, index) = match self.write_id {
-            Some(id) => self.group.perform(command(id)).await?,
+            Some(id) => self.perform(id, command(id)).await?,
             None => loop {
                 let session = self.session().await?;
                 let write = session.start_write();
-                match self.group.perform(command(write.id())).await {
+                match self.perform(write.id(), command(write.id())).await {
                     // The write was not performed, because the session was unused for too long.
                     Err(error) if has_session_ended(&error) && !error.is_indeterminate() => {
                         self.group.session.lock().take_if(|current| Arc::ptr_eq(current, &session));
@@ -96,6 +97,19 @@ impl GroupStore {
             OutcomeResponse { applied: Some(response), .. } => Ok(response),
             OutcomeResponse { error: Some(error), .. } => Err(error.into()),
             OutcomeResponse { .. } => Err(Error::new(ErrorKind::Unexpected, "the write has no outcome")),
+        }
+    }
+
+    /// Performs a command. If only a later leader has refused it, finds out whether it was applied.
+    async fn perform(&self, id: WriteId, command: CommandKind) -> Result<(OutcomeResponse, u64)> {
+        match self.group.perform(command).await {
+            Err(error) if matches!(error.kind(), ErrorKind::Unsupported(_)) && error.is_indeterminate() => {
+                match self.group.perform(CommandKind::Outcome(OutcomeRequest { id: Some(id) })).await {
+                    Ok((OutcomeResponse { applied: None, error: None }, _)) => Err(conditions_unsupported()),
+                    result => result.map_err(Error::indeterminate),
+                }
+            }
+            result => result,
         }
     }
 
@@ -134,8 +148,9 @@ impl GroupStore {
     /// Performs operations in one command.
     async fn write_batch(&self, operations: Vec<Operation>, atomic: bool) -> Result<Vec<Result<Outcome>>> {
         let messages = self.to_messages(operations).await?;
-        let command =
-            |id| CommandKind::Batch(BatchRequest { id: Some(id), atomic, operations: messages.clone() });
+        let has_conditions = messages.iter().any(BatchOperation::is_condition);
+        let kind = if has_conditions { CommandKind::ConditionalBatch } else { CommandKind::Batch };
+        let command = |id| kind(BatchRequest { id: Some(id), atomic, operations: messages.clone() });
         let response = self.write(command).await?;
         let has_writes = !messages.iter().all(BatchOperation::is_read);
         let results = response.results.into_iter().zip(&messages);
@@ -245,6 +260,10 @@ impl StorageAdapter for GroupStore {
             }
             Err(error) => (0..keys.len()).map(|index| Err(annotate(index, error.clone()))).collect(),
         }
+    }
+
+    fn accepts_conditions(&self) -> bool {
+        true
     }
 
     async fn flush(&self) -> Result<()> {

@@ -104,12 +104,12 @@ pub(crate) fn written_keys(command: &CommandKind) -> BTreeSet<Key> {
 fn writes(command: &CommandKind) -> impl Iterator<Item = (Key, Option<u64>)> {
     let (operations, increment): (&[BatchOperation], _) = match command {
         CommandKind::Write(request) => (request.operation.as_slice(), None),
-        CommandKind::Batch(request) => (&request.operations, None),
+        CommandKind::Batch(request) | CommandKind::ConditionalBatch(request) => (&request.operations, None),
         CommandKind::Increment(request) => (&[], Some((&request.key, Some(NUMBER_BYTES)))),
         CommandKind::StartSession(_) | CommandKind::Outcome(_) => (&[], None),
     };
     let operations = operations.iter().filter_map(|operation| match operation.kind.as_ref()? {
-        BatchOperationKind::Get(_) => None,
+        BatchOperationKind::Get(_) | BatchOperationKind::Condition(_) => None,
         BatchOperationKind::Delete(target) => Some((&target.key, None)),
         BatchOperationKind::Put(put) => {
             let target = put.target.as_ref()?;

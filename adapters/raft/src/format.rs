@@ -11,6 +11,8 @@
 //! | the service `leasehold.v1.Member` | `messages/` |
 //! | the effect of each command | `replica.rs` and `sessions.rs` |
 //!
+//! Format 2 adds the command `ConditionalBatch`. It changes no other file than the log.
+//!
 //! Commands and sessions contain messages of `leasehold.v1.Store`. These belong to the format, too.
 //! The tests of this module fail if one of them changes.
 //!
@@ -21,10 +23,11 @@
 //! 1. Increase [`SUPPORTED`]. Opening a directory never changes its format.
 //! 2. Give the new number to the commands that need it, in [`CommandKind::format`]. The leader
 //!    accepts them only after all members have reported that they support it.
-//! 3. Give it to the identity and the snapshots of a member that has applied such a command.
+//! 3. If older members cannot use the state after such a command, give the number to the identity
+//!    and the snapshots of a member that has applied it.
 //!
 //! The first release ignores these numbers. So a command of a later format must also have a new
-//! kind, and its identity must lack `has_log`. That release stops at both.
+//! kind, and an identity of a later format must lack `has_log`. That release stops at both.
 
 use std::collections::HashMap;
 
@@ -35,8 +38,10 @@ use crate::messages::{CommandKind, Member};
 
 /// The format that all releases support. A missing number, or 0, means this one.
 pub(crate) const FIRST: u32 = 1;
+/// The format in which a batch can have conditions.
+pub(crate) const CONDITIONS: u32 = 2;
 /// The newest format that this release supports.
-pub(crate) const SUPPORTED: u32 = 1;
+pub(crate) const SUPPORTED: u32 = CONDITIONS;
 
 /// Checks that this release supports the format of `what`.
 pub(crate) fn check(what: &str, format: u32) -> Result<()> {
@@ -44,7 +49,7 @@ pub(crate) fn check(what: &str, format: u32) -> Result<()> {
         return Ok(());
     }
     let message = format!(
-        "{what} has format {format}, but this version supports only format {SUPPORTED}; use a newer \
+        "{what} has format {format}, but this version supports at most format {SUPPORTED}; use a newer \
          version of leasehold"
     );
     Err(Error::new(ErrorKind::Unexpected, message))
@@ -59,13 +64,15 @@ impl CommandKind {
             | Self::Increment(_)
             | Self::Outcome(_)
             | Self::Write(_) => FIRST,
+            Self::ConditionalBatch(_) => CONDITIONS,
         }
     }
 }
 
 /// The newest formats that the members support, by their ids.
 ///
-/// Each response to a leader contains one, so only a leader knows those of the others.
+/// Each response to a leader contains one, and so does each greeting. So a new leader also knows
+/// the format of a member that has just failed.
 #[derive(Debug, Default)]
 pub(crate) struct MemberFormats(Mutex<HashMap<u64, u32>>);
 

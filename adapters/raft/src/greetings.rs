@@ -49,7 +49,7 @@ impl Group {
 
     /// Answers the greeting of another process.
     pub(crate) async fn answer_greeting(self: Arc<Self>, greeting: Greeting) -> Result<Greeting, Status> {
-        if let Err(refusal) = self.incarnations.receive(&greeting, false) {
+        if let Err(refusal) = self.receive_greeting(&greeting, false) {
             self.stop_with(self.explain(refusal)).await;
         }
         self.check_running().map_err(|error| Status::unavailable(error.message()))?;
@@ -64,7 +64,7 @@ impl Group {
         while let Some(response) = responses.next().await {
             // Failures are expected: members are down, or do not know the call.
             let Ok(response) = response else { continue };
-            match self.incarnations.receive(&response, true) {
+            match self.receive_greeting(&response, true) {
                 // A duplicate can also be old. The advice for that would remove the running member.
                 Err(Refusal::OldDirectory) => refusal = Some(Refusal::OldDirectory),
                 Err(refusal) => return Err(self.explain(refusal)),
@@ -72,6 +72,13 @@ impl Group {
             }
         }
         refusal.map_or(Ok(()), |refusal| Err(self.explain(refusal)))
+    }
+
+    fn receive_greeting(&self, greeting: &Greeting, is_response: bool) -> Result<(), Refusal> {
+        if let Some(sender) = greeting.sender.filter(|_| greeting.group == self.id) {
+            self.peers.formats().set(sender.member, greeting.format);
+        }
+        self.incarnations.receive(greeting, is_response)
     }
 
     fn explain(&self, refusal: Refusal) -> Error {

@@ -7,7 +7,7 @@ use std::{
 
 use leasehold_core::{Backoff, Bytes, Environment, Error, ErrorKind, Result};
 use leasehold_grpc::{Calls, ConnectionFailure, Request};
-use leasehold_remote::protocol::{OutcomeResponse, Session, SessionEnded};
+use leasehold_remote::protocol::{OutcomeResponse, Session, SessionEnded, conditions_unsupported};
 use parking_lot::Mutex;
 use prost::Message;
 use tonic::Status;
@@ -84,11 +84,17 @@ impl Group {
     /// - [`StorageFull`](ErrorKind::StorageFull) if the group has no capacity for it.
     /// - [`Unavailable`](ErrorKind::Unavailable) if no majority of the members responds in time.
     ///   The outcome is unknown if the command may have been performed.
+    /// - [`Unsupported`](ErrorKind::Unsupported) if a member may not support the command. The
+    ///   outcome is unknown if an earlier leader may have accepted it.
     /// - An error with the source [`SessionEnded`] if the session does not exist.
     pub(crate) async fn perform(&self, kind: CommandKind) -> Result<(OutcomeResponse, u64)> {
         self.check_running()?;
         self.check_capacity(&kind)?;
         let format = kind.format();
+        // A leader of the first release would not say why it ignores the command.
+        if format > format::FIRST && self.check_format(format).is_err() {
+            return Err(conditions_unsupported());
+        }
         let command = CommandMessage { time: 0, kind: Some(kind), format, counts_keys: true };
         let command = Bytes::from(command.encode_to_vec());
         if command.len() > MAX_COMMAND_BYTES {
@@ -120,6 +126,11 @@ impl Group {
             let error = self.no_result();
             return Err(if may_be_performed { error.indeterminate() } else { error });
         };
+        // The leader has refused the format, so there is no log entry.
+        if format > format::FIRST && index == 0 {
+            let error = conditions_unsupported();
+            return Err(if may_be_performed { error.indeterminate() } else { error });
+        }
         if outcome.error.as_ref().is_some_and(|error| error.has_session_ended) {
             let message = "the session of the write has ended; read the value, and try again";
             let error = Error::new(ErrorKind::Unavailable, message).with_source(SessionEnded);
@@ -131,6 +142,14 @@ impl Group {
     fn check_capacity(&self, command: &CommandKind) -> Result<()> {
         let replica = self.replica.current.read();
         replica.usage.check(&replica.values, command, self.max_state_bytes)
+    }
+
+    /// Checks that all members support `format`, as far as this one knows.
+    fn check_format(&self, format: u32) -> Result<()> {
+        format::check("the command", format)?;
+        let mut others = self.members();
+        others.retain(|(id, _)| *id != self.member);
+        self.peers.formats().check_all(&others, format)
     }
 
     async fn send_to_leader(&self, command: Bytes, format: u32) -> Attempt {
@@ -159,10 +178,7 @@ impl Group {
             if !self.is_leader() {
                 return WriteResponse::default();
             }
-            let mut others = self.members();
-            others.retain(|(id, _)| *id != self.member);
-            let own = format::check("the command", format);
-            if let Err(error) = own.and_then(|()| self.peers.formats().check_all(&others, format)) {
+            if let Err(error) = self.check_format(format) {
                 let outcome = OutcomeResponse { applied: None, error: Some((&error).into()) };
                 return WriteResponse { outcome: Some(outcome), ..WriteResponse::default() };
             }

@@ -82,6 +82,7 @@ impl Incarnations {
             sender: Some(*self.own.lock()),
             seen: self.seen.lock().values().copied().collect(),
             former_groups: self.former_groups.clone(),
+            format: crate::format::SUPPORTED,
         }
     }
 

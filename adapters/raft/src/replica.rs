@@ -85,12 +85,13 @@ impl Replica {
                 self.perform_once(id, |replica| replica.write(operation.unwrap_or_default(), &mut changed))
             }
             // It can be repeated, so its results need no memory in a session.
-            Some(CommandKind::Batch(BatchRequest { atomic, operations, .. }))
-                if operations.iter().all(BatchOperation::is_read) =>
+            Some(CommandKind::Batch(batch) | CommandKind::ConditionalBatch(batch))
+                if batch.operations.iter().all(BatchOperation::is_read) =>
             {
-                Ok(self.perform_batch(operations, atomic, &mut changed))
+                Ok(self.perform_batch(batch.operations, batch.atomic, &mut changed))
             }
-            Some(CommandKind::Batch(BatchRequest { id, atomic, operations })) => {
+            Some(CommandKind::Batch(batch) | CommandKind::ConditionalBatch(batch)) => {
+                let BatchRequest { id, atomic, operations } = batch;
                 self.perform_once(id, |replica| replica.perform_batch(operations, atomic, &mut changed))
             }
             Some(CommandKind::Increment(IncrementRequest { id, key, delta })) => {

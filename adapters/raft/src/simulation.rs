@@ -26,6 +26,7 @@ use std::{
     future::poll_fn,
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
     pin::pin,
+    sync::atomic::{AtomicU32, Ordering},
     task::Poll,
     time::Duration,
 };
@@ -36,6 +37,7 @@ use leasehold_conformance::{
     history::{CheckResult, Recorder, check},
 };
 use leasehold_core::{ErrorKind, Key, Store};
+use tokio::sync::Notify;
 
 use self::{
     machine::Machine,
@@ -218,6 +220,57 @@ fn next_leader_completes_a_change_of_the_voters() {
         machines[leader].stop().await;
         wait_for_voters(&world, other, &[3]).await;
     });
+}
+
+/// The response of the leader is lost, and the leader refuses the format of the repeated command.
+#[test]
+fn transaction_whose_repetition_is_refused_is_applied_once() {
+    for seed in 0..4 {
+        let is_applied = seed % 2 == 0;
+        simulate(seed, async {
+            let (world, recorder) = (World::new(seed, MACHINES), Recorder::new());
+            let mut machines: Vec<_> =
+                (0..FIRST_MEMBERS).map(|number| Machine::new(&world, &recorder, number)).collect();
+            Machine::create_group(&mut machines).await;
+            machines[0].store().put("config", "1").await.expect("the group works");
+            let leader = wait_for_leader(&world).await;
+            let [sender, third] = [1, 2].map(|distance| (leader + distance) % FIRST_MEMBERS);
+            let group = |machine| world.process(machine).expect("it runs");
+            for other in [leader, third] {
+                group(sender).peers.formats().set(group(other).member, crate::format::SUPPORTED);
+            }
+            let store = machines[sender].store();
+            store.put("count", "0").await.expect("the group works");
+            let (runs, has_read) = (AtomicU32::new(0), Notify::new());
+            let count = store.transaction(async |tx| {
+                tx.get("config").await?;
+                let count: u32 = tx.get_json("count").await?.unwrap_or(0);
+                if runs.fetch_add(1, Ordering::Relaxed) == 0 {
+                    world.network().cuts.insert(if is_applied { (leader, sender) } else { (sender, leader) });
+                    has_read.notify_one();
+                }
+                tx.put_json("count", &(count + 1))
+            });
+            let refuse = async {
+                has_read.notified().await;
+                tokio::time::sleep(Duration::from_millis(100)).await;
+                world.network().cuts = [(leader, third)].into();
+                loop {
+                    // A late response of the member would report its format again.
+                    group(leader).peers.formats().set(group(third).member, crate::format::FIRST);
+                    tokio::time::sleep(Duration::from_millis(1)).await;
+                }
+            };
+            let result = tokio::select! { result = count => result, never = refuse => never };
+            world.network().cuts.clear();
+            match result {
+                Ok(()) => assert_eq!(store.get_json("count").await.expect("the group works"), Some(1)),
+                // The member can wait for the lost response until its time is over.
+                Err(error) => assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}"),
+            }
+            assert_eq!(runs.into_inner(), 1, "seed {seed}");
+        });
+    }
 }
 
 /// The member does not know that it was removed, and starts again with another address.

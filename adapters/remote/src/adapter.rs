@@ -1,6 +1,9 @@
 //! The [`StorageAdapter`] implementation.
 
-use std::{fmt, sync::Arc};
+use std::{
+    fmt,
+    sync::{Arc, atomic::Ordering},
+};
 
 use leasehold_core::{
     BatchOptions, Body, BoxStream, Capabilities, ChangeStream, DeleteOptions, Entry, Error, GetOptions,
@@ -114,6 +117,10 @@ impl StorageAdapter for Remote {
 
     async fn batch(&self, operations: Vec<Operation>, options: BatchOptions) -> Vec<Result<Outcome>> {
         self.perform_batch(operations, options).await
+    }
+
+    fn accepts_conditions(&self) -> bool {
+        self.0.client.accepts_conditions.load(Ordering::Relaxed)
     }
 
     async fn flush(&self) -> Result<()> {

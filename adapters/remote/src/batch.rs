@@ -1,7 +1,8 @@
 //! Batches: one request if the values are small.
 
 use leasehold_core::{
-    BatchOptions, Body, Error, ErrorKind, Operation, Outcome, Result, Version, batch_by_key, validate_batch,
+    BatchOptions, Body, Capability, Error, ErrorKind, GetOptions, GetResult, Key, Operation, Outcome, Result,
+    Version, batch_by_key, validate_batch,
 };
 
 use crate::{
@@ -9,8 +10,8 @@ use crate::{
     adapter::Remote,
     convert::{encoded_size, required},
     messages::{
-        BatchOperation, BatchOperationKind, BatchPut, BatchRequest, BatchResult, DeleteTarget, GetRequest,
-        PutTarget,
+        BatchCondition, BatchOperation, BatchOperationKind, BatchPut, BatchRequest, BatchResult,
+        DeleteTarget, GetRequest, PutTarget,
     },
 };
 
@@ -63,9 +64,10 @@ impl Remote {
         let request = |id| BatchRequest { id, atomic: options.atomic, operations: messages.clone() };
         let has_writes = !messages.iter().all(BatchOperation::is_read);
         let response = match has_writes {
-            false => self.0.client.read(|calls| calls.unary(request(None))).await?,
-            true => self.0.client.write_message(|id| request(Some(id))).await?,
+            false => self.0.client.read(|calls| calls.unary(request(None))).await,
+            true => self.0.client.write_message(|id| request(Some(id))).await,
         };
+        let response = response.map_err(|error| explain_rejection(error, &messages))?;
         if response.results.len() != messages.len() {
             let message = "the server has returned another number of results; read the values to find out";
             return Err(Error::new(ErrorKind::Unexpected, message).indeterminate());
@@ -87,9 +89,28 @@ impl Remote {
     }
 }
 
+/// Reports a batch as unsupported if an older server may have rejected it for its conditions.
+fn explain_rejection(error: Error, operations: &[BatchOperation]) -> Error {
+    let is_unknown_operation = error.kind() == ErrorKind::Unexpected && !error.is_indeterminate();
+    match is_unknown_operation && operations.iter().any(BatchOperation::is_condition) {
+        true => conditions_unsupported().with_source(error),
+        false => error,
+    }
+}
+
+/// Returns the error of a batch whose conditions the server cannot check.
+pub fn conditions_unsupported() -> Error {
+    let message = "the server cannot check conditions; nothing was written, use writes with preconditions";
+    Error::new(ErrorKind::Unsupported(Capability::AtomicBatch), message)
+}
+
 /// Returns the message for an operation. Reads the content of a value, up to `max_bytes`.
 pub async fn to_message(operation: Operation, max_bytes: usize) -> Result<BatchOperation> {
     let kind = match operation {
+        Operation::Get(key, options) if options.condition().is_some() => {
+            let version = options.if_none_match.map(|version| version.as_str().to_owned());
+            BatchOperationKind::Condition(BatchCondition { key: key.as_str().to_owned(), version })
+        }
         Operation::Get(key, options) => BatchOperationKind::Get(GetRequest::new(&key, options)),
         Operation::Put(key, body, options) => {
             let target = Some(PutTarget::new(&key, &options));
@@ -115,7 +136,12 @@ impl BatchOperation {
 
     /// Returns `true` if the operation changes nothing.
     pub fn is_read(&self) -> bool {
-        matches!(self.kind, Some(BatchOperationKind::Get(_)))
+        matches!(self.kind, Some(BatchOperationKind::Get(_) | BatchOperationKind::Condition(_)))
+    }
+
+    /// Returns `true` if the operation is a condition of its batch.
+    pub fn is_condition(&self) -> bool {
+        matches!(self.kind, Some(BatchOperationKind::Condition(_)))
     }
 
     /// Returns the operation of the message.
@@ -132,6 +158,9 @@ impl BatchOperation {
             BatchOperationKind::Delete(target) => {
                 let (key, options) = target.into_parts()?;
                 Operation::Delete(key, options)
+            }
+            BatchOperationKind::Condition(BatchCondition { key, version }) => {
+                Operation::Get(Key::from_stored(key)?, GetOptions::expecting(version.map(Version::new)))
             }
         })
     }
@@ -191,7 +220,23 @@ pub fn to_outcome(result: BatchResult, operation: &BatchOperation, has_writes: b
         }
         Some(BatchOperationKind::Get(_)) if result.is_too_large => Err(too_large()),
         Some(BatchOperationKind::Get(_)) => Ok(Outcome::Got(result.value.unwrap_or_default().into_result()?)),
+        Some(BatchOperationKind::Condition(_)) => Ok(Outcome::Got(GetResult::NotModified)),
         Some(BatchOperationKind::Put(_)) => Ok(Outcome::Put(Version::new(result.version))),
         Some(BatchOperationKind::Delete(_)) | None => Ok(Outcome::Deleted),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn condition_that_a_server_does_not_know_is_unsupported() {
+        // An older server decodes a condition like this.
+        let rejection = || BatchOperation { kind: None }.into_operation().unwrap_err();
+        let batch = [BatchOperation { kind: Some(BatchOperationKind::Condition(BatchCondition::default())) }];
+        assert_eq!(explain_rejection(rejection(), &batch).kind(), conditions_unsupported().kind());
+        assert_eq!(explain_rejection(rejection(), &[]).kind(), ErrorKind::Unexpected);
+        assert!(explain_rejection(rejection().indeterminate(), &batch).is_indeterminate());
     }
 }

@@ -48,6 +48,8 @@ pub(crate) struct Client {
     pub(crate) capabilities: OnceLock<Capabilities>,
     /// The id of the group to which all servers belong.
     pub(crate) group: OnceLock<u64>,
+    /// Whether the server that was last asked for its properties accepts conditions.
+    pub(crate) accepts_conditions: AtomicBool,
     /// The time during which a failed call is repeated.
     pub(crate) retry_time: Duration,
     pub(crate) environment: Environment,
@@ -282,6 +284,7 @@ impl Client {
             let message = format!("the store of the server does not offer {missing} any more; open it again");
             return Err(Failure::Rejected(Error::new(ErrorKind::Unavailable, message)));
         }
+        self.accepts_conditions.store(response.accepts_conditions, Ordering::Relaxed);
         self.router.lock().set_zone(server, &response.zone);
         is_known.store(true, Ordering::Relaxed);
         if !needs_session && response.is_shared && response.session == 0 {

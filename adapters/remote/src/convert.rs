@@ -141,6 +141,7 @@ impl ConnectResponse {
             zone: zone.to_owned(),
             is_shared: false,
             group: 0,
+            accepts_conditions: false,
         }
     }
 

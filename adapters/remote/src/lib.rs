@@ -73,13 +73,13 @@ const MAX_MESSAGE_BYTES: usize = 64 << 20;
 #[doc(hidden)]
 pub mod protocol {
     pub use crate::{
-        batch::{fits_into_request, to_message, to_outcome},
+        batch::{conditions_unsupported, fits_into_request, to_message, to_outcome},
         errors::{SessionEnded, to_status},
         failure::to_error,
         messages::{
-            BatchOperation, BatchOperationKind, BatchPut, BatchRequest, BatchResult, DeleteTarget,
-            ErrorMessage, GetRequest, GetResponse, IncrementRequest, MetadataMessage, OutcomeRequest,
-            OutcomeResponse, PutTarget, WriteId, WriteResponse,
+            BatchCondition, BatchOperation, BatchOperationKind, BatchPut, BatchRequest, BatchResult,
+            DeleteTarget, ErrorMessage, GetRequest, GetResponse, IncrementRequest, MetadataMessage,
+            OutcomeRequest, OutcomeResponse, PutTarget, WriteId, WriteResponse,
         },
         open::to_header,
         server::{ReplicatedStore, certificate_role, check_encryption, tls_config, to_batch_result},

@@ -73,6 +73,9 @@ pub(crate) struct ConnectResponse {
     /// Identifies the group of servers that replicate the store. 0 if there is none.
     #[prost(fixed64, tag = "9")]
     pub group: u64,
+    /// Whether atomic batches may contain conditions.
+    #[prost(bool, tag = "10")]
+    pub accepts_conditions: bool,
 }
 
 /// Identifies a write. A server performs each write at most once.
@@ -221,7 +224,7 @@ pub struct BatchRequest {
 
 #[derive(Clone, PartialEq, Message)]
 pub struct BatchOperation {
-    #[prost(oneof = "BatchOperationKind", tags = "1, 2, 3")]
+    #[prost(oneof = "BatchOperationKind", tags = "1, 2, 3, 4")]
     pub kind: Option<BatchOperationKind>,
 }
 
@@ -233,6 +236,18 @@ pub enum BatchOperationKind {
     Put(BatchPut),
     #[prost(message, tag = "3")]
     Delete(DeleteTarget),
+    #[prost(message, tag = "4")]
+    Condition(BatchCondition),
+}
+
+/// A condition of an atomic batch. It is not a field of a get, which older servers would ignore.
+#[derive(Clone, PartialEq, Message)]
+pub struct BatchCondition {
+    #[prost(string, tag = "1")]
+    pub key: String,
+    /// The version that the value must have. Without it, the key must not exist.
+    #[prost(string, optional, tag = "2")]
+    pub version: Option<String>,
 }
 
 #[derive(Clone, PartialEq, Message)]

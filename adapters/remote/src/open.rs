@@ -198,6 +198,7 @@ impl RemoteBuilder {
             router: Mutex::new(router),
             capabilities: OnceLock::new(),
             group: OnceLock::new(),
+            accepts_conditions: false.into(),
             retry_time: self.retry_time,
             environment: self.environment,
         };

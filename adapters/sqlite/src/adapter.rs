@@ -80,6 +80,10 @@ impl StorageAdapter for Sqlite {
         self.perform_batch(operations, options).await
     }
 
+    fn accepts_conditions(&self) -> bool {
+        true
+    }
+
     /// Returns immediately, because a write is never acknowledged before it is stored.
     async fn flush(&self) -> Result<()> {
         Ok(())

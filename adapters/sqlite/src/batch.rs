@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use leasehold_core::{
-    BatchOptions, BatchStep, Environment, GetOptions, Key, Operation, Outcome, PutOptions, Result,
+    BatchOptions, BatchStep, Environment, GetOptions, GetResult, Key, Operation, Outcome, PutOptions, Result,
     StorageAdapter, all_or_none, validate_batch,
 };
 use rusqlite::Connection;
@@ -33,7 +33,11 @@ fn run(
 }
 
 fn get(connection: &Connection, key: &Key, options: &GetOptions, now: SystemTime) -> SqlResult<Outcome> {
-    Ok(row::get(connection, key, options, now)?.map(Outcome::Got))
+    let result = match options.condition() {
+        Some(condition) => row::check(connection, key, &condition)?.map(|()| GetResult::NotModified),
+        None => row::get(connection, key, options, now)?,
+    };
+    Ok(result.map(Outcome::Got))
 }
 
 /// The operations of a batch, or the errors of those that cannot run.

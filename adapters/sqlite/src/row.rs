@@ -143,7 +143,7 @@ pub(crate) fn increment(
 }
 
 /// Checks `precondition` against the stored version.
-fn check(connection: &Connection, key: &Key, precondition: &Precondition) -> SqlResult<()> {
+pub(crate) fn check(connection: &Connection, key: &Key, precondition: &Precondition) -> SqlResult<()> {
     if *precondition == Precondition::None {
         return Ok(Ok(()));
     }

@@ -260,6 +260,15 @@ impl StorageAdapter for DefectiveAdapter {
     async fn batch(&self, operations: Vec<Operation>, options: BatchOptions) -> Vec<Result<Outcome>> {
         match self.defect {
             Defect::NonAtomicBatches => operations::run_one_by_one(&*self.inner, operations, options).await,
+            Defect::IgnoresConditions => {
+                let operations = operations.into_iter().map(|operation| match operation {
+                    Operation::Get(key, options) if options.condition().is_some() => {
+                        Operation::Get(key, GetOptions::default())
+                    }
+                    operation => operation,
+                });
+                self.inner.batch(operations.collect(), options).await
+            }
             // These defects are in the single operations, so the batch has to use them.
             Defect::IgnoresUnclaimedPreconditions
             | Defect::IgnoresUnclaimedAttributes
@@ -278,6 +287,10 @@ impl StorageAdapter for DefectiveAdapter {
                 results
             }
         }
+    }
+
+    fn accepts_conditions(&self) -> bool {
+        self.defect == Defect::IgnoresConditions
     }
 
     async fn flush(&self) -> Result<()> {

@@ -5,19 +5,21 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
-use leasehold_core::{Bytes, Result, Store};
+use leasehold_core::{BatchOptions, Bytes, ErrorKind, GetOptions, Key, Operation, Result, Store};
 use tokio::sync::Barrier;
 
+use super::batches::put;
 use crate::{
-    Case, CaseContext, CaseResult,
+    Case, CaseContext, CaseError, CaseResult,
     case::case,
-    context::{ensure, expect_value},
+    context::{ensure, ensure_eq, expect_error, expect_value},
     race::race,
 };
 
 pub(super) const CASES: &[Case] = &[
     case!(C11, transactions_on_existing_keys_have_no_write_skew, [AtomicBatch, ConditionalPut, Linearizable]),
     case!(C11, transactions_on_missing_keys_have_no_write_skew, [AtomicBatch, ConditionalPut, Linearizable]),
+    case!(C11, atomic_batch_condition_only_compares, [AtomicBatch, Linearizable]),
 ];
 
 async fn transactions_on_existing_keys_have_no_write_skew(context: CaseContext) -> CaseResult {
@@ -26,6 +28,39 @@ async fn transactions_on_existing_keys_have_no_write_skew(context: CaseContext) 
 
 async fn transactions_on_missing_keys_have_no_write_skew(context: CaseContext) -> CaseResult {
     check_one_writer(&context, None).await
+}
+
+async fn atomic_batch_condition_only_compares(context: CaseContext) -> CaseResult {
+    let store = context.store();
+    let old = store.put("read", "1").await?;
+    let current = store.put("read", "2").await?;
+    if !store.adapter().accepts_conditions() {
+        return Err(CaseError::Skipped("the store does not accept conditions".into()));
+    }
+    for (key, version, holds) in [
+        ("read", Some(&old), false),
+        ("read", None, false),
+        ("missing", Some(&current), false),
+        ("read", Some(&current), true),
+        ("missing", None, true),
+    ] {
+        let condition = Operation::Get(Key::new(key)?, GetOptions::expecting(version.cloned()));
+        let results = store.batch(vec![put("written", key)?, condition], BatchOptions::atomic()).await;
+        ensure_eq!(results.len(), 2, "the number of results of a batch");
+        for result in results {
+            match result {
+                Err(error) if matches!(error.kind(), ErrorKind::Unsupported(_)) => {
+                    return Err(CaseError::Skipped("the store cannot check conditions at the moment".into()));
+                }
+                result if holds => drop(result?),
+                result => expect_error(result, ErrorKind::Conflict, "a batch with a false condition")?,
+            }
+        }
+        expect_value(store, "written", holds.then_some(key.as_bytes())).await?;
+    }
+    let version = store.head("read").await?.map(|metadata| metadata.version);
+    ensure_eq!(version, Some(current), "the version of a key after its condition");
+    expect_value(store, "missing", None).await
 }
 
 /// Each of two clients writes its own key if the other key still has the `initial` value. Both read

@@ -150,6 +150,10 @@ impl StorageAdapter for Recording {
         results.into_iter().map(|result| result.map(record_body)).collect()
     }
 
+    fn accepts_conditions(&self) -> bool {
+        self.inner.accepts_conditions()
+    }
+
     async fn flush(&self) -> Result<()> {
         self.inner.flush().await.map_err(|error| self.journal.note(error))
     }

@@ -353,6 +353,10 @@ impl StorageAdapter for ShardAdapter {
         batch_by_key(self, operations, options, MAX_CONCURRENT_KEYS).await
     }
 
+    fn accepts_conditions(&self) -> bool {
+        false
+    }
+
     async fn flush(&self) -> Result<()> {
         self.placement()?.home.values.flush().await
     }

@@ -2,30 +2,34 @@
 //! conflict.
 
 use crate::{
-    Backoff, BatchOptions, Capability, Error, ErrorKind, GetOptions, GetResult, Operation, Outcome, Result,
-    Store, Transaction,
-    transaction::{AccessSet, Attempt},
+    Attributes, Backoff, BatchOptions, Capability, Error, ErrorKind, GetOptions, GetResult, Key, Object,
+    Operation, Outcome, Result, Store, Transaction,
+    safety::FENCED_PREFIX,
+    transaction::{AccessSet, Attempt, Conditions, ReadValue},
 };
 
 impl Store {
     /// Reads and writes several keys in one step, and returns the result of `body`.
     ///
-    /// The writes of `body` are applied together, and only if no key that it has read has changed.
-    /// Otherwise `body` runs again, so it should have no side effects. Transactions are strictly
-    /// serializable: each takes effect at one moment during its call.
+    /// The writes of `body` are applied together, and only if none of its keys has changed since
+    /// it was read. Otherwise `body` runs again, so it should have no side effects. Transactions
+    /// are strictly serializable: each takes effect at one moment during its call.
     ///
     /// A running `body` can see values of different moments. Its result or error is only returned
     /// if they were all current at one moment. So return an error for values that contradict each
     /// other, and do not panic.
     ///
-    /// A commit with writes also writes the keys that were only read, without changing their
-    /// values. They get a new version, and watches are notified.
+    /// The keys that were only read are compared, if the store
+    /// [accepts conditions](crate::StorageAdapter::accepts_conditions). Otherwise a commit with
+    /// writes also writes them, without changing their values. They then get a new version, and
+    /// watches are notified.
     ///
     /// # Errors
     /// - The error of `body`, or the first error of its [`Transaction`]. Nothing was written.
     /// - [`Unsupported`](ErrorKind::Unsupported) if the store lacks
     ///   [`AtomicBatch`](Capability::AtomicBatch), as directories and buckets do without the layer
     ///   `Atomic`, or is not [`Linearizable`](Capability::Linearizable). `body` was not called.
+    /// - [`InvalidInput`](ErrorKind::InvalidInput) if `body` has written or deleted a fenced value.
     /// - [`Conflict`](ErrorKind::Conflict) if a key changed during each of the 100 attempts of the
     ///   default [`Backoff`].
     /// - The errors of [`batch`](Store::batch). If [`is_indeterminate`](Error::is_indeterminate)
@@ -35,15 +39,15 @@ impl Store {
     /// If the future is dropped, all writes or none are applied.
     ///
     /// # Cost
-    /// One read for each key that is read, and one atomic batch, for each attempt. A transaction
-    /// that only reads one key needs no batch.
+    /// One read for each key, and one atomic batch, for each attempt. A transaction that only reads
+    /// one key needs no batch.
     ///
     /// # Examples
     /// ```
     /// # use leasehold_core::{Result, Store};
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<()> {
     /// # let store = Store::new(leasehold_memory::Memory::new());
-    /// store.transaction(|tx| async move {
+    /// store.transaction(async |tx| {
     ///     let a: i64 = tx.get_json("a").await?.unwrap_or(0);
     ///     let b: i64 = tx.get_json("b").await?.unwrap_or(0);
     ///     tx.put_json("a", &(a - 10))?;
@@ -93,8 +97,40 @@ impl Store {
     }
 
     /// Applies the writes. Returns `false` and changes nothing if a key that was read has changed.
-    async fn commit(&self, accesses: AccessSet) -> Result<bool> {
-        Ok(self.all_or_conflict(accesses.into_commit()).await?.is_some())
+    async fn commit(&self, mut accesses: AccessSet) -> Result<bool> {
+        self.read_replaced(&mut accesses).await?;
+        accesses.check_fences()?;
+        if self.adapter().accepts_conditions() {
+            match self.all_or_conflict(accesses.to_commit(Conditions::Compare)).await {
+                // A server or a member of a group can be older than the others.
+                Err(error)
+                    if matches!(error.kind(), ErrorKind::Unsupported(_)) && !error.is_indeterminate() => {}
+                result => return Ok(result?.is_some()),
+            }
+        }
+        Ok(self.all_or_conflict(accesses.to_commit(Conditions::Rewrite)).await?.is_some())
+    }
+
+    /// Reads enough of the values that blind writes replace to recognise a fence.
+    async fn read_replaced(&self, accesses: &mut AccessSet) -> Result<()> {
+        let keys = accesses.blind_writes();
+        let options = GetOptions::default().range(0..FENCED_PREFIX.len() as u64);
+        let get = |key: &Key| Operation::Get(key.clone(), options.clone());
+        let results = match &keys[..] {
+            [] => Vec::new(),
+            // In a database, a batch costs more than a single read.
+            [key] => vec![self.adapter().get(key, options.clone()).await.map(Outcome::Got)],
+            _ => self.batch(keys.iter().map(get).collect(), BatchOptions::default()).await,
+        };
+        for (key, result) in keys.iter().zip(results) {
+            match receive_start(result).await {
+                Ok(start) => accesses.record_replaced(key, start),
+                // Replacing a damaged value is the way to repair it.
+                Err(error) if error.kind() == ErrorKind::Corrupt => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
     }
 
     /// Returns `true` if all values that were read were current at one moment.
@@ -144,4 +180,11 @@ impl Store {
             }
         }
     }
+}
+
+/// Returns the first bytes of a value, without its attributes, which a blind write does not keep.
+async fn receive_start(result: Result<Outcome>) -> Result<Option<ReadValue>> {
+    let Outcome::Got(GetResult::Found(Object { metadata, body, .. })) = result? else { return Ok(None) };
+    let bytes = body.receive(FENCED_PREFIX.len() as u64).await?;
+    Ok(Some(ReadValue { metadata: metadata.attributes(Attributes::new()), bytes }))
 }

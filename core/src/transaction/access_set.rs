@@ -3,8 +3,8 @@
 use bytes::Bytes;
 
 use crate::{
-    DeleteOptions, Error, Key, Metadata, Operation, Precondition, PutOptions, Result, Version,
-    safety::InternalFolder,
+    DeleteOptions, Error, GetOptions, Key, Metadata, Operation, Precondition, PutOptions, Result, Version,
+    safety::{FENCED_PREFIX, InternalFolder},
 };
 
 /// The largest number of keys in a transaction. An atomic batch in etcd has at most 125.
@@ -31,9 +31,18 @@ struct Access {
 }
 
 /// A value as it was read from the store.
-pub(super) struct ReadValue {
-    pub(super) metadata: Metadata,
-    pub(super) bytes: Bytes,
+pub(crate) struct ReadValue {
+    pub(crate) metadata: Metadata,
+    pub(crate) bytes: Bytes,
+}
+
+/// How a commit ensures that the keys that were only read have not changed.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Conditions {
+    /// The adapter compares their versions.
+    Compare,
+    /// They are written again unchanged, because all adapters check the preconditions of writes.
+    Rewrite,
 }
 
 impl AccessSet {
@@ -48,27 +57,55 @@ impl AccessSet {
         reads.map(|(key, value)| (key, value.as_ref().map(|value| &value.metadata.version))).collect()
     }
 
+    /// Returns the keys that were written without a read.
+    pub(crate) fn blind_writes(&self) -> Vec<Key> {
+        let blind = self.0.iter().filter(|access| access.read.is_none() && access.written.is_some());
+        blind.map(|access| access.key.clone()).collect()
+    }
+
+    /// Records the start of the value that a blind write replaces, as if it had been read.
+    pub(crate) fn record_replaced(&mut self, key: &Key, start: Option<ReadValue>) {
+        if let Some(access) = self.0.iter_mut().find(|access| access.key == *key) {
+            access.read = Some(start);
+        }
+    }
+
+    /// Checks that no write replaces a fenced value. Its holder could not read it any more.
+    pub(crate) fn check_fences(&self) -> Result<()> {
+        let is_fenced = |bytes: &Bytes| bytes.starts_with(FENCED_PREFIX.as_bytes());
+        let mut writes = self.0.iter().filter(|access| access.written.is_some());
+        let Some(access) = writes.find(|access| access.read_bytes().is_some_and(is_fenced)) else {
+            return Ok(());
+        };
+        let message = "the value is fenced; nothing was written, use the transaction of its fenced store";
+        Err(Error::invalid_input(message).with_context("transaction", &access.key))
+    }
+
     /// Returns an atomic batch that applies the writes if no key that was read has changed.
-    ///
-    /// A batch has preconditions only for writes. So a key that was only read is written again
-    /// unchanged. Otherwise two transactions could each change what the other one has read.
-    pub(crate) fn into_commit(self) -> Vec<Operation> {
+    pub(crate) fn to_commit(&self, conditions: Conditions) -> Vec<Operation> {
         let mut operations = Vec::with_capacity(self.0.len());
-        for access in self.0 {
-            let (value, key) = (access.value(), access.key);
-            let put = |bytes: Bytes, options| Operation::Put(key.clone(), bytes.into(), options);
-            let delete = |options| Operation::Delete(key.clone(), options);
-            match (value, access.read) {
-                (Some(bytes), Some(Some(ReadValue { metadata, .. }))) => {
-                    let options = PutOptions::from(Precondition::Matches(metadata.version));
-                    operations.push(put(bytes, options.attributes(metadata.attributes)));
+        for access in &self.0 {
+            let key = || access.key.clone();
+            let put = |bytes: Bytes, options| Operation::Put(key(), bytes.into(), options);
+            let delete = |options| Operation::Delete(key(), options);
+            let old = access.read.as_ref().map(|read| read.as_ref().map(|value| &value.metadata));
+            let changes_nothing = matches!((&access.written, old), (None, _) | (Some(None), Some(None)));
+            match (access.value(), old) {
+                (_, Some(old)) if changes_nothing && conditions == Conditions::Compare => {
+                    let version = old.map(|old| old.version.clone());
+                    operations.push(Operation::Get(key(), GetOptions::expecting(version)));
+                }
+                (Some(bytes), Some(Some(old))) => {
+                    let options = PutOptions::from(Precondition::Matches(old.version.clone()));
+                    operations.push(put(bytes, options.attributes(old.attributes.clone())));
                 }
                 (None, Some(Some(old))) => {
-                    operations.push(delete(DeleteOptions::matching(old.metadata.version)))
+                    operations.push(delete(DeleteOptions::matching(old.version.clone())))
                 }
                 (Some(bytes), Some(None)) => operations.push(put(bytes, Precondition::Absent.into())),
                 (None, Some(None)) => {
-                    // Only a put can require that a key is missing. No reader sees its value.
+                    // Of the writes, only a put can require that a key is missing. No reader sees
+                    // its value.
                     operations.push(put(Bytes::new(), Precondition::Absent.into()));
                     operations.push(delete(DeleteOptions::default()));
                 }
@@ -87,7 +124,7 @@ impl AccessSet {
             return Ok(Index(index));
         }
         let problem = if InternalFolder::of(&key).is_some() {
-            // Even a read would write the key, and so disturb the holder of a lease.
+            // On some stores, even a read writes the key, and so disturbs the holder of a lease.
             "Leasehold keeps its own state in this key; use another key".to_owned()
         } else if self.0.len() == MAX_KEYS {
             format!("a transaction has at most {MAX_KEYS} keys; nothing was written, use fewer keys")

@@ -6,11 +6,11 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use futures_util::{future::join, stream};
+use futures_util::{FutureExt, StreamExt, future::join, stream};
 use leasehold_core::{
     Attributes, BatchOptions, Body, BoxFuture, Bytes, Capabilities, Capability, Clock, Error, ErrorKind,
     GetOptions, GetResult, Key, Limits, Middleware, Operation, Outcome, Result, StorageAdapter, Store,
-    Transaction, async_trait,
+    Transaction, WatchScope, async_trait,
 };
 use leasehold_memory::Memory;
 use tokio::task::{JoinSet, yield_now};
@@ -43,6 +43,7 @@ struct Network(fn(&mut Vec<Result<Outcome>>));
 #[async_trait]
 impl Middleware for Network {
     const ATOMIC_BATCHES: bool = true;
+    const CONDITIONS: bool = true;
 
     async fn get(&self, inner: &dyn StorageAdapter, key: &Key, options: GetOptions) -> Result<GetResult> {
         if key.as_str() == "unreadable" {
@@ -191,6 +192,135 @@ async fn transaction_without_writes_keeps_versions() {
     let before = store.list("").await.unwrap();
     store.transaction(|tx| async move { tx.get_many(["a", "b", "c"]).await }).await.unwrap();
     assert_eq!(store.list("").await.unwrap(), before);
+}
+
+/// Reads `config` and the missing key `banned`, deletes the missing key `gone`, and writes `order`.
+async fn order(tx: Transaction) -> Result<()> {
+    tx.get_many(["config", "banned"]).await?;
+    tx.delete("gone")?;
+    tx.put("order", "1")
+}
+
+#[tokio::test]
+async fn commit_only_compares_the_keys_that_it_does_not_change() {
+    let store = store_with(&[("app/config", "1")]).await.namespace("app").unwrap();
+    let before = store.head("config").await.unwrap();
+    let mut watches = Vec::new();
+    for key in ["config", "banned", "gone", "order"] {
+        let scope = WatchScope::Key(Key::new(key).unwrap());
+        watches.push(store.adapter().watch(&scope).await.unwrap().unwrap());
+    }
+    store.transaction(order).await.unwrap();
+    assert_eq!(store.head("config").await.unwrap(), before);
+    let notified: Vec<_> = watches.iter_mut().map(|watch| watch.next().now_or_never().is_some()).collect();
+    assert_eq!(notified, [false, false, false, true]);
+}
+
+/// A layer from before conditions. It forwards atomic batches, and builds their gets anew.
+struct OlderLayer;
+
+#[async_trait]
+impl Middleware for OlderLayer {
+    const ATOMIC_BATCHES: bool = true;
+
+    async fn atomic_batch(
+        &self,
+        inner: &dyn StorageAdapter,
+        operations: Vec<Operation>,
+    ) -> Vec<Result<Outcome>> {
+        let operations = operations.into_iter().map(|operation| match operation {
+            Operation::Get(key, options) => Operation::Get(key, GetOptions::default().range(options.range)),
+            operation => operation,
+        });
+        inner.batch(operations.collect(), BatchOptions::atomic()).await
+    }
+}
+
+/// Accepts conditions, and then rejects them, as a group does while one of its members is older.
+struct OlderMember;
+
+#[async_trait]
+impl Middleware for OlderMember {
+    const ATOMIC_BATCHES: bool = true;
+    const CONDITIONS: bool = true;
+
+    async fn atomic_batch(
+        &self,
+        inner: &dyn StorageAdapter,
+        operations: Vec<Operation>,
+    ) -> Vec<Result<Outcome>> {
+        let has_conditions = operations.iter().any(|operation| matches!(operation, Operation::Get(..)));
+        match has_conditions {
+            true => operations.iter().map(|_| Err(Error::unsupported(Capability::AtomicBatch))).collect(),
+            false => inner.batch(operations, BatchOptions::atomic()).await,
+        }
+    }
+}
+
+#[tokio::test]
+async fn commit_without_conditions_still_notices_changes() {
+    for changed in ["config", "banned"] {
+        let older_layer = store_with(&[("config", "1")]).await.layer(OlderLayer.into_layer());
+        let older_member = store_with(&[("config", "1")]).await.layer(OlderMember.into_layer());
+        for store in [older_layer, older_member] {
+            let runs = Cell::new(0);
+            let result = store.transaction(async |tx| {
+                order(tx).await?;
+                if runs.replace(runs.get() + 1) == 0 {
+                    store.put(changed, "2").await?;
+                }
+                Ok::<_, Error>(())
+            });
+            result.await.unwrap();
+            let expected = if changed == "config" { "config=2 order=1" } else { "banned=2 config=1 order=1" };
+            assert_eq!((runs.get(), content(&store).await.as_str()), (2, expected), "{store:?}");
+        }
+    }
+}
+
+const FENCED: &str = "leasehold-fenced/1 lease=a token=1 sequence=1 op=a recent= state=value\n1";
+
+#[tokio::test]
+async fn write_of_a_fenced_value_is_refused() {
+    let store = store_with(&[("fenced", FENCED)]).await;
+    for steps in ["put", "delete", "get put", "get delete", "other put"] {
+        let result = store.transaction(async |tx| {
+            for step in steps.split(' ') {
+                match step {
+                    "get" => drop(tx.get("fenced").await?),
+                    "put" => tx.put("fenced", "2")?,
+                    "delete" => tx.delete("fenced")?,
+                    other => tx.put(other, "2")?,
+                }
+            }
+            Ok::<_, Error>(())
+        });
+        let error = result.await.unwrap_err();
+        assert!(error.kind() == ErrorKind::InvalidInput && error.message().contains("fenced"), "{error}");
+        assert_eq!(content(&store).await, format!("fenced={FENCED}"), "{steps}");
+    }
+}
+
+// `Network` lets the other task run between the look at the old value and the commit.
+#[tokio::test]
+async fn value_that_is_fenced_during_a_commit_keeps_its_fence() {
+    for start in [&[("k", "plain")][..], &[]] {
+        let store = store_with(start).await;
+        let (written, sealed) =
+            join(store.transaction(async |tx| tx.put("k", "2")), store.put("k", FENCED).into_future()).await;
+        assert!(written.is_err() && sealed.is_ok(), "{written:?}");
+        assert_eq!(content(&store).await, format!("k={FENCED}"));
+    }
+}
+
+#[tokio::test]
+async fn blind_write_replaces_any_plain_value() {
+    let store = store_with(&[("empty", "")]).await;
+    let attributes = Attributes::new().with("owner", "ada").unwrap();
+    store.put("large", vec![0; 5 << 20]).attributes(attributes).await.unwrap();
+    store.transaction(async |tx| tx.put("empty", "1").and(tx.put("large", "2"))).await.unwrap();
+    assert_eq!(content(&store).await, "empty=1 large=2");
+    assert!(store.head("large").await.unwrap().unwrap().attributes.is_empty());
 }
 
 #[tokio::test]

@@ -212,6 +212,10 @@ impl StorageAdapter for AtomicAdapter {
             .collect()
     }
 
+    fn accepts_conditions(&self) -> bool {
+        false
+    }
+
     async fn flush(&self) -> Result<()> {
         self.writer.flush().await;
         self.inner().flush().await

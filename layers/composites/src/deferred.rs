@@ -194,6 +194,10 @@ impl StorageAdapter for Deferred {
         }
     }
 
+    fn accepts_conditions(&self) -> bool {
+        self.0.store.get().is_some_and(|store| store.adapter().accepts_conditions())
+    }
+
     async fn flush(&self) -> Result<()> {
         match self.0.store.get() {
             Some(store) => store.flush().await,

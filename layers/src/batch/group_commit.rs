@@ -124,6 +124,10 @@ impl StorageAdapter for GroupCommitAdapter {
         self.inner().batch(operations, options).await
     }
 
+    fn accepts_conditions(&self) -> bool {
+        self.inner().accepts_conditions()
+    }
+
     async fn flush(&self) -> Result<()> {
         self.dispatcher.flush().await
     }

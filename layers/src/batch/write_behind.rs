@@ -219,6 +219,10 @@ impl StorageAdapter for WriteBehindAdapter {
         results.into_iter().zip(keys).map(restore).collect()
     }
 
+    fn accepts_conditions(&self) -> bool {
+        false
+    }
+
     async fn flush(&self) -> Result<()> {
         self.dispatcher.flush().await
     }

@@ -205,6 +205,10 @@ impl StorageAdapter for CacheAdapter {
         self.inner().batch(operations, options).await
     }
 
+    fn accepts_conditions(&self) -> bool {
+        self.inner().accepts_conditions()
+    }
+
     async fn flush(&self) -> Result<()> {
         self.inner().flush().await
     }

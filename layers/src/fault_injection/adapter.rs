@@ -186,6 +186,10 @@ impl StorageAdapter for FaultInjectionAdapter {
         self.run_batch(operations, options).await
     }
 
+    fn accepts_conditions(&self) -> bool {
+        self.inner.accepts_conditions()
+    }
+
     async fn flush(&self) -> Result<()> {
         self.inner.flush().await
     }

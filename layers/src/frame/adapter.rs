@@ -94,6 +94,10 @@ impl<C: FrameCodec> StorageAdapter for FramedAdapter<C> {
         self.run_batch(operations, options).await
     }
 
+    fn accepts_conditions(&self) -> bool {
+        self.inner.accepts_conditions()
+    }
+
     async fn flush(&self) -> Result<()> {
         self.inner.flush().await
     }

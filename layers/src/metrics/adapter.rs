@@ -139,6 +139,10 @@ impl StorageAdapter for MetricsAdapter {
             .collect()
     }
 
+    fn accepts_conditions(&self) -> bool {
+        self.inner.accepts_conditions()
+    }
+
     async fn flush(&self) -> Result<()> {
         self.inner.flush().await
     }

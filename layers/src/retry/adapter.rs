@@ -145,6 +145,10 @@ impl StorageAdapter for RetryAdapter {
         results.into_iter().zip(retries).map(finish).collect()
     }
 
+    fn accepts_conditions(&self) -> bool {
+        self.inner.accepts_conditions()
+    }
+
     async fn flush(&self) -> Result<()> {
         self.call(Resend::Always, || self.inner.flush()).await
     }

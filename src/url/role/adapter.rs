@@ -122,6 +122,10 @@ impl StorageAdapter for RoleAdapter {
         results
     }
 
+    fn accepts_conditions(&self) -> bool {
+        self.0.inner.accepts_conditions()
+    }
+
     async fn flush(&self) -> Result<()> {
         self.0.inner.flush().await
     }

@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used, reason = "these are tests")]
 
 mod access;
+mod conditions;
 mod conformance;
 mod failover;
 mod lost_responses;

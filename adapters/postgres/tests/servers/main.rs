@@ -3,6 +3,7 @@
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "these are tests")]
 
+mod conditions;
 mod conformance;
 mod dumps;
 mod failover;

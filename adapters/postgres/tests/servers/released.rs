@@ -32,4 +32,11 @@ async fn dump_of_preview_2_continues() {
     store.delete("kept/0").if_match(next).await.unwrap();
     store.put("kept/0", "new").if_absent().await.unwrap();
     assert_eq!(store.increment("counter", 1).await.unwrap(), 43);
+
+    let before = store.head("empty").await.unwrap();
+    store
+        .transaction(async |tx| tx.get_many(["empty", "missing"]).await.and(tx.put("new", "1")))
+        .await
+        .unwrap();
+    assert_eq!((store.head("empty").await.unwrap(), store.head("missing").await.unwrap()), (before, None));
 }

@@ -11,7 +11,10 @@ use leasehold_remote::protocol::{
 use prost::Message;
 
 use super::*;
-use crate::messages::{CommandMessage, OperationRequest};
+use crate::{
+    messages::{CommandMessage, OperationRequest},
+    replica::Replica,
+};
 
 const ID: Option<WriteId> = Some(WriteId { session: 1, number: 2, first_open: 3 });
 
@@ -51,6 +54,21 @@ fn commands_of_format_1_keep_their_bytes() {
             "080932190a0d0901000000000000001002180312081a060a016b120176",
         ]
     );
+}
+
+#[test]
+fn commands_of_format_2_keep_their_bytes_and_effects() {
+    let mut replica = Replica::default();
+    replica.apply(CommandMessage { kind: Some(CommandKind::StartSession(1)), ..Default::default() }).unwrap();
+    for line in include_str!("../../../../tests/samples/0.1.1/group-commands.txt").lines() {
+        let byte = |start| u8::from_str_radix(&line[start..start + 2], 16).unwrap();
+        let bytes: Vec<u8> = (0..line.len()).step_by(2).map(byte).collect();
+        let command = CommandMessage::decode(&bytes[..]).unwrap();
+        assert_eq!((hex(&command).as_str(), command.kind.as_ref().unwrap().format()), (line, CONDITIONS));
+        replica.apply(command).unwrap();
+    }
+    let values = replica.values.values().map(|(key, value)| (key.as_str(), value.version.as_str()));
+    assert_eq!(values.collect::<Vec<_>>(), [("a", "1"), ("c", "3")]);
 }
 
 #[test]

@@ -81,7 +81,7 @@ pub(crate) struct CommandMessage {
     /// The time at the leader, in milliseconds since 1970. The leader adds it.
     #[prost(uint64, tag = "1")]
     pub time: u64,
-    #[prost(oneof = "CommandKind", tags = "2, 3, 4, 5, 6")]
+    #[prost(oneof = "CommandKind", tags = "2, 3, 4, 5, 6, 9")]
     pub kind: Option<CommandKind>,
     /// The format that a member must support to apply it. 0 means 1.
     #[prost(uint32, tag = "7")]
@@ -105,6 +105,9 @@ pub(crate) enum CommandKind {
     Outcome(OutcomeRequest),
     #[prost(message, tag = "6")]
     Write(OperationRequest),
+    /// An atomic batch with conditions. It needs format 2.
+    #[prost(message, tag = "9")]
+    ConditionalBatch(BatchRequest),
 }
 
 /// A put or a delete. Clients ask for its outcome, so it is not a batch of one operation.

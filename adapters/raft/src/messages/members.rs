@@ -120,6 +120,9 @@ pub(crate) struct Greeting {
     /// The ids of the groups from which the sender's group was recovered.
     #[prost(fixed64, repeated, tag = "4")]
     pub former_groups: Vec<u64>,
+    /// The newest format that the sender supports. 0 means 1.
+    #[prost(uint32, tag = "5")]
+    pub format: u32,
 }
 
 /// One run of a member. Positions are the numbers of bytes that its log has received and synced.

@@ -2,9 +2,10 @@
 
 use std::{fs, time::Duration};
 
+use leasehold_core::Store;
 use leasehold_grpc::{Calls, Request};
 use leasehold_remote::protocol::OutcomeResponse;
-use leasehold_testkit::raft::Cluster;
+use leasehold_testkit::raft::{Cluster, wait_until};
 use serde_json::{Value, json};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -37,11 +38,41 @@ async fn members_report_their_formats_to_the_leader() {
     let cluster = Cluster::start_with(1, 1, |builder| builder).await;
     let formats = || cluster.node(0).status().members.iter().map(|member| member.format).collect::<Vec<_>>();
     let reported = async {
-        while formats() != [Some(1), Some(1)] {
+        while formats() != [Some(2), Some(2)] {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
     tokio::time::timeout(Duration::from_secs(60), reported).await.unwrap();
+}
+
+/// Commits a transaction. Returns `true` if the key that it has only read keeps its version.
+async fn only_compares(store: &Store) -> bool {
+    let version = store.put("config", "1").await.unwrap();
+    store.transaction(async |tx| tx.put("copy", tx.get("config").await?.unwrap())).await.unwrap();
+    store.head("config").await.unwrap().unwrap().version == version
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn conditions_need_the_format_of_every_member() {
+    let mut cluster = Cluster::start(3).await;
+    cluster.wait_for_voters(3).await;
+    // The third member could run an older program now.
+    (0..3).for_each(|member| cluster.kill(member));
+    cluster.restart(0).await;
+    cluster.restart(1).await;
+    assert!(!only_compares(&cluster.store(0)).await && !only_compares(&cluster.store(1)).await);
+
+    cluster.restart(2).await;
+    let knows_all =
+        |member| cluster.node(member).status().members.iter().all(|other| other.format == Some(2));
+    wait_until("all members know all formats", || (0..3).all(knows_all)).await;
+    for member in 0..3 {
+        assert!(only_compares(&cluster.store(member)).await, "{member}");
+    }
+
+    let leader = cluster.leader().await;
+    cluster.stop(leader).await;
+    assert!(only_compares(&cluster.store((leader + 1) % 3)).await);
 }
 
 /// Asks the leader to perform a command.

@@ -66,7 +66,9 @@ fn split(operations: Vec<Operation>) -> Vec<Vec<Operation>> {
 
 fn copy_reads(operations: &[Operation]) -> Vec<Operation> {
     let reads = operations.iter().filter_map(|operation| match operation {
-        Operation::Get(key, options) => Some(Operation::Get(key.clone(), options.clone())),
+        Operation::Get(key, options) if options.condition().is_none() => {
+            Some(Operation::Get(key.clone(), options.clone()))
+        }
         _ => None,
     });
     reads.collect()

@@ -23,6 +23,7 @@ use super::{
 };
 use crate::{
     MAX_CONTENT_BYTES,
+    batch::conditions_unsupported,
     convert::required,
     errors::to_status,
     messages::{
@@ -86,7 +87,12 @@ impl Call {
         };
         let response = ConnectResponse::new(session, &self.adapter().capabilities(), &self.shared.zone);
         let group = self.shared.replicated.as_ref().map(|store| store.group());
-        Ok(ConnectResponse { is_shared: group.is_some(), group: group.unwrap_or_default(), ..response })
+        Ok(ConnectResponse {
+            is_shared: group.is_some(),
+            group: group.unwrap_or_default(),
+            accepts_conditions: self.adapter().accepts_conditions(),
+            ..response
+        })
     }
 
     pub(super) async fn head(self, HeadRequest { key }: HeadRequest) -> Result<HeadResponse, Status> {
@@ -193,6 +199,10 @@ impl Call {
         atomic: bool,
         operations: Vec<BatchOperation>,
     ) -> Result<WriteResponse> {
+        // Such a store would take a condition for a get, and write although it does not hold.
+        if operations.iter().any(BatchOperation::is_condition) && !(atomic && adapter.accepts_conditions()) {
+            return Err(conditions_unsupported());
+        }
         let mut options = BatchOptions::default();
         options.atomic = atomic;
         let operations = operations.into_iter().map(|operation| self.to_operation(operation));

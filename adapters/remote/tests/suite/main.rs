@@ -4,6 +4,7 @@
 
 mod access;
 mod batches;
+mod conditions;
 mod conformance;
 mod limits;
 mod lost_responses;

@@ -158,6 +158,10 @@ impl StorageAdapter for AnywhereAdapter {
         batch_by_key(self, operations, options, MAX_CONCURRENT_KEYS).await
     }
 
+    fn accepts_conditions(&self) -> bool {
+        false
+    }
+
     async fn flush(&self) -> Result<()> {
         self.local().store.flush().await?;
         self.replication.flush().await;

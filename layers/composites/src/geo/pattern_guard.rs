@@ -147,6 +147,10 @@ impl StorageAdapter for PatternGuard {
         }
     }
 
+    fn accepts_conditions(&self) -> bool {
+        self.0.store.adapter().accepts_conditions()
+    }
+
     async fn flush(&self) -> Result<()> {
         self.0.store.flush().await
     }

@@ -104,6 +104,10 @@ impl StorageAdapter for MigrationAdapter {
         batch_by_key(self, operations, options, MAX_CONCURRENT_REQUESTS).await
     }
 
+    fn accepts_conditions(&self) -> bool {
+        false
+    }
+
     async fn flush(&self) -> Result<()> {
         self.0.overlay.new.flush().await
     }

@@ -206,6 +206,10 @@ impl StorageAdapter for MirrorAdapter {
         results
     }
 
+    fn accepts_conditions(&self) -> bool {
+        self.home.accepts_conditions()
+    }
+
     /// Flushes home, and tries once to copy the keys that are due.
     ///
     /// Without that, a program that ends after a few writes would leave them to the next pass.

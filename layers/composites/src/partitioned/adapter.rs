@@ -167,6 +167,10 @@ impl StorageAdapter for PartitionedAdapter {
         batch_by_key(self, operations, options, MAX_CONCURRENT_REQUESTS).await
     }
 
+    fn accepts_conditions(&self) -> bool {
+        false
+    }
+
     async fn flush(&self) -> Result<()> {
         join_all(self.tables.stores.iter().map(|store| store.flush())).await.into_iter().collect()
     }

@@ -115,6 +115,10 @@ impl StorageAdapter for RouteAdapter {
         results.into_iter().map(|result| result.unwrap_or_else(missing)).collect()
     }
 
+    fn accepts_conditions(&self) -> bool {
+        false
+    }
+
     async fn flush(&self) -> Result<()> {
         join_all(self.0.stores.iter().map(|store| store.flush())).await.into_iter().collect()
     }

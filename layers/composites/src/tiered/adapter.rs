@@ -130,6 +130,10 @@ impl StorageAdapter for TieredAdapter {
         batch_by_key(self, operations, options, MAX_CONCURRENT_REQUESTS).await
     }
 
+    fn accepts_conditions(&self) -> bool {
+        false
+    }
+
     async fn flush(&self) -> Result<()> {
         if let Some(promotion) = &self.0.promotion {
             promotion.flush().await;
