@@ -11,6 +11,7 @@ mod put;
 mod record;
 mod restore;
 mod store;
+mod transaction;
 mod update;
 
 pub use list::FencedList;

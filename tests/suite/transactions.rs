@@ -4,7 +4,11 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use leasehold::{Bytes, Capability, Error, ErrorKind, Result, Store};
+use leasehold::{
+    Bytes, Capability, Error, ErrorKind, Result, Store, Transaction,
+    coordination::{Leases, Node},
+    layers::Atomic,
+};
 use tokio::sync::Barrier;
 
 pub(crate) async fn use_transactions(store_a: &Store, store_b: &Store) {
@@ -16,6 +20,31 @@ pub(crate) async fn use_transactions(store_a: &Store, store_b: &Store) {
     write_skew_is_prevented(a, b, None).await;
     write_skew_is_prevented(a, b, Some("old")).await;
     transfers_keep_the_sum(a, b).await;
+    former_holder_is_fenced(a).await;
+}
+
+#[tokio::test]
+async fn transactions_work_with_the_layer_atomic() {
+    let store = leasehold::open("mem:").await.unwrap().layer(Atomic::new());
+    use_transactions(&store, &store).await;
+}
+
+async fn former_holder_is_fenced(store: &Store) {
+    let leases = Leases::connect(store.clone(), Node::new("a").unwrap()).await.unwrap();
+    let data = store.namespace("fenced").unwrap();
+    let copy = |tx: Transaction| async move { tx.put("copy", tx.get("source").await?.unwrap_or_default()) };
+    let lease = leases.acquire("holder").await.unwrap();
+    let former = lease.fenced(data.clone()).without_local_expiry_check();
+    former.transaction(copy).await.unwrap();
+    lease.release().await.unwrap();
+
+    let lease = leases.acquire("holder").await.unwrap();
+    let current = lease.fenced(data);
+    current.put("source", "new").await.unwrap();
+    assert_eq!(former.transaction(copy).await.unwrap_err().kind(), ErrorKind::Fenced, "{store}");
+    current.transaction(copy).await.unwrap();
+    assert_eq!(current.get("copy").await.unwrap().unwrap(), "new", "{store}");
+    lease.release().await.unwrap();
 }
 
 /// Each client changes its own key only if the other key still has its initial value. Both read

@@ -19,12 +19,17 @@ impl FencedStore {
         base: Option<RecordVersion>,
         value: Option<&Bytes>,
     ) -> Result<()> {
+        let history = self.history_after(base.as_ref());
+        self.replace(key, base.as_ref().map(|base| &base.version), history, value).await
+    }
+
+    /// Returns the history of the record that replaces `base`.
+    pub(super) fn history_after(&self, base: Option<&RecordVersion>) -> History {
         let operation = self.store.environment().random_id();
-        let (history, version) = match base {
-            Some(RecordVersion { header, version }) => (header.history.successor(operation), Some(version)),
-            None => (History::first(operation), None),
-        };
-        self.replace(key, version.as_ref(), history, value).await
+        match base {
+            Some(base) => base.header.history.successor(operation),
+            None => History::first(operation),
+        }
     }
 
     /// Replaces the version `base` of a record, or creates the record if `base` is `None`.
@@ -59,7 +64,7 @@ impl FencedStore {
 
     /// Rejects a value that would not fit into a record with the longest possible header. A later
     /// holder could not seal such a record.
-    fn check_size(&self, key: &Key, value: Option<&Bytes>) -> Result<()> {
+    pub(super) fn check_size(&self, key: &Key, value: Option<&Bytes>) -> Result<()> {
         let max_record_bytes =
             Body::MAX_COLLECT_BYTES.min(self.store.capabilities().limits().max_value_bytes);
         let max_value_bytes = max_record_bytes.saturating_sub(MAX_HEADER_BYTES as u64);

@@ -2,11 +2,14 @@
 //!
 //! `leasehold-fenced/1 lease=nightly token=7 sequence=12 op=… recent=…,… state=value`
 
-use leasehold_core::{Bytes, Error, ErrorKind, Result, safety::InternalFolder};
+use leasehold_core::{
+    Bytes, Error, ErrorKind, Result,
+    safety::{FENCED_PREFIX, InternalFolder},
+};
 
 use crate::{Token, format::check_format, history::History, outdated};
 
-const MAGIC: &str = "leasehold-fenced/";
+const MAGIC: &str = FENCED_PREFIX;
 const FORMAT: u64 = 1;
 
 /// The maximum length of the first line in bytes.

@@ -36,7 +36,8 @@ const MAX_KEYS: usize = 65_536;
 ///
 /// # Limits
 /// - Keys that the new holder never accesses are not protected. Store values that belong together
-///   in one record, or read all of them first.
+///   in one record, change them in a [`transaction`](FencedStore::transaction), or read all of them
+///   first.
 /// - Only writes through a `FencedStore` are rejected. Plain puts, multipart uploads, deletes and
 ///   lifecycle rules are not.
 /// - Other systems are not protected. Pass them the [`Token`], and let them compare it.
@@ -77,11 +78,11 @@ pub(super) struct RecordVersion {
 type DecideChange<'a> = dyn FnMut(Option<Bytes>) -> Change + Send + 'a;
 
 /// The result of reading a key.
-struct CurrentValue {
+pub(super) struct CurrentValue {
     /// `None` if there is no record.
-    base: Option<RecordVersion>,
+    pub(super) base: Option<RecordVersion>,
     /// `None` if there is no record, or it is a tombstone.
-    value: Option<Bytes>,
+    pub(super) value: Option<Bytes>,
 }
 
 impl FencedStore {
@@ -187,7 +188,7 @@ impl FencedStore {
     }
 
     /// Reads a record. Fails if it belongs to another lease or carries a newer token.
-    async fn read_current(&self, key: &Key) -> Result<CurrentValue> {
+    pub(super) async fn read_current(&self, key: &Key) -> Result<CurrentValue> {
         let limit = self.time_left().map_err(|error| self.with_context(error, key))?;
         let read = read_with_timeout(&*self.store.environment().clock, limit, Box::pin(self.read(key))).await;
         let Some((header, value, version)) = read.map_err(|error| self.with_context(error, key))? else {
@@ -270,7 +271,7 @@ impl FencedStore {
 }
 
 /// Returns whether a write failed only because the record has changed since it was read.
-fn record_changed(error: &Error) -> bool {
+pub(super) fn record_changed(error: &Error) -> bool {
     error.is_conflict() && !error.is_indeterminate()
 }
 

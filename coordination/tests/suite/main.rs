@@ -8,6 +8,7 @@ mod deadlines;
 mod elections;
 mod events;
 mod fenced;
+mod fenced_transactions;
 mod fencing;
 mod lifecycle;
 mod locks;
