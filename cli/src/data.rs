@@ -98,12 +98,17 @@ fn metadata_json(key: &str, metadata: &Metadata) -> Value {
     json
 }
 
-/// Returns the metadata and the value: as text if it is UTF-8, and otherwise in Base64.
+/// Returns the metadata and the value.
 async fn object_json(key: &str, object: Object) -> Result<Value, CliError> {
-    let mut json = metadata_json(key, &object.metadata);
-    match String::from_utf8(object.bytes().await?.into()) {
+    let json = metadata_json(key, &object.metadata);
+    Ok(with_value(json, &object.bytes().await?))
+}
+
+/// Adds a value to `json`: as text if it is UTF-8, and otherwise in Base64.
+fn with_value(mut json: Value, value: &[u8]) -> Value {
+    match std::str::from_utf8(value) {
         Ok(text) => json["value"] = text.into(),
-        Err(error) => json["value_base64"] = BASE64_STANDARD.encode(error.as_bytes()).into(),
+        Err(_) => json["value_base64"] = BASE64_STANDARD.encode(value).into(),
     }
-    Ok(json)
+    json
 }

@@ -81,6 +81,10 @@ fn transact_with_bad_input_writes_nothing() {
         ("--put b - --put c -", "only one value can be stdin"),
         ("--put b @missing", "cannot be read"),
         ("--put b @large --put c @large", "at most 4 MiB"),
+        ("--put b --json", "missing before --json"),
+        ("--put b -q", "missing before -q"),
+        ("--put b --config=stack.toml", "missing before --config"),
+        ("--put --delete b", "missing before --delete"),
         ("--put _locks/a x", "its own state"),
         (many.join(" ").as_str(), "at most 100 keys"),
     ] {
@@ -88,6 +92,29 @@ fn transact_with_bad_input_writes_nothing() {
     }
     site.run("transact --if-absent a").expect(2);
     assert_eq!(["ls", "get a"].map(|read| site.stdout(read)), ["a\nb\n", "1"]);
+}
+
+#[test]
+fn transact_get_prints_the_values_before_the_writes() {
+    let site = Site::with_values();
+    let before = site.stdout("stat a --json");
+    assert_eq!(site.stdout("transact --get b --get missing --get a"), "-2\n\n1\n");
+    assert_eq!(site.stdout("stat a --json"), before);
+    fs::write(site.0.path().join("binary"), [0xff]).unwrap();
+    assert_eq!(site.stdout("transact --get a --put a @binary"), "1\n");
+    let values = json!([
+        {"key": "a", "value_base64": "/w=="}, {"key": "b", "value": "-2"}, {"key": "c", "value": null},
+    ]);
+    let read = site.run("transact --get a --get b --get c --json").expect(0).json();
+    assert_eq!(read, json!({"committed": true, "values": values}));
+    assert_eq!(site.run("transact --if-exists c --get b").expect(1).stdout, "");
+}
+
+#[test]
+fn transact_value_can_start_with_a_dash() {
+    let site = Site::with_values();
+    site.run("transact --put a -----BEGIN --put b --force --json").expect(0);
+    assert_eq!(site.stdout("transact --if-equal a -----BEGIN --get b"), "--force\n");
 }
 
 #[test]
@@ -111,6 +138,11 @@ fn transact_in_a_database_needs_no_layer() {
     site.run("transact --if-absent a --put a 1 --put b 2").expect(0);
     site.run("transact --if-absent a --put a 1 --put b 3").expect_error(1, "exists already");
     assert_eq!(site.stdout("get b"), "2");
+    // A condition leaves the version as it is.
+    let version = site.run("stat a --json").json()["version"].as_str().unwrap().to_owned();
+    for value in [3, 4] {
+        site.run(&format!("transact --if-match a {version} --put b {value}")).expect(0);
+    }
 }
 
 #[test]
