@@ -63,6 +63,7 @@ mod slot;
 mod tail;
 #[cfg(test)]
 mod tests;
+mod timeline;
 mod wire;
 mod writer;
 

@@ -43,7 +43,7 @@ impl Scan {
         Ok(Self::from_tail(tail, offset))
     }
 
-    /// Starts at `offset`, which is not after the cursor of `tail`.
+    /// Starts at `offset`. The slots between the cursor of `tail` and a later offset are skipped.
     pub(crate) fn from_tail(mut tail: Tail, offset: u64) -> Self {
         if offset < tail.cursor.offset {
             tail.rewind();

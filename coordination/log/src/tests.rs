@@ -9,6 +9,7 @@ mod network;
 mod operations;
 mod oracle;
 mod simulation;
+mod timeline;
 
 use leasehold_core::{ErrorKind, Result, Store};
 
