@@ -26,7 +26,7 @@ use crate::{
     root::Root,
     segment::{MAX_SEGMENT_BYTES, decode_end, segment_offsets},
     settings::{LOGS, SETTINGS, Settings, State, check_name},
-    wire::damaged,
+    wire::{FORMAT, damaged},
 };
 
 const SLOT_FRAME: u8 = 0;
@@ -72,8 +72,12 @@ impl Record for Frame {
         }
     }
 
-    fn is_extended(&self) -> bool {
-        matches!(self, Self::Progress { stored, .. } if stored.progress.is_extended())
+    fn format(&self) -> u8 {
+        match self {
+            Self::Start { settings: Some(settings) } => settings.format(),
+            Self::Progress { stored, .. } => stored.progress.format(),
+            _ => FORMAT,
+        }
     }
 }
 

@@ -70,7 +70,7 @@ mod writer;
 pub use blocks::{BlockStores, Opener, Placement};
 pub use consumer::{Batch, Consumer, Join};
 pub use log::{BlockStatus, BlockStoreStatus, CreateLog, Cut, GroupStatus, Log, LogStatus, PartitionStatus};
-pub use message::{Message, Position, StoredMessage};
+pub use message::{IntoBytes, Message, Position, StoredMessage};
 pub use reader::Reader;
 pub use retention::Retention;
 pub use writer::{Append, TakeOver, Writer};

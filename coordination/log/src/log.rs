@@ -61,10 +61,13 @@ impl Log {
     /// - [`Unsupported`](leasehold_core::ErrorKind::Unsupported) if the store is not
     ///   `Linearizable`.
     pub async fn open(store: &Store, name: &str) -> Result<Self> {
-        let (log, settings) =
-            Self::find(store, &folder(name)?).await?.ok_or_else(|| not_found(store, name))?;
-        log.usable(Some(settings))?;
-        Ok(log)
+        Self::try_open(store, name).await?.ok_or_else(|| not_found(store, name))
+    }
+
+    /// Works like [`open`](Self::open), but returns `None` if the log was never created.
+    pub async fn try_open(store: &Store, name: &str) -> Result<Option<Self>> {
+        let Some((log, settings)) = Self::find(store, &folder(name)?).await? else { return Ok(None) };
+        log.usable(Some(settings)).map(|_| Some(log))
     }
 
     /// Sets how the [block stores](crate::BlockStores) are opened, if the log has any.

@@ -1,29 +1,77 @@
 //! Messages, and their positions in a log.
 
-use std::{fmt, str::FromStr, time::SystemTime};
+use std::{error::Error as _, fmt, str::FromStr, time::SystemTime};
 
 use leasehold_coordination::Token;
-use leasehold_core::{Bytes, Error, Result};
+use leasehold_core::{Bytes, Error, ErrorKind, Json, Result};
+use serde::{
+    Deserialize, Deserializer, Serialize, Serializer,
+    de::{self, DeserializeOwned},
+};
 
 /// A message to append.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
     pub(crate) key: Option<Bytes>,
     pub(crate) value: Bytes,
+    /// The reason why the key or the value could not be converted. The append fails with it.
+    pub(crate) problem: Option<String>,
 }
 
 impl Message {
-    /// Creates a message without a key.
-    pub fn new(value: impl Into<Bytes>) -> Self {
-        Self { key: None, value: value.into() }
+    /// Creates a message without a key, from bytes, a text or [`Json`].
+    ///
+    /// If the value cannot be written as JSON, the append fails with
+    /// [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput).
+    pub fn new<Kind>(value: impl IntoBytes<Kind>) -> Self {
+        let mut message = Self { key: None, value: Bytes::new(), problem: None };
+        message.value = message.convert(value);
+        message
     }
 
     /// Sets the key. Messages with the same key are in the same partition, so they keep their
     /// order.
     #[must_use]
-    pub fn key(mut self, key: impl Into<Bytes>) -> Self {
-        self.key = Some(key.into());
+    pub fn key<Kind>(mut self, key: impl IntoBytes<Kind>) -> Self {
+        self.key = Some(self.convert(key));
         self
+    }
+
+    fn convert<Kind>(&mut self, part: impl IntoBytes<Kind>) -> Bytes {
+        part.try_into_bytes().unwrap_or_else(|error| {
+            let cause = error.source().map(|source| format!(": {source}")).unwrap_or_default();
+            self.problem = Some(format!("{}{cause}", error.message()));
+            Bytes::new()
+        })
+    }
+}
+
+/// The key or the value of a [`Message`]: any `Into<Bytes>`, a `&String`, or [`Json`].
+///
+/// The compiler infers `Kind`. It only keeps the implementations from overlapping.
+pub trait IntoBytes<Kind> {
+    /// Converts the value.
+    ///
+    /// # Errors
+    /// [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if it cannot be serialized.
+    fn try_into_bytes(self) -> Result<Bytes>;
+}
+
+impl<T: Into<Bytes>> IntoBytes<Bytes> for T {
+    fn try_into_bytes(self) -> Result<Bytes> {
+        Ok(self.into())
+    }
+}
+
+impl IntoBytes<String> for &String {
+    fn try_into_bytes(self) -> Result<Bytes> {
+        Ok(self.clone().into())
+    }
+}
+
+impl<T: Serialize> IntoBytes<Self> for Json<T> {
+    fn try_into_bytes(self) -> Result<Bytes> {
+        self.to_bytes()
     }
 }
 
@@ -43,13 +91,29 @@ pub struct StoredMessage {
     pub token: Token,
 }
 
-impl From<StoredMessage> for Message {
-    fn from(stored: StoredMessage) -> Self {
-        Self { key: stored.key, value: stored.value }
+impl StoredMessage {
+    /// Deserializes the value from JSON.
+    ///
+    /// # Errors
+    /// [`Corrupt`](leasehold_core::ErrorKind::Corrupt) if the value is not JSON that fits `T`.
+    pub fn json<T: DeserializeOwned>(&self) -> Result<T> {
+        serde_json::from_slice(&self.value).map_err(|source| {
+            let message = format!(
+                "message {} is not JSON of the expected shape; read it with the type that it was written with",
+                self.position
+            );
+            Error::new(ErrorKind::Corrupt, message).with_source(source)
+        })
     }
 }
 
-/// The place of a message in a log. As text, it is `GENERATION/PARTITION/OFFSET`.
+impl From<StoredMessage> for Message {
+    fn from(stored: StoredMessage) -> Self {
+        Self { key: stored.key, value: stored.value, problem: None }
+    }
+}
+
+/// The place of a message in a log. As text and with serde, it is `GENERATION/PARTITION/OFFSET`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub struct Position {
@@ -94,5 +158,17 @@ impl FromStr for Position {
                 "{text:?} is not a position; write GENERATION/PARTITION/OFFSET, such as 0/0/17"
             ))
         })
+    }
+}
+
+impl Serialize for Position {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for Position {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        String::deserialize(deserializer)?.parse().map_err(de::Error::custom)
     }
 }

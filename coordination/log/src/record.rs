@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
     retry::{self, Retries},
-    wire::{EXTENDED_FORMAT, FORMAT, check_format, damaged},
+    wire::{EXTENDED_FORMAT, FORMAT, NEWEST_FORMAT, check_format, damaged},
 };
 
 /// The content of a record.
@@ -18,9 +18,13 @@ pub(crate) trait Record: Clone + Serialize + DeserializeOwned {
         false
     }
 
+    /// Returns the first format that has all fields of the content.
+    fn format(&self) -> u8 {
+        if self.is_extended() { EXTENDED_FORMAT } else { FORMAT }
+    }
+
     fn encode(&self) -> Bytes {
-        let format = if self.is_extended() { EXTENDED_FORMAT } else { FORMAT };
-        let stored = Stored { format: format.into(), content: self };
+        let stored = Stored { format: self.format().into(), content: self };
         serde_json::to_vec(&stored).expect("a record has only numbers and texts").into()
     }
 
@@ -30,7 +34,7 @@ pub(crate) trait Record: Clone + Serialize + DeserializeOwned {
         let invalid = || damaged("a record of the log is damaged");
         let Stored { format, .. } =
             serde_json::from_slice::<Stored<Unknown>>(bytes).map_err(|_| invalid())?;
-        check_format(format, EXTENDED_FORMAT)?;
+        check_format(format, NEWEST_FORMAT)?;
         serde_json::from_slice(bytes).ok().filter(Self::is_valid).ok_or_else(invalid)
     }
 }

@@ -1,9 +1,13 @@
 //! Removes old messages. The root changes first, and then the segments are deleted.
 
-use std::{future::ready, time::Duration};
+use std::{
+    future::ready,
+    ops::Not,
+    time::{Duration, SystemTime},
+};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use leasehold_core::{Entry, Error, Result};
+use leasehold_core::{Entry, Error, ErrorKind, Result};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -11,22 +15,24 @@ use crate::{
     partition::{MAX_CONCURRENT_REQUESTS, Partition},
     retry::retry,
     segment::SegmentId,
-    slot::now,
 };
 
 /// The limits above which the oldest messages of a partition are removed. The default has none.
 ///
-/// Retention removes whole segments, after a compaction. It does not wait for consumers.
+/// Retention runs after a compaction, and removes a message if one of its rules says so. The limits
+/// of the age and of the size do not wait for consumers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retention {
     max_age_seconds: Option<u64>,
     max_bytes: Option<u64>,
+    #[serde(default, skip_serializing_if = "Not::not")]
+    remove_consumed: bool,
 }
 
 impl Retention {
-    /// Removes a segment when it is older than `age`, which is rounded up to whole seconds.
+    /// Removes a message `age` after its append. `age` is rounded up to whole seconds.
     ///
-    /// The age is measured on the clock of the store, if the store reports it.
+    /// The time of the append is that of the writer, so a writer whose clock is behind shortens it.
     #[must_use]
     pub fn with_max_age(self, age: Duration) -> Self {
         Self { max_age_seconds: Some(age.as_secs().saturating_add((age.subsec_nanos() > 0).into())), ..self }
@@ -36,6 +42,20 @@ impl Retention {
     #[must_use]
     pub fn with_max_bytes(self, bytes: u64) -> Self {
         Self { max_bytes: Some(bytes), ..self }
+    }
+
+    /// Removes a message when all consumer groups have committed it.
+    ///
+    /// A log without a group keeps its messages. A group counts from its first join until it is
+    /// [deleted](crate::Log::delete_group). Programs of preview 3 refuse a log with this rule.
+    #[must_use]
+    pub fn with_remove_consumed(self) -> Self {
+        Self { remove_consumed: true, ..self }
+    }
+
+    /// Returns `true` if messages are removed when all groups have committed them.
+    pub fn removes_consumed(&self) -> bool {
+        self.remove_consumed
     }
 
     /// Returns the limit of the age, if there is one.
@@ -58,20 +78,22 @@ impl Retention {
         Ok(())
     }
 
-    /// Removes the segments of `partition` that exceed a limit.
-    pub(crate) async fn apply(&self, partition: &Partition) -> Result<()> {
+    /// Removes the messages of `partition` that exceed a limit, and those below `consumed`.
+    pub(crate) async fn apply(&self, partition: &Partition, consumed: u64) -> Result<()> {
         if *self == Self::default() {
             return Ok(());
         }
         let (root, _) = partition.read_root().await?;
         let segments = list_segments(partition, root.floor.offset).await?;
-        let mut first = root.first.max(self.first_by_size(&segments));
+        let mut first = root.first.max(self.first_by_size(&segments)).max(consumed.min(root.floor.offset));
         if let Some(max_age) = self.max_age() {
             for (id, entry) in &segments {
-                if id.offsets.end > first && age(partition, id, entry).await? <= max_age {
+                if id.offsets.end > first {
+                    first = first.max(first_by_age(partition, id, entry, max_age).await?);
+                }
+                if id.offsets.end > first {
                     break;
                 }
-                first = first.max(id.offsets.end);
             }
         }
         if first == root.first && segments.iter().all(|(id, _)| id.offsets.end > first) {
@@ -139,14 +161,36 @@ pub(crate) async fn list_segments(partition: &Partition, offset: u64) -> Result<
     retry(&partition.store, list).await
 }
 
-/// Returns the age of a segment from the best clock that is available, or zero if it is deleted.
-async fn age(partition: &Partition, id: &SegmentId, entry: &Entry) -> Result<Duration> {
-    let (store, environment) = (&partition.store, partition.store.environment());
-    let Some(metadata) = retry(store, || store.head(&entry.key)).await? else { return Ok(Duration::ZERO) };
-    let since = |time| environment.clock.wall().duration_since(time).unwrap_or_default();
-    if let Some(age) = metadata.age.or(metadata.modified.map(since)) {
-        return Ok(age);
+/// Returns the offset in a segment below which its messages are older than `max_age`, or 0.
+async fn first_by_age(
+    partition: &Partition,
+    id: &SegmentId,
+    entry: &Entry,
+    max_age: Duration,
+) -> Result<u64> {
+    let store = &partition.store;
+    let Some(metadata) = retry(store, || store.head(&entry.key)).await? else { return Ok(0) };
+    let own_time = store.environment().clock.wall();
+    let age = metadata.age.or(metadata.modified.and_then(|time| own_time.duration_since(time).ok()));
+    // This also removes the messages of a writer whose clock was ahead.
+    if age.is_some_and(|age| age > max_age) {
+        return Ok(id.offsets.end);
     }
-    let newest = partition.read_index(id).await?.into_iter().flatten().map(|entry| entry.time).max();
-    Ok(Duration::from_millis(newest.map_or(0, |time| now(environment).saturating_sub(time))))
+    // The earlier of both clocks counts, so that one that is ahead removes nothing.
+    let store_time = metadata.modified.zip(metadata.age).and_then(|(time, age)| time.checked_add(age));
+    let now = store_time.map_or(own_time, |time| time.min(own_time));
+    let limit = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().saturating_sub(max_age);
+    let index = match partition.read_index(id).await {
+        // A damaged segment is removed by its own age.
+        Err(error) if error.kind() == ErrorKind::Corrupt => None,
+        index => index?,
+    };
+    let Some(index) = index else { return Ok(0) };
+    let young = index.iter().find(|slot| Duration::from_millis(slot.time) >= limit);
+    Ok(match young {
+        // Messages before the segment may be missing. Retention must not hide that.
+        Some(slot) if slot.offset == id.offsets.start => 0,
+        Some(slot) => slot.offset,
+        None => id.offsets.end,
+    })
 }

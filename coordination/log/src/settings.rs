@@ -5,7 +5,12 @@ use std::ops::RangeInclusive;
 use leasehold_core::{Error, Result};
 use serde::{Deserialize, Serialize};
 
-use crate::{Retention, blocks::Layout, record::Record};
+use crate::{
+    Retention,
+    blocks::Layout,
+    record::Record,
+    wire::{EXTENDED_FORMAT, FORMAT, NEWEST_FORMAT},
+};
 
 /// The start of the keys of all logs in a namespace.
 pub(crate) const LOGS: &str = "_cluster/logs/";
@@ -74,8 +79,12 @@ impl Record for Settings {
             && self.blocks.as_ref().is_none_or(Layout::is_valid)
     }
 
-    fn is_extended(&self) -> bool {
-        self.blocks.is_some()
+    fn format(&self) -> u8 {
+        match self.blocks {
+            _ if self.retention.removes_consumed() => NEWEST_FORMAT,
+            Some(_) => EXTENDED_FORMAT,
+            None => FORMAT,
+        }
     }
 }
 

@@ -174,7 +174,7 @@ pub(crate) fn encoded_size(messages: &[Message]) -> usize {
 /// Encodes messages whose size is at most [`MAX_BODY_BYTES`].
 pub(crate) fn encode_messages(messages: &[Message], environment: &Environment) -> Bytes {
     let (mut bytes, time) = (Vec::with_capacity(encoded_size(messages)), now(environment));
-    for Message { key, value } in messages {
+    for Message { key, value, .. } in messages {
         bytes.push(if key.is_some() { HAS_KEY } else { 0 });
         bytes.extend(time.to_le_bytes());
         for part in [key.as_deref().unwrap_or_default(), value] {

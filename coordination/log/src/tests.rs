@@ -2,12 +2,15 @@
 
 mod backup;
 mod blocks;
+mod callers;
 mod consumers;
 mod cost;
 mod damage;
+mod messages;
 mod network;
 mod operations;
 mod oracle;
+mod retention;
 mod simulation;
 mod timeline;
 

@@ -7,6 +7,8 @@ use leasehold_core::{Bytes, Error, ErrorKind, Result};
 pub(crate) const FORMAT: u8 = 1;
 /// The version of a record with block stores, or with the state of a group.
 pub(crate) const EXTENDED_FORMAT: u8 = 2;
+/// The version of settings whose retention removes consumed messages. No record has a later one.
+pub(crate) const NEWEST_FORMAT: u8 = 3;
 /// The limit of stored offsets and slot numbers. Sums of them cannot overflow.
 pub(crate) const MAX_NUMBER: u64 = 1 << 62;
 /// The size of a checksum.

@@ -2,28 +2,24 @@
 
 mod append;
 mod appender;
+mod compaction;
 mod queue;
 mod request;
 mod round;
 mod router;
 mod take_over;
+mod task;
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use leasehold_core::Result;
-use tokio::{
-    sync::{Mutex, Semaphore, mpsc},
-    task::JoinSet,
-};
+use tokio::sync::mpsc::UnboundedReceiver;
 
 pub use append::Append;
 use request::Request;
 pub use take_over::TakeOver;
+use task::Task;
 
 use crate::{Log, Message, partition::max_body_bytes, slot::MESSAGE_OVERHEAD};
-
-/// The size of the messages that a writer buffers. Above it, callers wait.
-const MAX_BUFFERED_BYTES: usize = 16 << 20;
 
 impl Log {
     /// Returns a writer for a shared log. Any number of them can append at the same time.
@@ -38,25 +34,25 @@ impl Log {
     }
 }
 
-/// A writer, created by [`Log::writer`] or [`Log::take_over`].
+/// A writer, created by [`Log::writer`] or [`Log::take_over`]. Its clones share one buffer.
 ///
 /// It sends an append immediately if no put is in flight. Otherwise it collects the appends of all
 /// callers for the next put. With concurrent callers, it waits a sixteenth of the time of a put for
 /// their next appends, at most 5 ms. Nothing is acknowledged before it is stored.
 ///
-/// Dropping the writer is safe, but interrupts its compaction. Prefer [`close`](Self::close).
+/// Dropping the last clone is safe, but interrupts its compaction. Prefer [`close`](Self::close).
+///
+/// The writer is a task of the runtime that created it. A call from another runtime fails if that
+/// one has ended, or has run no task for 10 s.
 ///
 /// # Cost
 /// One put for each slot, and one get if the log is shared. A lost race adds one put and three
 /// gets. Compaction adds one get and one delete for each slot, and two puts for each segment.
+#[derive(Clone)]
 pub struct Writer {
     log: Log,
     linger: Duration,
-    /// Callers hold this fair lock while they wait for the buffer, so they keep their order.
-    requests: Mutex<mpsc::UnboundedSender<Request>>,
-    /// One permit for each free byte of the buffer.
-    buffer: Arc<Semaphore>,
-    task: JoinSet<()>,
+    task: Arc<Task>,
 }
 
 impl Writer {
@@ -84,29 +80,19 @@ impl Writer {
         max_body_bytes(self.log.store()).saturating_sub(MESSAGE_OVERHEAD)
     }
 
-    /// Waits until the appends of cancelled calls and a running compaction have ended.
+    /// Closes the writer and all its clones. Their later appends fail, and append nothing.
+    ///
+    /// Waits until all earlier appends, also cancelled ones, and a running compaction have ended.
     pub async fn close(self) {
-        let Self { requests, mut task, .. } = self;
-        drop(requests);
-        task.join_next().await;
+        self.task.close().await;
     }
 
-    fn spawn<F>(log: &Log, run: impl FnOnce(mpsc::UnboundedReceiver<Request>) -> F) -> Self
+    fn spawn<F>(log: &Log, run: impl FnOnce(UnboundedReceiver<Request>) -> F) -> Self
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let ((sender, receiver), mut task) = (mpsc::unbounded_channel(), JoinSet::new());
-        task.spawn(run(receiver));
-        let buffer = Arc::new(Semaphore::new(MAX_BUFFERED_BYTES));
-        Self { log: log.clone(), linger: Duration::ZERO, requests: Mutex::new(sender), buffer, task }
-    }
-
-    /// Waits for capacity in the buffer, and passes the request to the task.
-    async fn submit(&self, mut request: Request) -> Result<()> {
-        let requests = self.requests.lock().await;
-        let bytes = (request.body.len() + size_of::<Request>()) as u32;
-        request.permit = Arc::clone(&self.buffer).acquire_many_owned(bytes).await.ok();
-        requests.send(request).map_err(|_| request::task_ended())
+        let task = Task::spawn(log.store().environment().clock.clone(), run);
+        Self { log: log.clone(), linger: Duration::ZERO, task: Arc::new(task) }
     }
 }
 

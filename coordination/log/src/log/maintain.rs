@@ -7,6 +7,7 @@ use crate::{
     Position, Retention,
     compaction::{Goal, compact, delete_recreated},
     partition::Partition,
+    progress::{Offsets, read_groups},
     retention,
     scan::after_the_end,
     settings::Settings,
@@ -16,8 +17,9 @@ use crate::{
 impl Log {
     /// Moves all messages into segments, and applies the retention.
     ///
-    /// Writers do both for their partition after every 256 slots. Call this from a timer if the log
-    /// has a retention, and is idle or was resized. It is safe while other processes use the log.
+    /// Writers do both for their partition after every 256 slots, or a quarter of its limit of the
+    /// size. Call this from a timer if the log has a retention, and is idle or was resized. It is
+    /// safe while other processes use the log.
     pub async fn compact(&self) -> Result<()> {
         self.check_store().await?;
         let settings = self.settings().await?;
@@ -72,7 +74,21 @@ impl Log {
     }
 
     /// Applies the retention that is stored at this moment. A compaction can take a long time.
-    pub(crate) async fn apply_retention(&self, partition: &Partition) -> Result<()> {
-        self.settings().await?.retention.apply(partition).await
+    ///
+    /// Returns that retention.
+    pub(crate) async fn apply_retention(&self, partition: &Partition) -> Result<Retention> {
+        let settings = self.settings().await?;
+        let consumed = match settings.retention.removes_consumed() {
+            true => self.consumed_offset(&settings, partition).await?,
+            false => 0,
+        };
+        settings.retention.apply(partition, consumed).await.map(|()| settings.retention)
+    }
+
+    /// Returns the offset below which all groups have committed, or 0 if the log has no group.
+    async fn consumed_offset(&self, settings: &Settings, partition: &Partition) -> Result<u64> {
+        let Position { generation, partition, .. } = partition.position(0);
+        let offset = |group: &Offsets| group.get(&(generation, partition)).map_or(0, |it| it.progress.offset);
+        Ok(read_groups(self, settings).await?.values().map(offset).min().unwrap_or(0))
     }
 }

@@ -1,6 +1,6 @@
 //! The requests of each operation, and the shares of competing writers.
 
-use std::time::Duration;
+use std::{cell::Cell, future::poll_fn, time::Duration};
 
 use futures_util::future::{join_all, try_join_all};
 use leasehold_coordination::Token;
@@ -95,6 +95,20 @@ async fn concurrent_appends_share_a_slot_and_keep_their_order() {
     let appends = (0..1000).map(|number| writer.append(Message::new(number.to_string())).into_future());
     assert_eq!(try_join_all(appends).await.unwrap(), Vec::from_iter((0..1000).map(at)));
     assert_eq!(keys(&store, "slots/").await.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_appends_of_one_task_are_polled_twice_each() {
+    let (writer, polls) = (log_with(&Network::new(0, u64::MAX).store(), 0).await.writer(), &Cell::new(0));
+    let append = |_| {
+        let mut append = writer.append(Message::new("0")).into_future();
+        poll_fn(move |context| {
+            polls.set(polls.get() + 1);
+            append.as_mut().poll(context)
+        })
+    };
+    join_all((0..4096).map(append)).await;
+    assert_eq!(polls.get(), 2 * 4096);
 }
 
 #[tokio::test(start_paused = true)]

@@ -139,8 +139,8 @@ async fn newer_format_is_refused() {
     append_checksum(&mut slot);
     store.put(key, slot).await.unwrap();
     assert_fails(numbers(log.read_all()).await, InvalidInput, "format 2");
-    store.put(format!("{FOLDER}settings"), r#"{"format":3}"#).await.unwrap();
-    assert_fails(Log::create(&store, "log").await, InvalidInput, "format 3");
+    store.put(format!("{FOLDER}settings"), r#"{"format":9}"#).await.unwrap();
+    assert_fails(Log::create(&store, "log").await, InvalidInput, "format 9");
 }
 
 #[tokio::test(start_paused = true)]

@@ -173,7 +173,8 @@ impl Hooks for Network {
 
     async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
         let metadata = self.call("head", key, self.memory.head(key)).await?;
-        Ok(metadata.map(|metadata| metadata.age(self.written.lock().get(key).map(Instant::elapsed))))
+        let age = self.written.lock().get(key).map(Instant::elapsed);
+        Ok(metadata.map(|it| it.age(age).modified_at(self.simulated.wall() - age.unwrap_or_default())))
     }
 
     async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {

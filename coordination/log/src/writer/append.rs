@@ -1,11 +1,11 @@
 //! [`Append`]: one call that appends messages.
 
 use leasehold_core::{BoxFuture, Error, Result};
-use tokio::{sync::oneshot, task::coop::unconstrained};
+use tokio::sync::oneshot;
 
 use super::{
     Writer,
-    request::{Request, hash, task_ended},
+    request::{Request, hash},
 };
 use crate::{
     Message, Position,
@@ -25,9 +25,11 @@ use crate::{
 ///
 /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if there are no messages, or their
 ///   keys belong to different partitions. Also if they exceed 960 KiB or the limit of the store;
-///   each message counts with 17 more bytes. Also for a shared writer of an exclusive log.
+///   each message counts with 17 more bytes. Also for a shared writer of an exclusive log, and for
+///   a closed writer.
 /// - [`Conflict`](leasehold_core::ErrorKind::Conflict) if [`at`](Self::at) names another offset.
 /// - [`Fenced`](leasehold_core::ErrorKind::Fenced) if an exclusive writer is no longer the owner.
+/// - [`Unexpected`](leasehold_core::ErrorKind::Unexpected) if a layer or the adapter has panicked.
 /// - The store's error if it is permanent or lasts for 30 s. An exclusive writer then rejects all
 ///   later calls, so that its messages have no gap. A shared writer can be used again.
 ///
@@ -67,6 +69,8 @@ impl<'a> Append<'a> {
         let (size, limit) = (encoded_size(&messages), max_body_bytes(store));
         if messages.is_empty() {
             return Err(Error::invalid_input("an append has no messages; pass at least one"));
+        } else if let Some(problem) = messages.iter().find_map(|message| message.problem.as_ref()) {
+            return Err(Error::invalid_input(problem.clone()));
         } else if size > limit {
             return Err(Error::invalid_input(format!(
                 "an append has {size} bytes, and the limit is {limit}; store large data as a value, and append its key"
@@ -84,9 +88,7 @@ impl<'a> Append<'a> {
             reply,
             permit: None,
         };
-        // If the runtime made this call yield before it is in the queue, a later one could pass it.
-        unconstrained(writer.submit(request)).await?;
-        result.await.unwrap_or_else(|_| Err(task_ended().indeterminate()))
+        writer.task.call(request, result).await
     }
 }
 

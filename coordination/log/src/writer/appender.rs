@@ -1,4 +1,4 @@
-//! The part of a writer that appends to one partition: group commit, fairness, and compaction.
+//! The part of a writer that appends to one partition: group commit and fairness.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -7,19 +7,15 @@ use futures_util::{
     future::{Shared, join},
 };
 use leasehold_core::{BoxFuture, Environment, Error, ErrorKind, Result};
-use tokio::{sync::mpsc::UnboundedReceiver, task::JoinSet};
+use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::{
+    compaction::Compaction,
     queue::Queue,
     request::Request,
     round::{MAX_PIPELINE, Pending, Round},
 };
-use crate::{
-    Log,
-    compaction::{Goal, SLOTS_PER_COMPACTION, compact},
-    partition::Partition,
-    tail::Tail,
-};
+use crate::{Log, Retention, partition::Partition, tail::Tail};
 
 /// The time for which a writer pauses between its puts after it has noticed another one.
 const YIELD_FOR: Duration = Duration::from_secs(10);
@@ -47,14 +43,13 @@ impl Ownership {
 }
 
 pub(super) struct Appender {
-    log: Log,
     partition: Partition,
     environment: Environment,
     /// `None` before the first put, and after an error.
     tail: Option<Tail>,
     ownership: Option<Ownership>,
     queue: Queue,
-    compaction: JoinSet<()>,
+    compaction: Compaction,
     lost_races: u32,
     /// Times on the monotonic clock.
     last_round: Duration,
@@ -64,17 +59,21 @@ pub(super) struct Appender {
 }
 
 impl Appender {
-    pub(super) fn shared(log: &Log, partition: Partition, requests: UnboundedReceiver<Request>) -> Self {
+    pub(super) fn shared(
+        log: &Log,
+        partition: Partition,
+        retention: Retention,
+        requests: UnboundedReceiver<Request>,
+    ) -> Self {
         let environment = log.store().environment().clone();
         let now = environment.clock.monotonic();
         Self {
-            log: log.clone(),
             queue: Queue::new(partition.clone(), requests),
             partition,
             environment,
             tail: None,
             ownership: None,
-            compaction: JoinSet::new(),
+            compaction: Compaction::new(log, retention),
             lost_races: 0,
             last_round: now,
             last_root_read: now,
@@ -87,15 +86,20 @@ impl Appender {
         log: &Log,
         tail: Tail,
         ownership: Ownership,
+        retention: Retention,
         requests: UnboundedReceiver<Request>,
     ) -> Self {
         let partition = tail.partition.clone();
-        Self { tail: Some(tail), ownership: Some(ownership), ..Self::shared(log, partition, requests) }
+        Self {
+            tail: Some(tail),
+            ownership: Some(ownership),
+            ..Self::shared(log, partition, retention, requests)
+        }
     }
 
     /// Appends until the channel ends, or a shared partition is closed. Returns the calls that
     /// remain then, and the compaction that is running.
-    pub(super) async fn run(mut self) -> (Vec<Request>, JoinSet<()>) {
+    pub(super) async fn run(mut self) -> (Vec<Request>, Compaction) {
         while (self.ownership.is_some() || !self.tail.as_ref().is_some_and(|tail| tail.cursor.closed))
             && self.queue.wait().await
         {
@@ -130,10 +134,11 @@ impl Appender {
         let pending = if tail.cursor.closed { VecDeque::new() } else { self.fill_slots(&tail) };
         if let Some(last) = pending.back().map(|last| last.slot.number) {
             let first = tail.cursor.slot;
+            let slot_bytes = pending.iter().map(|it| it.slot.bytes.len()).sum::<usize>() / pending.len();
             if self.send(&mut tail, pending).await? {
                 // An owner can have added slots to its round.
                 let last = if self.ownership.is_some() { tail.cursor.slot - 1 } else { last };
-                self.compact_if_due(&tail, first, last);
+                self.compaction.start_if_due(&tail, first..=last, slot_bytes as u64).await;
             }
         }
         self.last_round = self.environment.clock.monotonic();
@@ -236,28 +241,6 @@ impl Appender {
         lost.into_iter().rev().for_each(|request| self.queue.calls.push_front(request));
         tail.report_lost_races(self.lost_races).await?;
         Ok(has_won)
-    }
-
-    /// Starts a compaction if it is this writer's turn, after it has written `first` to `last`.
-    fn compact_if_due(&mut self, tail: &Tail, first: u64, last: u64) {
-        let is_turn = (last + 1) / SLOTS_PER_COMPACTION > first / SLOTS_PER_COMPACTION;
-        // The writer whose turn it was may have ended. An owner does not know the current floor.
-        let is_overdue = self.ownership.is_none()
-            && last.saturating_sub(tail.root.floor.slot) >= 2 * SLOTS_PER_COMPACTION
-            && last.is_multiple_of(SLOTS_PER_COMPACTION / 8);
-        while self.compaction.try_join_next().is_some() {}
-        if (is_turn || is_overdue) && self.compaction.is_empty() {
-            let (log, partition) = (self.log.clone(), self.partition.clone());
-            self.compaction.spawn(async move {
-                let run = async {
-                    compact(&partition, Goal::Routine).await?;
-                    log.apply_retention(&partition).await
-                };
-                if let Err(error) = run.await {
-                    tracing::warn!(%partition, %error, "compaction failed, and is repeated later");
-                }
-            });
-        }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::{hash::Hasher, time::Duration};
 
-use leasehold_core::{Bytes, Error, ErrorKind, Result};
+use leasehold_core::{Bytes, Error, Result};
 use siphasher::sip::SipHasher24;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
@@ -67,11 +67,4 @@ pub(super) fn hash(key: &[u8]) -> u64 {
     let mut hasher = SipHasher24::new();
     hasher.write(key);
     hasher.finish()
-}
-
-pub(super) fn task_ended() -> Error {
-    Error::new(
-        ErrorKind::Unexpected,
-        "the task of the writer has ended with its runtime; create another writer",
-    )
 }

@@ -8,8 +8,12 @@ use tokio::{
     task::JoinSet,
 };
 
-use super::{appender::Appender, request::Request};
-use crate::{Log, settings::Generation, wire::damaged};
+use super::{appender::Appender, compaction::Compaction, request::Request, task};
+use crate::{
+    Log, Retention,
+    settings::{Generation, Settings},
+    wire::damaged,
+};
 
 /// Appends the calls from `requests` until the channel ends.
 pub(super) async fn run(log: Log, requests: UnboundedReceiver<Request>) {
@@ -22,10 +26,7 @@ pub(super) async fn run(log: Log, requests: UnboundedReceiver<Request>) {
             router.waiting.push_back(request);
         }
         match open_generation(&router.log, closed).await {
-            Ok(generation) => {
-                router.route(generation).await;
-                closed = Some(generation);
-            }
+            Ok(settings) => closed = router.route(settings.current(), settings.retention).await,
             Err(error) => {
                 let queued = std::iter::from_fn(|| router.requests.try_recv().ok());
                 router.waiting.drain(..).chain(queued).for_each(|request| request.reject(&error));
@@ -33,7 +34,7 @@ pub(super) async fn run(log: Log, requests: UnboundedReceiver<Request>) {
         }
     }
     for mut compaction in router.compactions {
-        compaction.join_next().await;
+        compaction.finish().await;
     }
 }
 
@@ -44,7 +45,7 @@ struct Router {
     waiting: VecDeque<Request>,
     /// The number of the next call. It starts at random, and selects the partition without a key.
     sequence: u64,
-    compactions: Vec<JoinSet<()>>,
+    compactions: Vec<Compaction>,
 }
 
 impl Router {
@@ -55,7 +56,10 @@ impl Router {
     }
 
     /// Appends to `generation` until one of its partitions is closed, or the channel ends.
-    async fn route(&mut self, generation: Generation) {
+    ///
+    /// Returns `None` if it has stopped because an appender has panicked. The calls of that appender
+    /// have received an error, and later ones get a new appender.
+    async fn route(&mut self, generation: Generation, retention: Retention) -> Option<Generation> {
         let (mut senders, mut appenders, mut remaining) = (BTreeMap::new(), JoinSet::new(), Vec::new());
         let mut ended = Vec::new();
         loop {
@@ -80,7 +84,7 @@ impl Router {
             let sender = senders.entry(number).or_insert_with(|| {
                 let (sender, receiver) = mpsc::unbounded_channel();
                 let partition = self.log.partition(generation.number, number);
-                appenders.spawn(Appender::shared(&self.log, partition, receiver).run());
+                appenders.spawn(Appender::shared(&self.log, partition, retention, receiver).run());
                 sender
             });
             remaining.extend(sender.send(request).err().map(|closed| closed.0));
@@ -90,8 +94,8 @@ impl Router {
         while let Some(result) = appenders.join_next().await {
             ended.push(result);
         }
-        self.compactions
-            .retain_mut(|compaction| compaction.try_join_next().is_none() && !compaction.is_empty());
+        let closed = ended.iter().all(Result::is_ok).then_some(generation);
+        self.compactions.retain_mut(Compaction::is_running);
         for (requests, compaction) in ended.into_iter().flatten() {
             remaining.extend(requests);
             self.compactions.push(compaction);
@@ -100,25 +104,27 @@ impl Router {
         for request in remaining {
             match request.at {
                 None => self.waiting.push_back(request),
+                Some(_) if closed.is_none() => request.reject(&task::ended()),
                 Some(_) => request.reject(&Error::conflict(
                     "the partition was closed by a resize or a deletion; read the log and decide again",
                 )),
             }
         }
+        closed
     }
 }
 
-/// Returns the generation that accepts messages. It must not be `closed`, the writer's last one.
-async fn open_generation(log: &Log, closed: Option<Generation>) -> Result<Generation> {
+/// Returns settings whose last generation accepts messages. It must not be `closed`.
+async fn open_generation(log: &Log, closed: Option<Generation>) -> Result<Settings> {
     let name = log.name();
     if log.is_exclusive() {
         return Err(Error::invalid_input(format!(
             "log {name:?} is exclusive; take over a partition to append"
         )));
     }
-    let current = log.finish_resize().await?.current();
-    if Some(current) == closed {
+    let settings = log.finish_resize().await?;
+    if Some(settings.current()) == closed {
         return Err(damaged(format!("log {name:?} has a closed partition, but its settings show no resize")));
     }
-    Ok(current)
+    Ok(settings)
 }

@@ -60,7 +60,7 @@ impl TakeOver {
             )));
         }
         let mut closed = None;
-        let tail = loop {
+        let (tail, retention) = loop {
             let settings = log.finish_resize().await?;
             let generation = settings.current().number;
             let partition = log.partition_at(&settings, Position::new(generation, number, 0))?;
@@ -68,15 +68,15 @@ impl TakeOver {
                 return Err(damaged(format!("{partition} is closed, but the settings show no resize")));
             }
             if let Some(tail) = fence::take_over(&partition, token.get()).await? {
-                break tail;
+                break (tail, settings.retention);
             }
         };
         let ownership = Ownership { fence: tail.cursor.owner, until: until.shared() };
         Ok(Writer::spawn(&log, |requests| {
-            let appender = Appender::exclusive(&log, tail, ownership, requests);
+            let appender = Appender::exclusive(&log, tail, ownership, retention, requests);
             async move {
                 let (_, mut compaction) = appender.run().await;
-                compaction.join_next().await;
+                compaction.finish().await;
             }
         }))
     }
