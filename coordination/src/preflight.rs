@@ -10,10 +10,12 @@ use std::{
 };
 
 use futures_util::future::{BoxFuture, join_all};
-use leasehold_core::{Backoff, Capability, Error, ErrorKind, Json, Precondition, Result, Store, Version};
+use leasehold_core::{
+    Backoff, Capability, Error, ErrorKind, Json, Key, Precondition, Result, Store, Version,
+};
 use serde::{Deserialize, Serialize};
 
-use crate::call::{CALL_WITHIN, read_with_timeout, retry_transient, write_with_timeout};
+use crate::call::{CALL_WITHIN, read_with_timeout, remove, retry_transient, write_with_timeout};
 
 /// The key prefix of the test records.
 const PREFIX: &str = "_locks/.preflight";
@@ -29,6 +31,9 @@ const MAX_PLACES: usize = 16;
 
 /// The number of concurrent writers in a race.
 const WRITERS: usize = 8;
+
+/// The number of times that a put is repeated after its response was lost.
+const MAX_LOST_RESPONSES: u32 = 2;
 
 /// The time limit of one run of the test.
 const TEST_WITHIN: Duration = Duration::from_secs(60);
@@ -148,7 +153,7 @@ async fn test_once(store: &Store) -> Result<()> {
     // A new key for each run: late writes of an earlier run cannot disturb this one.
     let key = format!("{PREFIX}/probe-{}", store.environment().random_id());
     let result = test_conditional_writes(store, &key).await;
-    let deleted = write_with_timeout(clock, CALL_WITHIN, store.delete(&key).into_future()).await;
+    let deleted = remove(store, &Key::new(&key)?).await;
     result?;
     deleted?;
     // Other processes that use the store with a layer such as `Encrypt` could not read a new
@@ -208,7 +213,8 @@ async fn test_conditional_writes(store: &Store, key: &str) -> Result<()> {
         }
     }
     // The rejected puts must not have changed the value.
-    match read_with_timeout(&*store.environment().clock, CALL_WITHIN, Box::pin(store.head(key))).await? {
+    let head = || read_with_timeout(&*store.environment().clock, CALL_WITHIN, Box::pin(store.head(key)));
+    match retry_transient(store.environment(), head).await? {
         Some(metadata) if metadata.version == updated => Ok(()),
         _ => Err(violation("a read after an acknowledged write did not return it")),
     }
@@ -219,32 +225,40 @@ async fn test_conditional_writes(store: &Store, key: &str) -> Result<()> {
 async fn race(store: &Store, key: &str, precondition: &Precondition) -> Result<Version> {
     let bodies: Vec<_> = (0..WRITERS).map(|_| store.environment().random_id()).collect();
     let results = join_all(bodies.iter().map(|body| put(store, key, body, precondition))).await;
-    let mut winner = None;
+    let (mut winner, mut unknown) = (None, Vec::new());
     for (body, result) in bodies.iter().zip(results) {
         match result {
             Ok(version) if winner.is_none() => winner = Some((body, version)),
             Ok(_) => {
                 return Err(violation(&format!("it accepted more than one of {WRITERS} concurrent puts")));
             }
-            Err(error) if error.is_conflict() && !error.is_indeterminate() => {}
+            Err(error) if error.is_conflict() => unknown.extend(error.is_indeterminate().then_some(body)),
             Err(error) => return Err(error),
         }
     }
-    let Some((body, version)) = winner else {
+    if winner.is_none() && unknown.is_empty() {
         return Err(violation(&format!("it accepted none of {WRITERS} concurrent puts")));
-    };
-    let stored = async {
+    }
+    let stored = || async {
         let Some(object) = store.get(key).await? else { return Ok(None) };
         Ok(Some((object.version().clone(), object.bytes().await?)))
     };
-    match read_with_timeout(&*store.environment().clock, CALL_WITHIN, Box::pin(stored)).await? {
-        Some((read, bytes)) if read == version && bytes == body.as_bytes() => Ok(version),
+    let read = || read_with_timeout(&*store.environment().clock, CALL_WITHIN, Box::pin(stored()));
+    match (retry_transient(store.environment(), read).await?, winner) {
+        (Some((read, bytes)), Some((body, version))) if read == version && bytes == body.as_bytes() => {
+            Ok(read)
+        }
+        // The response of the winner was lost.
+        (Some((read, bytes)), None) if unknown.iter().any(|body| bytes == body.as_bytes()) => Ok(read),
         _ => Err(violation("a read after an acknowledged write did not return it")),
     }
 }
 
 /// Sends one put, and repeats it if the store rejects it without applying it, for example because
 /// of a rate limit.
+///
+/// It also repeats a put whose response was lost, because few runs of the whole test would pass on
+/// a bad network. A conflict after that is indeterminate.
 async fn put(store: &Store, key: &str, body: &str, precondition: &Precondition) -> Result<Version> {
     let environment = store.environment();
     let clock = &*environment.clock;
@@ -253,13 +267,18 @@ async fn put(store: &Store, key: &str, body: &str, precondition: &Precondition) 
         write_with_timeout(clock, CALL_WITHIN, put.into_future())
     };
     let backoff = Backoff::new(Duration::from_millis(100), Duration::MAX);
-    for attempt in 0..6 {
+    let (mut rejected, mut lost) = (0, 0);
+    loop {
         match send().await {
-            Err(error) if error.is_retryable() => backoff.wait(attempt, environment).await,
+            Err(error) if error.is_retryable() && rejected < 6 => {
+                backoff.wait(rejected, environment).await;
+                rejected += 1;
+            }
+            Err(error) if error.is_indeterminate() && lost < MAX_LOST_RESPONSES => lost += 1,
+            Err(error) if lost > 0 => return Err(error.indeterminate()),
             result => return result,
         }
     }
-    send().await
 }
 
 fn violation(problem: &str) -> Error {
