@@ -66,6 +66,8 @@ mod watch;
 pub use election::{Elections, Leadership};
 pub use fenced::{FencedList, FencedPut, FencedRecord, FencedStore};
 pub use latch::Latch;
+#[doc(hidden)]
+pub use lease::renewal::spawn_background;
 pub use lease::{Acquire, EndReason, Lease, LeaseState, LeaseView, Leases};
 pub use locks::{Deadlock, Lock, Locks};
 pub use name::NodeName;

@@ -25,6 +25,7 @@ mod failure_detector;
 mod member;
 mod metadata;
 mod record;
+mod removal;
 mod roster;
 mod view;
 

@@ -6,6 +6,7 @@ use super::{
     header::{Header, MAX_HEADER_BYTES, is_fenced},
     store::FencedStore,
 };
+use crate::{Token, history::History};
 
 impl FencedStore {
     /// Returns `true` if `key` has a fenced record in the plain `store`.
@@ -41,5 +42,21 @@ impl FencedStore {
             }
             _ => saved.clone(),
         }
+    }
+
+    /// Returns the record with `value` that follows `stored`, for a program that holds no lease.
+    ///
+    /// It keeps the token. A new record belongs to `lease`, and accepts each of its holders.
+    ///
+    /// # Errors
+    /// [`Corrupt`](ErrorKind::Corrupt) if `stored` is not a fenced record.
+    #[doc(hidden)]
+    pub fn next_record(store: &Store, lease: &str, stored: Option<&Bytes>, value: &Bytes) -> Result<Bytes> {
+        let operation = store.environment().random_id();
+        let header = match stored.map(Header::decode).transpose()? {
+            Some((header, _)) => Header { history: header.history.successor(operation), ..header },
+            None => Header { lease: lease.into(), token: Token::new(0), history: History::first(operation) },
+        };
+        Ok(header.encode(Some(value)))
     }
 }

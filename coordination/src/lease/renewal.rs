@@ -6,6 +6,7 @@ use std::{sync::Arc, time::Duration};
 
 use leasehold_core::{Error, ErrorKind, Result};
 pub(crate) use thread::RenewalThread;
+pub use thread::spawn_background;
 use tokio::sync::oneshot;
 use tracing::{debug, warn};
 

@@ -8,7 +8,7 @@ use std::{
 };
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use leasehold_core::{Error, Result, Store, async_trait};
+use leasehold_core::{Error, Prefix, Result, Store, WatchScope, async_trait};
 use parking_lot::Mutex;
 use tracing::{debug, warn};
 
@@ -25,13 +25,13 @@ use crate::{
     cas_record::Transition,
     node::check_node,
     outdated, preflight,
-    watch::DeadlineWaiter,
+    watch::{ChangeWaiter, DeadlineWaiter},
 };
 
 /// Maximum number of nodes in a cluster. [`Members::list`] fails if there are more.
 const MAX_NODES: usize = 10_000;
 
-const MAX_CONCURRENT_READS: usize = 16;
+pub(super) const MAX_CONCURRENT_READS: usize = 16;
 
 /// The members of a cluster, stored in one [`Store`].
 ///
@@ -56,8 +56,10 @@ pub struct Members {
     store: Store,
     check: preflight::StoreCheck,
     /// Whether the clock of the store shows when a node has sent its last heartbeat before the
-    /// first list. That clock can be set, so nodes that assign work do not use it.
+    /// first list. That clock can be set, so nodes that assign work use it only on request.
     uses_store_clock: bool,
+    /// Whether this client removes dead nodes. It then lists only the first ones of too many.
+    pub(super) removes_dead: bool,
     roster: Arc<Mutex<Roster>>,
 }
 
@@ -77,14 +79,19 @@ impl Members {
     /// Returns the same errors as [`Leases::connect`](crate::Leases::connect).
     pub async fn observe(store: Store) -> Result<Self> {
         let check = preflight::StoreCheck::for_reads(&store).await?;
-        Ok(Self { store, check, uses_store_clock: true, roster: Arc::default() })
+        Ok(Self { store, check, uses_store_clock: true, removes_dead: false, roster: Arc::default() })
     }
 
     /// Connects a node that joins the cluster.
     pub(crate) async fn connect(store: Store) -> Result<Self> {
         let check = preflight::StoreCheck::default();
         check.for_writes(&store).await?;
-        Ok(Self { store, check, uses_store_clock: false, roster: Arc::default() })
+        Ok(Self { store, check, uses_store_clock: false, removes_dead: false, roster: Arc::default() })
+    }
+
+    /// Returns a client that finds and removes dead nodes, also if they exceed the limit.
+    pub(crate) fn removing_dead(self) -> Self {
+        Self { uses_store_clock: true, removes_dead: true, ..self }
     }
 
     /// Returns all nodes that joined and did not leave.
@@ -153,7 +160,6 @@ impl Members {
     /// One [`list`](Members::list) at least three times in the shortest time to live of all
     /// members, and one for each change that the store reports.
     pub async fn changed(&self, generation: u64, wait: Wait) -> Result<Option<MembershipView>> {
-        let clock = self.store.environment().clock.clone();
         let mut changes = DeadlineWaiter::of_prefix(&self.store, &format!("{PREFIX}/nodes/"), wait)?;
         loop {
             let view = changes.retry(|| self.list()).await?;
@@ -161,12 +167,8 @@ impl Members {
                 return Ok(Some(view));
             }
             let heartbeat_interval = view.members.iter().map(|member| member.ttl.renewal()).min();
-            let mut interval = heartbeat_interval.unwrap_or(Duration::from_secs(10));
-            if let Some(expiry) = self.roster.lock().next_expiry() {
-                let until_expiry = expiry.saturating_sub(clock.monotonic());
-                interval = interval.min(until_expiry.max(Duration::from_millis(10)));
-            }
-            if !changes.pause(interval).await {
+            let interval = heartbeat_interval.unwrap_or(Duration::from_secs(10));
+            if !changes.pause(self.until_next_expiry(interval)).await {
                 return Ok(None);
             }
         }
@@ -248,6 +250,19 @@ impl Members {
         &self.store
     }
 
+    /// Returns a waiter for changes of the records. Heartbeats do not wake it.
+    pub(crate) fn change_waiter(&self) -> ChangeWaiter {
+        let records = Prefix::new(format!("{PREFIX}/nodes/")).expect("the prefix is a valid constant");
+        ChangeWaiter::new(self.store.clone(), WatchScope::Prefix(records)).eager()
+    }
+
+    /// Returns the time until the next node is dead without a further heartbeat, at most `limit`.
+    pub(crate) fn until_next_expiry(&self, limit: Duration) -> Duration {
+        let Some(expiry) = self.roster.lock().next_expiry() else { return limit };
+        let remaining = expiry.saturating_sub(self.store.environment().clock.monotonic());
+        limit.min(remaining.max(Duration::from_millis(10)))
+    }
+
     /// Returns the age of the last heartbeat of each new node, if it is known.
     async fn silences(&self, nodes: impl Iterator<Item = &String>) -> BTreeMap<String, Duration> {
         if !self.uses_store_clock {
@@ -273,6 +288,7 @@ impl Members {
         let prefix = format!("{PREFIX}/");
         let mut entries = listed(&self.store, &prefix);
         let (mut listing, mut heartbeats) = (Listing::new(), HashMap::new());
+        let mut first_skipped = None::<String>;
         while let Some(entry) = entries.try_next().await? {
             if entry.key.as_str().starts_with(outdated::MEMBERS) {
                 return Err(outdated::error().with_context("list", &entry.key).with_store(&self.store));
@@ -280,6 +296,12 @@ impl Members {
             let version = entry.metadata.version;
             let path = entry.key.as_str().strip_prefix(&prefix).unwrap_or_default();
             match path.split_once('/') {
+                Some(("heartbeats", name)) if self.removes_dead && heartbeats.len() == MAX_NODES => {
+                    first_skipped.get_or_insert_with(|| name.to_owned());
+                }
+                // A node whose heartbeat was skipped would seem dead.
+                Some(("nodes", name)) if first_skipped.as_deref().is_some_and(|first| name >= first) => break,
+                Some(("nodes", _)) if self.removes_dead && listing.len() == MAX_NODES => break,
                 // Lists are in byte order, so all of `heartbeats/` comes before `nodes/`.
                 Some(("heartbeats", name)) => drop(heartbeats.insert(name.to_owned(), version)),
                 Some(("nodes", name)) if !name.contains('/') => {

@@ -64,7 +64,7 @@ pub(super) async fn delete_member(store: &Store, node: &str) -> Result<()> {
     call::remove(store, &heartbeat_key(node)?).await
 }
 
-fn record_key(node: &str) -> Result<Key> {
+pub(super) fn record_key(node: &str) -> Result<Key> {
     Key::new(format!("{PREFIX}/nodes/{node}"))
 }
 

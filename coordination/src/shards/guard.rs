@@ -2,7 +2,7 @@
 
 use std::{fmt, future::Future, sync::Arc, time::Duration};
 
-use leasehold_core::{Result, Store, async_trait};
+use leasehold_core::{Error, Result, Store, async_trait};
 use tokio::sync::watch;
 
 use super::shard::ShardId;
@@ -13,6 +13,9 @@ use crate::{EndReason, FencedStore, Token, lease::validity::Validity};
 pub(super) trait ReleaseHandle: Send + Sync {
     /// Releases the shard, and waits until the release is stored.
     async fn release(self: Box<Self>) -> Result<()>;
+
+    /// Records whether a release would have to wait for running work.
+    fn set_busy(&self, _is_busy: bool) {}
 }
 
 /// A shard that is assigned to this node.
@@ -58,6 +61,19 @@ impl ShardGuard {
     /// longer valid.
     pub fn remaining(&self) -> Duration {
         self.validity.remaining()
+    }
+
+    /// Returns the error of the last renewal, or `None` if it succeeded.
+    pub fn renewal_error(&self) -> Option<Error> {
+        self.validity.renewal_error()
+    }
+
+    /// Records whether a release would have to wait for running work. This sends no request.
+    ///
+    /// If its node has too many shards, a [`LeaseCoordinator`](super::LeaseCoordinator) revokes the
+    /// busy ones last. Other coordinators ignore this.
+    pub fn set_busy(&self, is_busy: bool) {
+        self.release.iter().for_each(|handle| handle.set_busy(is_busy));
     }
 
     /// Returns whether this node owns the shard at this moment.

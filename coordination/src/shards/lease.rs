@@ -38,6 +38,7 @@ pub struct JoinLeaseCoordinator {
     ttl: Ttl,
     metadata: NodeMetadata,
     takes_share: bool,
+    removes_dead: bool,
 }
 
 impl JoinLeaseCoordinator {
@@ -62,6 +63,17 @@ impl JoinLeaseCoordinator {
         self.takes_share = false;
         self
     }
+
+    /// Removes the records of dead nodes, for clusters whose nodes get a new name at each start.
+    ///
+    /// A record is removed after ten times its time to live, and earlier if more than 100 nodes are
+    /// dead. A node that was only paused then stops taking part, and must join again. If the store
+    /// reports the [age](leasehold_core::Metadata::age) of its values, a node that joins does not
+    /// wait for dead ones.
+    pub fn remove_dead_nodes(mut self) -> Self {
+        self.removes_dead = true;
+        self
+    }
 }
 
 impl IntoFuture for JoinLeaseCoordinator {
@@ -70,7 +82,7 @@ impl IntoFuture for JoinLeaseCoordinator {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let Self { store, node, count, ttl, metadata, takes_share } = self;
+            let Self { store, node, count, ttl, metadata, takes_share, removes_dead } = self;
             check_count(count)?;
             let leases = Leases::connect(store.clone(), node.clone()).await?;
             crate::outdated::check_cluster(&store, "_locks/shard-0").await?;
@@ -78,7 +90,9 @@ impl IntoFuture for JoinLeaseCoordinator {
             let settings = Settings::lease(count);
             let join =
                 Members::join(store.clone(), node).ttl(ttl).role(role).metadata(settings.add_to(metadata));
-            let member = settings.join(&store, join.renewal_thread(leases.renewal_thread())).await?;
+            let members = Members::connect(store.clone()).await?;
+            let members = if removes_dead { members.removing_dead() } else { members };
+            let member = settings.join_with(members, join.renewal_thread(leases.renewal_thread())).await?;
             remove_map(&store).await?;
             let balancer = Arc::new(Balancer::new(leases, count, ttl, member));
             if takes_share {
@@ -99,8 +113,9 @@ impl IntoFuture for JoinLeaseCoordinator {
 ///
 /// # Cost
 /// One put for each renewal of each shard, which is every 10 s or more often with the default time
-/// to live, and the cost of [membership](crate::membership). A node that lacks `n` shards also
-/// tries to acquire up to `2 n + 16` leases, every tenth of the time to live.
+/// to live, and the heartbeats of a [member](crate::membership). Two lists of the members in each
+/// time to live, and a few more after a change. A node that lacks `n` shards lists them and tries
+/// to acquire up to `2 n + 16` leases, every tenth of the time to live.
 ///
 /// # Examples
 /// ```
@@ -132,7 +147,22 @@ impl LeaseCoordinator {
     /// - The errors of [`Leases::connect`].
     pub fn join(store: Store, node: Node, count: u32) -> JoinLeaseCoordinator {
         let ttl = Ttl::new(Duration::from_secs(30)).unwrap_or_default();
-        JoinLeaseCoordinator { store, node, count, ttl, metadata: NodeMetadata::default(), takes_share: true }
+        let metadata = NodeMetadata::default();
+        JoinLeaseCoordinator { store, node, count, ttl, metadata, takes_share: true, removes_dead: false }
+    }
+
+    /// Returns the owners of the shards in `store`, without joining. This does not write.
+    ///
+    /// Unlike [`owners`](super::owners), it leaves out expired leases, if the store reports the
+    /// [age](leasehold_core::Metadata::age) of its values. Use the result only for display.
+    ///
+    /// # Errors
+    /// Those of `owners`.
+    ///
+    /// # Cost
+    /// One list request, and one read for each shard.
+    pub async fn live_owners(store: &Store) -> Result<Assignments> {
+        read_owners(store, |ttl, age| age < ttl.takeover_delay()).await
     }
 
     /// Returns a client that lists the members of the cluster.
@@ -224,6 +254,11 @@ impl fmt::Debug for LeaseCoordinator {
 
 /// Reads the owners of all shards in `store` from their leases, without joining the cluster.
 pub(super) async fn read_assignments(store: &Store) -> Result<Assignments> {
+    read_owners(store, |_, _| true).await
+}
+
+/// Reads the owners of the leases whose time to live and age pass `counts`.
+async fn read_owners(store: &Store, counts: fn(Ttl, Duration) -> bool) -> Result<Assignments> {
     let prefix = lease_prefix();
     let mut shards: Vec<_> = listed(store, &prefix)
         .try_filter_map(|entry| {
@@ -233,6 +268,7 @@ pub(super) async fn read_assignments(store: &Store) -> Result<Assignments> {
         .map_ok(|(shard, key)| async move {
             let record = Driver::new(store.clone(), key).record().await?;
             Ok(record
+                .filter(|(record, age)| counts(record.ttl, age.unwrap_or_default()))
                 .and_then(|(record, _)| shard_owner(shard, record.holder.name(), record.token, record.state)))
         })
         .try_buffered(MAX_CONCURRENT_READS)

@@ -9,6 +9,14 @@ use tokio::{sync::mpsc, task::JoinSet};
 
 type BackgroundTask = BoxFuture<'static, ()>;
 
+/// Runs `task` on a thread and a runtime of its own, which end with it.
+///
+/// # Errors
+/// `Unavailable` if the thread cannot be started.
+pub fn spawn_background(store: &Store, task: BackgroundTask) -> Result<()> {
+    RenewalThread::new(store).spawn(task)
+}
+
 /// A thread with its own runtime, for renewals and other background work.
 ///
 /// It starts with the first task. It ends when this handle is dropped and all tasks have finished.

@@ -3,7 +3,10 @@
 use std::{
     cmp::Reverse,
     collections::BTreeMap,
-    sync::{Arc, Weak},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use leasehold_core::{Result, async_trait};
@@ -11,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 use crate::{
-    EndReason, Lease, Leases, NodeName, Token, Ttl, Wait,
+    EndReason, Lease, Leases, NodeName, Token, Ttl,
     lease::validity::Validity,
     membership::{Member, MemberView, Members},
     outage::is_outage,
@@ -48,6 +51,7 @@ struct OwnedLease {
     revoke: watch::Sender<bool>,
     /// The application requested this shard, so balancing does not revoke it.
     is_requested: bool,
+    is_busy: Arc<AtomicBool>,
 }
 
 impl Balancer {
@@ -81,9 +85,12 @@ impl Balancer {
     ) -> ShardGuard {
         let (revoke, revoked) = watch::channel(false);
         let (token, validity) = (lease.token(), lease.validity().clone());
-        let owned = OwnedLease { token, validity: validity.clone(), revoke, is_requested };
+        let is_busy = Arc::<AtomicBool>::default();
+        let owned =
+            OwnedLease { token, validity: validity.clone(), revoke, is_requested, is_busy: is_busy.clone() };
         self.owned.lock().insert(shard, owned);
-        let release = LeaseRelease { lease: Some(lease), shard, token, balancer: Arc::downgrade(self) };
+        let balancer = Arc::downgrade(self);
+        let release = LeaseRelease { lease: Some(lease), shard, token, is_busy, balancer };
         ShardGuard::new(shard, token, validity, self.ttl.poll(), revoked, Box::new(release))
     }
 
@@ -109,6 +116,7 @@ impl Balancer {
     }
 
     /// Revokes up to `count` shards that are not revoked yet, starting with the lowest scores.
+    /// Busy shards come last.
     fn revoke(&self, count: usize, score: impl Fn(ShardId) -> f64, include_requested: bool) {
         let owned = self.owned.lock();
         let mut revocable: Vec<_> = owned
@@ -116,6 +124,8 @@ impl Balancer {
             .filter(|(_, lease)| (include_requested || !lease.is_requested) && !*lease.revoke.borrow())
             .collect();
         revocable.sort_by(|a, b| score(*a.0).total_cmp(&score(*b.0)));
+        // Each flag is read once, because it can change during the sort.
+        revocable.sort_by_cached_key(|(_, lease)| lease.is_busy.load(Ordering::Relaxed));
         for (shard, lease) in revocable.into_iter().take(count) {
             lease.revoke.send_replace(true);
             self.events.push(ShardEvent::Revoked(*shard));
@@ -210,37 +220,44 @@ pub(super) async fn run(balancer: Weak<Balancer>) {
         return;
     };
     let environment = members.store().environment().clone();
-    let mut generation = None;
-    let mut lacks_shards = false;
+    let (mut generation, mut interval) = (None, ttl.poll());
     let mut failures = Failures::default();
+    let mut changes = members.change_waiter();
+    changes.subscribe().await;
     loop {
-        if let Some(generation) = generation {
-            let interval = if lacks_shards { ttl.poll() } else { ttl.renewal() };
-            // The task holds no strong reference while it waits, so that dropping the coordinator
-            // ends it.
-            tokio::select! {
-                biased;
-                () = changed.notified() => {}
-                _ = members.changed(generation, Wait::For(interval)) => {}
-            }
-        }
         let view = members.list().await;
         let Some(balancer) = balancer.upgrade().filter(|balancer| balancer.is_balancing()) else {
             return;
         };
-        match view {
-            Ok(view) => {
-                generation = Some(view.generation);
-                let balanced = balancer.balance(&view.members).await;
-                lacks_shards = !matches!(balanced, Ok(false));
-                failures.report(balanced.map(drop), &balancer.events);
-            }
+        let view = match view {
+            Ok(view) => view,
             Err(error) => {
                 failures.report(Err(error), &balancer.events);
                 // The node keeps its shards. The next attempt may succeed.
                 drop(balancer);
                 environment.clock.sleep(environment.jitter(ttl.poll())).await;
+                continue;
             }
+        };
+        let balanced = balancer.balance(&view.members).await;
+        let has_changed = generation.replace(view.generation) != Some(view.generation);
+        // A list is the most expensive request of a bucket. Changes tend to follow each other, so
+        // lists become rare only while there are none.
+        interval = if has_changed || !matches!(balanced, Ok(false)) {
+            environment.jitter(ttl.poll())
+        } else {
+            let shortest = view.members.iter().map(|member| member.ttl).fold(ttl, Ttl::min);
+            (interval * 2).min(shortest.get() / 2)
+        };
+        failures.report(balanced.map(drop), &balancer.events);
+        // The task holds no strong reference while it waits, so that dropping the coordinator ends
+        // it.
+        drop(balancer);
+        members.remove_long_dead(&view).await;
+        tokio::select! {
+            biased;
+            () = changed.notified() => {}
+            () = changes.pause(members.until_next_expiry(interval)) => {}
         }
     }
 }
@@ -250,6 +267,7 @@ struct LeaseRelease {
     lease: Option<Lease>,
     shard: ShardId,
     token: Token,
+    is_busy: Arc<AtomicBool>,
     balancer: Weak<Balancer>,
 }
 
@@ -260,6 +278,10 @@ impl ReleaseHandle for LeaseRelease {
             Some(lease) => lease.release().await,
             None => Ok(()),
         }
+    }
+
+    fn set_busy(&self, is_busy: bool) {
+        self.is_busy.store(is_busy, Ordering::Relaxed);
     }
 }
 
