@@ -3,13 +3,14 @@
 use std::{collections::VecDeque, time::Duration};
 
 use futures_util::{StreamExt, stream};
-use leasehold_core::{Backoff, BoxStream, ChangeStream, Error, ErrorKind, Prefix, Result, WatchScope};
+use leasehold_core::{BoxStream, ChangeStream, Error, ErrorKind, Prefix, Result, WatchScope};
 use tokio::task::JoinSet;
 
 use crate::{StoredMessage, partition::Partition, scan::Scan, slot::Slot};
 
-/// The times between the polls of an idle reader.
-const POLLS: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
+/// The first time between the polls of an idle reader. It doubles up to [`POLL_INTERVAL`].
+const FIRST_POLL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The time after which an idle reader reads the root. Its next slot may be compacted already.
 const ROOT_INTERVAL: Duration = Duration::from_secs(10);
 /// The number of chunks of a segment that a reader requests at the same time, after its first one.
@@ -24,9 +25,12 @@ pub(crate) type Messages = BoxStream<'static, Result<Vec<StoredMessage>>>;
 ///
 /// If `follows`, the stream ends only at the end of a closed partition.
 pub(crate) fn messages(partition: Partition, offset: Option<u64>, follows: bool) -> Messages {
-    let feed =
-        Feed { partition, offset, follows, scan: None, slots: VecDeque::new(), is_end: false, changes: None };
-    stream::unfold(Some(feed), step).boxed()
+    stream::unfold(Some(Feed::new(partition, offset, follows)), step).boxed()
+}
+
+/// Follows a partition from `offset` on. While it is idle, polls slow down to `max_poll_interval`.
+pub(crate) fn follow(partition: Partition, offset: u64, max_poll_interval: Duration) -> Messages {
+    stream::unfold(Some(Feed { max_poll_interval, ..Feed::new(partition, Some(offset), true) }), step).boxed()
 }
 
 /// Reads the next messages in a task, which continues while the caller is busy with another
@@ -54,9 +58,26 @@ struct Feed {
     /// Whether the end of the partition followed these slots.
     is_end: bool,
     changes: Option<ChangeStream>,
+    max_poll_interval: Duration,
+    /// The time on the monotonic clock since which the feed waits for a message.
+    idle_since: Option<Duration>,
 }
 
 impl Feed {
+    fn new(partition: Partition, offset: Option<u64>, follows: bool) -> Self {
+        Self {
+            partition,
+            offset,
+            follows,
+            scan: None,
+            slots: VecDeque::new(),
+            is_end: false,
+            changes: None,
+            max_poll_interval: POLL_INTERVAL,
+            idle_since: None,
+        }
+    }
+
     async fn next(&mut self) -> Result<Option<Vec<StoredMessage>>> {
         while self.slots.is_empty() {
             let Some(scan) = &mut self.scan else {
@@ -69,13 +90,18 @@ impl Feed {
             let (slots, is_end) = match self.is_end {
                 false => scan.next().await?,
                 true if !self.follows || scan.tail.cursor.closed => return Ok(None),
-                true => wait(scan, &mut self.changes).await?,
+                true => {
+                    let now = self.partition.store.environment().clock.monotonic();
+                    let idle_since = *self.idle_since.get_or_insert(now);
+                    wait(scan, &mut self.changes, idle_since, self.max_poll_interval).await?
+                }
             };
             // A follower reads all partitions at the same time, so it would need too much memory.
             scan.chunks = if self.follows { 1 } else { CHUNKS_AHEAD };
             self.offset = self.offset.or((is_end || !slots.is_empty()).then_some(start));
             (self.slots, self.is_end) = (slots.into(), is_end);
         }
+        self.idle_since = None;
         let mut messages = Vec::new();
         while let Some(slot) = self.slots.front().filter(|_| messages.len() < ENOUGH_MESSAGES) {
             match slot.messages(self.partition.position(0)) {
@@ -97,10 +123,18 @@ impl Feed {
 }
 
 /// Waits at the end of the partition until it may have changed. Returns the same as [`Scan::next`].
-async fn wait(scan: &mut Scan, changes: &mut Option<ChangeStream>) -> Result<(Vec<Slot>, bool)> {
+async fn wait(
+    scan: &mut Scan,
+    changes: &mut Option<ChangeStream>,
+    idle_since: Duration,
+    max_poll_interval: Duration,
+) -> Result<(Vec<Slot>, bool)> {
     let clock = scan.tail.partition.store.environment().clock.clone();
-    let (start, mut polls) = (clock.monotonic(), 0);
+    let start = clock.monotonic();
     loop {
+        let idle = clock.monotonic().saturating_sub(idle_since);
+        // A slower poll delays a message by at most a tenth of the time without messages.
+        let interval = POLL_INTERVAL.max(idle / 10).min(max_poll_interval);
         let mut is_notified = false;
         match changes {
             Some(stream) => tokio::select! {
@@ -109,9 +143,9 @@ async fn wait(scan: &mut Scan, changes: &mut Option<ChangeStream>) -> Result<(Ve
                     Some(_) => is_notified = true,
                     None => *changes = None,
                 },
-                () = clock.sleep(POLLS.max_backoff) => {}
+                () = clock.sleep(interval) => {}
             },
-            None => clock.sleep(POLLS.delay(polls)).await,
+            None => clock.sleep(interval.min(idle + FIRST_POLL)).await,
         }
         let value = scan.tail.partition.read_slot(scan.tail.cursor.slot).await?;
         if value.is_some() || is_notified || clock.monotonic().saturating_sub(start) >= ROOT_INTERVAL {
@@ -122,6 +156,5 @@ async fn wait(scan: &mut Scan, changes: &mut Option<ChangeStream>) -> Result<(Ve
             let step = scan.tail.confirm(values).await?;
             return Ok(scan.accept(step));
         }
-        polls += 1;
     }
 }

@@ -45,6 +45,7 @@ mod blocks;
 mod compaction;
 mod consumer;
 mod cursor;
+mod dead_letter;
 mod feed;
 mod fence;
 mod log;
@@ -60,6 +61,7 @@ mod scan;
 mod segment;
 mod settings;
 mod slot;
+mod start;
 mod tail;
 #[cfg(test)]
 mod tests;
@@ -69,8 +71,10 @@ mod writer;
 
 pub use blocks::{BlockStores, Opener, Placement};
 pub use consumer::{Batch, Consumer, Join};
+pub use dead_letter::DeadLetter;
 pub use log::{BlockStatus, BlockStoreStatus, CreateLog, Cut, GroupStatus, Log, LogStatus, PartitionStatus};
 pub use message::{IntoBytes, Message, Position, StoredMessage};
 pub use reader::Reader;
 pub use retention::Retention;
+pub use start::Start;
 pub use writer::{Append, TakeOver, Writer};

@@ -6,6 +6,7 @@ mod cut;
 mod delete;
 mod delete_group;
 mod maintain;
+mod move_group;
 mod resize;
 mod status;
 

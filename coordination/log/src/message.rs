@@ -9,6 +9,8 @@ use serde::{
     de::{self, DeserializeOwned},
 };
 
+use crate::DeadLetter;
+
 /// A message to append.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
@@ -16,6 +18,8 @@ pub struct Message {
     pub(crate) value: Bytes,
     /// The reason why the key or the value could not be converted. The append fails with it.
     pub(crate) problem: Option<String>,
+    /// The note of a dead letter, or empty. A message with a note must be alone in its slot.
+    pub(crate) note: Bytes,
 }
 
 impl Message {
@@ -24,7 +28,7 @@ impl Message {
     /// If the value cannot be written as JSON, the append fails with
     /// [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput).
     pub fn new<Kind>(value: impl IntoBytes<Kind>) -> Self {
-        let mut message = Self { key: None, value: Bytes::new(), problem: None };
+        let mut message = Self { key: None, value: Bytes::new(), problem: None, note: Bytes::new() };
         message.value = message.convert(value);
         message
     }
@@ -89,6 +93,8 @@ pub struct StoredMessage {
     pub time: SystemTime,
     /// The token of the exclusive writer that appended the message. It is 0 in a shared log.
     pub token: Token,
+    /// The origin and the cause, if a consumer group has moved the message to this log.
+    pub dead_letter: Option<Box<DeadLetter>>,
 }
 
 impl StoredMessage {
@@ -109,7 +115,7 @@ impl StoredMessage {
 
 impl From<StoredMessage> for Message {
     fn from(stored: StoredMessage) -> Self {
-        Self { key: stored.key, value: stored.value, problem: None }
+        Self { key: stored.key, value: stored.value, problem: None, note: Bytes::new() }
     }
 }
 

@@ -2,13 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use leasehold_core::{Bytes, Result, Store};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use leasehold_coordination::FencedStore;
+use leasehold_core::{Bytes, Precondition, Result, Store};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Log,
+    Log, Position,
+    partition::MAX_CONCURRENT_REQUESTS,
     record::{Record, at_key},
-    retry::{self, retry},
+    retry::{self, Retries, retry},
     settings::Settings,
     wire::{MAX_NUMBER, damaged},
 };
@@ -23,6 +26,15 @@ pub(crate) struct Progress {
     /// The JSON text that the group has committed with the offset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) state: Option<String>,
+    /// The reason why the last of the attempts has failed, if the worker has named one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) cause: Option<String>,
+    /// Whether the group owes a partition of a later generation from offset 0, if it has no record.
+    ///
+    /// Before this is set, each partition of the later generations that exist gets a record.
+    /// Preview 3 never sets it, so an absent record says nothing about what its groups have missed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) owes_later: bool,
 }
 
 impl Record for Progress {
@@ -46,7 +58,11 @@ impl FencedProgress {
     /// Reads a record without changing its token. Returns `None` if it has no offset.
     pub(crate) async fn read(store: &Store, key: &str) -> Result<Option<Self>> {
         let Some((bytes, _)) = retry::read(store, key).await? else { return Ok(None) };
-        let decode = || match str::from_utf8(&bytes).ok().and_then(|text| text.split_once('\n')) {
+        Self::decode(key, &bytes)
+    }
+
+    fn decode(key: &str, bytes: &[u8]) -> Result<Option<Self>> {
+        let decode = || match str::from_utf8(bytes).ok().and_then(|text| text.split_once('\n')) {
             Some((_, "")) => Ok(None),
             Some((header, value)) => {
                 Ok(Some(Self { header: header.to_owned(), progress: Progress::decode(value.as_bytes())? }))
@@ -84,6 +100,45 @@ impl FencedProgress {
 /// The stored offsets of one group, by generation and partition.
 pub(crate) type Offsets = BTreeMap<(u32, u32), FencedProgress>;
 
+/// Returns the offset of the first message that a group owes in the partition of `position`.
+///
+/// Returns `None` if the group has not recorded its start there.
+pub(crate) fn owed_offset(offsets: &Offsets, position: Position) -> Option<u64> {
+    let Position { generation, partition, .. } = position;
+    match offsets.get(&(generation, partition)) {
+        Some(stored) => Some(stored.progress.offset),
+        None => offsets.range(..(generation, 0)).any(|(_, stored)| stored.progress.owes_later).then_some(0),
+    }
+}
+
+/// Changes the progress of a group in the partition of `position`, without its lease.
+///
+/// `change` may be called many times, also with its own result.
+pub(crate) async fn update(
+    log: &Log,
+    group: &str,
+    position: Position,
+    change: impl Fn(Option<Progress>) -> Progress,
+) -> Result<()> {
+    let (store, key) = (log.store(), progress_key(log, position.generation, group, position.partition));
+    let (lease, mut retries) = (format!("shard-{}", position.partition), Retries::new(store));
+    loop {
+        let (bytes, version) = retry::read(store, &key).await?.unzip();
+        let old = bytes.as_ref().map(|bytes| FencedProgress::decode(&key, bytes)).transpose()?;
+        let old = old.flatten().map(|stored| stored.progress);
+        let new = change(old.clone());
+        if old.as_ref() == Some(&new) {
+            return Ok(());
+        }
+        let record = FencedStore::next_record(store, &lease, bytes.as_ref(), &new.encode())?;
+        let precondition = version.map_or(Precondition::Absent, Precondition::Matches);
+        match store.put(&key, record).precondition(precondition).await {
+            Ok(_) => return Ok(()),
+            Err(error) => retries.after(error).await?,
+        }
+    }
+}
+
 /// Returns the namespace with the leases, members and offsets of a group in one generation.
 pub(crate) fn group_namespace(log: &Log, generation: u32, group: &str) -> String {
     log.key(&format!("{generation}/groups/{group}"))
@@ -91,6 +146,24 @@ pub(crate) fn group_namespace(log: &Log, generation: u32, group: &str) -> String
 
 pub(crate) fn progress_key(log: &Log, generation: u32, group: &str, partition: u32) -> String {
     format!("{}/offsets/{partition}", group_namespace(log, generation, group))
+}
+
+/// Reads the offsets of one group.
+pub(crate) async fn read_group(log: &Log, settings: &Settings, group: &str) -> Result<Offsets> {
+    let (store, mut places) = (log.store(), Vec::new());
+    for generation in &settings.generations {
+        let prefix = format!("{}/offsets/", group_namespace(log, generation.number, group));
+        for entry in retry(store, || store.list(&prefix)).await? {
+            places.extend(entry.key[prefix.len()..].parse::<u32>().ok().map(|it| (generation.number, it)));
+        }
+    }
+    let read = |place: (u32, u32)| async move {
+        let stored = FencedProgress::read(store, &progress_key(log, place.0, group, place.1)).await;
+        stored.map(|stored| stored.map(|stored| (place, stored)))
+    };
+    let stored: Vec<_> =
+        stream::iter(places).map(read).buffered(MAX_CONCURRENT_REQUESTS).try_collect().await?;
+    Ok(stored.into_iter().flatten().collect())
 }
 
 /// Reads the offsets of all groups, by their names. A deleted group has only leases.

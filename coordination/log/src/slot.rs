@@ -7,6 +7,7 @@
 //! | 8 each | the writer's confirmed cursor: slot, offset, last id, token, owner |
 //! | 4 | number of messages |
 //! | any | the messages, or the token of a takeover |
+//! | any | optional, after a single message: the note of a dead letter |
 //! | 4 | CRC-32C of all bytes before |
 //!
 //! A message has a byte of flags, its time, and then its key and its value, each after a length of
@@ -21,9 +22,9 @@ use leasehold_coordination::Token;
 use leasehold_core::{Bytes, Environment, Result};
 
 use crate::{
-    Message, Position, StoredMessage,
+    DeadLetter, Message, Position, StoredMessage,
     cursor::Cursor,
-    wire::{FORMAT, Input, append_checksum, check_format, damaged},
+    wire::{CHECKSUM_BYTES, FORMAT, Input, append_checksum, check_format, damaged},
 };
 
 const MAGIC: [u8; 4] = *b"LHSL";
@@ -158,6 +159,10 @@ impl Slot {
                 value,
                 time: SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(time))?,
                 token: Token::new(self.confirmed.token),
+                dead_letter: match self.kind {
+                    Kind::Messages(1) => DeadLetter::decode(input.0.split_last_chunk::<CHECKSUM_BYTES>()?.0),
+                    _ => None,
+                },
             })
         };
         let messages: Option<_> = (self.offset..self.after().offset).map(decode).collect();
@@ -168,19 +173,23 @@ impl Slot {
 /// Returns the size of the result of [`encode_messages`].
 pub(crate) fn encoded_size(messages: &[Message]) -> usize {
     let size = |message: &Message| message.key.as_ref().map_or(0, Bytes::len) + message.value.len();
-    messages.iter().map(|message| MESSAGE_OVERHEAD + size(message)).fold(0, usize::saturating_add)
+    messages
+        .iter()
+        .map(|message| MESSAGE_OVERHEAD + size(message) + message.note.len())
+        .fold(0, usize::saturating_add)
 }
 
 /// Encodes messages whose size is at most [`MAX_BODY_BYTES`].
 pub(crate) fn encode_messages(messages: &[Message], environment: &Environment) -> Bytes {
     let (mut bytes, time) = (Vec::with_capacity(encoded_size(messages)), now(environment));
-    for Message { key, value, .. } in messages {
+    for Message { key, value, note, .. } in messages {
         bytes.push(if key.is_some() { HAS_KEY } else { 0 });
         bytes.extend(time.to_le_bytes());
         for part in [key.as_deref().unwrap_or_default(), value] {
             bytes.extend((part.len() as u32).to_le_bytes());
             bytes.extend_from_slice(part);
         }
+        bytes.extend_from_slice(note);
     }
     bytes.into()
 }

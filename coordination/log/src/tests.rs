@@ -1,4 +1,4 @@
-//! Tests of whole logs. They run on a simulated clock, except for those of consumers.
+//! Tests of whole logs. They run on a simulated clock, except for some of consumers.
 
 mod backup;
 mod blocks;

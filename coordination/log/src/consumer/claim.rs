@@ -1,199 +1,236 @@
-//! A partition that is assigned to a consumer, with the offset of its group.
+//! The state in memory of a partition that is assigned to a consumer. This sends no request.
 
-use std::time::Duration;
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use futures_util::{FutureExt, StreamExt};
-use leasehold_coordination::{FencedStore, shards::ShardGuard};
-use leasehold_core::{Error, ErrorKind, Result};
+use leasehold_coordination::shards::ShardGuard;
+use leasehold_core::{Error, Result};
+use tokio::sync::watch;
 
-use super::Join;
-use crate::{
-    StoredMessage,
-    feed::{self, Messages},
-    partition::Partition,
-    progress::{Progress, progress_key},
-    record::{Record, at_key},
-    retry::retry,
-    tail::Tail,
-    wire::needs_cut,
-};
+use super::context::Context;
+use crate::{StoredMessage, partition::Partition, progress::Progress};
 
+/// A partition that a consumer, its current batch and its worker share.
 #[derive(Debug)]
 pub(super) struct Claim {
-    partition: Partition,
-    guard: ShardGuard,
-    fenced: FencedStore,
-    key: String,
-    /// `None` until it is loaded.
-    progress: Option<Progress>,
-    /// Whether the progress has commits that are only in memory.
-    is_unsaved: bool,
-    commit_interval: Duration,
-    /// The time on the monotonic clock until which commits stay in memory.
-    next_save: Duration,
-    /// The messages from the offset of the group on, as far as they are read.
-    pub(super) messages: Vec<StoredMessage>,
-    /// The time on the monotonic clock before which these are not delivered.
+    pub(super) context: Arc<Context>,
+    pub(super) partition: Partition,
+    pub(super) state: watch::Sender<State>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct State {
+    /// The lease, or `None` after the end. A batch has a clone, so its partition does not move.
+    pub(super) guard: Option<Arc<ShardGuard>>,
+    /// The reason why nothing more is stored. It is set when the worker ends.
+    pub(super) end: Option<Error>,
+    pub(super) stop: Stop,
+    pub(super) turn: Turn,
+
+    pub(super) is_loaded: bool,
+    /// The progress with all commits. Without a limit of attempts, these are only in memory.
+    pub(super) progress: Progress,
+    /// The messages from the offset on, as far as they are read.
+    pub(super) messages: VecDeque<StoredMessage>,
+    /// Whether the partition is closed, and has no further messages.
+    pub(super) is_at_end: bool,
+    /// The time on the monotonic clock before which no message is delivered.
     pub(super) not_before: Duration,
-    is_fenced: bool,
+
+    /// The number of changes of the progress that must be stored.
+    pub(super) revision: u64,
+    pub(super) stored_revision: u64,
+    /// The time on the monotonic clock until which changes stay in memory.
+    pub(super) next_save: Duration,
+    /// The revision for which a caller waits. It is stored without delay.
+    pub(super) awaited_revision: u64,
+    /// The error of the last save for which a caller has waited.
+    pub(super) save_error: Option<Error>,
+}
+
+/// The request to release a partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Stop {
+    #[default]
+    No,
+    AfterBatch,
+    Now,
+}
+
+/// The state of the delivery of the first message.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Turn {
+    #[default]
+    Waiting,
+    /// The attempt is counted. The message is delivered when this revision is stored.
+    Counted(u64),
+    /// The caller has a batch.
+    Delivered,
+}
+
+/// The result of a request for a batch.
+pub(super) enum Offer {
+    Ready(Delivery),
+    /// An attempt is being stored.
+    Counting,
+    /// A batch is ready after this time.
+    After(Duration),
+    Nothing,
+}
+
+/// The content of a batch. If it is dropped, its partition can deliver again.
+#[derive(Debug)]
+pub(super) struct Delivery {
+    pub(super) claim: Arc<Claim>,
+    pub(super) guard: Arc<ShardGuard>,
+    pub(super) messages: Vec<StoredMessage>,
+    pub(super) progress: Progress,
+    /// Whether the attempt has failed. It has, unless the caller says otherwise.
+    pub(super) has_failed: bool,
 }
 
 impl Claim {
-    pub(super) fn new(options: &Join, generation: u32, guard: ShardGuard) -> Self {
-        let (log, number) = (&options.log, guard.shard().get());
-        Self {
-            partition: log.partition(generation, number),
-            fenced: guard.fenced(log.store().clone()),
-            guard,
-            key: progress_key(log, generation, &options.group, number),
-            progress: None,
-            is_unsaved: false,
-            commit_interval: options.commit_interval,
-            next_save: Duration::ZERO,
-            messages: Vec::new(),
-            not_before: Duration::ZERO,
-            is_fenced: false,
-        }
+    pub(super) fn new(context: Arc<Context>, partition: Partition, guard: ShardGuard) -> Self {
+        let state = watch::Sender::new(State { guard: Some(Arc::new(guard)), ..State::default() });
+        Self { context, partition, state }
     }
 
-    /// Returns the time until the partition has work, or `None` if it waits for messages.
-    pub(super) fn delay(&self, now: Duration) -> Option<Duration> {
-        (self.progress.is_none() || !self.is_empty()).then(|| self.not_before.saturating_sub(now))
+    /// Changes the state, and wakes all who wait for it.
+    pub(super) fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut result = None;
+        self.state.send_modify(|state| result = Some(change(state)));
+        self.context.notify();
+        result.expect("the closure is called")
     }
 
-    /// Returns the time until commits must be stored, or `None` if all are.
-    pub(super) fn save_delay(&self, now: Duration) -> Option<Duration> {
-        self.is_unsaved.then(|| self.next_save.saturating_sub(now))
-    }
-
-    pub(super) fn state(&self) -> Option<&str> {
-        self.progress.as_ref()?.state.as_deref()
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.messages.is_empty()
-    }
-
-    pub(super) fn is_valid(&self) -> bool {
-        !self.is_fenced && self.guard.is_valid()
-    }
-
-    /// Returns whether the partition is lost, or should move to another member.
-    pub(super) fn has_ended(&self) -> bool {
-        !self.is_valid() || self.guard.revoked().now_or_never().is_some()
-    }
-
-    /// Returns whether the next message of the group was removed.
-    pub(super) async fn is_behind(&self) -> Result<bool> {
-        let (root, _) = self.partition.read_root().await?;
-        Ok(self.progress.as_ref().is_some_and(|progress| progress.offset < root.first))
-    }
-
-    pub(super) fn receive(&mut self, messages: Vec<StoredMessage>) {
-        self.messages = messages;
-    }
-
-    pub(super) async fn unload(&mut self) -> Result<()> {
-        self.save().await.map(|()| self.progress = None)
-    }
-
-    /// Reads the offset, which fences the former owner. Returns the messages from there on.
-    pub(super) async fn load(&mut self, options: &Join) -> Result<Messages> {
-        let (partition, group) = (self.partition.clone(), &options.group);
-        let stored = retry(&partition.store, || self.fenced.get(&self.key)).await?;
-        let stored =
-            stored.map(|bytes| Progress::decode(&bytes)).transpose().map_err(|it| at_key(it, &self.key))?;
-        let first = partition.read_root().await?.0.first;
-        let progress = match stored.clone() {
-            Some(stored) if stored.offset >= first => stored,
-            behind => Progress { offset: first, attempts: 0, ..behind.unwrap_or_default() },
-        };
-        if stored.as_ref() != Some(&progress) {
-            if let Some(Progress { offset, .. }) = stored {
-                let fact = format!(
-                    "offsets {offset} to {} of {partition} were removed before group {group:?} committed them",
-                    first - 1
-                );
-                if !options.skips_removed {
-                    return Err(Error::invalid_input(format!(
-                        "{fact}; to continue without them, skip removed messages"
-                    )));
-                }
-                tracing::warn!("{fact}");
+    /// Waits until `find` returns a value.
+    pub(super) async fn wait_for<T>(&self, mut find: impl FnMut(&State) -> Option<T>) -> T {
+        let mut changes = self.state.subscribe();
+        loop {
+            if let Some(found) = find(&changes.borrow_and_update()) {
+                return found;
             }
-            self.store(progress.clone()).await?;
+            // It cannot fail, because `self` has the sender.
+            let _ = changes.changed().await;
         }
-        // The group would skip the next messages, which get offsets that it has committed.
-        if progress.offset > first && progress.offset > Tail::at_end(&partition).await?.cursor.offset {
-            return Err(needs_cut(format!(
-                "{partition} has lost messages that group {group:?} has committed"
-            )));
-        }
-        let offset = self.progress.insert(progress).offset;
-        Ok(feed::messages(partition, Some(offset), true).fuse().boxed())
     }
 
-    /// Counts a delivery of the first message. Returns `false` if it was a dead letter instead.
-    pub(super) async fn start_attempt(&mut self, options: &Join) -> Result<bool> {
-        let (Some((log, max_attempts)), Some(progress)) = (&options.dead_letters, &self.progress) else {
-            return Ok(true);
+    /// Returns the next batch, or starts to count its attempt.
+    pub(super) fn take(self: &Arc<Self>) -> Offer {
+        let mut offer = Offer::Nothing;
+        self.state.send_if_modified(|state| {
+            let turn = state.turn;
+            offer = self.offer(state);
+            state.turn != turn
+        });
+        offer
+    }
+
+    fn offer(self: &Arc<Self>, state: &mut State) -> Offer {
+        let (options, now) = (&self.context.options, self.context.now());
+        let Some(guard) = state.guard.as_ref().filter(|guard| state.stop == Stop::No && guard.is_valid())
+        else {
+            return Offer::Nothing;
         };
-        if progress.attempts < *max_attempts {
-            self.store(Progress { attempts: progress.attempts + 1, ..progress.clone() }).await?;
-            return Ok(true);
+        match state.turn {
+            Turn::Counted(revision) if revision > state.stored_revision => return Offer::Counting,
+            Turn::Counted(_) => {}
+            Turn::Waiting if state.messages.is_empty() || self.is_exhausted(state) => return Offer::Nothing,
+            Turn::Waiting if now < state.not_before => {
+                return Offer::After(state.not_before.saturating_sub(now));
+            }
+            Turn::Waiting => {
+                (state.progress.attempts, state.progress.cause) =
+                    (state.progress.attempts.saturating_add(1), None);
+                if options.dead_letters.is_some() {
+                    state.revision += 1;
+                    state.turn = Turn::Counted(state.revision);
+                    return Offer::Counting;
+                }
+            }
+            Turn::Delivered => return Offer::Nothing,
         }
-        let (message, writer) = (self.messages[0].clone(), log.writer());
-        let position = message.position;
-        let dead_letter = writer.append(message.into()).await?;
-        writer.close().await;
-        tracing::warn!(
-            "message {position} of log {:?} has failed {max_attempts} times, and is {dead_letter} in log {:?}",
-            options.log.name(),
-            log.name()
-        );
-        self.commit(1, None).await?;
-        self.save().await.map(|()| false)
+        state.turn = Turn::Delivered;
+        guard.set_busy(true);
+        let limit = if options.dead_letters.is_some() { 1 } else { options.max_batch };
+        Offer::Ready(Delivery {
+            claim: self.clone(),
+            guard: guard.clone(),
+            messages: state.messages.iter().take(limit).cloned().collect(),
+            progress: state.progress.clone(),
+            has_failed: true,
+        })
     }
 
-    /// Moves the offset past the first `count` messages, and forgets them.
-    pub(super) async fn commit(&mut self, count: usize, state: Option<String>) -> Result<()> {
-        let state = state.or_else(|| self.state().map(str::to_owned));
-        let progress = Progress { offset: self.messages[count - 1].position.offset + 1, attempts: 0, state };
-        if self.is_valid() && self.now() < self.next_save {
-            (self.progress, self.is_unsaved) = (Some(progress), true);
-        } else {
-            self.store(progress).await?;
-        }
-        self.messages.drain(..count);
-        Ok(())
+    /// Returns whether the first message has used all its attempts.
+    pub(super) fn is_exhausted(&self, state: &State) -> bool {
+        self.context.options.max_attempts().is_some_and(|limit| state.progress.attempts >= limit)
     }
 
-    /// Stores the commits that are only in memory.
-    pub(super) async fn save(&mut self) -> Result<()> {
-        match self.progress.clone() {
-            Some(progress) if self.is_unsaved => self.store(progress).await,
-            _ => Ok(()),
-        }
+    /// Changes the count or the cause of the attempts, which only a group with a limit stores.
+    pub(super) fn update_attempts(&self, change: impl FnOnce(&mut Progress)) {
+        self.update(|state| {
+            change(&mut state.progress);
+            state.revision += u64::from(self.context.options.dead_letters.is_some());
+        });
     }
 
-    fn now(&self) -> Duration {
-        self.partition.store.environment().clock.monotonic()
+    pub(super) fn stop(&self, stop: Stop) {
+        self.update(|state| {
+            state.stop = state.stop.max(stop);
+            state.withdraw_attempt();
+        });
     }
 
-    async fn store(&mut self, progress: Progress) -> Result<()> {
-        // After the end of the lease, the next attempt fails with a permanent error.
-        let result = retry(&self.partition.store, || self.fenced.put(&self.key, progress.encode())).await;
-        self.is_fenced |= result.as_ref().is_err_and(|error| error.kind() == ErrorKind::Fenced);
-        self.next_save = self.now().saturating_add(self.commit_interval);
-        result.map(|_| (self.progress, self.is_unsaved) = (Some(progress), false))
+    /// Waits until the worker has stored all changes.
+    pub(super) async fn save(&self) -> Result<()> {
+        if self.state.borrow().is_saved() {
+            return Ok(());
+        }
+        let revision = self.update(|state| {
+            (state.awaited_revision, state.save_error) = (state.revision, None);
+            state.revision
+        });
+        let result = |state: &State| match state.end.as_ref().or(state.save_error.as_ref()) {
+            _ if state.stored_revision >= revision => Some(Ok(())),
+            error => error.cloned().map(Err),
+        };
+        self.wait_for(result).await
+    }
+}
+
+impl State {
+    pub(super) fn is_saved(&self) -> bool {
+        self.stored_revision == self.revision
     }
 
-    pub(super) async fn release(mut self) {
-        if let Err(error) = self.save().await {
-            tracing::warn!(partition = %self.partition, %error, "committed messages are delivered again");
+    /// Moves the offset to `offset`, and forgets the messages before it.
+    pub(super) fn advance(&mut self, offset: u64) {
+        self.messages.drain(..self.messages.partition_point(|message| message.position.offset < offset));
+        (self.progress.offset, self.progress.attempts, self.progress.cause) = (offset, 0, None);
+        self.not_before = Duration::ZERO;
+        self.revision += 1;
+    }
+
+    /// Takes back an attempt that is counted, and was not delivered.
+    pub(super) fn withdraw_attempt(&mut self) {
+        if let Turn::Counted(_) = self.turn {
+            self.turn = Turn::Waiting;
+            self.progress.attempts -= 1;
+            self.revision += 1;
         }
-        if let Err(error) = self.guard.release().await {
-            tracing::debug!(partition = %self.partition, %error, "the lease has ended, or expires by itself");
-        }
+    }
+}
+
+impl Drop for Delivery {
+    fn drop(&mut self) {
+        let context = &self.claim.context;
+        self.guard.set_busy(false);
+        self.claim.update(|state| {
+            state.turn = Turn::Waiting;
+            if self.has_failed {
+                state.not_before =
+                    context.now().saturating_add(context.options.delay_after(self.progress.attempts));
+            }
+        });
     }
 }

@@ -3,27 +3,31 @@
 use std::time::Duration;
 
 use leasehold_coordination::{Node, Ttl};
-use leasehold_core::{BoxFuture, Error, Result};
+use leasehold_core::{Backoff, BoxFuture, Error, Result};
 
 use super::Consumer;
-use crate::{Log, settings::check_name};
+use crate::{Log, Start, settings::check_name};
 
 impl Log {
     /// Joins the consumer group `group`, whose name follows the rules for logs. Await the result.
     ///
-    /// Each member needs its own node name. A group starts each partition at the first message that
-    /// remains, and each group receives all messages.
+    /// Each member needs its own node name. A new group records its [start](Join::start), and
+    /// receives all messages that follow.
     pub fn join(&self, group: &str, node: Node) -> Join {
         Join {
             log: self.clone(),
             group: group.to_owned(),
             node,
-            ttl: Ttl::default(),
+            ttl: Ttl::new(Join::DEFAULT_TTL).unwrap_or_default(),
+            start: Start::First,
             max_batch: 100,
             retry_delay: Duration::from_secs(1),
+            max_retry_delay: Duration::ZERO,
             commit_interval: Duration::from_secs(1),
+            max_poll_interval: Duration::from_secs(5),
             dead_letters: None,
             skips_removed: false,
+            ends_if_empty: false,
         }
     }
 }
@@ -33,6 +37,7 @@ impl Log {
 /// # Errors
 /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the name or an option is invalid.
 /// - The errors of [`Leases::connect`](leasehold_coordination::Leases::connect).
+///   Transient ones are retried for 30 s.
 #[must_use = "a request is only sent by .await"]
 #[derive(Debug)]
 pub struct Join {
@@ -40,16 +45,33 @@ pub struct Join {
     pub(super) group: String,
     pub(super) node: Node,
     pub(super) ttl: Ttl,
+    pub(super) start: Start,
     pub(super) max_batch: usize,
-    pub(super) retry_delay: Duration,
+    retry_delay: Duration,
+    max_retry_delay: Duration,
     pub(super) commit_interval: Duration,
+    pub(super) max_poll_interval: Duration,
     /// The log for messages that fail, and the limit of their attempts.
     pub(super) dead_letters: Option<(Log, u32)>,
     pub(super) skips_removed: bool,
+    pub(super) ends_if_empty: bool,
 }
 
 impl Join {
-    /// Sets how long the partitions of a dead member stay assigned to it.
+    /// The default of [`ttl`](Self::ttl): 30 s.
+    pub const DEFAULT_TTL: Duration = Duration::from_secs(30);
+
+    /// Sets where a new group starts. The default is [`Start::First`].
+    ///
+    /// It has no effect if the group exists. Use [`Log::move_group`] for that.
+    pub fn start(mut self, start: Start) -> Self {
+        self.start = start;
+        self
+    }
+
+    /// Sets how long the partitions of a dead member stay assigned to it. The default is 30 s.
+    ///
+    /// Most requests of an idle member are renewals, so half the time costs nearly twice as much.
     pub fn ttl(mut self, ttl: Ttl) -> Self {
         self.ttl = ttl;
         self
@@ -69,6 +91,32 @@ impl Join {
         self
     }
 
+    /// Doubles the [retry delay](Self::retry_delay) after each attempt of a message, up to `delay`.
+    ///
+    /// By default, the delay does not grow.
+    pub fn max_retry_delay(mut self, delay: Duration) -> Self {
+        self.max_retry_delay = delay;
+        self
+    }
+
+    /// Sets the longest time between two polls of an idle partition. The default is 5 s.
+    ///
+    /// Above 1 s, the time is a tenth of that since the last message. It delays the next message,
+    /// unless the store reports changes.
+    pub fn max_poll_interval(mut self, interval: Duration) -> Self {
+        self.max_poll_interval = interval;
+        self
+    }
+
+    /// Ends the consumer when its group has stored commits for all messages of the log.
+    ///
+    /// That includes the partitions of other members. [`Consumer::next`] then returns `None`, and
+    /// [`Consumer::has_finished`] returns `true`.
+    pub fn until_empty(mut self) -> Self {
+        self.ends_if_empty = true;
+        self
+    }
+
     /// Sets the time for which commits stay in memory after the offset of a partition was stored.
     ///
     /// The default is 1 s, which is the limit of Cloudflare R2 for the writes of one key. After a
@@ -83,6 +131,8 @@ impl Join {
     /// Without this, a message that always fails blocks its partition. With it, each batch has one
     /// message. Each attempt is stored before the delivery, so a crash counts, too. That costs one
     /// put for each message. `log` must be shared, and can receive a message more than once.
+    ///
+    /// A dead letter has the key and the value of the message, and a [note](crate::DeadLetter).
     pub fn dead_letters(mut self, log: &Log, max_attempts: u32) -> Self {
         self.dead_letters = Some((log.clone(), max_attempts));
         self
@@ -96,10 +146,21 @@ impl Join {
         self
     }
 
+    pub(super) fn max_attempts(&self) -> Option<u32> {
+        self.dead_letters.as_ref().map(|(_, max_attempts)| *max_attempts)
+    }
+
+    /// Returns the delay after the failed attempt with this number, from 1.
+    pub(super) fn delay_after(&self, attempt: u32) -> Duration {
+        let max_delay = self.max_retry_delay.max(self.retry_delay);
+        Backoff::new(self.retry_delay, max_delay).delay(attempt.saturating_sub(1))
+    }
+
     fn check(&self) -> Result<()> {
         check_name("group", &self.group)?;
         let problem = match &self.dead_letters {
             _ if self.max_batch == 0 => "a batch cannot have 0 messages; allow at least 1",
+            _ if self.max_poll_interval.is_zero() => "polls need a pause; use an interval above 0",
             Some((_, 0)) => "a message cannot have 0 attempts; allow at least 1",
             Some((log, _)) if log.is_exclusive() => "the log for dead letters is exclusive; use a shared one",
             Some((log, _)) if log.is_same(&self.log) => {

@@ -1,15 +1,19 @@
 //! The offsets of the partitions and groups of a log.
 
+use std::time::SystemTime;
+
 use futures_util::{StreamExt, TryStreamExt, stream};
-use leasehold_coordination::Token;
-use leasehold_core::Result;
+use leasehold_coordination::{Token, shards::LeaseCoordinator};
+use leasehold_core::{ErrorKind, Result};
 
 use super::Log;
 use crate::{
     Position, Retention,
     partition::{MAX_CONCURRENT_REQUESTS, Partition},
-    progress,
+    progress::{Offsets, group_namespace, owed_offset, read_groups},
+    retry::retry,
     tail::Tail,
+    timeline::time_at,
 };
 
 /// The state of a log, returned by [`Log::status`].
@@ -74,35 +78,90 @@ pub struct GroupStatus {
     pub ahead: u64,
     /// The JSON text of the [committed state](crate::Batch::commit_with) in each partition.
     pub states: Vec<Option<String>>,
+    /// The name of the member that has each partition.
+    ///
+    /// Some stores do not report the age of a lease. There, a dead member stays until another one
+    /// takes the partition over.
+    pub owners: Vec<Option<String>>,
+    /// The time at which the oldest message that is not committed was appended, in each partition.
+    pub waiting_since: Vec<Option<SystemTime>>,
+}
+
+impl GroupStatus {
+    /// Returns the time at which the oldest message that is not committed was appended.
+    ///
+    /// Returns `None` if no message waits. The time is that of the writer's clock.
+    pub fn oldest_waiting(&self) -> Option<SystemTime> {
+        self.waiting_since.iter().flatten().min().copied()
+    }
 }
 
 impl Log {
     /// Returns the offsets of all partitions, and the lag of all groups. This does not write.
     ///
     /// # Cost
-    /// Two lists and five gets for each partition, one list for each generation, and one get for
-    /// each stored offset of a group.
+    /// Two lists and five gets for each partition, and one list for each generation. Each group
+    /// adds one list, one get for each offset and lease, and about five for each partition with lag.
     pub async fn status(&self) -> Result<LogStatus> {
         let settings = self.settings().await?;
         // The groups come first, so that none is ahead of the end of a partition.
-        let groups = progress::read_groups(self, &settings).await?;
+        let groups = read_groups(self, &settings).await?;
         let partitions = stream::iter(self.all_partitions(&settings)).map(PartitionStatus::read);
         let partitions: Vec<_> = partitions.buffered(MAX_CONCURRENT_REQUESTS).try_collect().await?;
-        let group = |(name, stored): (String, progress::Offsets)| {
-            let mut group =
-                GroupStatus { name, positions: Vec::new(), lag: 0, missed: 0, ahead: 0, states: Vec::new() };
-            for PartitionStatus { first, end, .. } in &partitions {
-                let stored = stored.get(&(first.generation, first.partition));
-                let offset = stored.map_or(first.offset, |stored| stored.progress.offset);
-                group.positions.push(Position { offset, ..*first });
-                group.lag += end.offset.saturating_sub(offset.max(first.offset));
-                group.missed += first.offset.saturating_sub(offset);
-                group.ahead += offset.saturating_sub(end.offset);
-                group.states.push(stored.and_then(|stored| stored.progress.state.clone()));
-            }
-            group
-        };
-        let groups = groups.into_iter().map(group).collect();
+        let groups = stream::iter(groups).then(|(name, stored)| self.group_status(name, stored, &partitions));
+        let groups = groups.try_collect().await?;
         Ok(LogStatus { retention: settings.retention, partitions, groups })
+    }
+
+    async fn group_status(
+        &self,
+        name: String,
+        offsets: Offsets,
+        partitions: &[PartitionStatus],
+    ) -> Result<GroupStatus> {
+        let (mut positions, mut states, mut waiting) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut lag, mut missed, mut ahead, mut unfinished) = (0, 0, 0, None);
+        for PartitionStatus { first, end, .. } in partitions {
+            let offset = owed_offset(&offsets, *first).unwrap_or(first.offset);
+            let next = Position { offset: offset.max(first.offset), ..*first };
+            lag += end.offset.saturating_sub(next.offset);
+            missed += first.offset.saturating_sub(offset);
+            ahead += offset.saturating_sub(end.offset);
+            unfinished = unfinished.or((offset < end.offset).then_some(first.generation));
+            positions.push(Position { offset, ..*first });
+            let stored = offsets.get(&(first.generation, first.partition));
+            states.push(stored.and_then(|stored| stored.progress.state.clone()));
+            waiting.push((next < *end).then_some(next));
+        }
+        let times = stream::iter(waiting).map(|position| self.waiting_since(position));
+        let waiting_since = times.buffered(MAX_CONCURRENT_REQUESTS).try_collect().await?;
+        let generation = unfinished.or(positions.last().map(|last| last.generation)).unwrap_or_default();
+        let owners = self.owners(&name, generation, &positions).await?;
+        Ok(GroupStatus { name, positions, lag, missed, ahead, states, owners, waiting_since })
+    }
+
+    async fn waiting_since(&self, position: Option<Position>) -> Result<Option<SystemTime>> {
+        let Some(Position { generation, partition, offset }) = position else { return Ok(None) };
+        match time_at(&self.partition(generation, partition), offset).await {
+            // The status must work while messages are damaged, or their block store is not open.
+            Err(error) if error.kind() == ErrorKind::Corrupt || self.blocks.is_some() => Ok(None),
+            result => result,
+        }
+    }
+
+    /// Returns the owner of each of `partitions`, for a group that works in `generation`.
+    async fn owners(
+        &self,
+        group: &str,
+        generation: u32,
+        partitions: &[Position],
+    ) -> Result<Vec<Option<String>>> {
+        let namespace = self.store.namespace(group_namespace(self, generation, group))?;
+        let owners = retry(&self.store, || LeaseCoordinator::live_owners(&namespace)).await?.shards;
+        let owner = |position: &Position| {
+            let owner = owners.iter().find(|owner| owner.shard.get() == position.partition);
+            owner.filter(|_| position.generation == generation).map(|owner| owner.node.clone())
+        };
+        Ok(partitions.iter().map(owner).collect())
     }
 }

@@ -1,4 +1,10 @@
-//! Consumer groups. Leases need the real clock, so these tests only wait for events.
+//! Consumer groups. The tests in this file use the real clock, so they only wait for events.
+
+mod bucket;
+mod callers;
+mod jobs;
+mod members;
+mod starts;
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -157,14 +163,18 @@ async fn removed_messages_are_skipped_only_on_request() {
     let log = log_with(&Store::new(Memory::new()), 1).await;
     let mut consumer = join(&log, "a").await.unwrap();
     receive(&mut consumer, true).await;
-    append_numbers(&log.writer(), 1..4).await;
-    log.trim(at(3)).await.unwrap();
+    append_numbers(&log.writer(), 1..2).await;
+    // The consumer reads no further ahead while it has a message.
+    let batch = consumer.next().await.unwrap().unwrap();
+    append_numbers(&log.writer(), 2..5).await;
+    log.trim(at(4)).await.unwrap();
+    batch.commit().await.unwrap();
     for _ in 0..2 {
-        assert_fails(consumer.next().await, ErrorKind::InvalidInput, "offsets 1 to 2");
+        assert_fails(consumer.next().await, ErrorKind::InvalidInput, "offsets 2 to 3");
     }
     assert_eq!(log.status().await.unwrap().groups[0].missed, 2);
     consumer.leave().await.unwrap();
-    assert_eq!(receive(&mut join(&log, "a").skip_removed().await.unwrap(), true).await, [3]);
+    assert_eq!(receive(&mut join(&log, "a").skip_removed().await.unwrap(), true).await, [4]);
 }
 
 #[tokio::test]

@@ -149,7 +149,7 @@ async fn decoders_accept_random_bytes_without_a_panic() {
     mixed_log(&store).await;
     let mut samples = vec![
         save(&store).await.archive,
-        Progress { offset: 1, attempts: 1, state: Some("1".into()) }.encode(),
+        Progress { offset: 1, attempts: 1, state: Some("1".into()), ..Progress::default() }.encode(),
     ];
     for entry in store.list(FOLDER).await.unwrap() {
         samples.push(value(&store, &entry.key).await);
