@@ -41,7 +41,7 @@ async fn step(feed: Option<Feed>) -> Option<(Result<Vec<StoredMessage>>, Option<
         task.spawn(async { (feed.next().await, feed) });
     }
     let Some(Ok((item, feed))) = task.join_next().await else {
-        let message = "the task of the reader has ended with its runtime; create another reader";
+        let message = "a task of the reader has panicked, or has ended with its runtime; read again";
         return Some((Err(Error::new(ErrorKind::Unexpected, message)), None));
     };
     item.transpose().map(|item| (item, Some(feed)))

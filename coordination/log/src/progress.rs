@@ -168,15 +168,45 @@ pub(crate) async fn read_group(log: &Log, settings: &Settings, group: &str) -> R
 
 /// Reads the offsets of all groups, by their names. A deleted group has only leases.
 pub(crate) async fn read_groups(log: &Log, settings: &Settings) -> Result<BTreeMap<String, Offsets>> {
-    let (store, mut groups) = (log.store(), BTreeMap::<String, Offsets>::new());
+    let mut groups = BTreeMap::<String, Offsets>::new();
+    for (name, places) in list_groups(log, settings).await? {
+        for place in places {
+            let key = progress_key(log, place.0, &name, place.1);
+            if let Some(stored) = FencedProgress::read(log.store(), &key).await? {
+                groups.entry(name.clone()).or_default().insert(place, stored);
+            }
+        }
+    }
+    Ok(groups)
+}
+
+/// Returns the offset in the partition of `position` below which all groups have committed.
+///
+/// Returns 0 if the log has no group.
+pub(crate) async fn consumed_offset(log: &Log, settings: &Settings, position: Position) -> Result<u64> {
+    let mut offsets = Vec::new();
+    for name in list_groups(log, settings).await?.into_keys() {
+        let key = progress_key(log, position.generation, &name, position.partition);
+        match FencedProgress::read(log.store(), &key).await? {
+            Some(stored) => offsets.push(stored.progress.offset),
+            // Records without an offset do not make a group.
+            None if read_group(log, settings, &name).await?.is_empty() => {}
+            None => return Ok(0),
+        }
+    }
+    Ok(offsets.into_iter().min().unwrap_or(0))
+}
+
+/// Lists the generations and partitions in which each group has a record.
+async fn list_groups(log: &Log, settings: &Settings) -> Result<BTreeMap<String, Vec<(u32, u32)>>> {
+    let (store, mut groups) = (log.store(), BTreeMap::<String, Vec<_>>::new());
     for generation in &settings.generations {
         let prefix = group_namespace(log, generation.number, "");
         for entry in retry(store, || store.list(&prefix)).await? {
             if let Some((name, rest)) = entry.key[prefix.len()..].split_once('/')
                 && let Some(partition) = rest.strip_prefix("offsets/").and_then(|number| number.parse().ok())
-                && let Some(stored) = FencedProgress::read(store, &entry.key).await?
             {
-                groups.entry(name.to_owned()).or_default().insert((generation.number, partition), stored);
+                groups.entry(name.to_owned()).or_default().push((generation.number, partition));
             }
         }
     }

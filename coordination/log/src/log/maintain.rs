@@ -7,7 +7,7 @@ use crate::{
     Position, Retention,
     compaction::{Goal, compact, delete_recreated},
     partition::Partition,
-    progress::{Offsets, read_groups},
+    progress::consumed_offset,
     retention,
     scan::after_the_end,
     settings::Settings,
@@ -79,16 +79,9 @@ impl Log {
     pub(crate) async fn apply_retention(&self, partition: &Partition) -> Result<Retention> {
         let settings = self.settings().await?;
         let consumed = match settings.retention.removes_consumed() {
-            true => self.consumed_offset(&settings, partition).await?,
+            true => consumed_offset(self, &settings, partition.position(0)).await?,
             false => 0,
         };
         settings.retention.apply(partition, consumed).await.map(|()| settings.retention)
-    }
-
-    /// Returns the offset below which all groups have committed, or 0 if the log has no group.
-    async fn consumed_offset(&self, settings: &Settings, partition: &Partition) -> Result<u64> {
-        let Position { generation, partition, .. } = partition.position(0);
-        let offset = |group: &Offsets| group.get(&(generation, partition)).map_or(0, |it| it.progress.offset);
-        Ok(read_groups(self, settings).await?.values().map(offset).min().unwrap_or(0))
     }
 }

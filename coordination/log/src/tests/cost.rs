@@ -99,7 +99,9 @@ async fn concurrent_appends_share_a_slot_and_keep_their_order() {
 
 #[tokio::test(start_paused = true)]
 async fn many_appends_of_one_task_are_polled_twice_each() {
-    let (writer, polls) = (log_with(&Network::new(0, u64::MAX).store(), 0).await.writer(), &Cell::new(0));
+    let log = log_with(&Network::new(0, u64::MAX).store(), 0).await;
+    // All appends share a put, so they become ready at the same time.
+    let (writer, polls) = (log.writer().linger(Duration::from_secs(1)), &Cell::new(0));
     let append = |_| {
         let mut append = writer.append(Message::new("0")).into_future();
         poll_fn(move |context| {

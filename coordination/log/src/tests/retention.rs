@@ -85,11 +85,12 @@ async fn remove_consumed_keeps_what_any_group_needs() {
     consume("fast", 4).await;
     consume("slow", 1).await;
     assert_eq!(remaining().await, [1, 2, 3]);
-    // No group has an offset in the new generation.
     log.resize(2).await.unwrap();
     append_numbers(&log.writer(), 4..5).await;
+    consume("fast", 1).await;
+    assert_eq!(remaining().await, [1, 2, 3, 4], "a group has no offset in the new generation");
     log.delete_group("slow").await.unwrap();
-    assert_eq!(remaining().await, [4]);
+    assert_eq!(remaining().await, [0; 0]);
     // Programs that do not know the rule would drop it from the settings.
     let settings = log.store().get_json::<serde_json::Value>(format!("{FOLDER}settings")).await.unwrap();
     assert_eq!(settings.unwrap()["format"], 3);

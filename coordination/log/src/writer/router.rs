@@ -57,8 +57,8 @@ impl Router {
 
     /// Appends to `generation` until one of its partitions is closed, or the channel ends.
     ///
-    /// Returns `None` if it has stopped because an appender has panicked. The calls of that appender
-    /// have received an error, and later ones get a new appender.
+    /// Returns `None` if it has stopped because an appender has panicked. The calls of that
+    /// appender have received an error, and later ones get a new appender.
     async fn route(&mut self, generation: Generation, retention: Retention) -> Option<Generation> {
         let (mut senders, mut appenders, mut remaining) = (BTreeMap::new(), JoinSet::new(), Vec::new());
         let mut ended = Vec::new();
