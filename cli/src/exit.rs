@@ -35,7 +35,7 @@ Exit codes:
   4        the store or this machine failed: permission denied, storage full,
            store unreachable, corrupt data
   70       lock, semaphore, elect: the lock or leadership was lost while CMD ran
-           cluster join: the node was removed or replaced
+           cluster join, log consume: the node was removed or replaced
   75       lock, semaphore, elect: not acquired in time
   126,127  CMD cannot be executed, or was not found
   128+N    terminated by signal N

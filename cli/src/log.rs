@@ -5,6 +5,7 @@ mod append;
 mod blocks;
 mod consume;
 mod encoding;
+mod groups;
 mod manage;
 mod place;
 mod read;
@@ -12,13 +13,20 @@ mod remove;
 mod repair;
 mod show;
 
+use std::time::Duration;
+
 use clap::{Args, Subcommand};
-use leasehold::log::Log;
+use leasehold::{Store, log::Log};
+use tokio::time;
 
 pub(crate) use addresses::opener;
 pub(crate) use repair::cut_restored_logs;
 
-use crate::{exit::CliError, store};
+use self::place::Place;
+use crate::{exit::CliError, output, store};
+
+/// The time between two reads of a log that does not exist yet.
+const CREATION_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -50,14 +58,16 @@ enum LogCommand {
     Retention(manage::RetentionArgs),
     /// Move all messages into segments, and apply the retention
     Compact(manage::CompactArgs),
-    /// Remove the oldest messages of a partition
+    /// Remove the oldest messages
     Trim(remove::TrimArgs),
     /// Finish interrupted work, restore copies, or make a damaged log usable
     Repair(repair::RepairArgs),
     /// Delete a log with all its messages
     Delete(remove::DeleteArgs),
+    /// Move a group of workers to the start, the end, a position or a time
+    MoveGroup(groups::MoveGroupArgs),
     /// Delete the offsets of a group of workers
-    DeleteGroup(remove::DeleteGroupArgs),
+    DeleteGroup(groups::DeleteGroupArgs),
 }
 
 pub(crate) async fn run(arguments: LogArgs, url: &str) -> Result<u8, CliError> {
@@ -73,6 +83,7 @@ pub(crate) async fn run(arguments: LogArgs, url: &str) -> Result<u8, CliError> {
         LogCommand::Trim(arguments) => arguments.run(url).await,
         LogCommand::Repair(arguments) => arguments.run(url).await,
         LogCommand::Delete(arguments) => arguments.run(url).await,
+        LogCommand::MoveGroup(arguments) => Box::pin(arguments.run(url)).await,
         LogCommand::DeleteGroup(arguments) => arguments.run(url).await,
     };
     result.map(|()| 0)
@@ -82,7 +93,24 @@ async fn open(url: &str, name: &str) -> Result<Log, CliError> {
     Ok(Log::open(&store::open_existing(url).await?, name).await?.with_opener(&opener()))
 }
 
+/// Opens a log, and waits until it exists. Returns it with the place at which a caller starts.
+///
+/// If the log did not exist, its end at the time of the call is its start.
+async fn wait_for_log(store: &Store, name: &str, from: Place) -> Result<(Log, Place), CliError> {
+    let mut has_waited = false;
+    loop {
+        if let Some(log) = Log::try_open(store, name).await? {
+            let from = if has_waited && from == Place::End { Place::Start } else { from };
+            return Ok((log.with_opener(&opener()), from));
+        }
+        if !std::mem::replace(&mut has_waited, true) {
+            output::print_note(&format!("log {name:?} does not exist; waiting until it is created"));
+        }
+        time::sleep(CREATION_INTERVAL).await;
+    }
+}
+
 /// Formats a number of messages, such as "1 message".
 fn messages(count: u64) -> String {
-    crate::output::count(count, "message", "messages")
+    output::count(count, "message", "messages")
 }

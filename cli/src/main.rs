@@ -154,6 +154,8 @@ enum Command {
     DemoNode,
     #[command(name = supervise::LAUNCHER_COMMAND, hide = true)]
     Launcher(supervise::LauncherArgs),
+    #[command(name = supervise::JOB_COMMAND, hide = true)]
+    Job(supervise::JobArgs),
 }
 
 impl Command {
@@ -286,6 +288,7 @@ async fn run(cli: Cli) -> Result<u8, CliError> {
         Command::Man(arguments) => manual::run_man(arguments, Cli::command()),
         Command::DemoNode => demo::run_node(url).await,
         Command::Launcher(arguments) => supervise::run_launcher(arguments),
+        Command::Job(arguments) => arguments.run().await,
     }
 }
 

@@ -6,12 +6,18 @@
 //!
 //! The watchdog and the supervisor adopt orphans. So if one of them dies, the other one finds and
 //! ends all processes of the command (`descendants.rs`).
+//!
+//! A worker of `log consume` runs many commands, so it is the watchdog of a supervisor for each
+//! [`job`]. The worker renews its partitions itself, and sends each supervisor their expiry.
 
 mod command;
 mod containment;
 mod dead_holder;
 mod descendants;
 mod held_resource;
+mod holder;
+mod job;
+mod job_supervisor;
 mod kill_timer;
 mod launcher;
 mod own_processes;
@@ -31,10 +37,12 @@ pub(crate) use self::{
     dead_holder::has_dead_holder,
     descendants::has_children,
     held_resource::HeldResource,
+    holder::run,
+    job::Job,
+    job_supervisor::{JOB_COMMAND, JobArgs, Outcome},
     launcher::{LAUNCHER_COMMAND, LauncherArgs, run_launcher},
     quick_parser::parse_quickly,
     separator::missing_separator,
-    supervisor::run,
     wait_message::with_wait_message,
     watchdog::run_watchdog,
 };

@@ -1,4 +1,4 @@
-//! Runs the command of `update`, `watch` and `log consume`, which reads a value from its stdin.
+//! Runs the command of `update` and `watch`, which reads a value from its stdin.
 
 use std::{
     env,
@@ -43,7 +43,7 @@ pub(super) fn start(
 }
 
 /// Returns the error for a program that cannot be started.
-pub(crate) fn not_started(program: &OsStr, error: &io::Error) -> CliError {
+fn not_started(program: &OsStr, error: &io::Error) -> CliError {
     match error.kind() {
         ErrorKind::NotFound => CliError::new(
             EXIT_PROGRAM_NOT_FOUND,
@@ -72,23 +72,25 @@ pub(crate) fn check_executable(program: &OsStr) -> Result<(), CliError> {
 
 /// Writes `value` to the stdin of a command and closes it. A command that does not read all of it
 /// is no error.
-pub(crate) async fn write_stdin(stdin: Option<ChildStdin>, value: Bytes) {
+pub(super) async fn write_stdin(stdin: Option<ChildStdin>, value: Bytes) {
     if let Some(mut stdin) = stdin {
         let _ = stdin.write_all(&value).await;
     }
 }
 
 /// Returns an error with the exit code of the command if it failed. `consequence` ends the message.
-pub(crate) fn check(command: &[OsString], status: ExitStatus, consequence: &str) -> Result<(), CliError> {
+pub(super) fn check(command: &[OsString], status: ExitStatus, consequence: &str) -> Result<(), CliError> {
     if status.success() {
         return Ok(());
     }
-    let (code, reason) = match (status.code(), status.signal()) {
-        (Some(code), _) => (code as u8, format!("exited with {code}")),
-        (None, signal) => {
-            let signal = signal.unwrap_or_default();
-            (128 + signal as u8, format!("was terminated by signal {signal}"))
-        }
-    };
-    Err(CliError::new(code, format!("the command {:?} {reason}; {consequence}", command[0])))
+    let code = status.code().unwrap_or(128 + status.signal().unwrap_or_default()) as u8;
+    Err(CliError::new(code, format!("the command {:?} {}; {consequence}", command[0], describe(status))))
+}
+
+/// Returns how a command has ended, such as "exited with 1".
+pub(crate) fn describe(status: ExitStatus) -> String {
+    match status.code() {
+        Some(code) => format!("exited with {code}"),
+        None => format!("was terminated by signal {}", status.signal().unwrap_or_default()),
+    }
 }

@@ -25,11 +25,17 @@ const MAX_LINE_BYTES: usize = 6 << 20;
 const MAX_CHUNK_LINES: usize = 4096;
 /// The number of chunks that are read while the previous ones are appended.
 const MAX_CHUNKS: usize = 16;
+/// The start of a file that some editors write.
+const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
+
+/// Messages with the numbers of their lines.
+type Chunk = Vec<(u64, Message)>;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Exits with 0 when all messages are stored. After an error, it prints the first line that failed. \
-Exit code 3 means that this line and the next ones may be in the log.
+Exits with 0 when all messages are stored. After an error, it prints the number of stored \
+messages and the first line that failed. Exit code 3 means that this line and the next ones may be \
+in the log.
 
 A message has at most 960 KiB. Messages without a key use the partitions in turn.
 
@@ -44,7 +50,7 @@ pub(super) struct AppendArgs {
     #[arg(long, value_name = "FORMAT", default_value = "lines")]
     input: Format,
     /// The key of messages that have none. Messages with the same key keep their order
-    #[arg(long, value_name = "TEXT")]
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     key: Option<String>,
     /// Print the position of each message when it is stored
     #[arg(long)]
@@ -55,7 +61,7 @@ pub(super) struct AppendArgs {
 enum Format {
     /// A message for each line, without the newline
     Lines,
-    /// A message for each line of JSON, as `read --json` prints it
+    /// A message for each line of JSON, as `read --json` prints it. Empty lines are skipped
     Json,
     /// One message with all bytes
     Raw,
@@ -66,57 +72,57 @@ impl AppendArgs {
         let writer =
             Log::create(&store::open_or_create(url).await?, &self.name).opener(&opener()).await?.writer();
         let (sender, chunks) = mpsc::channel(MAX_CHUNKS);
-        let read = async { Ok(self.read(sender, writer.max_message_bytes()).await) };
+        let read = async { Ok::<_, CliError>(self.read(sender, writer.max_message_bytes()).await) };
         // The lines before an invalid one are appended. A failed append does not wait for stdin.
-        let (read, ()) = tokio::try_join!(read, self.append(&writer, chunks))?;
+        let (read, stored) = tokio::try_join!(read, self.append(&writer, chunks))?;
         writer.close().await;
-        read
+        read.map_err(|(line, error)| self.failed_at(line, stored, error))
     }
 
     /// Sends the messages on stdin in chunks. A chunk ends where a read would wait.
-    async fn read(&self, chunks: mpsc::Sender<Vec<Message>>, max_bytes: usize) -> Result<(), CliError> {
+    ///
+    /// Returns an error with the number of its line.
+    async fn read(&self, chunks: mpsc::Sender<Chunk>, max_bytes: usize) -> Result<(), (u64, CliError)> {
         let (mut stdin, mut chunk) = (BufReader::with_capacity(256 << 10, io::stdin()), Vec::new());
         for number in 1.. {
-            let next = self.read_message(&mut stdin, number, max_bytes).await;
-            let is_last = !matches!(next, Ok(Some(_))) || self.input == Format::Raw;
-            let result = next.map(|message| chunk.extend(message));
+            let line = self.read_line(&mut stdin).await;
+            let is_end = self.input == Format::Raw || line.as_ref().is_ok_and(Vec::is_empty);
+            let result = line.and_then(|line| self.parse(line, max_bytes).map_err(CliError::usage));
+            let result = result.map(|message| chunk.extend(message.map(|message| (number, message))));
+            let is_last = is_end || result.is_err();
             if is_last || chunk.len() == MAX_CHUNK_LINES || !stdin.buffer().contains(&b'\n') {
                 // The receiver ends first only with an error, which cancels this function.
                 let _ = chunks.send(std::mem::take(&mut chunk)).await;
             }
             if is_last {
-                return result;
+                return result.map_err(|error| (number, error));
             }
         }
         Ok(())
     }
 
-    async fn read_message(
-        &self,
-        stdin: &mut BufReader<Stdin>,
-        number: u64,
-        max_bytes: usize,
-    ) -> Result<Option<Message>, CliError> {
+    /// Reads the bytes of one message. They are empty at the end of the input.
+    async fn read_line(&self, stdin: &mut BufReader<Stdin>) -> Result<Vec<u8>, CliError> {
         let (mut limited, mut line) = (stdin.take(MAX_LINE_BYTES as u64), Vec::new());
         let read = match self.input {
             Format::Raw => limited.read_to_end(&mut line).await,
             Format::Lines | Format::Json => limited.read_until(b'\n', &mut line).await,
         };
-        read.map_err(|error| CliError::system("cannot read stdin", error))?;
-        let invalid = |problem: String| {
-            CliError::usage(match self.input {
-                Format::Raw => format!("nothing was appended, because {problem}"),
-                _ => format!("only the lines before line {number} were appended, because {problem}"),
-            })
-        };
-        let too_large = || {
-            invalid(format!("the message exceeds {max_bytes} bytes; store it as a value, and append its key"))
-        };
+        read.map(|_| line).map_err(|error| CliError::system("cannot read stdin", error))
+    }
+
+    /// Returns the message in `line` if it has one, or what is wrong with it.
+    fn parse(&self, mut line: Vec<u8>, max_bytes: usize) -> Result<Option<Message>, String> {
+        let too_large =
+            || format!("the message exceeds {max_bytes} bytes; store it as a value, and append its key");
         let (key, value) = match self.input {
             _ if line.len() == MAX_LINE_BYTES => return Err(too_large()),
             Format::Raw => (None, line),
-            _ if line.is_empty() => return Ok(None),
-            Format::Json => from_json(&line).map_err(invalid)?,
+            Format::Json => match line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&line).trim_ascii() {
+                [] => return Ok(None),
+                json => from_json(json)?,
+            },
+            Format::Lines if line.is_empty() => return Ok(None),
             Format::Lines => {
                 line.pop_if(|last| *last == b'\n');
                 (None, line)
@@ -129,44 +135,61 @@ impl AppendArgs {
         }
     }
 
-    async fn append(
-        &self,
-        writer: &Writer,
-        mut chunks: mpsc::Receiver<Vec<Message>>,
-    ) -> Result<(), CliError> {
-        let mut appended = 0;
+    /// Appends all chunks, and returns the number of their messages.
+    async fn append(&self, writer: &Writer, mut chunks: mpsc::Receiver<Chunk>) -> Result<u64, CliError> {
+        let mut stored = 0;
         while let Some(first) = chunks.recv().await {
             let messages = iter::once(first).chain(iter::from_fn(|| chunks.try_recv().ok())).flatten();
-            let results = join_all(messages.map(|message| writer.append(message).into_future())).await;
-            if self.positions {
-                let stored = results.iter().map_while(|result| result.as_ref().ok());
-                let lines: String = stored.map(|position| format!("{position}\n")).collect();
-                output::require_printed(output::print_bytes(lines.as_bytes()))?;
-            }
-            check(&results, appended)?;
-            appended += results.len();
+            let (lines, appends): (Vec<_>, Vec<_>) =
+                messages.map(|(line, message)| (line, writer.append(message).into_future())).unzip();
+            let results = join_all(appends).await;
+            let positions = results.iter().map_while(|result| result.as_ref().ok());
+            stored += results.iter().flatten().count() as u64;
+            let printed = match self.positions {
+                true => {
+                    output::print_bytes(String::from_iter(positions.map(|it| format!("{it}\n"))).as_bytes())
+                }
+                false => Ok(true),
+            };
+            self.check(&lines, &results, stored)?;
+            output::require_printed(printed)
+                .map_err(|error| self.failed_at(lines.last().map_or(0, |last| last + 1), stored, error))?;
         }
-        Ok(())
+        Ok(stored)
+    }
+
+    /// Returns an error for the first of `results` that has failed. `stored` counts all successes.
+    fn check(&self, lines: &[u64], results: &[Result<Position, Error>], stored: u64) -> Result<(), CliError> {
+        let Some((index, error)) =
+            results.iter().enumerate().find_map(|(index, it)| Some((index, it.as_ref().err()?)))
+        else {
+            return Ok(());
+        };
+        let (error, line) = (CliError::from(error.clone()), lines[index]);
+        // Another partition may have accepted a later line.
+        let may_exist = |result: &Result<_, Error>| result.as_ref().err().is_none_or(Error::is_indeterminate);
+        Err(match results.iter().rposition(may_exist) {
+            Some(last) if last >= index => {
+                let (stored, last, cause) = (were_stored(stored), lines[last], error.message);
+                let message = format!(
+                    "at least {stored}; lines {line} to {last} may be in the log, and later ones are not: {cause}"
+                );
+                CliError::new(EXIT_UNKNOWN, message)
+            }
+            _ => self.failed_at(line, stored, error),
+        })
+    }
+
+    /// Adds to `error` that exactly the `stored` messages before `line` are in the log.
+    fn failed_at(&self, line: u64, stored: u64, error: CliError) -> CliError {
+        let outcome = match self.input {
+            Format::Raw => were_stored(stored),
+            _ => format!("{}; only the lines before line {line} were appended", were_stored(stored)),
+        };
+        CliError::new(error.code, format!("{outcome}: {}", error.message))
     }
 }
 
-/// Returns an error for the first of `results` that has failed. `appended` lines came before them.
-fn check(results: &[Result<Position, Error>], appended: usize) -> Result<(), CliError> {
-    let Some((index, error)) =
-        results.iter().enumerate().find_map(|(index, it)| Some((index, it.as_ref().err()?)))
-    else {
-        return Ok(());
-    };
-    let (CliError { code, message, .. }, line) = (CliError::from(error.clone()), appended + index + 1);
-    // Another partition may have accepted a later line.
-    Err(match results.iter().rposition(|result| result.as_ref().err().is_none_or(Error::is_indeterminate)) {
-        Some(last) if last >= index => {
-            let last = appended + last + 1;
-            CliError::new(
-                EXIT_UNKNOWN,
-                format!("lines {line} to {last} may be in the log, and later ones are not: {message}"),
-            )
-        }
-        _ => CliError::new(code, format!("only the lines before line {line} were appended: {message}")),
-    })
+fn were_stored(count: u64) -> String {
+    output::count(count, "message was stored", "messages were stored")
 }

@@ -1,19 +1,26 @@
 //! Messages as lines of JSON. Bytes that are not UTF-8 text are in Base64.
 
+use std::collections::BTreeMap;
+
 use base64::{Engine, prelude::BASE64_STANDARD};
-use leasehold::log::StoredMessage;
-use serde::Deserialize;
+use leasehold::log::{DeadLetter, StoredMessage};
+use serde::{Deserialize, de::IgnoredAny};
 use serde_json::{Value, json};
 
 use crate::output;
 
-/// The fields that `append` reads. It ignores others, such as the position that `read` prints.
+/// The fields that `read` prints about the place of a message. An append replaces them.
+const IGNORED_FIELDS: [&str; 5] = ["position", "offset", "time", "token", "dead_letter"];
+
+/// The fields of a line that `append` reads.
 #[derive(Deserialize)]
 struct Fields {
     key: Option<String>,
     key_base64: Option<String>,
     value: Option<String>,
     value_base64: Option<String>,
+    #[serde(flatten)]
+    others: BTreeMap<String, IgnoredAny>,
 }
 
 pub(super) fn to_json(message: &StoredMessage) -> Value {
@@ -30,20 +37,27 @@ pub(super) fn to_json(message: &StoredMessage) -> Value {
             Err(_) => json[format!("{name}_base64")] = BASE64_STANDARD.encode(bytes).into(),
         }
     }
+    if let Some(DeadLetter { log, group, position, attempts, cause, .. }) = message.dead_letter.as_deref() {
+        json["dead_letter"] =
+            json!({"log": log, "group": group, "position": position, "attempts": attempts, "cause": cause});
+    }
     json
 }
 
 /// Returns the key and the value in a line of JSON, or what is wrong with it.
 pub(super) fn from_json(line: &[u8]) -> Result<(Option<Vec<u8>>, Vec<u8>), String> {
     let fields: Fields = serde_json::from_slice(line)
-        .map_err(|_| r#"it is not an object of texts, such as {"key":"a","value":"b"}"#.to_owned())?;
+        .map_err(|_| r#"the line is not an object of texts, such as {"key":"a","value":"b"}"#.to_owned())?;
+    if let Some(name) = fields.others.keys().find(|name| !IGNORED_FIELDS.contains(&name.as_str())) {
+        return Err(format!("the field {name:?} would be lost; to store whole lines, use --input lines"));
+    }
     let bytes = |name: &str, text: Option<String>, base64: Option<String>| match (text, base64) {
-        (Some(_), Some(_)) => Err(format!("it has both {name} and {name}_base64")),
+        (Some(_), Some(_)) => Err(format!("the line has both {name} and {name}_base64")),
         (None, Some(base64)) => {
             BASE64_STANDARD.decode(base64).map(Some).map_err(|_| format!("{name}_base64 is not Base64"))
         }
         (text, None) => Ok(text.map(String::into_bytes)),
     };
-    let value = bytes("value", fields.value, fields.value_base64)?.ok_or("it has no field value")?;
+    let value = bytes("value", fields.value, fields.value_base64)?.ok_or("the line has no field value")?;
     Ok((bytes("key", fields.key, fields.key_base64)?, value))
 }

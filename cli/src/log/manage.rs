@@ -15,19 +15,23 @@ use crate::{exit::CliError, output, store};
 
 #[derive(Args, Debug)]
 struct Limits {
-    /// Remove messages that are older than this, such as 7d. They do not wait for consumers
+    /// Remove messages this time after their append, such as 7d, also if a group needs them
     #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse)]
     max_age: Option<Duration>,
     /// Remove the oldest messages of a partition that has more than this size, such as 10GiB
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     max_size: Option<u64>,
+    /// Remove messages that all groups have committed. A log without a group keeps its messages
+    #[arg(long)]
+    remove_consumed: bool,
 }
 
 impl Limits {
     /// Returns `retention` with the limits that are given.
     fn apply_to(&self, retention: Retention) -> Retention {
         let retention = self.max_age.map_or(retention, |age| retention.with_max_age(age));
-        self.max_size.map_or(retention, |bytes| retention.with_max_bytes(bytes))
+        let retention = self.max_size.map_or(retention, |bytes| retention.with_max_bytes(bytes));
+        if self.remove_consumed { retention.with_remove_consumed() } else { retention }
     }
 }
 
@@ -80,7 +84,8 @@ impl CreateArgs {
 #[derive(Args, Debug)]
 #[command(after_help = "\
 The partitions are closed, and a new generation starts at offset 0. No message is moved or removed. \
-Writers, readers and workers continue, and messages with the same key keep their order.")]
+Writers, readers and workers continue, and messages with the same key keep their order. So a \
+backlog is not spread: a group finishes it in the old partitions first.")]
 pub(super) struct ResizeArgs {
     /// The name of the log
     name: String,
@@ -120,7 +125,8 @@ impl RetentionArgs {
         let old = status.retention;
         let new = self.limits.apply_to(if self.reset { Retention::default() } else { old });
         let is_lower = new.max_age().unwrap_or(Duration::MAX) < old.max_age().unwrap_or(Duration::MAX)
-            || new.max_bytes().unwrap_or(u64::MAX) < old.max_bytes().unwrap_or(u64::MAX);
+            || new.max_bytes().unwrap_or(u64::MAX) < old.max_bytes().unwrap_or(u64::MAX)
+            || new.removes_consumed() && !old.removes_consumed();
         if is_lower && status.messages() > 0 && !self.force {
             return Err(CliError::usage(format!(
                 "the log has {}, and would keep {}; if older ones may be lost, add --force",

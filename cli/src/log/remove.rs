@@ -1,23 +1,28 @@
-//! The commands `log trim`, `log delete` and `log delete-group`.
+//! The commands `log trim` and `log delete`.
 
 use clap::Args;
-use leasehold::log::Log;
+use leasehold::log::{Log, LogStatus, Position};
 
-use super::{blocks, messages, open, opener, place::Place};
+use super::{
+    blocks, messages, open, opener,
+    place::{self, Place},
+};
 use crate::{exit::CliError, output, store};
 
 #[derive(Args, Debug)]
-#[command(after_help = "\
+#[command(after_help = format!("\
 Without --force, it removes only messages that all groups have committed, and only if the log has \
 a group.
 
+{}
+
 Example:
-  leasehold log trim audit --before 1000 --dry-run")]
+  leasehold log trim audit --before 1000 --dry-run", place::HELP))]
 pub(super) struct TrimArgs {
     /// The name of the log
     name: String,
-    /// The first message that remains: an offset, GENERATION/PARTITION/OFFSET, or "end"
-    #[arg(long, value_name = "POSITION")]
+    /// The first message that remains
+    #[arg(long, value_name = "PLACE")]
     before: Place,
     /// Also remove messages that are not known to be processed
     #[arg(long)]
@@ -30,24 +35,14 @@ pub(super) struct TrimArgs {
 impl TrimArgs {
     pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
         let log = open(url, &self.name).await?;
-        let status = log.status().await?;
-        let before = self.before.resolve(&status)?;
-        let index = status.partitions.iter().position(|partition| {
-            (partition.end.generation, partition.end.partition) == (before.generation, before.partition)
-                && before <= partition.end
-        });
-        let index = index.ok_or_else(|| {
-            CliError::usage(format!("the log has no position {before}; see its ends with leasehold log show"))
-        })?;
-        let count = before.offset.saturating_sub(status.partitions[index].first.offset);
-        let doubt = match status.groups.iter().find(|group| group.positions[index] < before) {
-            _ if count == 0 => None,
-            Some(group) => Some(format!(
-                "group {:?} has committed only those before {}",
-                group.name, group.positions[index]
-            )),
-            None => status.groups.is_empty().then(|| "no group has processed them".to_owned()),
-        };
+        // The status comes second, so that it has these positions.
+        let positions = self.before.positions(&log).await?;
+        let (status, mut count, mut doubt) = (log.status().await?, 0, None);
+        for position in &positions {
+            let (messages, reason) = inspect(&status, *position)?;
+            (count, doubt) = (count + messages, doubt.or(reason));
+        }
+        let before = if let [only] = positions[..] { Place::Position(only) } else { self.before };
         let plan = format!("{} before {before}", messages(count));
         if self.dry_run {
             log.check_removal().await?;
@@ -59,10 +54,32 @@ impl TrimArgs {
                 "this would remove {plan}, but {doubt}; if they may be lost, add --force"
             )));
         }
-        log.trim(before).await?;
+        for position in positions {
+            log.trim(position).await?;
+        }
         output::print_line(&format!("removed {plan}"))?;
         blocks::require_healthy(&log).await
     }
+}
+
+/// Returns the number of messages in a partition before `before`, and why they may still be needed.
+fn inspect(status: &LogStatus, before: Position) -> Result<(u64, Option<String>), CliError> {
+    let index = status.partitions.iter().position(|partition| {
+        (partition.end.generation, partition.end.partition) == (before.generation, before.partition)
+            && before <= partition.end
+    });
+    let index = index.ok_or_else(|| {
+        CliError::usage(format!("the log has no position {before}; see its ends with leasehold log show"))
+    })?;
+    let count = before.offset.saturating_sub(status.partitions[index].first.offset);
+    let doubt = match status.groups.iter().find(|group| group.positions[index] < before) {
+        _ if count == 0 => None,
+        Some(group) => {
+            Some(format!("group {:?} has committed only those before {}", group.name, group.positions[index]))
+        }
+        None => status.groups.is_empty().then(|| "no group has processed them".to_owned()),
+    };
+    Ok((count, doubt))
 }
 
 #[derive(Args, Debug)]
@@ -104,24 +121,5 @@ impl DeleteArgs {
         }
         Log::delete_with(&store, name, &opener()).await?;
         output::print_line(&format!("deleted {plan}")).map(drop)
-    }
-}
-
-#[derive(Args, Debug)]
-#[command(after_help = "\
-No message is removed. If a worker joins later, the group starts again at the first message that \
-remains. Exits with 1 if the group has a worker.")]
-pub(super) struct DeleteGroupArgs {
-    /// The name of the log
-    #[arg(value_name = "LOG")]
-    name: String,
-    /// The name of the group
-    group: String,
-}
-
-impl DeleteGroupArgs {
-    pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
-        open(url, &self.name).await?.delete_group(&self.group).await?;
-        output::print_line(&format!("deleted group {:?}", self.group)).map(drop)
     }
 }

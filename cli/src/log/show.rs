@@ -1,8 +1,13 @@
 //! The command `log show`.
 
+use std::time::{Duration, SystemTime};
+
 use clap::Args;
 use indicatif::HumanBytes;
-use leasehold::log::{BlockStatus, GroupStatus, Log, LogStatus, Position, Retention};
+use leasehold::{
+    Clock, SystemClock,
+    log::{BlockStatus, GroupStatus, Log, LogStatus, Position, Retention},
+};
 use serde_json::{Value, json};
 
 use super::{blocks, messages, opener};
@@ -15,7 +20,8 @@ use crate::{
 #[derive(Args, Debug)]
 #[command(after_help = "\
 A position is GENERATION/PARTITION/OFFSET. LAG is the number of messages that a group has not \
-committed. MISSED is the number of those that were removed. MISSING is the number of copies that a \
+committed. MISSED is the number of those that were removed. OLDEST is the age of the oldest one \
+that waits, and OWNER the worker that has the partition. MISSING is the number of copies that a \
 block store lacks.
 
 Exits with 4 if copies are missing, or if a group is ahead of the end of the log.")]
@@ -64,10 +70,44 @@ impl ShowArgs {
 pub(super) fn describe_retention(retention: Retention) -> String {
     let age = retention.max_age().map(|age| format!("messages for {}", humantime::format_duration(age)));
     let size = retention.max_bytes().map(|bytes| format!("{} in each partition", HumanBytes(bytes)));
-    match (age, size) {
-        (Some(age), Some(size)) => format!("{age}, up to {size}"),
-        (age, size) => age.or(size).unwrap_or_else(|| "all messages".to_owned()),
+    let limits = match (age, size) {
+        (Some(age), Some(size)) => Some(format!("{age}, up to {size}")),
+        (age, size) => age.or(size),
+    };
+    match (limits, retention.removes_consumed()) {
+        (Some(limits), true) => format!("{limits}, but none that all groups have committed"),
+        (None, true) => "messages until all groups have committed them".to_owned(),
+        (limits, false) => limits.unwrap_or_else(|| "all messages".to_owned()),
     }
+}
+
+/// Returns the time since `time` in whole seconds.
+fn age(time: SystemTime) -> Duration {
+    Duration::from_secs(SystemClock.wall().duration_since(time).unwrap_or_default().as_secs())
+}
+
+fn age_cell(time: Option<SystemTime>) -> String {
+    time.map_or("-".to_owned(), |time| humantime::format_duration(age(time)).to_string())
+}
+
+/// Returns the progress of each group in the partitions that are open or have work for it.
+fn progress_table(status: &LogStatus) -> Table {
+    let mut table = Table::new(["GROUP", "NEXT", "LAG", "OLDEST", "OWNER"]);
+    for group in &status.groups {
+        for (index, partition) in status.partitions.iter().enumerate() {
+            let next = group.positions[index];
+            if !partition.is_closed || next < partition.end {
+                table.add_row([
+                    group.name.clone(),
+                    next.to_string(),
+                    partition.end.offset.saturating_sub(next.max(partition.first).offset).to_string(),
+                    age_cell(group.waiting_since[index]),
+                    group.owners[index].clone().unwrap_or_else(|| "-".to_owned()),
+                ]);
+            }
+        }
+    }
+    table
 }
 
 fn to_text(log: &Log, status: &LogStatus, blocks: Option<&BlockStatus>) -> String {
@@ -85,16 +125,22 @@ fn to_text(log: &Log, status: &LogStatus, blocks: Option<&BlockStatus>) -> Strin
             state,
         ]);
     }
-    let mut groups = Table::new(["GROUP", "LAG", "MISSED"]);
+    let mut groups = Table::new(["GROUP", "LAG", "MISSED", "OLDEST"]);
     for group in &status.groups {
-        groups.add_row([group.name.clone(), group.lag.to_string(), group.missed.to_string()]);
+        groups.add_row([
+            group.name.clone(),
+            group.lag.to_string(),
+            group.missed.to_string(),
+            age_cell(group.oldest_waiting()),
+        ]);
     }
     let (mode, colors) =
         (if log.is_exclusive() { "exclusive" } else { "shared" }, output::stdout_has_colors());
     let (count, retention) = (messages(status.messages()), describe_retention(status.retention));
-    let [partitions, groups] = [partitions, groups].map(|table| table.text(colors).trim_end().to_owned());
+    let [partitions, groups, progress] =
+        [partitions, groups, progress_table(status)].map(|table| table.text(colors).trim_end().to_owned());
     let title = format!("{}: {mode}, {count}, keeps {retention}", log.name());
-    let parts = [title, partitions, groups, blocks.map(blocks::to_text).unwrap_or_default()];
+    let parts = [title, partitions, groups, progress, blocks.map(blocks::to_text).unwrap_or_default()];
     Vec::from_iter(parts.into_iter().filter(|part| !part.is_empty())).join("\n\n")
 }
 
@@ -110,8 +156,16 @@ fn to_json(log: &Log, status: &LogStatus, blocks: Option<&BlockStatus>) -> Value
     });
     let groups = status.groups.iter().map(|group| {
         let positions: Vec<_> = group.positions.iter().map(Position::to_string).collect();
-        let GroupStatus { name, lag, missed, ahead, .. } = group;
-        json!({"name": name, "lag": lag, "missed": missed, "ahead": ahead, "positions": positions})
+        let GroupStatus { name, lag, missed, ahead, owners, .. } = group;
+        json!({
+            "name": name,
+            "lag": lag,
+            "missed": missed,
+            "ahead": ahead,
+            "positions": positions,
+            "owners": owners,
+            "oldest_age_seconds": group.oldest_waiting().map(|time| age(time).as_secs()),
+        })
     });
     json!({
         "name": log.name(),
@@ -119,6 +173,7 @@ fn to_json(log: &Log, status: &LogStatus, blocks: Option<&BlockStatus>) -> Value
         "messages": status.messages(),
         "max_age_seconds": status.retention.max_age().map(|age| age.as_secs()),
         "max_bytes": status.retention.max_bytes(),
+        "remove_consumed": status.retention.removes_consumed(),
         "partitions": partitions.collect::<Value>(),
         "groups": groups.collect::<Value>(),
         "blocks": blocks.map(blocks::to_json),

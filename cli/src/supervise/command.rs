@@ -3,7 +3,7 @@
 use std::{
     ffi::OsString,
     os::unix::process::ExitStatusExt,
-    process::{self, ExitStatus},
+    process::{self, ExitStatus, Stdio},
 };
 
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, setsid, waitid};
@@ -36,6 +36,7 @@ impl RunningCommand {
         command: &[OsString],
         variables: Vec<(&'static str, String)>,
         is_contained: bool,
+        stdin: Stdio,
     ) -> Result<Self, CliError> {
         let cannot_start = |error| CliError::system("the command cannot be started", error);
         let mut launcher = Command::new(this_program().map_err(cannot_start)?);
@@ -43,7 +44,7 @@ impl RunningCommand {
         if is_contained {
             launcher.args(containment::wrapper());
         }
-        launcher.args(command).envs(variables).kill_on_drop(true);
+        launcher.args(command).envs(variables).stdin(stdin).kill_on_drop(true);
         let own_children = children();
         let child = launcher.spawn().map_err(cannot_start)?;
         // This fails only if this process leads a process group already.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use leasehold::coordination::{Leadership, Lock, Locks};
 
+use super::supervisor::Resource;
 use crate::lock::PeriodicRun;
 
 /// The locks or the leadership that this process holds while the command runs.
@@ -20,9 +21,8 @@ pub(crate) enum HeldResource {
     Leadership(Box<Leadership>),
 }
 
-impl HeldResource {
-    /// Returns the name for messages, such as `the lock "nightly"`.
-    pub(crate) fn name(&self) -> String {
+impl Resource for HeldResource {
+    fn name(&self) -> String {
         match self {
             Self::Locks { held, .. } => match held.as_slice() {
                 [lock] => format!("the lock {:?}", lock.name()),
@@ -36,6 +36,15 @@ impl HeldResource {
         }
     }
 
+    fn remaining(&self) -> Duration {
+        match self {
+            Self::Locks { held, .. } => held.iter().map(Lock::remaining).min().unwrap_or_default(),
+            Self::Leadership(leadership) => leadership.remaining(),
+        }
+    }
+}
+
+impl HeldResource {
     /// Returns a part of a message: the resource was lost, and why its last renewal failed.
     pub(crate) fn loss(&self) -> String {
         let error = match self {
@@ -76,15 +85,6 @@ impl HeldResource {
                     ("LEASEHOLD_TOKEN", term),
                 ]
             }
-        }
-    }
-
-    /// Returns how long the resource stays valid without a further renewal, or zero if it has
-    /// expired.
-    pub(crate) fn remaining(&self) -> Duration {
-        match self {
-            Self::Locks { held, .. } => held.iter().map(Lock::remaining).min().unwrap_or_default(),
-            Self::Leadership(leadership) => leadership.remaining(),
         }
     }
 

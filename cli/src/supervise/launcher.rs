@@ -6,12 +6,16 @@
 use std::{ffi::OsString, io, os::unix::process::CommandExt, process::Command};
 
 use clap::Args;
-use rustix::process::getppid;
+use rustix::process::{Pid, Signal, getppid, kill_process};
 
 use crate::exit::{CliError, EXIT_NOT_EXECUTABLE, EXIT_PROGRAM_NOT_FOUND};
 
 /// The hidden subcommand that runs the launcher.
 pub(crate) const LAUNCHER_COMMAND: &str = "lock-launcher";
+
+/// The signal that the supervisor receives if the command cannot be executed. The exit code does
+/// not show that, because a command can exit with the same. A process ignores it by default.
+pub(super) const NOT_STARTED: Signal = Signal::URG;
 
 /// The arguments of the hidden launcher command.
 #[derive(Args, Debug)]
@@ -33,12 +37,14 @@ pub(crate) fn run_launcher(arguments: LauncherArgs) -> Result<u8, CliError> {
     };
     // The setting survives `exec`. Only Linux has it.
     #[cfg(target_os = "linux")]
-    let _ = rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL));
+    let _ = rustix::process::set_parent_process_death_signal(Some(Signal::KILL));
     // The parent may have died before the request.
     if getppid().map(|parent| parent.as_raw_nonzero().get()) != Some(arguments.parent) {
         return Err(CliError::silent(EXIT_NOT_EXECUTABLE));
     }
-    Err(exec_error(&program.to_string_lossy(), &Command::new(program).args(rest).exec()))
+    let error = Command::new(program).args(rest).exec();
+    let _ = Pid::from_raw(arguments.parent).map(|parent| kill_process(parent, NOT_STARTED));
+    Err(exec_error(&program.to_string_lossy(), &error))
 }
 
 fn exec_error(program: &str, error: &io::Error) -> CliError {

@@ -7,7 +7,7 @@ use std::ffi::OsString;
 
 use clap::{CommandFactory, FromArgMatches, Subcommand};
 
-use super::{LAUNCHER_COMMAND, LauncherArgs};
+use super::{JOB_COMMAND, JobArgs, LAUNCHER_COMMAND, LauncherArgs};
 use crate::{Cli, CommandLine, election, lock};
 
 /// The variants of [`Command`](crate::Command) that run another program.
@@ -18,6 +18,8 @@ enum SupervisedCommand {
     Elect(election::ElectArgs),
     #[command(name = LAUNCHER_COMMAND)]
     Launcher(LauncherArgs),
+    #[command(name = JOB_COMMAND)]
+    Job(JobArgs),
 }
 
 /// Parses a valid command line that runs another program.
@@ -45,6 +47,7 @@ mod tests {
             "leasehold semaphore --config c.toml --permits 2 --watchdog=7 a -- true",
             "leasehold -v elect a -- true",
             "leasehold lock-launcher --parent 7 -- true",
+            "leasehold log-job --parent 7 -- true",
         ] {
             let complete = Cli::try_parse_from(words(line)).unwrap();
             assert_eq!(format!("{:?}", parse_quickly(words(line)).unwrap()), format!("{complete:?}"));

@@ -1,48 +1,49 @@
-//! The supervisor: runs the command, ends it before the resource expires, and releases the
-//! resource.
+//! The supervisor: runs the command, and ends it before the resource expires.
 
-use std::time::Duration;
+use std::{process::ExitStatus, time::Duration};
 
-use leasehold::{Clock, ErrorKind, SystemClock};
+use leasehold::{Clock, SystemClock};
 use rustix::{io::Errno, process::Signal};
 use tokio::time;
 
 use super::{
-    HeldResource, KILL_TIMEOUT, POLL_INTERVAL, SuperviseArgs,
-    command::{RunningCommand, exit_code},
+    KILL_TIMEOUT, POLL_INTERVAL,
+    command::RunningCommand,
     descendants::{adopt_orphans, names, reap_children_except, signal_descendants},
     kill_timer::KillTimer,
 };
-use crate::{
-    admin,
-    exit::{CliError, EXIT_LOST},
-    output,
-    signals::Signals,
-};
+use crate::{admin, exit::CliError, output, signals::Signals};
 
 /// The time that the processes of a finished command have to end by themselves. `tee`, for example,
 /// still has to write what it has read.
 const LEFTOVER_TIMEOUT: Duration = Duration::from_secs(1);
-/// The time between TERM and KILL for processes that a finished command left behind.
+/// The time between TERM and KILL after a time limit, and for what a finished command left behind.
 const TERM_TIMEOUT: Duration = Duration::from_secs(2);
-/// The time limit for a release. After that, the resource is left to expire.
-const RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// What a command must not outlive: locks, a leadership, or the partition of a log.
+pub(super) trait Resource {
+    /// Returns the name for messages, such as `the lock "nightly"`.
+    fn name(&self) -> String;
+
+    /// Returns how long the resource stays valid without a further renewal.
+    fn remaining(&self) -> Duration;
+}
 
 /// The steps that follow when renewals fail, as the time that is left until the resource expires.
 #[derive(Clone, Copy, Debug)]
-struct Margins {
+pub(super) struct Margins {
     /// The command and its descendants receive TERM.
-    term: Duration,
+    pub(super) term: Duration,
     /// They receive KILL.
     kill: Duration,
     /// The kernel kills this process, in case it did not do its work in time.
     timer: Duration,
     /// The interval at which the remaining time is checked.
-    interval: Duration,
+    pub(super) interval: Duration,
 }
 
 impl Margins {
-    fn new(ttl: Duration) -> Self {
+    pub(super) fn new(ttl: Duration) -> Self {
         Self {
             term: ttl / 4,
             kill: ttl / 16,
@@ -53,8 +54,8 @@ impl Margins {
 }
 
 /// A running command with everything that has to end with it.
-struct Supervisor {
-    resource: HeldResource,
+struct Supervisor<'a> {
+    resource: &'a dyn Resource,
     command: RunningCommand,
     timer: KillTimer,
     margins: Margins,
@@ -65,126 +66,81 @@ struct Supervisor {
 
 /// The reason why all processes of the command have to end.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Reason {
+pub(super) enum Reason {
     CommandEnded,
     ResourceExpires,
+    TimedOut,
     WatchdogDied,
 }
 
-/// Runs the command while `resource` is held. Releases the resource in any case.
-///
-/// Returns the exit code of the command.
-///
-/// # Errors
-/// [`EXIT_LOST`] if the resource was lost before the command ended.
-pub(crate) async fn run(
-    resource: HeldResource,
-    options: &SuperviseArgs,
-    mut signals: Signals,
-) -> Result<u8, CliError> {
-    let name = resource.name();
-    let margins = Margins::new(options.ttl);
-    let (command, timer) = match start(&resource, options, margins) {
-        Ok(started) => started,
-        Err(error) => {
-            release(resource).await;
-            return Err(error);
-        }
-    };
-    let mut supervisor =
-        Supervisor { resource, command, timer, margins, is_stopped: false, is_interrupted: false };
-
-    let reason = supervisor.wait(&mut signals).await;
-    let has_ended = supervisor.end_descendants(reason).await;
-    let Supervisor { resource, command, timer, is_interrupted, .. } = supervisor;
-    let is_interrupted = is_interrupted || reason != Reason::CommandEnded;
-    let lost = reason == Reason::ResourceExpires || !resource.is_valid();
-    if !has_ended {
-        let message = format!("some processes of the command cannot be ended; {name} is left to expire");
-        return Err(CliError::new(EXIT_LOST, message));
-    }
-    drop(timer);
-    if resource.is_periodic() && !lost && command.status().is_some_and(|status| status.success()) {
-        // A service manager signals all processes at once, so the command can end first.
-        let late_signal = time::timeout(POLL_INTERVAL, signals.next()).await;
-        if !is_interrupted && !late_signal.is_ok_and(interrupts) {
-            store_success(&resource).await;
-        }
-    }
-    let loss = resource.loss();
-    let lost = !release(resource).await || lost;
-    match command.status() {
-        None => Err(CliError::new(EXIT_LOST, "the command ended without an exit status")),
-        Some(status) if !lost => Ok(exit_code(status)),
-        Some(status) if status.code().is_some() => {
-            let message = format!(
-                "{loss} before the command ended with exit code {}; check what the command did \
-                 before you run it again",
-                exit_code(status)
-            );
-            Err(CliError::new(EXIT_LOST, message))
-        }
-        Some(_) => {
-            let message = format!("{loss}, so the command was terminated; run it again");
-            Err(CliError::new(EXIT_LOST, message))
-        }
-    }
+/// The result of [`supervise`].
+pub(super) struct Ended {
+    /// `None` if the end of the command was not observed.
+    pub(super) status: Option<ExitStatus>,
+    pub(super) reason: Reason,
+    /// `true` if a signal has asked the command to end.
+    pub(super) is_interrupted: bool,
+    /// `false` if some processes cannot be ended.
+    pub(super) has_ended: bool,
 }
 
-/// Returns whether `signal` asks a command to end. HUP often asks it to read its settings again.
-fn interrupts(signal: Signal) -> bool {
-    [Signal::TERM, Signal::INT, Signal::QUIT].contains(&signal)
-}
-
-async fn store_success(resource: &HeldResource) {
-    let timeout = resource.remaining().min(RELEASE_TIMEOUT);
-    let problem = match time::timeout(timeout, resource.command_succeeded()).await {
-        Ok(Ok(())) => return,
-        Ok(Err(error)) => error.to_string(),
-        Err(_) => "the store does not respond".to_owned(),
-    };
-    output::print_error(&format!("the run was not recorded, so another machine may repeat it: {problem}"));
-}
-
-fn start(
-    resource: &HeldResource,
-    options: &SuperviseArgs,
-    margins: Margins,
-) -> Result<(RunningCommand, KillTimer), CliError> {
+/// Runs the command that `start` returns. Ends all its processes when it has ended, before
+/// `resource` expires, or after `timeout`.
+pub(super) async fn supervise(
+    resource: &dyn Resource,
+    ttl: Duration,
+    timeout: Option<Duration>,
+    start: impl FnOnce() -> Result<RunningCommand, CliError>,
+    signals: &mut Signals,
+) -> Result<Ended, CliError> {
     adopt_orphans();
     // `killall -9 leasehold` then kills only the watchdog, and this process ends the command.
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::set_name(c"lh-supervisor");
-    let mut timer = KillTimer::new()?;
+    let (margins, mut timer) = (Margins::new(ttl), KillTimer::new()?);
     timer.set(resource.remaining().saturating_sub(margins.timer));
-    let command = RunningCommand::start(&options.command, resource.variables(), options.contain)?;
-    Ok((command, timer))
+    let mut supervisor =
+        Supervisor { resource, command: start()?, timer, margins, is_stopped: false, is_interrupted: false };
+    let waited = time::timeout(timeout.unwrap_or(Duration::MAX), supervisor.wait(signals)).await;
+    let reason = waited.unwrap_or(Reason::TimedOut);
+    let has_ended = supervisor.end_descendants(reason).await;
+    Ok(Ended {
+        status: supervisor.command.status(),
+        reason,
+        is_interrupted: supervisor.is_interrupted,
+        has_ended,
+    })
 }
 
-impl Supervisor {
+/// Returns whether `signal` asks a command to end. HUP often asks it to read its settings again.
+pub(super) fn interrupts(signal: Signal) -> bool {
+    [Signal::TERM, Signal::INT, Signal::QUIT].contains(&signal)
+}
+
+impl Supervisor<'_> {
     /// Forwards signals until all processes of the command have to end.
     async fn wait(&mut self, signals: &mut Signals) -> Reason {
         let mut interval = time::interval(self.margins.interval);
         interval.set_missed_tick_behavior(time::MissedTickBehavior::Delay);
         loop {
             tokio::select! {
-                            () = self.command.wait() => return Reason::CommandEnded,
-                            signal = signals.next() => match signal {
-                                Signal::KILL => return Reason::WatchdogDied,
-                                signal => {
-            self.is_interrupted |= interrupts(signal);
-            self.forward(signal);
+                () = self.command.wait() => return Reason::CommandEnded,
+                signal = signals.next() => match signal {
+                    Signal::KILL => return Reason::WatchdogDied,
+                    signal => {
+                        self.is_interrupted |= interrupts(signal);
+                        self.forward(signal);
+                    }
+                },
+                _ = interval.tick() => {
+                    if self.resource.remaining() <= self.margins.term {
+                        return Reason::ResourceExpires;
+                    }
+                    self.set_timer();
+                    reap_children_except(self.command.id());
+                    self.report_if_stopped();
+                }
             }
-                            },
-                            _ = interval.tick() => {
-                                if self.resource.remaining() <= self.margins.term {
-                                    return Reason::ResourceExpires;
-                                }
-                                self.set_timer();
-                                reap_children_except(self.command.id());
-                                self.report_if_stopped();
-                            }
-                        }
         }
     }
 
@@ -220,7 +176,7 @@ impl Supervisor {
         let ended_by_itself = self.command.status().is_some_and(|status| status.code().is_some());
         let (time_to_end, time_after_term) = match reason {
             Reason::CommandEnded if ended_by_itself => (LEFTOVER_TIMEOUT, TERM_TIMEOUT),
-            Reason::CommandEnded => (Duration::ZERO, TERM_TIMEOUT),
+            Reason::CommandEnded | Reason::TimedOut => (Duration::ZERO, TERM_TIMEOUT),
             // Only the remaining TTL limits the command.
             Reason::ResourceExpires => (Duration::ZERO, Duration::MAX),
             Reason::WatchdogDied => (Duration::ZERO, Duration::ZERO),
@@ -278,25 +234,4 @@ impl Supervisor {
             self.timer.set(left);
         }
     }
-}
-
-/// Releases the resource. Returns `false` if another process holds it already.
-async fn release(resource: HeldResource) -> bool {
-    admin::lease::set_remaining(Duration::ZERO);
-    // The next holder removes an expired resource.
-    if !resource.is_valid() {
-        return true;
-    }
-    let name = resource.name();
-    // Retrying makes sense until the resource expires: others would have to wait for that
-    // otherwise.
-    let timeout = resource.remaining().min(RELEASE_TIMEOUT);
-    let problem = match time::timeout(timeout, resource.release()).await {
-        Ok(Ok(())) => return true,
-        Ok(Err(error)) if error.kind() == ErrorKind::Fenced => return false,
-        Ok(Err(error)) => error.to_string(),
-        Err(_) => "the store does not respond".to_owned(),
-    };
-    output::print_error(&format!("{name} could not be released and is left to expire: {problem}"));
-    true
 }

@@ -101,7 +101,7 @@ fn supervisor_arguments() -> Vec<OsString> {
 }
 
 /// Kills the processes that the supervisor left because it died.
-fn kill_descendants() {
+pub(super) fn kill_descendants() {
     let started = SystemClock.monotonic();
     while reap_children() && SystemClock.monotonic().saturating_sub(started) < KILL_TIMEOUT {
         // It is sent again each time, because a process may have started another one.

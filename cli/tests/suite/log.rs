@@ -52,6 +52,38 @@ fn invalid_line_is_named_and_only_earlier_ones_are_appended() {
 }
 
 #[test]
+fn json_lines_of_any_editor_are_appended_without_loss() {
+    let store = TestStore::new();
+    let lines = "\u{feff}{\"value\":\"1\"}\r\n\r\n\n{\"value\":\"2\"}\r\n{\"Key\":\"k\",\"value\":\"3\"}\n";
+    let error =
+        "2 messages were stored; only the lines before line 5 were appended: the field \"Key\" would be lost";
+    append(&store, "a --input json --key -k", lines.as_bytes()).expect_error(2, error);
+    let messages = log(&store, "read a --json").expect(0).json_lines();
+    let texts = messages.iter().map(|it| format!("{} {}", it["key"], it["value"]).replace('"', ""));
+    assert_eq!(Vec::from_iter(texts), ["-k 1", "-k 2"]);
+}
+
+#[test]
+fn end_and_time_name_a_place_in_all_partitions() {
+    let store = TestStore::new();
+    append(&store, "jobs", b"a\n").expect(0);
+    log(&store, "resize jobs 2").expect(0);
+    append(&store, "jobs", b"b\nb\n").expect(0);
+    for (place, expected) in [("end", ""), ("1h", "a\nb\nb\n"), ("2999-01-01T00:00:00Z", "")] {
+        assert_eq!(log(&store, &format!("read jobs --from {place}")).expect(0).stdout, expected);
+    }
+    log(&store, "read jobs --from 1").expect_error(2, "several partitions");
+    // The group has finished only the first partition, which must stay as well.
+    log(&store, "move-group jobs g --to 1/0/0").expect(0);
+    log(&store, "trim jobs --before end").expect_error(2, "3 messages before the end");
+    assert_eq!(
+        log(&store, "trim jobs --before end --force").expect(0).stdout,
+        "removed 3 messages before the end\n"
+    );
+    assert_eq!(log(&store, "read jobs").expect(0).stdout, "");
+}
+
+#[test]
 fn follower_sees_each_line_at_once_and_ends_with_its_pipe() {
     let store = TestStore::new();
     log(&store, "create jobs").expect(0);
@@ -130,6 +162,7 @@ fn unprocessed_messages_are_removed_only_with_force() {
     log(&store, "trim jobs --before 4 --force").expect_error(2, "no position");
     log(&store, "delete jobs").expect_error(2, "3 messages");
     log(&store, "retention jobs --max-age 1s").expect_error(2, "--force");
+    log(&store, "retention jobs --remove-consumed").expect_error(2, "--force");
     log(&store, "retention jobs --max-size 10 --force").expect(2);
     for command in ["trim jobs --before end", "delete jobs"] {
         assert!(log(&store, &format!("{command} --force --dry-run")).expect(0).stdout.starts_with("would"));
@@ -147,6 +180,26 @@ fn unprocessed_messages_are_removed_only_with_force() {
     assert_eq!(log(&store, "show jobs --json").expect(0).json()["groups"], json!([]));
     log(&store, "delete jobs --force").expect(0);
     log(&store, "read jobs").expect_error(2, "was deleted");
+}
+
+#[test]
+fn sample_with_remove_consumed_keeps_its_retention() {
+    let (directory, samples) =
+        (tempfile::tempdir().unwrap(), Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/samples"));
+    let mut tar = Command::new("tar");
+    tar.args(["-x", "-z", "-p", "--xattrs", "--no-same-owner", "-f"]);
+    run(tar.arg(samples.join("0.1.1/log-retention.tar.gz")).current_dir(&directory)).expect(0);
+    let command = |store: &str, line: &str| {
+        run(leasehold(["--store", store].into_iter().chain(line.split(' '))).current_dir(&directory))
+            .expect(0)
+    };
+    command("fs:restored", "snapshot restore fs:repository");
+    for store in ["fs:store", "fs:restored"] {
+        assert_eq!(command(store, "log read jobs").stdout, "2\n3\n");
+        assert_eq!(command(store, "log consume jobs --group mailer --ttl 10m --count 1 -- cat").stdout, "2");
+        command(store, "log compact jobs");
+        assert_eq!(command(store, "log read jobs").stdout, "3\n");
+    }
 }
 
 #[test]

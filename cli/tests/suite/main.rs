@@ -30,6 +30,9 @@ mod log;
 mod log_backups;
 mod log_blocks;
 mod log_faults;
+#[cfg(target_os = "linux")]
+mod log_worker_faults;
+mod log_workers;
 #[cfg(all(feature = "raft", target_os = "linux"))]
 mod memory_cap;
 mod migrate;

@@ -1,0 +1,70 @@
+//! The commands `log move-group` and `log delete-group`.
+
+use clap::Args;
+
+use super::{
+    messages, open,
+    place::{self, Place},
+};
+use crate::{exit::CliError, output};
+
+#[derive(Args, Debug)]
+#[command(after_help = format!("\
+The group skips the messages before the place, and receives those from there on, also for a second \
+time. A missing group is created. Exits with 1 if the group has a worker.
+
+{}
+
+Examples:
+  leasehold log move-group jobs mailer --to end
+  leasehold log move-group jobs mailer --to 2h", place::HELP))]
+pub(super) struct MoveGroupArgs {
+    /// The name of the log
+    #[arg(value_name = "LOG")]
+    name: String,
+    /// The name of the group
+    group: String,
+    /// The next message of the group
+    #[arg(long, value_name = "PLACE")]
+    to: Place,
+}
+
+impl MoveGroupArgs {
+    pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
+        let Self { name, group, to } = self;
+        let log = open(url, &name).await?;
+        let read =
+            async || Ok::<_, CliError>(log.status().await?.groups.into_iter().find(|it| it.name == group));
+        let old = read().await?;
+        log.move_group(&group, to.to_start(&log).await?).await?;
+        let lag = messages(read().await?.map_or(0, |new| new.lag));
+        let report = match old {
+            // With these positions, a mistake can be undone.
+            Some(old) => {
+                let from = Vec::from_iter(old.positions.iter().map(ToString::to_string)).join(" ");
+                format!("moved group {group:?} from {from} to {to}")
+            }
+            None => format!("created group {group:?} at {to}"),
+        };
+        output::print_line(&format!("{report}; its lag is {lag}")).map(drop)
+    }
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+No message is removed. If a worker joins later, the group starts again at the first message that \
+remains. Exits with 1 if the group has a worker.")]
+pub(super) struct DeleteGroupArgs {
+    /// The name of the log
+    #[arg(value_name = "LOG")]
+    name: String,
+    /// The name of the group
+    group: String,
+}
+
+impl DeleteGroupArgs {
+    pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
+        open(url, &self.name).await?.delete_group(&self.group).await?;
+        output::print_line(&format!("deleted group {:?}", self.group)).map(drop)
+    }
+}
