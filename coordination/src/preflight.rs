@@ -225,31 +225,30 @@ async fn test_conditional_writes(store: &Store, key: &str) -> Result<()> {
 async fn race(store: &Store, key: &str, precondition: &Precondition) -> Result<Version> {
     let bodies: Vec<_> = (0..WRITERS).map(|_| store.environment().random_id()).collect();
     let results = join_all(bodies.iter().map(|body| put(store, key, body, precondition))).await;
-    let (mut winner, mut unknown) = (None, Vec::new());
+    let (mut winner, mut is_response_lost) = (None, false);
     for (body, result) in bodies.iter().zip(results) {
         match result {
             Ok(version) if winner.is_none() => winner = Some((body, version)),
             Ok(_) => {
                 return Err(violation(&format!("it accepted more than one of {WRITERS} concurrent puts")));
             }
-            Err(error) if error.is_conflict() => unknown.extend(error.is_indeterminate().then_some(body)),
+            Err(error) if error.is_conflict() => is_response_lost |= error.is_indeterminate(),
             Err(error) => return Err(error),
         }
     }
-    if winner.is_none() && unknown.is_empty() {
-        return Err(violation(&format!("it accepted none of {WRITERS} concurrent puts")));
-    }
+    let Some((body, version)) = winner else {
+        return Err(match is_response_lost {
+            true => Error::new(ErrorKind::Timeout, "the response to a put was lost; check the network"),
+            false => violation(&format!("it accepted none of {WRITERS} concurrent puts")),
+        });
+    };
     let stored = || async {
         let Some(object) = store.get(key).await? else { return Ok(None) };
         Ok(Some((object.version().clone(), object.bytes().await?)))
     };
     let read = || read_with_timeout(&*store.environment().clock, CALL_WITHIN, Box::pin(stored()));
-    match (retry_transient(store.environment(), read).await?, winner) {
-        (Some((read, bytes)), Some((body, version))) if read == version && bytes == body.as_bytes() => {
-            Ok(read)
-        }
-        // The response of the winner was lost.
-        (Some((read, bytes)), None) if unknown.iter().any(|body| bytes == body.as_bytes()) => Ok(read),
+    match retry_transient(store.environment(), read).await? {
+        Some((read, bytes)) if read == version && bytes == body.as_bytes() => Ok(version),
         _ => Err(violation("a read after an acknowledged write did not return it")),
     }
 }
