@@ -115,7 +115,9 @@ impl Consumer {
         self.claims.save().await
     }
 
-    /// Stores all commits and leaves the group, so that others receive the partitions at once.
+    /// Stores all commits and leaves the group, so that others can take the partitions over.
+    ///
+    /// They do so at once if the store reports changes, and otherwise within half a time to live.
     ///
     /// It does not wait for [owned batches](Batch::into_owned). Each keeps its partition until it
     /// is dropped, and can no longer be committed.
@@ -125,6 +127,9 @@ impl Consumer {
     ///
     /// # Errors
     /// Those of [`flush`](Self::flush), and of the leases.
+    ///
+    /// # Cancel safety
+    /// A cancelled call is at least as good as dropping the consumer.
     pub async fn leave(mut self) -> Result<()> {
         let flushed = self.flush().await;
         // The task has ended already if `next` has returned `None`.

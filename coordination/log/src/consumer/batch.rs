@@ -3,7 +3,7 @@
 use std::{fmt, marker::PhantomData, time::Duration};
 
 use leasehold_coordination::{EndReason, Token};
-use leasehold_core::{BoxFuture, Error, Result};
+use leasehold_core::{Error, Result};
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::claim::{Delivery, Stop};
@@ -13,7 +13,7 @@ use crate::StoredMessage;
 const MAX_STATE_BYTES: usize = 64 << 10;
 /// The limit of the cause of a failure.
 const MAX_CAUSE_BYTES: usize = 1024;
-/// The longest sleep before a lease is checked. A sleep does not count while a machine is suspended.
+/// The longest sleep before a lease is checked. A suspend counts only for the lease.
 const MAX_SLEEP: Duration = Duration::from_millis(250);
 
 /// Consecutive messages of one partition, returned by [`Consumer::next`](super::Consumer::next).
@@ -75,7 +75,7 @@ impl Batch<'_> {
         self.delivery.progress.attempts
     }
 
-    /// Returns the fencing token, which is greater than those of all former owners of the partition.
+    /// Returns the fencing token, which exceeds those of all former owners of the partition.
     ///
     /// A token is at least the time of its assignment. So it also grows after a resize, unless the
     /// clocks of the members differ by more than the time between two assignments.
@@ -106,15 +106,14 @@ impl Batch<'_> {
     ///
     /// # Cancel safety
     /// The future can be dropped and created again at any time.
-    pub fn ended(&self) -> impl Future<Output = EndReason> + Send + 'static + use<> {
-        let ended: BoxFuture<'static, _> = Box::pin(self.delivery.guard.ended());
-        ended
+    pub fn ended(&self) -> impl Future<Output = EndReason> + Send + 'static {
+        self.delivery.guard.ended()
     }
 
     /// Waits until the lease of the partition has ended, or at most `margin` of it remains.
     ///
-    /// A lease that is renewed in time has more than half of its time to live. So a margin of a
-    /// quarter leaves a job that time to stop, and only passes if renewals fail.
+    /// A lease that is renewed in time has more than half of its time to live. So with a margin of a
+    /// quarter, this completes only if renewals fail.
     ///
     /// # Cancel safety
     /// The future can be dropped and created again at any time.

@@ -94,7 +94,7 @@ impl Claim {
         Self { context, partition, state }
     }
 
-    /// Changes the state, and wakes all who wait for it.
+    /// Changes the state, and wakes the tasks that wait for it.
     pub(super) fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let mut result = None;
         self.state.send_modify(|state| result = Some(change(state)));
@@ -201,6 +201,11 @@ impl Claim {
 impl State {
     pub(super) fn is_saved(&self) -> bool {
         self.stored_revision == self.revision
+    }
+
+    /// Returns whether the claim has a worker or a batch.
+    pub(super) fn is_active(&self) -> bool {
+        self.end.is_none() || self.turn == Turn::Delivered
     }
 
     /// Moves the offset to `offset`, and forgets the messages before it.

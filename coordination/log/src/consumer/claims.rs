@@ -17,7 +17,7 @@ impl Claims {
         // A partition that was lost with commits stays, so that a flush reports it.
         claims.retain(|claim| {
             let state = claim.state.borrow();
-            state.end.is_none() || !state.is_saved()
+            state.is_active() || !state.is_saved()
         });
         claims.push_back(claim);
     }
@@ -25,9 +25,15 @@ impl Claims {
     /// Returns the batch of the next partition that has one.
     pub(super) fn take(&self) -> Offer {
         let mut claims = self.0.lock();
-        claims.retain(|claim| claim.state.borrow().end.is_none());
+        claims.retain(|claim| claim.state.borrow().is_active());
+        // A lost partition can return to this member while the job of its last batch still runs.
+        let lost = claims.iter().filter(|claim| claim.state.borrow().end.is_some());
+        let blocked: Vec<_> = lost.map(|claim| claim.partition.position(0)).collect();
         let mut delay = None::<Duration>;
         for index in 0..claims.len() {
+            if blocked.contains(&claims[index].partition.position(0)) {
+                continue;
+            }
             match claims[index].take() {
                 Offer::Nothing => {}
                 Offer::After(next) => delay = Some(delay.map_or(next, |delay| delay.min(next))),

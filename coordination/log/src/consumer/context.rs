@@ -45,7 +45,7 @@ impl Context {
         self.wakes_membership.notify_one();
     }
 
-    /// Passes an error to [`Consumer::next`](super::Consumer::next). It never hides a permanent one.
+    /// Passes an error to the caller of `next`. It never hides a permanent one.
     pub(super) fn report(&self, error: Error) {
         let mut last = self.error.lock();
         if last.as_ref().is_none_or(|(last, _)| is_transient(last)) {

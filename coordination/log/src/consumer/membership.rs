@@ -2,8 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::future;
 use leasehold_coordination::shards::{LeaseCoordinator, ShardCoordinator, ShardEvent};
-use leasehold_core::{Backoff, Error, ErrorKind, Result};
+use leasehold_core::{Backoff, ErrorKind, Result};
 use tokio::{sync::oneshot, task::JoinSet};
 
 use super::{Join, backlog::Backlog, claim::Stop, claims::Claims, context::Context, worker::Worker};
@@ -50,40 +51,34 @@ impl Membership {
 
     /// Works until the consumer ends or leaves. Returns `None` at once if `leave` is dropped.
     pub(super) async fn run(mut self, leave: oneshot::Receiver<()>) -> Option<Ending> {
-        let has_finished = tokio::select! {
+        tokio::select! {
             biased;
-            request = leave => request.ok().map(|()| false)?,
-            has_finished = Box::pin(self.serve()) => has_finished?,
-        };
-        self.release_all(Stop::Now).await?;
-        let left = match self.coordinator.leave().await {
-            // The member was replaced or removed, so it has nothing to leave.
-            Err(error) if error.kind() == ErrorKind::Fenced => Ok(()),
-            result => result,
-        };
-        Some(Ending { has_finished, left })
+            request = leave => request.ok()?,
+            ending = Box::pin(self.serve()) => return ending,
+        }
+        Some(Ending { has_finished: false, left: self.leave(Stop::Now).await? })
     }
 
-    /// Returns `true` if the group has finished, and `false` if another process has the name.
+    /// Works until the group has finished, or another process has the name of this member.
     ///
-    /// Returns `None` if a worker has panicked.
-    async fn serve(&mut self) -> Option<bool> {
+    /// Like the functions below, it returns `None` if a worker has panicked.
+    async fn serve(&mut self) -> Option<Ending> {
         loop {
             let change = self.serve_generation().await?;
-            self.release_all(Stop::AfterBatch).await?;
+            let left = self.leave(Stop::AfterBatch).await?;
             if change == Change::GroupFinished {
-                return Some(true);
+                return Some(Ending { has_finished: true, left });
             }
-            let next = loop {
+            if let Err(error) = left {
+                tracing::debug!(%error, "the record in the finished generation stays");
+            }
+            self.coordinator = loop {
                 match self.join_again(&change).await {
                     Ok(Some(next)) => break next,
-                    Ok(None) => return Some(false),
+                    Ok(None) => return Some(Ending { has_finished: false, left: Ok(()) }),
                     Err(error) => self.context.pause_after(error).await,
                 }
             };
-            if let Err(error) = std::mem::replace(&mut self.coordinator, next).leave().await {
-                tracing::debug!(%error, "the record in the finished generation stays");
-            }
         }
     }
 
@@ -122,13 +117,21 @@ impl Membership {
         join_generation(options, self.backlog.generation).await.map(Some)
     }
 
-    /// Waits until all workers have ended. Returns `None` if one has panicked.
-    async fn release_all(&mut self, stop: Stop) -> Option<()> {
-        self.claims.stop(stop);
-        while let Some(result) = self.workers.join_next().await {
-            result.ok()?;
-        }
-        Some(())
+    /// Leaves the generation, and waits until all workers have released their partitions.
+    async fn leave(&mut self, stop: Stop) -> Option<Result<()>> {
+        let released = async {
+            self.claims.stop(stop);
+            while let Some(result) = self.workers.join_next().await {
+                result.ok()?;
+            }
+            Some(())
+        };
+        // The coordinator stops at its first poll. It would acquire a released partition again.
+        let (left, released) = future::join(self.coordinator.leave(), released).await;
+        // A member that was replaced or removed has nothing to leave.
+        released.map(|()| {
+            left.or_else(|error| if error.kind() == ErrorKind::Fenced { Ok(()) } else { Err(error) })
+        })
     }
 }
 
@@ -142,13 +145,9 @@ async fn finish_generation(context: &Context, claims: &Claims, backlog: &mut Bac
             context.wakes_membership.notified().await;
             checks = 0;
         }
-        // The next owner of a lost partition repeats its commits.
-        let saved = claims.save().await.or_else(ignore_fenced);
-        let is_empty = match saved {
-            Ok(()) => backlog.check(options).await,
-            Err(error) => Err(error),
-        };
-        match is_empty {
+        // If this fails, the check finds that the group has not finished.
+        let _ = claims.save().await;
+        match backlog.check(options).await {
             Ok(true) => return Change::GroupFinished,
             Ok(false) if backlog.generation != generation => return Change::GenerationFinished,
             Ok(false) => context.sleep(pauses.delay(checks)).await,
@@ -156,10 +155,6 @@ async fn finish_generation(context: &Context, claims: &Claims, backlog: &mut Bac
         }
         checks = checks.saturating_add(1);
     }
-}
-
-fn ignore_fenced(error: Error) -> Result<()> {
-    if error.kind() == ErrorKind::Fenced { Ok(()) } else { Err(error) }
 }
 
 async fn join_generation(options: &Join, generation: Generation) -> Result<LeaseCoordinator> {

@@ -59,8 +59,10 @@ impl Log {
         let clock = &self.store.environment().clock;
         let deadline = clock.monotonic() + MAX_OBSERVATION;
         let mut silences = HashMap::new();
-        // Too many records would fail the list.
-        members.remove_dead().await?;
+        // The list fails if there are too many records.
+        if members.list().await.is_err() {
+            members.remove_dead().await?;
+        }
         loop {
             let view = members.list().await?;
             let Some(alive) = view.members.iter().find(|member| member.state != MemberState::Dead) else {

@@ -22,7 +22,6 @@ impl Log {
     /// Only some partitions may have moved. Call this again.
     pub async fn move_group(&self, group: &str, to: Start) -> Result<()> {
         check_name("group", group)?;
-        self.check_store().await?;
         let settings = self.settings().await?;
         let partitions = match to {
             Start::Position(position) => vec![self.partition_at(&settings, position)?],

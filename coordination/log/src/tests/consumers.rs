@@ -4,6 +4,7 @@ mod bucket;
 mod callers;
 mod jobs;
 mod members;
+mod simulation;
 mod starts;
 
 use std::{collections::BTreeMap, time::Duration};

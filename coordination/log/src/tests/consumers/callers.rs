@@ -8,7 +8,7 @@ use leasehold_testkit::callers::{Ticks, across_runtimes, catch_panic, outside_to
 
 use super::bucket::{Bucket, append_to_each, drain, join, next, status};
 use crate::{
-    Log,
+    Batch, Consumer, Join, Log, Start,
     tests::{log_with, numbers},
 };
 
@@ -64,6 +64,18 @@ async fn panic_of_a_job_is_a_failed_attempt() {
     assert_eq!(next(&mut consumer).await.attempt(), 2);
     drop(consumer);
     assert_eq!(drain(join(&log, "a")).await.unwrap(), ["job"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn handles_and_calls_can_move_to_other_threads() {
+    fn is_send(_: impl Send) {}
+    fn is_shared<T: Send + Sync + Unpin>() {}
+    let (_, log) = Bucket::with_log(1).await;
+    is_shared::<(Consumer, Batch<'_>, Join)>();
+    is_send((log.status(), log.delete_group("group"), log.move_group("group", Start::End)));
+    let mut consumer = join(&log, "a").await.unwrap();
+    is_send(consumer.flush());
+    tokio::spawn(consumer.leave()).await.unwrap().unwrap();
 }
 
 #[test]

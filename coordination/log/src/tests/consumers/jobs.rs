@@ -101,6 +101,22 @@ async fn cut_off_job_is_warned_before_its_partition_moves() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn regained_partition_waits_for_its_old_batch() {
+    let (bucket, log) = Bucket::with_log(1).await;
+    append_to_each(&log, "job").await;
+    let mut consumer = join(&log, "a").await.unwrap();
+    let old = next(&mut consumer).await;
+    bucket.cut_off(true);
+    old.ended().await;
+    bucket.cut_off(false);
+    seconds(5).await;
+    assert!(timeout(Duration::from_secs(120), consumer.next()).await.is_err());
+    let token = old.token();
+    drop(old);
+    assert!(next(&mut consumer).await.token() > token);
+}
+
+#[tokio::test(start_paused = true)]
 async fn flush_reports_the_commits_of_a_lost_partition() {
     let (bucket, log) = Bucket::with_log(1).await;
     append_to_each(&log, "job").await;

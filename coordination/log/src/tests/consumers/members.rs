@@ -72,6 +72,14 @@ async fn start_after_crashes(count: u32) {
     assert_eq!(member_keys(&log).await, 2);
 }
 
+#[tokio::test(start_paused = true)]
+async fn deleted_group_leaves_no_record_of_a_member() {
+    let (_, log) = Bucket::with_log(1).await;
+    drop(join(&log, "a").await.unwrap());
+    log.delete_group("group").await.unwrap();
+    assert_eq!(member_keys(&log).await, 0);
+}
+
 /// Starts workers whose jobs all fail.
 async fn start_workers(log: &Log, count: u32) -> JoinSet<()> {
     let mut workers = JoinSet::new();

@@ -1,14 +1,15 @@
 //! The start of a group, and what it owes afterwards.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, fs, time::Duration};
 
+use leasehold_coordination::TokioClock;
 use leasehold_core::{ErrorKind, Store};
 use leasehold_memory::Memory;
 
 use super::bucket::{Bucket, append_to_each, drain, join, next, seconds, status};
 use crate::{
     Log, Position, Start,
-    progress::{self, Progress, progress_key},
+    progress::{self, FencedProgress, Progress, progress_key},
     tests::{assert_fails, at, backup::save},
 };
 
@@ -127,6 +128,33 @@ async fn move_is_refused_for_a_member_or_a_wrong_position() {
     log.move_group("group", Start::First).await.unwrap();
     let group = status(&log).await;
     assert_eq!((group.lag, group.states), (1, vec![Some("7".to_owned())]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn sample_keeps_its_note_cause_and_start() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/samples/0.1.1/log-group.json");
+    let sample: BTreeMap<String, String> = serde_json::from_slice(&fs::read(path).unwrap()).unwrap();
+    let store = Store::new(Memory::new()).with_clock(TokioClock::new());
+    for (key, text) in sample {
+        store.put(key, Vec::from_iter(text.chars().map(|byte| byte as u8))).await.unwrap();
+    }
+    let (log, dead) = (Log::open(&store, "log").await.unwrap(), Log::open(&store, "dead").await.unwrap());
+    resize_and_remove(&log).await;
+    assert_eq!(status(&log).await.missed, 1);
+    // The leases are not in the sample, so its token could exceed that of a slow clock.
+    let key = progress_key(&log, 0, "group", 0);
+    let stored = FencedProgress::read(&store, &key).await.unwrap().unwrap();
+    store.delete(&key).await.unwrap();
+    stored.restore(&store, &key).await.unwrap();
+    drain(join(&log, "a").dead_letters(&dead, 1).skip_removed()).await.unwrap();
+    let mut reader = dead.read_all();
+    for (offset, attempts) in [(0, 2), (1, 1)] {
+        let note = reader.next().await.unwrap().unwrap().dead_letter.unwrap();
+        assert_eq!(
+            (note.position, note.attempts, note.cause.as_deref()),
+            (at(offset), attempts, Some("exit code 1"))
+        );
+    }
 }
 
 #[tokio::test(start_paused = true)]
