@@ -4,6 +4,7 @@ mod endpoints;
 mod exporter;
 pub(crate) mod lease;
 pub(crate) mod log;
+mod log_metrics;
 mod store_check;
 mod systemd;
 
@@ -20,6 +21,7 @@ use self::{
     endpoints::{Endpoints, Gauges, Phase},
     exporter::Exporter,
     log::LogFormat,
+    log_metrics::LogMetrics,
     store_check::StoreCheck,
 };
 use crate::{exit::CliError, output};
@@ -65,10 +67,19 @@ impl Admin {
     pub(crate) fn of_holder(arguments: &AdminArgs) -> Result<Self, CliError> {
         let mut admin = Self::new(Phase::Holder);
         admin.set_gauges(lease::record_gauges);
-        if let Some(address) = admin.listen(arguments)? {
-            output::print_note(&format!("serving /healthz, /readyz and /metrics on {address}"));
+        admin.listen_and_print(arguments).map(|()| admin)
+    }
+
+    /// Starts to report the logs of the store that `open` returns, if an address is given.
+    pub(crate) async fn of_logs(
+        arguments: &AdminArgs,
+        open: impl Future<Output = Result<Store, CliError>>,
+    ) -> Result<Option<Self>, CliError> {
+        if arguments.admin_listen.is_none() {
+            return Ok(None);
         }
-        Ok(admin)
+        let mut admin = Self::new(Phase::Observer(Arc::new(LogMetrics::new(open.await?))));
+        admin.listen_and_print(arguments).map(|()| Some(admin))
     }
 
     /// Calls `record` for each export, with a recorder that has no older values. Only the first
@@ -93,6 +104,13 @@ impl Admin {
 
     fn new(phase: Phase) -> Self {
         Self { phase: watch::Sender::new(phase), gauges: Arc::default(), tasks: JoinSet::new() }
+    }
+
+    fn listen_and_print(&mut self, arguments: &AdminArgs) -> Result<(), CliError> {
+        if let Some(address) = self.listen(arguments)? {
+            output::print_note(&format!("serving /healthz, /readyz and /metrics on {address}"));
+        }
+        Ok(())
     }
 
     /// Serves the endpoints. Returns their address, or `None` if none is given.

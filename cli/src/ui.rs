@@ -23,11 +23,20 @@ use self::{
     reader::{Sources, StatusReader},
     server::Server,
 };
-use crate::{duration, exit::CliError, output, signals::Signals, store};
+use crate::{
+    admin::{Admin, AdminArgs},
+    duration,
+    exit::CliError,
+    output,
+    signals::Signals,
+    store,
+};
 
 const HELP: &str = "\
 The page shows problems first, and then locks, leaders, nodes, shards, mirrors, tiers, partitions and \
 migrations. It shows no values, and writes nothing. The store is read only while the page is open.
+
+With --admin-listen, /metrics has the lag of the consumer groups of all logs.
 
 Examples:
   leasehold ui --store ./data
@@ -59,6 +68,8 @@ pub(crate) struct UiArgs {
     /// Warn if the last snapshot, `mirror run` or `tier run` is older than this
     #[arg(long, value_name = "DURATION", default_value = "2d", value_parser = duration::parse)]
     max_age: Duration,
+    #[command(flatten)]
+    admin: AdminArgs,
     /// Print the address of the page as one line of JSON
     #[arg(long)]
     json: bool,
@@ -81,6 +92,8 @@ pub(crate) async fn run(arguments: UiArgs, url: String) -> Result<u8, CliError> 
     let address = listener.local_addr().map_err(cannot_listen)?;
     let token = std::env::var("LEASEHOLD_UI_TOKEN").ok().filter(|token| !token.is_empty());
     let access = Access::new(address.ip(), token, arguments.allow_host)?;
+    let admin = Admin::of_logs(&arguments.admin, reader::open_store(&sources.stack));
+    let _admin = signals.run_until_terminated(Box::pin(admin)).await?;
     let reader = signals.run_until_terminated(Box::pin(StatusReader::start(sources))).await?;
     let url = format!("http://{address}/");
     // A closed stdout does not stop the server.

@@ -14,7 +14,7 @@ use hyper::{
 use leasehold::Bytes;
 use tokio::{net::TcpListener, sync::watch};
 
-use super::{exporter::Exporter, lease, store_check::StoreCheck};
+use super::{exporter::Exporter, lease, log_metrics::LogMetrics, store_check::StoreCheck};
 use crate::http_server;
 
 /// The time limit for a connection. It is the default time limit of Prometheus.
@@ -31,6 +31,8 @@ pub(super) enum Phase {
     Stopping,
     /// The command is no server. It is ready while it holds its lock or leadership.
     Holder,
+    /// The command only reports the logs of a store. It is ready while it can read all of them.
+    Observer(Arc<LogMetrics>),
 }
 
 pub(super) struct Endpoints {
@@ -62,7 +64,12 @@ impl Endpoints {
                 Err(reason) => response(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
             },
             "/metrics" => {
-                let text = self.exporter.render(|| self.gauges.get().into_iter().for_each(|record| record()));
+                let phase = self.phase.borrow().clone();
+                let logs = if let Phase::Observer(logs) = phase { Some(logs.read().await) } else { None };
+                let text = self.exporter.render(|| {
+                    self.gauges.get().into_iter().for_each(|record| record());
+                    logs.iter().for_each(|logs| logs.record_gauges());
+                });
                 let mut metrics = response(StatusCode::OK, text);
                 let format = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
                 metrics.headers_mut().insert(header::CONTENT_TYPE, format);
@@ -84,6 +91,8 @@ impl Endpoints {
             Phase::Stopping => Err("the server is stopping"),
             Phase::Holder if lease::remaining().is_zero() => Err("the lock or leadership is not held"),
             Phase::Holder => Ok(()),
+            Phase::Observer(logs) if logs.read().await.is_complete => Ok(()),
+            Phase::Observer(_) => Err("a log cannot be read; the status page shows the reason"),
         }
     }
 }

@@ -36,6 +36,12 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("leasehold_group_member_lag_seconds", "The age of the oldest of these entries"),
     ("leasehold_lease_held", "1 while the lock or leadership is held"),
     ("leasehold_lease_remaining_seconds", "Its validity without another renewal"),
+    ("leasehold_logs_readable", "1 if all logs were read within 8 s"),
+    ("leasehold_log_messages", "The messages that the log has"),
+    ("leasehold_log_lag_messages", "The messages that are not committed"),
+    ("leasehold_log_lag_seconds", "The age of the oldest of these messages"),
+    ("leasehold_log_missed_messages", "The messages removed before a commit"),
+    ("leasehold_log_partition_owner", "Always 1"),
 ];
 
 /// The upper bounds of the buckets of all histograms, in seconds.

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use futures_util::{FutureExt, future::join_all};
-use leasehold::{Clock, Middleware, OpenStack, Stack, SystemClock, coordination::membership::Members};
+use leasehold::{Clock, Middleware, OpenStack, Stack, Store, SystemClock, coordination::membership::Members};
 use tokio::{sync::OnceCell, time};
 
 use super::{
@@ -135,10 +135,7 @@ impl StatusReader {
             reads.push(section("Group", super::parts::group::read(client)).boxed_local());
         }
         if let Some(stack) = &self.sources.snapshots {
-            let read = async {
-                let repository = open(stack, Survey::of(stack).await.open_may_write).await?.store;
-                snapshots::read(repository, self.sources.max_age).await
-            };
+            let read = async { snapshots::read(open_store(stack).await?, self.sources.max_age).await };
             reads.push(section("Snapshots", read).boxed_local());
         }
         join_all(reads).await
@@ -160,6 +157,11 @@ fn section(
     read: impl Future<Output = Result<Section, CliError>>,
 ) -> impl Future<Output = Section> {
     in_time(read).map(move |result| result.unwrap_or_else(|error| Section::failed(title, error)))
+}
+
+/// Returns the store of `stack`, which refuses writes.
+pub(super) async fn open_store(stack: &Stack) -> Result<Store, CliError> {
+    Ok(open(stack, Survey::of(stack).await.open_may_write).await?.store)
 }
 
 /// Opens `stack` with a store that refuses writes.

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::{
     site::{Site, exchange, tls, token},
-    support::{Running, run, wait_for},
+    support::{Running, TestStore, children, run, wait_for},
 };
 
 const OPTIONS: &str = " --admin-listen 127.0.0.1:0 --log-format json";
@@ -250,6 +250,25 @@ fn families(text: &str) -> Vec<[String; 3]> {
     text.lines().filter_map(family).collect()
 }
 
+/// Returns the metrics of a log whose first message has a job that does not end.
+fn metrics_of_a_running_job() -> String {
+    let store = TestStore::new();
+    store.run_with_stdin(["log", "append", "jobs"], b"a\nb\n").expect(0);
+    let worker = "log consume jobs --group g --node w -- sleep 600";
+    let worker = Running::start(store.command(worker.split(' ')));
+    let ui = Running::start(store.command("ui --listen 127.0.0.1:0 --admin-listen 127.0.0.1:0".split(' ')));
+    wait_for("the job runs", || (!children(worker.id()).is_empty()).then_some(()));
+    let text = Admin::of(&ui).wait_for_metrics(&[
+        "leasehold_logs_readable 1",
+        "leasehold_log_lag_messages{log=\"jobs\",group=\"g\"} 2",
+        "leasehold_log_partition_owner{log=\"jobs\",group=\"g\",partition=\"0/0\",node=\"w\"} 1",
+    ]);
+    assert!(!text.contains("leasehold_log_lag_seconds{log=\"jobs\",group=\"g\"} 0\n"), "{text}");
+    worker.signal("TERM");
+    worker.wait();
+    text
+}
+
 #[test]
 fn metrics_and_rules_of_the_document_are_real() {
     let site = Site::new();
@@ -283,6 +302,7 @@ fn metrics_and_rules_of_the_document_are_real() {
     let (holder, admin) = hold(&site, "lock job");
     exports.push(admin.wait_for_metrics(&["leasehold_lease_held 1"]));
     holder.close().expect(0);
+    exports.push(metrics_of_a_running_job());
 
     let document = fs::read_to_string(DOCUMENT).unwrap();
     let is_row = |line: &&str| {
