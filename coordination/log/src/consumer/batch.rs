@@ -112,8 +112,8 @@ impl Batch<'_> {
 
     /// Waits until the lease of the partition has ended, or at most `margin` of it remains.
     ///
-    /// A lease that is renewed in time has more than half of its time to live. So with a margin of a
-    /// quarter, this completes only if renewals fail.
+    /// A lease that is renewed in time has more than half of its time to live. So with a margin of
+    /// a quarter, this completes only if renewals fail.
     ///
     /// # Cancel safety
     /// The future can be dropped and created again at any time.
