@@ -31,9 +31,7 @@ impl Marker {
         if let Some(exists) = *self.exists.lock() {
             return Ok(exists);
         }
-        // A store that `leasehold::open` returns refuses the layer's keys until this request. A
-        // store that has the layer refuses the request.
-        let (_, exists) = try_join(store.head(&keys::announcement()), exists(store)).await?;
+        let ((), exists) = try_join(announce(store), exists(store)).await?;
         if exists && is_hidden_from_lists(store).await {
             return Err(second_layer());
         }
@@ -69,6 +67,20 @@ pub(crate) fn second_layer() -> Error {
     Error::invalid_input(
         "the store has the layer Atomic already, below this one or on its server; remove the upper one",
     )
+}
+
+/// Sends the request after which a store of `leasehold::open` accepts the keys of the layer.
+///
+/// A store that has the layer refuses it.
+async fn announce(store: &dyn StorageAdapter) -> Result<()> {
+    let key = keys::announcement();
+    match store.head(&key).await {
+        // Over HTTP, only the response to a get has the reason.
+        Err(error) if !error.is_retryable() => {
+            Err(store.get(&key, GetOptions::default()).await.err().unwrap_or(error))
+        }
+        result => result.map(drop),
+    }
 }
 
 /// Returns `true` for the layer on a server of preview 3, which accepts the announcement.

@@ -2,7 +2,7 @@
 
 use futures_util::{FutureExt, StreamExt};
 use leasehold_atomic::Atomic;
-use leasehold_core::{Attributes, Capability, ErrorKind, Key, Middleware, Store, WatchScope};
+use leasehold_core::*;
 use leasehold_memory::Memory;
 
 use crate::network::put_all;
@@ -10,6 +10,16 @@ use crate::network::put_all;
 struct Forward;
 
 impl Middleware for Forward {}
+
+/// Loses the reason why a `head` has failed, as HTTP does.
+struct Http;
+
+#[async_trait]
+impl Middleware for Http {
+    async fn head(&self, inner: &dyn StorageAdapter, key: &Key) -> Result<Option<Metadata>> {
+        inner.head(key).await.map_err(|error| Error::new(error.kind(), "status 400"))
+    }
+}
 
 #[tokio::test]
 async fn layer_above_itself_is_refused_before_any_write() {
@@ -20,8 +30,7 @@ async fn layer_above_itself_is_refused_before_any_write() {
             store.put("a", "1").await.unwrap();
         }
         let stored = Store::new(memory.clone()).list("").await.unwrap().len();
-        for below in [store.clone(), store.clone().layer(Forward.into_layer()), store.namespace("n").unwrap()]
-        {
+        for below in [store.clone(), store.clone().layer(Http.into_layer()), store.namespace("n").unwrap()] {
             let upper = below.layer(Atomic::new());
             let results = [
                 upper.get("a").await.map(drop),
