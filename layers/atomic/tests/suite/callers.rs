@@ -148,7 +148,7 @@ async fn transaction_with_a_deadline_is_applied_at_most_once() {
 #[tokio::test(start_paused = true)]
 async fn flush_that_is_dropped_keeps_its_progress() {
     with_ticks(0, async |ticks, store, _| {
-        while append(store, "1").await.is_err() {}
+        Ticks { period: 10 * SECOND, ..ticks }.until_ok(LIMIT, async || append(store, "1").await).await;
         ticks.until_ok(4 * SECOND, async || store.flush().await).await;
     })
     .await;
