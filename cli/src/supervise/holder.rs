@@ -8,7 +8,7 @@ use tokio::time;
 use super::{
     HeldResource, POLL_INTERVAL, SuperviseArgs,
     command::{RunningCommand, exit_code},
-    supervisor::{Ended, Reason, Resource, interrupts, supervise},
+    supervisor::{Ended, Margins, Reason, Resource, interrupts, supervise},
 };
 use crate::{
     admin,
@@ -35,7 +35,7 @@ pub(crate) async fn run(
     let start =
         || RunningCommand::start(&options.command, resource.variables(), options.contain, Stdio::inherit());
     let Ended { status, reason, is_interrupted, has_ended } =
-        match supervise(&resource, options.ttl, None, start, &mut signals).await {
+        match supervise(&resource, Margins::new(options.ttl), None, start, &mut signals).await {
             Ok(ended) => ended,
             Err(error) => {
                 release(resource).await;

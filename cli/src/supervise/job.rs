@@ -46,7 +46,7 @@ impl Job<'_> {
     ///
     /// If its supervisor is killed, this kills all descendants of this process, also other jobs.
     pub(crate) async fn run(self, mut signals: watch::Receiver<Option<Signal>>) -> Outcome {
-        let margins = Margins::new(self.ttl);
+        let margins = Margins::of_job(self.ttl);
         if (self.remaining)() <= margins.term {
             // The message is delivered again until a renewal succeeds or the partition expires.
             time::sleep(margins.interval).await;

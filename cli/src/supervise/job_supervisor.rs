@@ -29,7 +29,7 @@ use tokio::{
 use super::{
     command::{RunningCommand, exit_code},
     launcher::NOT_STARTED,
-    supervisor::{Ended, Reason, Resource, supervise},
+    supervisor::{Ended, Margins, Reason, Resource, supervise},
 };
 use crate::{
     exit::{CliError, EXIT_LOST},
@@ -124,7 +124,7 @@ impl JobArgs {
         let Ended { status, reason, has_ended, .. } = tokio::select! {
             biased;
             never = follow => never,
-            ended = supervise(&partition, ttl, timeout, start, &mut signals) => ended?,
+            ended = supervise(&partition, Margins::of_job(ttl), timeout, start, &mut signals) => ended?,
         };
         match (reason, status.filter(|_| has_ended)) {
             (_, None) => Err(CliError::new(

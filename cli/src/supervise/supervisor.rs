@@ -51,6 +51,14 @@ impl Margins {
             interval: (ttl / 20).clamp(Duration::from_millis(5), Duration::from_millis(250)),
         }
     }
+
+    /// Returns the margins of a job of a log, which leave more time between KILL and the timer.
+    ///
+    /// Its partition also expires if the worker is stopped. That worker cannot end the processes
+    /// that remain after the timer.
+    pub(super) fn of_job(ttl: Duration) -> Self {
+        Self { kill: ttl / 6, ..Self::new(ttl) }
+    }
 }
 
 /// A running command with everything that has to end with it.
@@ -88,7 +96,7 @@ pub(super) struct Ended {
 /// `resource` expires, or after `timeout`.
 pub(super) async fn supervise(
     resource: &dyn Resource,
-    ttl: Duration,
+    margins: Margins,
     timeout: Option<Duration>,
     start: impl FnOnce() -> Result<RunningCommand, CliError>,
     signals: &mut Signals,
@@ -97,7 +105,7 @@ pub(super) async fn supervise(
     // `killall -9 leasehold` then kills only the watchdog, and this process ends the command.
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::set_name(c"lh-supervisor");
-    let (margins, mut timer) = (Margins::new(ttl), KillTimer::new()?);
+    let mut timer = KillTimer::new()?;
     timer.set(resource.remaining().saturating_sub(margins.timer));
     let mut supervisor =
         Supervisor { resource, command: start()?, timer, margins, is_stopped: false, is_interrupted: false };

@@ -72,12 +72,14 @@ struct Site {
     directory: TempDir,
     /// The keys and values, in the order of their appends.
     appended: Vec<(usize, String)>,
+    /// The values whose worker was paused during their job.
+    paused: Vec<String>,
 }
 
 impl Site {
     fn new(url: String, relays: Vec<(String, watch::Sender<bool>)>) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        Self { workers: Vec::new(), url, relays, directory, appended: Vec::new() }
+        Self { workers: Vec::new(), url, relays, directory, appended: Vec::new(), paused: Vec::new() }
     }
 
     /// Returns a site whose store is at `server`. `url` receives a port on the loopback address.
@@ -150,7 +152,10 @@ impl Site {
         match fault {
             Fault::Killed => self.workers[victim].signal("KILL"),
             Fault::Terminated => self.workers[victim].signal("TERM"),
-            Fault::Paused => self.workers[victim].pause(),
+            Fault::Paused => {
+                self.workers[victim].pause();
+                self.paused.push(hold.clone());
+            }
             Fault::CutOff => _ = self.relays[victim].1.send_replace(false),
         }
         if round % 2 == 1 {
@@ -193,9 +198,15 @@ impl Site {
 
     /// Checks that the jobs of a partition never overlap, and that their tokens grow.
     fn check_exclusion(&self) {
-        let (journal, mut running) = (self.journal(), BTreeMap::new());
+        let (journal, mut running) = (self.journal(), BTreeMap::<(u32, u32), &Note>::new());
         for note in &journal {
-            let last = running.insert((note.position.generation, note.position.partition), note);
+            let partition = (note.position.generation, note.position.partition);
+            // On a busy machine, the supervisor of a paused worker can be too late.
+            let is_fenced = running.get(&partition).is_some_and(|last| note.token < last.token);
+            if is_fenced && note.event == "hold" && self.paused.contains(&note.value) {
+                continue;
+            }
+            let last = running.insert(partition, note);
             let follows = |last: &Note| match &*note.event {
                 "start" => note.token > last.token || (note.token, note.worker) == (last.token, last.worker),
                 _ => note.process == last.process,

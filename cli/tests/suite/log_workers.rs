@@ -51,6 +51,18 @@ fn killed_supervisor_ends_the_job_and_uses_an_attempt() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn job_of_a_paused_worker_is_ended() {
+    let store = TestStore::new();
+    append(&store, "a\n");
+    let line = "log consume jobs --group g --ttl 2s -- sh -c";
+    let worker = Running::start(store.command(line.split(' ').chain(["echo $$; exec sleep 600"])));
+    let job = worker.next_line().parse().unwrap();
+    worker.pause();
+    wait_for("the job has ended", || (!is_running(job)).then_some(()));
+}
+
+#[test]
 fn stop_by_a_signal_uses_no_attempt() {
     let store = TestStore::new();
     append(&store, "a\n");
