@@ -60,7 +60,9 @@ pub(super) async fn run(
                 let delay = if worker.is_stopping.replace(true) { Duration::ZERO } else { options.grace_period };
                 grace_period.set(time::sleep(delay).map(move |()| signal).fuse());
             }
-            signal = &mut grace_period => _ = worker.forwarded.send_replace(Some(signal)),
+            signal = &mut grace_period => {
+                worker.forwarded.send_replace(Some(signal));
+            }
             Some(result) = jobs.next() => match result {
                 Ok(is_committed) => commits += u64::from(is_committed),
                 Err(error) => end = end.filter(Result::is_err).or(Some(Err(error))),
@@ -97,7 +99,8 @@ impl Worker<'_> {
         signals: watch::Receiver<Option<Signal>>,
     ) -> Result<bool, CliError> {
         let (position, program) = (batch.messages()[0].position, &self.options.command[0]);
-        let cause = match self.run_job(&batch, signals).await {
+        let outcome = self.run_job(&batch, signals).await;
+        let cause = match outcome {
             Outcome::Exited(0) => return commit(batch).await,
             Outcome::Exited(status) if !self.is_stopping.get() => {
                 command::describe(ExitStatus::from_raw(status))

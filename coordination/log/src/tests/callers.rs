@@ -82,7 +82,7 @@ async fn writer_of_an_idle_or_ended_runtime_fails() {
         let _context = other.enter();
         log.writer()
     };
-    other.shutdown_background();
+    tokio::task::spawn_blocking(move || drop(other)).await.unwrap();
     let idle = idle.unwrap().unwrap_err();
     assert!(closed.is_ok() && idle.is_indeterminate() && idle.message().contains("no task"), "{idle:?}");
     assert_fails(writer.append(Message::new("0")).await, Unexpected, "ended with its runtime");
