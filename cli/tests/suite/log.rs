@@ -137,7 +137,7 @@ fn mistyped_command_or_closed_pipe_uses_no_attempt() {
     let (reader, writer) = UnixStream::pair().unwrap();
     reader.shutdown(Shutdown::Both).unwrap();
     let mut command = store.command(format!("log {consume} -- cat").split(' '));
-    assert!(command.stdout(OwnedFd::from(writer)).status().unwrap().success());
+    run(command.stdout(OwnedFd::from(writer))).expect_error(4, "stdout was closed");
     assert_eq!(log(&store, &format!("{consume} -- cat")).expect(0).stdout, "ab");
 }
 

@@ -34,6 +34,7 @@ impl DeadLetter {
         let note = serde_json::to_vec(&self).expect("a note has only numbers and texts");
         let mut letter = Message { note: note.into(), ..message };
         if encoded_size(std::slice::from_ref(&letter)) > max_body_bytes(log.store()) {
+            tracing::warn!(note = ?self, "the message is too large for a dead letter with its origin and cause");
             letter.note.clear();
         }
         // A shared writer could put a further message behind the note.

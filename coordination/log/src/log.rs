@@ -178,7 +178,9 @@ impl Log {
             _ if *settings.id != *self.id => "was deleted and created again; open it again",
             State::Open | State::Resizing(_) => return Ok(settings),
             State::Restoring => "is not completely restored; wait for the restore, or run it again",
-            State::Deleting => "is not completely deleted; wait for the deletion, or run it again",
+            State::Deleting => {
+                "is being deleted; if this error remains, the deletion was interrupted and must be repeated"
+            }
             State::Deleted => "was deleted; create it again, or restore it from a snapshot",
         };
         Err(Error::invalid_input(format!("log {:?} {problem}", self.name())))

@@ -20,7 +20,7 @@ use tokio::{sync::watch, time};
 use super::ConsumeArgs;
 use crate::{
     data::command,
-    exit::{CliError, EXIT_LOST},
+    exit::{CliError, EXIT_FAILED, EXIT_LOST},
     output,
     signals::Signals,
     supervise::{Job, Outcome},
@@ -67,8 +67,11 @@ pub(super) async fn run(
                 Ok(is_committed) => commits += u64::from(is_committed),
                 Err(error) => end = end.filter(Result::is_err).or(Some(Err(error))),
             },
-            // Each command that prints would fail.
-            () = output::stdout_closed(), if wants_job => end = Some(Ok(())),
+            // Each command that prints would fail. With exit code 0, the group would seem finished.
+            () = output::stdout_closed(), if wants_job => {
+                let message = "stdout was closed, so no further job was started; start the worker again";
+                end = Some(Err(CliError::new(EXIT_FAILED, message)));
+            }
             batch = next_batch(consumer), if wants_job => match batch {
                 Ok(Some(batch)) => jobs.push(worker.process(batch, worker.forwarded.subscribe())),
                 result => end = Some(result.map(drop)),

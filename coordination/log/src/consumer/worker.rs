@@ -172,7 +172,7 @@ impl Worker {
         );
         if !options.skips_removed {
             return Err(Error::invalid_input(format!(
-                "{fact}; to continue without them, skip removed messages"
+                "{fact}; to continue without them, use --skip-removed or Join::skip_removed"
             )));
         }
         tracing::warn!("{fact}");
