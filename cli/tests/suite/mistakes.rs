@@ -26,6 +26,8 @@ use world::{Server, World};
 const THREADS: usize = 6;
 /// Light effort runs one of this many cells. It shares no factor with the number of mistakes.
 const LIGHT_STEP: usize = 7;
+/// The same on buckets, where each command takes longer.
+const LIGHT_STEP_ON_BUCKETS: usize = 17;
 
 #[test]
 fn mistakes_with_directories_lose_no_value() {
@@ -39,7 +41,7 @@ fn mistakes_with_buckets_lose_no_value() {
 }
 
 fn check_all(server: Option<&Server>) {
-    let (cells, failures) = (Mutex::new(cells()), Mutex::new(Vec::new()));
+    let (cells, failures) = (Mutex::new(cells(server.is_some())), Mutex::new(Vec::new()));
     let next = || cells.lock().unwrap().pop();
     thread::scope(|scope| {
         for _ in 0..THREADS {
@@ -60,8 +62,8 @@ fn check_all(server: Option<&Server>) {
     assert!(failures.is_empty(), "{} cells failed:\n{}", failures.len(), failures.join("\n"));
 }
 
-/// Returns the cells to run. Each scenario also runs without a mistake.
-fn cells() -> Vec<Cell> {
+/// Returns the cells to run. On directories, each scenario always runs without a mistake, too.
+fn cells(on_buckets: bool) -> Vec<Cell> {
     let mut cells = Vec::new();
     for scenario in SCENARIOS {
         cells.push(Cell { scenario, member: scenario.members[0], mistake: Mistake::None });
@@ -76,6 +78,7 @@ fn cells() -> Vec<Cell> {
     let is_light = env::var("LEASEHOLD_EFFORT").is_ok_and(|effort| effort == "light");
     let is_chosen = |(index, cell): &(usize, Cell)| match env::var("MISTAKES_CELL") {
         Ok(text) => cell.name().contains(&text),
+        Err(_) if is_light && on_buckets => index % LIGHT_STEP_ON_BUCKETS == 0,
         Err(_) => !is_light || index % LIGHT_STEP == 0 || cell.mistake == Mistake::None,
     };
     cells.into_iter().enumerate().filter(is_chosen).map(|(_, cell)| cell).collect()
