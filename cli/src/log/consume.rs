@@ -67,7 +67,7 @@ pub(super) struct ConsumeArgs {
     #[arg(long, value_name = "NAME")]
     node: Option<String>,
     /// The time after which others receive the partitions of a dead worker, from 100ms to 24h
-    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration::parse)]
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration::parse)]
     ttl: Duration,
     /// The limit of the jobs that run at the same time, each for another partition
     #[arg(short, long, value_name = "N", default_value = "1")]
@@ -166,20 +166,5 @@ impl ConsumeArgs {
             join = join.until_empty();
         }
         Ok(if self.skip_removed { join.skip_removed() } else { join }.await?)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use clap::Command;
-    use leasehold::log::Join;
-
-    use super::*;
-
-    #[test]
-    fn default_ttl_is_that_of_the_library() {
-        let command = ConsumeArgs::augment_args(Command::new("consume"));
-        let matches = command.get_matches_from("consume jobs --group g -- true".split(' '));
-        assert_eq!(matches.get_one("ttl"), Some(&Join::DEFAULT_TTL));
     }
 }

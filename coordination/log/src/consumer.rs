@@ -120,7 +120,7 @@ impl Consumer {
     /// They do so at once if the store reports changes, and otherwise within half a time to live.
     ///
     /// It does not wait for [owned batches](Batch::into_owned). Each keeps its partition until it
-    /// is dropped, and can no longer be committed.
+    /// is dropped, and can no longer be committed. It uses no attempt.
     ///
     /// If a consumer is only dropped, others can wait for the time to live, and the messages of its
     /// last commits are delivered again.

@@ -83,6 +83,8 @@ impl Writer {
     /// Closes the writer and all its clones. Their later appends fail, and append nothing.
     ///
     /// Waits until all earlier appends, also cancelled ones, and a running compaction have ended.
+    /// If the runtime that created the writer runs no task for 10 s, it stops the writer instead.
+    /// An append that was already passed to its partition can then still be stored.
     pub async fn close(self) {
         self.task.close().await;
     }

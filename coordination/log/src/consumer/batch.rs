@@ -191,7 +191,8 @@ impl Batch<'_> {
     /// [`Consumer::leave`](super::Consumer::leave).
     pub fn give_back(mut self) {
         self.delivery.has_failed = false;
-        self.delivery.claim.update_attempts(|progress| progress.attempts -= 1);
+        let earlier_attempts = self.attempt() - 1;
+        self.delivery.claim.update_attempts(|progress| progress.attempts = earlier_attempts);
     }
 
     async fn finish(mut self, new_state: Option<String>) -> Result<()> {

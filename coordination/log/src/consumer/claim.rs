@@ -176,6 +176,11 @@ impl Claim {
 
     pub(super) fn stop(&self, stop: Stop) {
         self.update(|state| {
+            // The job cannot report its end any more, and a shutdown is no failure.
+            if stop == Stop::Now && state.stop != stop && state.turn == Turn::Delivered {
+                state.progress.attempts = state.progress.attempts.saturating_sub(1);
+                state.revision += u64::from(self.context.options.dead_letters.is_some());
+            }
             state.stop = state.stop.max(stop);
             state.withdraw_attempt();
         });

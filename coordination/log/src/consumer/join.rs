@@ -18,7 +18,7 @@ impl Log {
             log: self.clone(),
             group: group.to_owned(),
             node,
-            ttl: Ttl::new(Join::DEFAULT_TTL).unwrap_or_default(),
+            ttl: Ttl::default(),
             start: Start::First,
             max_batch: 100,
             retry_delay: Duration::from_secs(1),
@@ -58,9 +58,6 @@ pub struct Join {
 }
 
 impl Join {
-    /// The default of [`ttl`](Self::ttl): 30 s.
-    pub const DEFAULT_TTL: Duration = Duration::from_secs(30);
-
     /// Sets where a new group starts. The default is [`Start::First`].
     ///
     /// It has no effect if the group exists. Use [`Log::move_group`] for that.
@@ -69,9 +66,9 @@ impl Join {
         self
     }
 
-    /// Sets how long the partitions of a dead member stay assigned to it. The default is 30 s.
+    /// Sets how long the partitions of a dead member stay assigned to it. The default is 10 s.
     ///
-    /// Most requests of an idle member are renewals, so half the time costs nearly twice as much.
+    /// Most requests of an idle member are renewals, so twice the time nearly halves their cost.
     pub fn ttl(mut self, ttl: Ttl) -> Self {
         self.ttl = ttl;
         self

@@ -70,6 +70,31 @@ async fn close_of_a_clone_waits_for_appends_and_rejects_later_ones() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn close_on_an_idle_runtime_drops_the_queued_appends() {
+    let log = log_with(&store(), 0).await;
+    let other = runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+    let writer = {
+        let _context = other.enter();
+        log.writer()
+    };
+    assert!(writer.append(Message::new("0")).into_future().now_or_never().is_none());
+    writer.clone().close().await;
+    let resume = move || other.block_on(async { tokio::time::sleep(Duration::from_secs(60)).await });
+    tokio::task::spawn_blocking(resume).await.unwrap();
+    assert!(numbers(log.read_all()).await.unwrap().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn append_at_a_position_is_not_repeated_after_a_resize() {
+    let log = log_with(&store(), 0).await;
+    let append = async || log.writer().append(Message::new("0")).at_position(at(0)).await;
+    assert_eq!(append().await.unwrap(), at(0));
+    log.resize(2).await.unwrap();
+    assert!(append().await.unwrap_err().is_conflict());
+    assert_eq!(numbers(log.read_all()).await.unwrap(), [0]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn writer_of_an_idle_or_ended_runtime_fails() {
     let (log, other) = (log_with(&store(), 0).await, runtime::Builder::new_current_thread().build().unwrap());
     let writer = {

@@ -27,7 +27,8 @@ use crate::{
 ///   keys belong to different partitions. Also if they exceed 960 KiB or the limit of the store;
 ///   each message counts with 17 more bytes. Also for a shared writer of an exclusive log, and for
 ///   a closed writer.
-/// - [`Conflict`](leasehold_core::ErrorKind::Conflict) if [`at`](Self::at) names another offset.
+/// - [`Conflict`](leasehold_core::ErrorKind::Conflict) if [`at`](Self::at) or
+///   [`at_position`](Self::at_position) names another place.
 /// - [`Fenced`](leasehold_core::ErrorKind::Fenced) if an exclusive writer is no longer the owner.
 /// - [`Unexpected`](leasehold_core::ErrorKind::Unexpected) if a layer or the adapter has panicked.
 /// - The store's error if it is permanent or lasts for 30 s. An exclusive writer then rejects all
@@ -42,19 +43,29 @@ pub struct Append<'a> {
     messages: Vec<Message>,
     partition: Option<u32>,
     at: Option<u64>,
+    generation: Option<u32>,
 }
 
 impl<'a> Append<'a> {
     pub(super) fn new(writer: &'a Writer, messages: Vec<Message>) -> Self {
-        Self { writer, messages, partition: None, at: None }
+        Self { writer, messages, partition: None, at: None, generation: None }
     }
 
     /// Appends only if the first message gets this offset in the current generation.
     ///
-    /// With this, a call can be repeated after an unknown outcome or a restart.
+    /// Offsets start again after a resize. To repeat a call, use [`at_position`](Self::at_position).
     pub fn at(mut self, offset: u64) -> Self {
         self.at = Some(offset);
         self
+    }
+
+    /// Appends only if the first message gets this position, whichever keys the messages have.
+    ///
+    /// With this, a call can be repeated after an unknown outcome or a restart. After a conflict,
+    /// read the position to find out whether the earlier call has stored its messages there.
+    pub fn at_position(mut self, position: Position) -> Self {
+        self.generation = Some(position.generation);
+        self.partition(position.partition).at(position.offset)
     }
 
     /// Appends to this partition, whichever keys the messages have.
@@ -64,7 +75,7 @@ impl<'a> Append<'a> {
     }
 
     async fn run(self) -> Result<Position> {
-        let Self { writer, messages, partition, at } = self;
+        let Self { writer, messages, partition, at, generation } = self;
         let store = writer.log.store();
         let (size, limit) = (encoded_size(&messages), max_body_bytes(store));
         if messages.is_empty() {
@@ -83,6 +94,7 @@ impl<'a> Append<'a> {
             hashes: messages.into_iter().filter_map(|message| message.key).map(|key| hash(&key)).collect(),
             partition,
             at,
+            generation,
             linger: writer.linger,
             sequence: 0,
             reply,

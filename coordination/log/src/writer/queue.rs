@@ -82,6 +82,9 @@ impl Queue {
     }
 
     fn push(&mut self, request: Request) {
+        if let Err(error) = request.check_generation(self.partition.position(0).generation) {
+            return request.reject(&error);
+        }
         let is_other = |number: &u32| *number != self.partition.position(0).partition;
         match request.partition.filter(is_other) {
             Some(number) => request.reject(&Error::invalid_input(format!(

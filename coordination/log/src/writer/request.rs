@@ -20,6 +20,8 @@ pub(super) struct Request {
     pub(super) partition: Option<u32>,
     /// The offset that the first message must get.
     pub(super) at: Option<u64>,
+    /// The generation to which that offset belongs.
+    pub(super) generation: Option<u32>,
     pub(super) linger: Duration,
     /// The place in the order of the writer's calls.
     pub(super) sequence: u64,
@@ -40,6 +42,16 @@ impl Request {
             true => Error::new(error.kind(), format!("nothing was appended: {}", error.message())),
             false => error.clone(),
         }));
+    }
+
+    /// Checks that the request may be appended to the generation `current`.
+    pub(super) fn check_generation(&self, current: u32) -> Result<()> {
+        match self.generation {
+            Some(expected) if expected != current => Err(Error::conflict(format!(
+                "the generation of the log is {current}, not {expected}; read the log and decide again"
+            ))),
+            _ => Ok(()),
+        }
     }
 
     /// Returns the partition among `count`. `any` is for a request that can use each of them.

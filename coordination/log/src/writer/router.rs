@@ -74,7 +74,8 @@ impl Router {
                     },
                 },
             };
-            let number = match request.partition(generation.partitions, request.sequence) {
+            let select = |()| request.partition(generation.partitions, request.sequence);
+            let number = match request.check_generation(generation.number).and_then(select) {
                 Ok(number) => number,
                 Err(error) => {
                     request.reject(&error);

@@ -68,8 +68,11 @@ impl Task {
             self.requests.lock().await.take();
             self.running.lock().await.join_next().await;
         };
-        // No append was acknowledged that still depends on the task.
-        let _ = self.unless_stalled(close).await;
+        if let Err(error) = self.unless_stalled(close).await {
+            tracing::warn!(%error, "the writer is closed with appends whose outcome is unknown");
+            // Otherwise the queued calls would be appended when that runtime continues.
+            self.running.lock().await.abort_all();
+        }
     }
 
     /// Waits for capacity in the buffer, and passes the request to the task.

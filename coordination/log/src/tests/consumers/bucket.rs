@@ -10,7 +10,7 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream};
-use leasehold_coordination::{Node, TokioClock};
+use leasehold_coordination::{Node, TokioClock, Ttl};
 use leasehold_core::{
     Body, BoxStream, ChangeStream, DeleteOptions, Entry, Error, ErrorKind, GetOptions, GetResult, Key,
     ListOptions, Metadata, PutOptions, Result, StorageAdapter, Store, Version, WatchScope, async_trait,
@@ -120,9 +120,12 @@ impl Hooks for Bucket {
     }
 }
 
+/// The time to live that the guide recommends for a bucket.
+pub(super) const TTL: Duration = Duration::from_secs(30);
+
 /// Returns a request to join with the default options.
 pub(super) fn join(log: &Log, node: &str) -> Join {
-    log.join("group", Node::new(node).unwrap())
+    log.join("group", Node::new(node).unwrap()).ttl(Ttl::new(TTL).unwrap())
 }
 
 /// Appends one message with `value` to each partition of the last generation.

@@ -7,9 +7,9 @@ use leasehold_coordination::EndReason;
 use leasehold_core::ErrorKind;
 use tokio::time::{Instant, timeout};
 
-use super::bucket::{Bucket, append_to_each, drain, join, next, seconds, status};
+use super::bucket::{Bucket, TTL, append_to_each, drain, join, next, seconds, status};
 use crate::{
-    DeadLetter, Join, Log, Message, StoredMessage,
+    DeadLetter, Log, Message, StoredMessage,
     partition::max_body_bytes,
     slot::MESSAGE_OVERHEAD,
     tests::{assert_fails, at},
@@ -81,7 +81,7 @@ async fn cut_off_job_is_warned_before_its_partition_moves() {
     let (client, own_log) = bucket.client().await;
     let mut first = join(&own_log, "a").await.unwrap();
     let old = next(&mut first).await;
-    let (mut second, margin) = (join(&log, "b").await.unwrap(), Join::DEFAULT_TTL / 4);
+    let (mut second, margin) = (join(&log, "b").await.unwrap(), TTL / 4);
     // The partition stays, whichever of the two members has the greater share.
     assert!(timeout(Duration::from_secs(120), old.expiring(margin)).await.is_err());
     client.cut_off(true);
@@ -114,6 +114,20 @@ async fn regained_partition_waits_for_its_old_batch() {
     let token = old.token();
     drop(old);
     assert!(next(&mut consumer).await.token() > token);
+}
+
+#[tokio::test(start_paused = true)]
+async fn leave_during_a_job_uses_no_attempt() {
+    let (_, log) = Bucket::with_log(1).await;
+    let dead = Log::create(log.store(), "dead").await.unwrap();
+    append_to_each(&log, "job").await;
+    for node in ["a", "b", "c"] {
+        let mut consumer = join(&log, node).dead_letters(&dead, 2).await.unwrap();
+        let batch = next(&mut consumer).await;
+        assert_eq!(batch.attempt(), 1);
+        consumer.leave().await.unwrap();
+        batch.give_back();
+    }
 }
 
 #[tokio::test(start_paused = true)]

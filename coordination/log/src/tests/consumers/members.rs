@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use leasehold_coordination::Ttl;
 use tokio::{task::JoinSet, time::Instant};
 
-use super::bucket::{Bucket, Requests, append_to_each, join, next, seconds, status};
+use super::bucket::{Bucket, Requests, TTL, append_to_each, join, next, seconds, status};
 use crate::{Log, Message, progress::group_namespace};
 
 fn members(log: &Log) -> String {
@@ -80,11 +81,13 @@ async fn deleted_group_leaves_no_record_of_a_member() {
     assert_eq!(member_keys(&log).await, 0);
 }
 
+const DEFAULT_TTL: Duration = Duration::from_secs(10);
+
 /// Starts workers whose jobs all fail.
-async fn start_workers(log: &Log, count: u32) -> JoinSet<()> {
+async fn start_workers(log: &Log, count: u32, ttl: Duration) -> JoinSet<()> {
     let mut workers = JoinSet::new();
     for number in 0..count {
-        let mut consumer = join(log, &number.to_string()).await.unwrap();
+        let mut consumer = join(log, &number.to_string()).ttl(Ttl::new(ttl).unwrap()).await.unwrap();
         workers.spawn(async move { while consumer.next().await.unwrap().is_some() {} });
     }
     workers
@@ -105,21 +108,25 @@ async fn monthly_price(bucket: &Bucket, case: &str) -> f64 {
 
 #[tokio::test(start_paused = true)]
 async fn idle_workers_stay_within_their_price() {
-    for (count, partitions, limit) in [(1, 1, 8.0), (1, 8, 19.0), (8, 8, 40.0)] {
-        let (bucket, log) = Bucket::with_log(partitions).await;
-        let _workers = start_workers(&log, count).await;
-        assert!(monthly_price(&bucket, &format!("{count} on {partitions}")).await <= limit);
-        assert!(status(&log).await.owners.iter().all(Option::is_some));
+    for (count, partitions, limits) in [(1, 1, [14.0, 5.0]), (1, 8, [48.0, 19.0]), (8, 8, [110.0, 40.0])] {
+        for (ttl, limit) in [DEFAULT_TTL, TTL].into_iter().zip(limits) {
+            let (bucket, log) = Bucket::with_log(partitions).await;
+            let _workers = start_workers(&log, count, ttl).await;
+            assert!(monthly_price(&bucket, &format!("{count} on {partitions}, {ttl:?}")).await <= limit);
+            assert!(status(&log).await.owners.iter().all(Option::is_some));
+        }
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn workers_behind_a_resize_cost_no_more() {
-    let (bucket, log) = Bucket::with_log(8).await;
-    log.writer().append(Message::new("fails")).partition(7).await.unwrap();
-    log.resize(4).await.unwrap();
-    let _workers = start_workers(&log, 8).await;
-    assert!(monthly_price(&bucket, "8 behind a resize").await <= 40.0);
+    for (ttl, limit) in [(DEFAULT_TTL, 110.0), (TTL, 40.0)] {
+        let (bucket, log) = Bucket::with_log(8).await;
+        log.writer().append(Message::new("fails")).partition(7).await.unwrap();
+        log.resize(4).await.unwrap();
+        let _workers = start_workers(&log, 8, ttl).await;
+        assert!(monthly_price(&bucket, &format!("8 behind a resize, {ttl:?}")).await <= limit);
+    }
 }
 
 #[tokio::test(start_paused = true)]
