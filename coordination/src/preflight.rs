@@ -225,22 +225,23 @@ async fn test_conditional_writes(store: &Store, key: &str) -> Result<()> {
 async fn race(store: &Store, key: &str, precondition: &Precondition) -> Result<Version> {
     let bodies: Vec<_> = (0..WRITERS).map(|_| store.environment().random_id()).collect();
     let results = join_all(bodies.iter().map(|body| put(store, key, body, precondition))).await;
-    let (mut winner, mut is_response_lost) = (None, false);
+    let (mut winner, mut unknown) = (None, 0);
     for (body, result) in bodies.iter().zip(results) {
         match result {
             Ok(version) if winner.is_none() => winner = Some((body, version)),
             Ok(_) => {
                 return Err(violation(&format!("it accepted more than one of {WRITERS} concurrent puts")));
             }
-            Err(error) if error.is_conflict() => is_response_lost |= error.is_indeterminate(),
+            Err(error) if error.is_conflict() => unknown += usize::from(error.is_indeterminate()),
             Err(error) => return Err(error),
         }
     }
+    // Such a race proves nothing: its winner is not known, or no put has certainly lost.
+    if (winner.is_none() && unknown > 0) || unknown >= WRITERS - 1 {
+        return Err(Error::new(ErrorKind::Timeout, "the outcomes of puts are unknown; check the network"));
+    }
     let Some((body, version)) = winner else {
-        return Err(match is_response_lost {
-            true => Error::new(ErrorKind::Timeout, "the response to a put was lost; check the network"),
-            false => violation(&format!("it accepted none of {WRITERS} concurrent puts")),
-        });
+        return Err(violation(&format!("it accepted none of {WRITERS} concurrent puts")));
     };
     let stored = || async {
         let Some(object) = store.get(key).await? else { return Ok(None) };
