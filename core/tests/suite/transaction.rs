@@ -216,7 +216,7 @@ async fn commit_only_compares_the_keys_that_it_does_not_change() {
     assert_eq!(notified, [false, false, false, true]);
 }
 
-/// A layer from before conditions. It forwards atomic batches, and builds their gets anew.
+/// A layer from before conditions. It forwards atomic batches, and creates new gets for them.
 struct OlderLayer;
 
 #[async_trait]

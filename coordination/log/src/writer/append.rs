@@ -53,7 +53,7 @@ impl<'a> Append<'a> {
 
     /// Appends only if the first message gets this offset in the current generation.
     ///
-    /// Offsets start again after a resize. To repeat a call, use [`at_position`](Self::at_position).
+    /// Offsets restart after a resize. To repeat a call, use [`at_position`](Self::at_position).
     pub fn at(mut self, offset: u64) -> Self {
         self.at = Some(offset);
         self

@@ -258,7 +258,7 @@ fn unfinished_batches_of_another_runtime_block_no_call() {
     let first = async || {
         let store = slow_store();
         store.put("a", "0").await.unwrap();
-        // More batches than may run at the same time. The first one has the keys of the next thread.
+        // More batches than may run at once. The first one has the keys of the next thread.
         let start = async |number| {
             let store = store.clone();
             let keys = if number == 0 {
