@@ -194,7 +194,7 @@ async fn open_with(url: &str, if_missing: IfMissing) -> Result<Store> {
             "this build cannot read stack files; build leasehold with the feature \"stack\"",
         ));
     }
-    Ok(RoleChecks::new(false).add_to(open_url(url, if_missing).await?, true))
+    Ok(RoleChecks::new(false).add_to(open_url(url, if_missing).await?))
 }
 
 /// Opens a store without layers.

@@ -95,6 +95,7 @@ impl fmt::Display for Capability {
 pub struct Capabilities {
     bits: u32,
     limits: Limits,
+    is_volatile: bool,
     /// The layer that removed each capability, by the number of the capability.
     removed_by: [Option<&'static str>; Capability::ALL.len()],
 }
@@ -102,14 +103,29 @@ pub struct Capabilities {
 impl Capabilities {
     /// Returns an empty set with the given limits.
     pub const fn none(limits: Limits) -> Self {
-        Self { bits: 0, limits, removed_by: [None; Capability::ALL.len()] }
+        Self { bits: 0, limits, is_volatile: false, removed_by: [None; Capability::ALL.len()] }
     }
 
     /// Adds `capability`.
     #[must_use]
     pub const fn with(mut self, capability: Capability) -> Self {
         self.removed_by[capability as usize] = None;
+        self.is_volatile &= !matches!(capability, Capability::Durable);
         Self { bits: self.bits | capability.bit(), ..self }
+    }
+
+    /// Declares that the store loses its values when its process ends.
+    ///
+    /// Leasehold then refuses to move values there from a lasting store, for example in tiering.
+    /// Adding [`Durable`](Capability::Durable) withdraws the declaration.
+    #[must_use]
+    pub const fn volatile(self) -> Self {
+        Self { is_volatile: true, ..self.without(Capability::Durable) }
+    }
+
+    /// Returns `true` if the store loses values when its process ends.
+    pub const fn is_volatile(&self) -> bool {
+        self.is_volatile
     }
 
     /// Removes `capability`.
@@ -148,6 +164,7 @@ impl Capabilities {
         Self {
             bits: self.bits & other.bits,
             limits: self.limits.min(other.limits),
+            is_volatile: self.is_volatile || other.is_volatile,
             removed_by: array::from_fn(|number| self.removed_by[number].or(other.removed_by[number])),
         }
     }

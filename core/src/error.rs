@@ -3,7 +3,7 @@
 
 use std::{error, fmt, io, sync::Arc};
 
-use crate::{Capability, Key};
+use crate::{Capability, Key, safety::Refusal};
 
 /// The result type of every fallible function in Leasehold.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -107,6 +107,7 @@ struct Inner {
     store: Option<String>,
     retryable: Option<bool>,
     indeterminate: bool,
+    refusal: Option<Refusal>,
     source: Option<Arc<dyn error::Error + Send + Sync>>,
 }
 
@@ -126,6 +127,7 @@ impl Error {
             store: None,
             retryable: None,
             indeterminate: false,
+            refusal: None,
             source: None,
         }))
     }
@@ -213,6 +215,18 @@ impl Error {
     pub fn with_source(mut self, source: impl Into<Box<dyn error::Error + Send + Sync>>) -> Self {
         self.0.source = Some(Arc::from(source.into()));
         self
+    }
+
+    /// Attaches the reason of a refusal.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_refusal(mut self, refusal: Refusal) -> Self {
+        self.0.refusal = Some(refusal);
+        self
+    }
+
+    pub(crate) fn refusal(&self) -> Option<Refusal> {
+        self.0.refusal
     }
 
     /// Returns the category of the error.

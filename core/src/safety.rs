@@ -4,18 +4,30 @@
 //! is outside of the promise of compatibility. The records that it stores are inside.
 //!
 //! - [`StoreId`] identifies a store. A URL cannot, because it may name another store tomorrow.
+//! - [`Membership`] is the role of a store in a combined store.
+//! - [`check_outlasts`] keeps values out of stores that end with their process.
 //! - [`Gate`] performs all deletions and overwrites that no caller has asked for.
 //! - [`InternalFolder`] defines the keys in which Leasehold stores its own state.
 
+mod announcement;
+mod folder;
 mod gate;
 mod generation;
 mod grace;
 mod internal_folder;
+mod lifetime;
+mod membership;
+mod refusal;
 mod store_id;
 
+pub use announcement::Announcement;
+pub use folder::{FOLDER, MAX_DEPTH, find_record};
 pub use gate::{DEFAULT_GRACE, Evidence, Gate, GateOptions};
 pub use grace::{Deferred, Kept, KeptValues};
 pub use internal_folder::InternalFolder;
+pub use lifetime::check_outlasts;
+pub use membership::{Kind, MARK_BYTES, MEMBER_RECORD, Membership, Phase, Role, is_mark_content};
+pub use refusal::Refusal;
 pub use store_id::StoreId;
 
 /// The first bytes of each value that a fenced store has written.

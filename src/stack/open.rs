@@ -60,7 +60,7 @@ impl<'a> BuiltStack<'a> {
         // If the whole stack is a member, its record was written through these layers.
         let changes_records = self.layers.iter().any(|(name, _)| CHANGING_LAYERS.contains(name));
         let mut stack = open_source(self.stack, self.members, if_missing).await?;
-        stack.store = checks.add_to(stack.store, !changes_records);
+        stack.store = checks.add_to(stack.store);
         let mut stack = stack.add_layers(self.layers);
         if changes_records {
             stack.store = checks.add_above_layers(stack.store);

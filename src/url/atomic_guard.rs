@@ -12,12 +12,13 @@ use std::{
 };
 
 use futures_util::future::join;
-use leasehold_core::{Capability, Change, Error, ErrorKind, Key, Result, Store, safety::InternalFolder};
+use leasehold_core::{
+    Capability, Change, Error, ErrorKind, Key, Result, Store,
+    safety::{Announcement, InternalFolder},
+};
 use serde::{Deserialize, Serialize};
 
 const MARKER: &str = "_cluster/atomic/format";
-/// The layer asks for this key before its first call. The key never exists.
-const ANNOUNCEMENT: &str = "_cluster/atomic/announce";
 const NAMESPACES: &str = "_cluster/atomic/namespaces";
 const FORMAT: u32 = 1;
 const NOT_POISONED: &str = "no thread panics with the lock";
@@ -75,14 +76,16 @@ impl AtomicGuard {
 
     /// Lets the calls of a layer pass if `key` is its announcement.
     pub(super) fn notice_read(&self, key: &Key) {
-        if let Some(prefix) = prefix_of(key, ANNOUNCEMENT) {
+        if let Some(Announcement::Atomic(prefix)) = Announcement::of(key) {
             self.allow(prefix);
         }
     }
 
     /// Returns the prefix of a layer if `key` is its marker.
     pub(super) fn marked_by(key: &Key) -> Option<&str> {
-        prefix_of(key, MARKER).filter(|_| !InternalFolder::Conformance.contains(key))
+        let prefix =
+            key.as_str().strip_suffix(MARKER).filter(|prefix| prefix.is_empty() || prefix.ends_with('/'));
+        prefix.filter(|_| !InternalFolder::Conformance.contains(key))
     }
 
     /// Records that a layer is about to write its marker below `prefix`.
@@ -179,11 +182,6 @@ fn is_plain(key: &str) -> bool {
 /// Returns `true` if the caller may not use a record, or it was written through other layers.
 fn is_out_of_reach(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::Corrupt | ErrorKind::InvalidInput)
-}
-
-/// Returns the start of `key` if it is the key `record` in any namespace.
-fn prefix_of<'k>(key: &'k Key, record: &str) -> Option<&'k str> {
-    key.as_str().strip_suffix(record).filter(|prefix| prefix.is_empty() || prefix.ends_with('/'))
 }
 
 fn namespace_phrase(prefix: &str) -> String {

@@ -1,7 +1,7 @@
 //! The role that a store has in a combined store, for programs that open it alone.
 //!
-//! The role is in the record that `leasehold-composites` writes. It is read here, because programs
-//! that are built without that crate open members, too.
+//! These checks are not in `leasehold-composites`, because programs that are built without that
+//! crate open members, too.
 
 mod adapter;
 
@@ -12,24 +12,16 @@ use std::sync::{
 
 use futures_util::future::join;
 use leasehold_core::{
-    Attributes, BoxFuture, Error, ErrorKind, GetOptions, Json, Key, Metadata, Result, StorageAdapter, Store,
+    Attributes, BoxFuture, Error, ErrorKind, GetOptions, Key, Metadata, Result, StorageAdapter, Store,
+    safety::{Announcement, FOLDER, Kind, MARK_BYTES, Membership, Role, is_mark_content},
 };
-use serde::Deserialize;
 
 use super::atomic_guard::AtomicGuard;
 use adapter::RoleAdapter;
 
-/// The start of the keys of records. It is repeated for each combined store inside of another one.
-const FOLDER: &str = "_leasehold/";
-const RECORD: &str = "_leasehold/composite";
-/// The number of combined stores that can contain each other.
-const MAX_DEPTH: usize = 8;
-/// The size of marks and tombstones in bytes.
-const MARK_BYTES: u64 = 42;
-
 /// The effect of a role on programs that open the store alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Role {
+enum Effect {
     /// The store has only values of callers, and accepts writes.
     Plain,
     /// The store has marks in place of the values that are in a cold store.
@@ -40,21 +32,14 @@ enum Role {
     Old,
 }
 
-#[derive(Deserialize)]
-struct Record {
-    role: String,
-    settings: String,
-    phase: String,
-}
-
-impl Record {
-    fn role(&self) -> Role {
-        match &*self.role {
-            role if role.starts_with("the old store") && self.phase != "new" => Role::Old,
-            "the hot store" => Role::Hot,
-            "home" | "the cold store" => Role::Plain,
-            _ if self.settings.starts_with("a route") => Role::Plain,
-            _ => Role::WithTombstones,
+impl Effect {
+    fn of(membership: &Membership) -> Self {
+        match membership.role() {
+            _ if membership.is_replaced() => Self::Old,
+            Role::Hot => Self::Hot,
+            Role::Home | Role::Cold => Self::Plain,
+            _ if membership.kind() == Some(Kind::Route) => Self::Plain,
+            _ => Self::WithTombstones,
         }
     }
 }
@@ -63,8 +48,8 @@ impl Record {
 ///
 /// The role is read once, by the first write or the first read of a value that could be a mark.
 ///
-/// A combined store needs its members as they are stored, and reads their records before anything
-/// else. So a read of the record ends all checks for this handle.
+/// A combined store needs its members as they are stored. Its [`Announcement`] ends all checks for
+/// this handle.
 #[derive(Debug)]
 pub(crate) struct RoleChecks {
     is_ended: Arc<AtomicBool>,
@@ -77,26 +62,26 @@ impl RoleChecks {
         Self { is_ended: Arc::default(), is_combined }
     }
 
-    /// Adds the checks to `store`. `is_outermost` is `false` if they are also added above it.
-    pub(crate) fn add_to(&self, store: Store, is_outermost: bool) -> Store {
+    /// Adds the checks to `store`.
+    pub(crate) fn add_to(&self, store: Store) -> Store {
         let atomic = AtomicGuard::new(store.clone(), self.is_combined);
-        self.add(store, is_outermost, Some(atomic))
+        self.add(store, Some(atomic))
     }
 
     /// Adds the checks a second time, above the layers of a stack.
     #[cfg(feature = "stack")]
     pub(crate) fn add_above_layers(&self, store: Store) -> Store {
-        self.add(store, true, None)
+        self.add(store, None)
     }
 
-    fn add(&self, store: Store, is_outermost: bool, atomic: Option<AtomicGuard>) -> Store {
+    fn add(&self, store: Store, atomic: Option<AtomicGuard>) -> Store {
         let member = Member {
             atomic,
             inner: store.adapter().clone(),
+            store: store.clone(),
             role: OnceLock::new(),
             is_ended: self.is_ended.clone(),
             is_combined: self.is_combined,
-            is_outermost,
         };
         Store::new(RoleAdapter(Arc::new(member))).with_environment(store.environment().clone())
     }
@@ -104,55 +89,47 @@ impl RoleChecks {
 
 /// A store that may be a member of a combined store.
 struct Member {
+    store: Store,
+    /// The adapter of `store`.
     inner: Arc<dyn StorageAdapter>,
-    role: OnceLock<Role>,
+    role: OnceLock<Effect>,
     atomic: Option<AtomicGuard>,
     is_ended: Arc<AtomicBool>,
     is_combined: bool,
-    is_outermost: bool,
 }
 
 impl Member {
-    async fn role(&self) -> Result<Role> {
+    async fn role(&self) -> Result<Effect> {
         if self.is_ended.load(Ordering::Relaxed) {
-            return Ok(Role::Plain);
+            return Ok(Effect::Plain);
         }
         if let Some(role) = self.role.get() {
             return Ok(*role);
         }
-        let role = match self.read_role().await {
-            Ok(role) => role,
+        let role = match Box::pin(Membership::read(&self.store)).await {
+            Ok(membership) => membership.as_ref().map_or(Effect::Plain, Effect::of),
             // The caller may only write, or the record was written through other layers.
-            Err(error) if matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::Corrupt) => {
-                Role::Plain
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    ErrorKind::PermissionDenied | ErrorKind::Corrupt | ErrorKind::InvalidInput
+                ) =>
+            {
+                Effect::Plain
             }
-            Err(_) if self.is_combined => Role::Plain,
+            Err(_) if self.is_combined => Effect::Plain,
             Err(error) => return Err(error),
         };
         Ok(*self.role.get_or_init(|| role))
     }
 
-    async fn read_role(&self) -> Result<Role> {
-        for depth in 0..MAX_DEPTH {
-            let key = Key::new(format!("{}{RECORD}", FOLDER.repeat(depth)))?;
-            match self.inner.get(&key, GetOptions::default()).await {
-                Ok(result) => {
-                    let Some(object) = result.found() else { break };
-                    return Ok(Json::<Record>::from_bytes(&object.bytes().await?)?.role());
-                }
-                // A combined store keeps this key for itself.
-                Err(error) if error.kind() == ErrorKind::InvalidInput => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(Role::Plain)
-    }
-
-    /// Ends the checks if a caller reads the record.
-    fn notice_read(&self, key: &Key) {
-        if self.is_outermost && is_record(key) {
+    /// Ends the checks, and returns `true`, if `key` announces a combined store.
+    fn ends_checks(&self, key: &Key) -> bool {
+        let ends = Announcement::of(key) == Some(Announcement::Composite);
+        if ends {
             self.is_ended.store(true, Ordering::Relaxed);
         }
+        ends
     }
 
     /// Returns the guard of the layer `Atomic`, unless a combined store uses this one.
@@ -194,7 +171,7 @@ impl Member {
             Some(_) => Box::pin(join(self.role(), self.check_access(operation, key))).await,
         };
         let error = match role {
-            Ok(Role::Old) => Error::invalid_input(
+            Ok(Effect::Old) => Error::invalid_input(
                 "the store is the old store of a migration, and accepts no writes; use the new store, or see \
                  `leasehold migrate --help` for --release",
             ),
@@ -215,11 +192,11 @@ impl Member {
 
     /// Returns the meaning of a stored value. `content` is the value, if the caller has read it.
     async fn interpret(&self, key: &Key, metadata: &Metadata, content: Option<&[u8]>) -> Result<Stored> {
-        if metadata.size != MARK_BYTES || content.is_some_and(|content| !is_mark(content)) {
+        if metadata.size != MARK_BYTES || content.is_some_and(|content| !is_mark_content(content)) {
             return Ok(Stored::Value);
         }
         let role = self.role().await?;
-        if role == Role::Plain {
+        if role == Effect::Plain {
             return Ok(Stored::Value);
         }
         let names = || {
@@ -237,7 +214,7 @@ impl Member {
             Stored::Mark
         } else if names().next().is_some() || content.is_none() && !self.has_content_of_mark(key).await? {
             Stored::Value
-        } else if role == Role::Hot {
+        } else if role == Effect::Hot {
             // A copy of the files has lost the attributes.
             Stored::Mark
         } else {
@@ -247,7 +224,7 @@ impl Member {
 
     async fn has_content_of_mark(&self, key: &Key) -> Result<bool> {
         match self.inner.get(key, GetOptions::default()).await?.found() {
-            Some(object) if object.metadata.size == MARK_BYTES => Ok(is_mark(&object.bytes().await?)),
+            Some(object) if object.metadata.size == MARK_BYTES => Ok(is_mark_content(&object.bytes().await?)),
             _ => Ok(false),
         }
     }
@@ -261,16 +238,4 @@ enum Stored {
     Mark,
     /// The key was deleted.
     Tombstone,
-}
-
-fn is_record(key: &Key) -> bool {
-    key.starts_with(FOLDER) && key.trim_start_matches(FOLDER) == "composite"
-}
-
-/// Returns `true` for the content of a mark or a tombstone.
-fn is_mark(content: &[u8]) -> bool {
-    match content.strip_prefix(b"leasehold-mark/") {
-        Some([b'1' | b'2', b' ', digits @ .., b'\n']) => digits.iter().all(u8::is_ascii_hexdigit),
-        _ => false,
-    }
 }

@@ -7,8 +7,9 @@ use std::fs;
 use leasehold::{
     ErrorKind, OpenStack, Stack, Store,
     coordination::{Leases, Node},
-    layers::{Migration, Mirror},
+    layers::{Migration, Mirror, Partitioned, Route, RouteChange, TierChange, Tiered},
 };
+use leasehold_core::safety::Refusal;
 use leasehold_testkit::text;
 use tempfile::TempDir;
 
@@ -284,4 +285,40 @@ async fn old_store_of_a_migration_refuses_writes_and_locks() {
         assert!(Box::pin(lock).await.is_err());
         assert_eq!(text(&old, "k").await.unwrap(), "1");
     }
+}
+
+#[tokio::test]
+async fn reading_the_role_does_not_end_its_checks() {
+    let host = Host::new();
+    let opened = host.open(TIERED).await;
+    opened.store.put("cold", vec![b'v'; 200]).await.unwrap();
+    opened.tiered[0].run().await.unwrap();
+
+    let hot = host.alone("a").await;
+    assert!(leasehold::layers::is_member(&hot).await.unwrap());
+    assert!(hot.get("_leasehold/composite").await.unwrap().is_some());
+    assert_eq!(hot.get("cold").await.unwrap_err().kind(), ErrorKind::InvalidInput);
+}
+
+#[tokio::test]
+async fn values_never_move_from_a_disk_into_memory() {
+    let host = Host::new();
+    let (disk, memory) = (host.alone("a").await, leasehold::open("mem:").await.unwrap());
+    disk.put("sessions/a", "precious").await.unwrap();
+
+    let route = Route::new(disk.clone()).keys("sessions/**", memory.clone()).unwrap();
+    let new_hot = Tiered::new(memory.clone(), host.alone("b").await);
+    for refusal in [
+        RouteChange::plan(Route::new(disk.clone()), route).await.err(),
+        Tiered::new(disk.clone(), memory.clone()).open().await.err(),
+        TierChange::move_hot(new_hot, disk.clone()).apply().await.err(),
+        Migration::new(disk.clone(), memory.clone()).open().await.err(),
+        Partitioned::new(disk.clone()).store(memory.clone()).open().await.err(),
+        Partitioned::new(memory.clone()).store(disk.clone()).open().await.err(),
+    ] {
+        assert_eq!(Refusal::of(&refusal.unwrap()), Some(Refusal::Volatile));
+    }
+    // No record was written, which would keep the store from being used alone.
+    assert_eq!(disk.list("").await.unwrap().len(), 1);
+    assert_eq!(text(&disk, "sessions/a").await.unwrap(), "precious");
 }

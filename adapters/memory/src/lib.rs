@@ -106,6 +106,7 @@ impl fmt::Display for Memory {
 impl StorageAdapter for Memory {
     fn capabilities(&self) -> Capabilities {
         Capabilities::none(self.limits)
+            .volatile()
             .with(Capability::Linearizable)
             .with(Capability::ExactListSizes)
             .with(Capability::ConditionalPut)

@@ -128,12 +128,17 @@ impl DeleteTarget {
     }
 }
 
+/// The name among the capabilities of a store that ends with the process of the server.
+const VOLATILE: &str = "volatile";
+
 impl ConnectResponse {
     pub(crate) fn new(session: u64, capabilities: &Capabilities, zone: &str) -> Self {
         let limits = capabilities.limits();
+        let names =
+            capabilities.iter().map(Capability::name).chain(capabilities.is_volatile().then_some(VOLATILE));
         Self {
             session,
-            capabilities: capabilities.iter().map(|capability| capability.name().to_owned()).collect(),
+            capabilities: names.map(str::to_owned).collect(),
             max_value_bytes: limits.max_value_bytes,
             max_key_bytes: limits.max_key_bytes as u64,
             max_batch_operations: limits.max_batch_operations as u64,
@@ -157,7 +162,11 @@ impl ConnectResponse {
         };
         let is_claimed =
             |capability: &Capability| self.capabilities.iter().any(|name| name == capability.name());
-        Capability::ALL.into_iter().filter(is_claimed).fold(Capabilities::none(limits), Capabilities::with)
+        let claimed = Capability::ALL
+            .into_iter()
+            .filter(is_claimed)
+            .fold(Capabilities::none(limits), Capabilities::with);
+        if self.capabilities.iter().any(|name| name == VOLATILE) { claimed.volatile() } else { claimed }
     }
 }
 

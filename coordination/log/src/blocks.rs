@@ -14,7 +14,10 @@ mod origin;
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, future::select, stream::FuturesUnordered};
-use leasehold_core::{Bytes, Error, ErrorKind, Result, Store, safety::GateOptions};
+use leasehold_core::{
+    Bytes, Error, ErrorKind, Result, Store,
+    safety::{GateOptions, check_outlasts},
+};
 
 pub use layout::{BlockStores, Placement};
 pub(crate) use layout::{Layout, Member};
@@ -79,6 +82,7 @@ impl Blocks {
     pub(crate) async fn write_copy(&self, member: &Member, key: &str, bytes: &Bytes) -> Result<()> {
         let write = || async {
             let store = self.opener.connect(member).await?;
+            check_outlasts(&store, &self.home)?;
             let put = async { store.put(key, bytes.clone()).await.and(store.flush().await) };
             put.await.map_err(|error| member.unusable(error)).map(|()| store)
         };

@@ -4,12 +4,9 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Capability, Error, ErrorKind, Result, Store};
+use super::find_record;
+use crate::{Capability, Error, ErrorKind, Object, Result, Store};
 
-/// The start of the keys of the records in this module.
-const FOLDER: &str = "_leasehold/";
-/// The number of composites that can contain each other.
-const MAX_DEPTH: usize = 8;
 /// The length of an id in hexadecimal digits.
 const DIGITS: usize = 32;
 
@@ -64,18 +61,9 @@ pub(super) struct Records {
 impl Records {
     /// Reads the identity of `store`.
     pub(super) async fn find(store: &Store) -> Result<Self> {
-        let mut folder = FOLDER.to_owned();
-        let mut refusal = None;
-        for _ in 0..MAX_DEPTH {
-            match read_id(store, &folder).await {
-                Ok(id) => return Ok(Self { store: store.clone(), folder, id }),
-                // A composite keeps this folder for its own records, and allows the next one.
-                Err(error) if error.kind() == ErrorKind::InvalidInput => _ = refusal.get_or_insert(error),
-                Err(error) => return Err(error),
-            }
-            folder.push_str(FOLDER);
-        }
-        Err(refusal.expect("each attempt was refused"))
+        let (folder, record) = find_record(store, "id").await;
+        let id = parse_id(store, &folder, record?).await?;
+        Ok(Self { store: store.clone(), folder, id })
     }
 
     /// Returns the identity. Reads it again if there was none, because another process may have
@@ -105,8 +93,11 @@ impl Records {
 }
 
 async fn read_id(store: &Store, folder: &str) -> Result<Option<StoreId>> {
-    let key = format!("{folder}id");
-    let Some(object) = store.get(&key).await? else { return Ok(None) };
+    parse_id(store, folder, store.get(format!("{folder}id")).await?).await
+}
+
+async fn parse_id(store: &Store, folder: &str, record: Option<Object>) -> Result<Option<StoreId>> {
+    let Some(object) = record else { return Ok(None) };
     if object.metadata.size == DIGITS as u64 {
         let bytes = object.bytes().await?;
         if bytes.iter().all(u8::is_ascii_hexdigit) {
@@ -114,7 +105,7 @@ async fn read_id(store: &Store, folder: &str) -> Result<Option<StoreId>> {
         }
     }
     let message = format!(
-        "{key:?} is not the id of a store; check that all programs use the same layers, such as Encrypt"
+        "\"{folder}id\" is not the id of a store; check that all programs use the same layers, such as Encrypt"
     );
     Err(Error::new(ErrorKind::Corrupt, message).with_store(store))
 }

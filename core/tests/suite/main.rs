@@ -1,5 +1,6 @@
 //! Tests of `Store` and of the gate, on a store in memory.
 
+mod folder;
 mod gate;
 mod list;
 mod middleware;

@@ -1,10 +1,12 @@
 //! Which keys have headers, which pass through the layer, and which belong to the layer itself.
 
-use leasehold_core::{Error, Key, Result, safety::InternalFolder};
+use leasehold_core::{
+    Error, Key, Result,
+    safety::{Announcement, InternalFolder},
+};
 
 const RECORDS: &str = "_cluster/commits/";
 const SETTINGS: &str = "_cluster/atomic/";
-const ANNOUNCEMENT: &str = "announce";
 
 /// Returns the key of the commit record with this number.
 pub(crate) fn record(number: u16) -> Key {
@@ -18,13 +20,12 @@ pub(crate) fn marker() -> Key {
 
 /// Returns a key that never exists. A request for it shows that the caller is the layer.
 pub(crate) fn announcement() -> Key {
-    own_key(SETTINGS, ANNOUNCEMENT)
+    Key::new(Announcement::Atomic("").key()).expect("the key is valid")
 }
 
 /// Returns `true` if `key` is the announcement of a layer above this one, in any namespace.
 pub(crate) fn is_announcement(key: &Key) -> bool {
-    let start = key.strip_suffix(ANNOUNCEMENT).and_then(|folder| folder.strip_suffix(SETTINGS));
-    start.is_some_and(|start| start.is_empty() || start.ends_with('/'))
+    matches!(Announcement::of(key), Some(Announcement::Atomic(_)))
 }
 
 /// Returns `true` if a key, or each key with this prefix, is stored without a header.

@@ -12,11 +12,13 @@ mod record;
 mod tests;
 
 use futures_util::stream::TryStreamExt;
-use leasehold_core::{Error, ErrorKind, Key, ListOptions, Result, Store};
+use leasehold_core::{
+    Error, ErrorKind, Key, ListOptions, Result, Store,
+    safety::{Membership, Phase},
+};
 
 use crate::{
     deferred::Deferred,
-    phase::Phase,
     reserved_keys::{FOLDER, ReservedKeys},
 };
 use creation::Creation;
@@ -37,7 +39,7 @@ pub(crate) type IsHidden<'a> = &'a (dyn Fn(usize, &Key) -> bool + Sync);
 /// # Cost
 /// One read.
 pub async fn is_member(store: &Store) -> Result<bool> {
-    Ok(find(store).await?.1.is_some_and(|record| !matches!(record.phase, Phase::New | Phase::Ended)))
+    Ok(Membership::read(store).await?.is_some_and(|membership| membership.is_current()))
 }
 
 /// Checks that all processes combine `members` with the same `settings`. Stores the settings if the

@@ -8,7 +8,9 @@ mod tests;
 
 use std::{collections::BTreeSet, fmt::Write, sync::Arc, time::Duration};
 
-use leasehold_core::{Capability, Error, Key, KeyPattern, PatternMap, Prefix, Result, StorageAdapter, Store};
+use leasehold_core::{
+    Capability, Error, Key, KeyPattern, PatternMap, Prefix, Result, StorageAdapter, Store, safety::Role,
+};
 
 use crate::{
     agreement::{Member, Record, agree_with_available},
@@ -269,7 +271,8 @@ impl Geo {
                 store.require(capability)?;
             }
         }
-        let member = |(name, store)| Member { role: format!("region {name}"), store, can_join: false };
+        let member =
+            |(name, store): (&String, _)| Member { role: Role::Region(name.clone()), store, can_join: false };
         let members: Vec<_> = self.regions.iter().map(|(name, store)| member((name, store))).collect();
         Ok((members, settings, patterns))
     }

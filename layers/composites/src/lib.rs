@@ -25,7 +25,6 @@ mod mirror;
 mod overlay;
 mod partitioned;
 mod pass;
-mod phase;
 mod phase_record;
 mod reserved_attributes;
 mod reserved_keys;

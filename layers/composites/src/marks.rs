@@ -5,10 +5,9 @@
 
 use std::time::{Duration, SystemTime};
 
+pub(crate) use leasehold_core::safety::{MARK_BYTES, is_mark_content};
 use leasehold_core::{Body, Environment};
 
-/// The size of a mark in bytes. Lists have no attributes, so only values of this size are checked.
-pub(crate) const MARK_BYTES: u64 = 42;
 /// The number of hexadecimal digits in the content of a mark.
 pub(crate) const MARK_DIGITS: usize = 24;
 /// The attribute of a value of a caller that would otherwise be taken for a damaged mark.
@@ -21,16 +20,6 @@ const MAGIC: &str = "leasehold-mark/1 ";
 /// It is random, so that versions that are derived from the content differ, too.
 pub(crate) fn mark_body(environment: &Environment) -> Body {
     Body::from(format!("{MAGIC}{}\n", &environment.random_id()[..MARK_DIGITS]))
-}
-
-/// Returns `true` if `content` is that of a mark, in either format.
-pub(crate) fn is_mark_content(content: &[u8]) -> bool {
-    match content.strip_prefix(b"leasehold-mark/") {
-        Some([b'1' | b'2', b' ', digits @ .., b'\n']) => {
-            digits.len() == MARK_DIGITS && digits.iter().all(u8::is_ascii_hexdigit)
-        }
-        _ => false,
-    }
 }
 
 /// Returns `true` for the content of a mark.

@@ -13,13 +13,16 @@ mod verify;
 
 use std::{sync::Arc, time::Duration};
 
-use leasehold_core::{Capability, Error, Result, Store};
+use leasehold_core::{
+    Capability, Error, Result, Store,
+    safety::{Role, check_outlasts},
+};
 use parking_lot::Mutex;
 
 use crate::{pass::Progress, phase_record::PhaseRecord};
 use adapter::MigrationAdapter;
 use finish::EndSettings;
-use records::{OFFLINE, OLD, Records};
+use records::Records;
 use stores::Stores;
 
 pub use copy::{CopyStats, RemainingValues};
@@ -168,7 +171,7 @@ impl Migration {
             Some(records) => {
                 // From now on, the new store can have writes that the old one lacks.
                 if let Some(record) = records.offline() {
-                    record.set_role(OLD).await?;
+                    record.set_role(Role::Old).await?;
                 }
                 let (reserved, old) = records::join(&old, &new).await?;
                 Stores::new(&old, &new, reserved, records.new)
@@ -181,6 +184,7 @@ impl Migration {
     }
 
     fn check_capabilities(&self) -> Result<()> {
+        check_outlasts(&self.new, &self.old)?;
         self.old.require(Capability::Linearizable)?;
         let required = [Capability::Linearizable, Capability::ConditionalPut, Capability::Attributes];
         required.into_iter().try_for_each(|capability| self.new.require(capability))
@@ -194,7 +198,7 @@ async fn start(old: &Store, new: &Store, is_offline: bool) -> Result<Stores> {
     let cancelled = || Error::conflict("the migration was cancelled while it started; retry");
     let stores = Stores::new(&old, new, reserved, PhaseRecord::open(new).await?.ok_or_else(cancelled)?);
     if is_offline {
-        stores.old_record().await?.ok_or_else(cancelled)?.set_role(OFFLINE).await?;
+        stores.old_record().await?.ok_or_else(cancelled)?.set_role(Role::OldOffline).await?;
     }
     Ok(stores)
 }

@@ -29,7 +29,10 @@ mod verify;
 
 use std::{sync::Arc, time::Duration};
 
-use leasehold_core::{Capability, Result, Store};
+use leasehold_core::{
+    Capability, Result, Store,
+    safety::{Kind, Role},
+};
 
 use crate::{
     agreement::{Member, agree_with_available},
@@ -57,7 +60,7 @@ pub use verify::MirrorCheck;
 /// The time within which a store must respond to a read, if another one can respond instead.
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// The description of a mirror in the records of its stores.
-const SETTINGS: &str = "a mirror";
+const SETTINGS: &str = Kind::Mirror.as_str();
 
 /// Keeps copies of a store in other stores.
 ///
@@ -200,11 +203,11 @@ impl Mirror {
     /// Returns home and the copies with their roles, after checking their capabilities.
     fn members(&self) -> Result<Vec<Member<'_>>> {
         self.home.require(Capability::Linearizable)?;
-        let mut members = vec![Member { role: "home".to_owned(), store: &self.home, can_join: false }];
+        let mut members = vec![Member { role: Role::Home, store: &self.home, can_join: false }];
         for (index, store) in self.copies.iter().enumerate() {
             store.require(Capability::ConditionalPut)?;
             store.require(Capability::Attributes)?;
-            members.push(Member { role: format!("copy {}", index + 1), store, can_join: false });
+            members.push(Member { role: Role::Copy(index + 1), store, can_join: false });
         }
         Ok(members)
     }

@@ -14,12 +14,10 @@ use std::sync::Arc;
 
 use leasehold_core::{
     ByteRange, Entry, Environment, ErrorKind, GetOptions, GetResult, Key, Metadata, Result, StorageAdapter,
-    Version,
+    Version, safety::Phase,
 };
 
-use crate::{
-    marks::MARK_BYTES, phase::Phase, phase_record::PhaseRecord, reserved_attributes::ReservedAttributes,
-};
+use crate::{marks::MARK_BYTES, phase_record::PhaseRecord, reserved_attributes::ReservedAttributes};
 
 use bare_marks::{check_object, check_stored, may_be_bare_mark};
 pub(crate) use list::EntryPair;

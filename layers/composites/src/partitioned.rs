@@ -15,7 +15,10 @@ mod wait;
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
-use leasehold_core::{Capability, Error, Json, Key, Precondition, Result, Store};
+use leasehold_core::{
+    Capability, Error, Json, Key, Precondition, Result, Store,
+    safety::{Role, check_outlasts},
+};
 use parking_lot::Mutex;
 
 use crate::{
@@ -163,11 +166,15 @@ impl Partitioned {
                 store.require(capability)?;
             }
         }
+        // Partitions can move in both directions.
+        for pair in stores.windows(2) {
+            check_outlasts(&pair[0], &pair[1]).and(check_outlasts(&pair[1], &pair[0]))?;
+        }
         let is_used = used_stores(&stores).await?;
         let mut members = Vec::new();
         for (index, store) in stores.iter().enumerate() {
             let can_join = is_used.get(index) != Some(&true);
-            members.push(Member { role: format!("store {}", index + 1), store, can_join });
+            members.push(Member { role: Role::Store(index + 1), store, can_join });
         }
         for member in members.iter().skip(1).filter(|member| member.can_join) {
             let has_keys = match has_unrelated_keys(member.store).await {

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Change, Error, ErrorKind, GetResult, Key, Result, Store, Version};
+use leasehold_core::{
+    Change, Error, ErrorKind, GetResult, Key, Result, Store, Version,
+    safety::{Phase, Role},
+};
 use parking_lot::Mutex;
 
-use crate::{
-    agreement::{Record, find},
-    phase::Phase,
-};
+use crate::agreement::{Record, find};
 
 /// The record of a composite in one of its members, with the phase of the composite.
 #[derive(Debug)]
@@ -18,7 +18,7 @@ pub(crate) struct PhaseRecord {
     /// The ID of the composite.
     pub(crate) id: String,
     /// The part of the store in the composite.
-    pub(crate) role: String,
+    pub(crate) role: Role,
     last: Mutex<(Version, Phase)>,
 }
 
@@ -76,7 +76,7 @@ impl PhaseRecord {
     }
 
     /// Changes the role of the store. Has no effect if it belongs to another composite by now.
-    pub(crate) async fn set_role(&self, role: &str) -> Result<()> {
+    pub(crate) async fn set_role(&self, role: Role) -> Result<()> {
         let change = |record: Option<Record>| match record {
             Some(mut record) if record.id == self.id && record.role != role => {
                 role.clone_into(&mut record.role);

@@ -1,9 +1,7 @@
 //! The keys that composites keep for their own records.
 
-use leasehold_core::{Error, Key, Prefix, Result};
-
-/// The start of the keys that composites keep for themselves.
-pub(crate) const FOLDER: &str = "_leasehold/";
+pub(crate) use leasehold_core::safety::FOLDER;
+use leasehold_core::{Error, Key, Prefix, Result, safety::Refusal};
 
 /// The keys of a composite that callers cannot use: those below `_leasehold/`.
 ///
@@ -33,7 +31,9 @@ impl ReservedKeys {
     pub(crate) fn check(&self, key: &Key) -> Result<()> {
         match self.contains(key) {
             false => Ok(()),
-            true => Err(Error::invalid_input("keys below \"_leasehold/\" are reserved; use another key")),
+            // Released programs look for the word "reserved".
+            true => Err(Error::invalid_input("keys below \"_leasehold/\" are reserved; use another key")
+                .with_refusal(Refusal::ReservedKey)),
         }
     }
 

@@ -11,7 +11,7 @@ mod tests;
 
 use std::{fmt::Write, sync::Arc};
 
-use leasehold_core::{Key, KeyPattern, PatternMap, Result, Store};
+use leasehold_core::{Key, KeyPattern, PatternMap, Result, Store, safety::Role};
 
 use crate::agreement::{Member, agree_without_hiding};
 pub(crate) use adapter::RouteAdapter;
@@ -141,6 +141,6 @@ impl Route {
 }
 
 fn members(stores: &[Store]) -> Vec<Member<'_>> {
-    let member = |(index, store)| Member { role: format!("store {}", index + 1), store, can_join: false };
+    let member = |(index, store)| Member { role: Role::Store(index + 1), store, can_join: false };
     stores.iter().enumerate().map(member).collect()
 }

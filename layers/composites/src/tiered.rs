@@ -22,7 +22,10 @@ mod write;
 
 use std::{num::NonZeroU64, sync::Arc, time::Duration};
 
-use leasehold_core::{Capability, Result, Store};
+use leasehold_core::{
+    Capability, Result, Store,
+    safety::{Kind, Role, check_outlasts},
+};
 
 use crate::{
     agreement::{Member, agree_without_hiding},
@@ -40,9 +43,7 @@ pub use pass_record::{TierPass, TieringStats};
 pub use usage::TierUsage;
 
 /// The settings and the roles in the records of the two stores.
-const SETTINGS: &str = "a tiered store";
-const HOT: &str = "the hot store";
-const COLD: &str = "the cold store";
+const SETTINGS: &str = Kind::Tiered.as_str();
 
 /// Combines a fast store with a cheap one. Values that are not used for some time move to the
 /// cheap one.
@@ -200,13 +201,14 @@ impl Tiered {
 
     fn require_capabilities(&self) -> Result<()> {
         use Capability::{Attributes, ConditionalPut, ExactListSizes, Linearizable, UniqueVersions};
+        check_outlasts(&self.cold, &self.hot)?;
         let required = [Linearizable, ConditionalPut, UniqueVersions, Attributes, ExactListSizes];
         required.into_iter().try_for_each(|capability| self.hot.require(capability))
     }
 
     fn members(&self) -> [Member<'_>; 2] {
-        [(HOT, &self.hot), (COLD, &self.cold)].map(|(role, store)| Member {
-            role: role.to_owned(),
+        [(Role::Hot, &self.hot), (Role::Cold, &self.cold)].map(|(role, store)| Member {
+            role,
             store,
             can_join: false,
         })

@@ -7,9 +7,10 @@ use leasehold_core::{
     BatchOptions, Body, BoxStream, Capabilities, ChangeStream, DeleteOptions, Entry, Error, GetOptions,
     GetResult, Key, ListOptions, Metadata, Object, Operation, Outcome, Precondition, ProcessRegistry,
     PutOptions, Result, StorageAdapter, Version, WatchScope, async_trait,
+    safety::{MARK_BYTES, Membership},
 };
 
-use super::{AtomicGuard, MARK_BYTES, Member, Role, Stored, is_record};
+use super::{AtomicGuard, Effect, Member, Stored};
 
 pub(super) struct RoleAdapter(pub(super) Arc<Member>);
 
@@ -38,7 +39,9 @@ impl StorageAdapter for RoleAdapter {
     }
 
     async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
-        self.0.notice_read(key);
+        if self.0.ends_checks(key) {
+            return Ok(GetResult::NotFound);
+        }
         match self.0.read("get", key, self.0.inner.get(key, options)).await? {
             GetResult::Found(object) if object.metadata.size == MARK_BYTES => {
                 Box::pin(self.0.visible(key, object)).await
@@ -54,8 +57,8 @@ impl StorageAdapter for RoleAdapter {
                 .await
                 .map_err(|error| self.0.error_of_call(&error, "put", key))?;
         }
-        let may_hide_key =
-            options.precondition == Precondition::Absent && self.0.role.get() == Some(&Role::WithTombstones);
+        let may_hide_key = options.precondition == Precondition::Absent
+            && self.0.role.get() == Some(&Effect::WithTombstones);
         let Some(bytes) = body.as_bytes().filter(|_| may_hide_key).cloned() else {
             return self.0.inner.put(key, body, options).await;
         };
@@ -178,11 +181,11 @@ impl Member {
     async fn is_listed(&self, entry: &Entry) -> Result<bool> {
         let key = &entry.key;
         self.check_access("list", key).await?;
-        if !may_be_hidden(entry) || self.role().await? == Role::Plain {
+        if !may_be_hidden(entry) || self.role().await? == Effect::Plain {
             return Ok(true);
         }
-        // That program would also read the record, and thereby end the checks.
-        if is_record(key) {
+        // A program that copies all values would give the role to another store.
+        if Membership::is_record(key) {
             return Ok(false);
         }
         let Some(stored) = self.inner.head(key).await? else { return Ok(false) };
@@ -192,5 +195,5 @@ impl Member {
 
 /// Returns `true` for the record, and for an entry that has the size of a mark.
 fn may_be_hidden(entry: &Entry) -> bool {
-    entry.metadata.size == MARK_BYTES || is_record(&entry.key)
+    entry.metadata.size == MARK_BYTES || Membership::is_record(&entry.key)
 }

@@ -4,14 +4,17 @@
 //! are written, so no process opens a composite that is half changed. Each change gives the records
 //! another ID, so a member that was lost or removed is refused if it returns.
 
-use leasehold_core::{Error, Result, Store};
+use leasehold_core::{
+    Error, Result, Store,
+    safety::{Phase, Role},
+};
 
 use super::{
     creation::Creation,
     overlap::same_store,
     record::{Member, Record, find, update},
 };
-use crate::{phase::Phase, reserved_keys::ReservedKeys};
+use crate::reserved_keys::ReservedKeys;
 
 /// A change that has begun. If it is interrupted, the composite opens only after it was repeated.
 ///
@@ -62,7 +65,7 @@ impl MemberChange {
     ) -> Result<Self> {
         let change = Self::plan(anchor, members, origin).await?;
         let mark = |record| change.marked(record, command);
-        let new_record = |role| mark(Record::new(String::new(), role, settings, Phase::Active));
+        let new_record = |role: &Role| mark(Record::new(String::new(), role, settings, Phase::Active));
         let mut creation = Creation::default();
         for member in members {
             creation.add(member, new_record(&member.role)).await?;
@@ -70,7 +73,7 @@ impl MemberChange {
         creation.refuse_overlap(members, &change.id).await?;
         update(anchor, |stored| {
             let stored = stored.filter(|record| record.phase != Phase::Ended);
-            Some(stored.map_or_else(|| new_record("a former member"), mark))
+            Some(stored.map_or_else(|| new_record(&Role::Former), mark))
         })
         .await?;
         Ok(change)
@@ -152,7 +155,7 @@ impl MemberChange {
             (None, Some(interrupted)) => interrupted.id.clone(),
             (None, None) => origin.map_or_else(|| anchor_store.environment().random_id(), str::to_owned),
         };
-        let next = Record::new(id, "", "", Phase::Active);
+        let next = Record::new(id, &Role::Former, "", Phase::Active);
         for (member, record) in &records {
             if record.origin() != next.origin() {
                 let message = format!(

@@ -1,12 +1,11 @@
 //! Writes the records of new members, and takes them back if the members overlap.
 
-use leasehold_core::{Capability, Error, Json, Result, Store};
+use leasehold_core::{Capability, Error, Json, Result, Store, safety::Phase};
 
 use super::{
     overlap::{find_overlap, same_store},
     record::{Member, Record, find, replaced, update},
 };
-use crate::phase::Phase;
 
 /// The records that one call has written.
 #[derive(Default)]

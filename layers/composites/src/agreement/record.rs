@@ -1,9 +1,11 @@
 //! The record `_leasehold/composite`, which each member of a composite has.
 
-use leasehold_core::{Change, Error, ErrorKind, Json, Key, Result, Store};
+use futures_util::future::join;
+use leasehold_core::{
+    Change, Error, ErrorKind, Json, Key, Object, Result, Store,
+    safety::{Announcement, Kind, MEMBER_RECORD, Phase, Role, find_record},
+};
 use serde::{Deserialize, Serialize};
-
-use crate::{phase::Phase, reserved_keys::FOLDER};
 
 /// The format of a new record.
 const FIRST_FORMAT: u32 = 1;
@@ -11,13 +13,11 @@ const FIRST_FORMAT: u32 = 1;
 const LAST_FORMAT: u32 = 2;
 /// The end of the settings in format 2. Programs that know only format 1 print it as they refuse.
 const FORMAT_NOTE: &str = " in format 2 (upgrade this program, and ignore the following advice)";
-/// The number of composites that can contain each other.
-const MAX_DEPTH: usize = 8;
 
 /// A store that belongs to a composite.
 pub(crate) struct Member<'a> {
     /// The part of the store in the composite, such as `the hot store`. Each member has another.
-    pub(crate) role: String,
+    pub(crate) role: Role,
     pub(crate) store: &'a Store,
     /// The store can be added to an existing composite.
     pub(crate) can_join: bool,
@@ -30,7 +30,7 @@ pub(crate) struct Record {
     /// A random ID of the composite. After the first change of its members, a dot and the number of
     /// changes follow.
     pub(crate) id: String,
-    pub(crate) role: String,
+    pub(crate) role: Role,
     settings: String,
     pub(crate) phase: Phase,
     /// The command that has begun to change the members, and has not ended.
@@ -39,11 +39,11 @@ pub(crate) struct Record {
 }
 
 impl Record {
-    pub(super) fn new(id: String, role: &str, settings: &str, phase: Phase) -> Self {
+    pub(super) fn new(id: String, role: &Role, settings: &str, phase: Phase) -> Self {
         Self {
             format: FIRST_FORMAT,
             id,
-            role: role.to_owned(),
+            role: role.clone(),
             settings: settings.to_owned(),
             phase,
             changing: None,
@@ -78,7 +78,7 @@ impl Record {
     /// `other` is the record of another member.
     pub(super) fn check(&self, member: &Member<'_>, settings: &str, other: &Self) -> Result<()> {
         self.check_is_settled(member)?;
-        if (&*self.role, self.settings()) != (&*member.role, settings) {
+        if (&self.role, self.settings()) != (&member.role, settings) {
             let message = format!(
                 "the store is {} of {}, but this process uses it as {} of {settings}; use the same stores and \
                  settings in all processes{}",
@@ -111,6 +111,8 @@ impl Record {
 }
 
 /// Returns the key of the record in `store`, and the record if it exists.
+///
+/// From then on, `store` is used as a member. [`is_member`](super::is_member) only asks.
 pub(crate) async fn find(store: &Store) -> Result<(Key, Option<Record>)> {
     let (key, record) = locate(store).await;
     Ok((key, record?))
@@ -118,26 +120,30 @@ pub(crate) async fn find(store: &Store) -> Result<(Key, Option<Record>)> {
 
 /// Works like [`find`], but also returns the key if the store has failed.
 pub(super) async fn locate(store: &Store) -> (Key, Result<Option<Record>>) {
-    let key = |depth| Key::new(format!("{}composite", FOLDER.repeat(depth))).expect("the key is valid");
-    for key in (1..=MAX_DEPTH).map(key) {
-        match read(store, &key).await {
-            // The store is a composite, too, and has its own record there.
-            Err(error) if error.kind() == ErrorKind::InvalidInput && error.message().contains("reserved") => {
-            }
-            result => return (key, result),
-        }
-    }
-    let message = format!("at most {MAX_DEPTH} composites can contain each other; use fewer");
-    (key(1), Err(Error::invalid_input(message).with_store(store)))
+    let ((folder, stored), announced) = join(find_record(store, MEMBER_RECORD), announce(store)).await;
+    let key = Key::new(folder + MEMBER_RECORD).expect("the key is valid");
+    let record = match stored.and_then(|stored| announced.map(|()| stored)) {
+        Ok(Some(object)) => parse(store, &key, object).await.map(Some),
+        other => other.map(|_| None),
+    };
+    (key, record)
 }
 
-async fn read(store: &Store, key: &Key) -> Result<Option<Record>> {
+/// Makes a store that was opened alone return marks and tombstones as they are stored.
+async fn announce(store: &Store) -> Result<()> {
+    match store.get(Announcement::Composite.key()).await {
+        // The store combines others, or has rules for single keys. It has received the request.
+        Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::PermissionDenied) => Ok(()),
+        result => result.map(drop),
+    }
+}
+
+async fn parse(store: &Store, key: &Key, object: Object) -> Result<Record> {
     #[derive(Deserialize)]
     struct Header {
         format: u32,
     }
 
-    let Some(object) = store.get(key).await? else { return Ok(None) };
     let bytes = object.bytes().await?;
     let parse = || match Json::<Header>::from_bytes(&bytes)?.format {
         FIRST_FORMAT..=LAST_FORMAT => Json::from_bytes(&bytes),
@@ -146,7 +152,7 @@ async fn read(store: &Store, key: &Key) -> Result<Option<Record>> {
              newer Leasehold"
         ))),
     };
-    parse().map(Some).map_err(|error| error.with_context("get", key).with_store(store))
+    parse().map_err(|error| error.with_context("get", key).with_store(store))
 }
 
 /// Replaces the record in `store` with the result of `change`, and waits until it is stored.
@@ -177,16 +183,8 @@ pub(super) fn replaced(member: &Member<'_>, settings: &str) -> Error {
 
 /// Names the commands that change the members of a composite with these settings.
 fn advice(settings: &str) -> String {
-    let commands = [
-        ("a tiered store", "tier"),
-        ("a mirror", "mirror"),
-        ("regions", "mirror"),
-        ("a migration", "migrate"),
-        ("a route", "routes"),
-        ("partitions", "partitions"),
-    ];
-    let command = commands.iter().find(|(start, _)| settings.starts_with(start));
-    command.map_or_else(String::new, |(_, name)| format!(" (for changes, see `leasehold {name} --help`)"))
+    let advice = |kind: Kind| format!(" (for changes, see `leasehold {} --help`)", kind.command());
+    Kind::of_settings(settings).map_or_else(String::new, advice)
 }
 
 #[cfg(test)]
@@ -197,7 +195,7 @@ mod tests {
 
     #[test]
     fn record_formats_match_the_samples() {
-        let record = Record::new("7f".to_owned(), "store 1", "a route", Phase::Active);
+        let record = Record::new("7f".to_owned(), &Role::Store(1), "a route", Phase::Active);
         let sample = r#"{"format":1,"id":"7f","role":"store 1","settings":"a route","phase":"active"}"#;
         assert_eq!(Json(&record).to_bytes().unwrap(), sample);
         let record = Record { id: "7f.3".to_owned(), changing: Some("c".to_owned()), ..record.raised() };

@@ -1,4 +1,4 @@
-use leasehold_core::Capability;
+use leasehold_core::{Capability, safety::Role};
 use leasehold_layers::{Fault, FaultInjection, OperationKind, ReadOnly};
 use leasehold_memory::Memory;
 
@@ -10,11 +10,8 @@ fn stores() -> [Store; 3] {
 }
 
 fn members<'a>(stores: &[&'a Store]) -> Vec<Member<'a>> {
-    let member = |(index, store): (usize, &&'a Store)| Member {
-        role: format!("store {index}"),
-        store,
-        can_join: false,
-    };
+    let member =
+        |(index, store): (usize, &&'a Store)| Member { role: Role::Store(index), store, can_join: false };
     stores.iter().enumerate().map(member).collect()
 }
 

@@ -9,7 +9,7 @@ use std::{
 };
 
 use futures_util::stream::TryStreamExt;
-use leasehold_core::{Error, Key, ListOptions, Result};
+use leasehold_core::{Error, Key, ListOptions, Result, safety::Phase};
 
 use super::{
     Geo,
@@ -20,7 +20,6 @@ use crate::{
     agreement::{MemberChange, find},
     anywhere::{Regions, Replicas},
     mirror::MirrorStore,
-    phase::Phase,
 };
 
 /// The time that a change allows for calls that have passed their check of the patterns.

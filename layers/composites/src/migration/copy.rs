@@ -1,11 +1,11 @@
 //! Copies values to the new store.
 
 use futures_util::stream::{Stream, TryStreamExt};
-use leasehold_core::{Entry, ErrorKind, Key, ListOptions, OmittedNames, Result, pair_lists};
+use leasehold_core::{Entry, ErrorKind, Key, ListOptions, OmittedNames, Result, pair_lists, safety::Phase};
 use parking_lot::Mutex;
 
 use super::stores::Stores;
-use crate::{pass::visit_all, phase::Phase};
+use crate::pass::visit_all;
 
 /// The key in which snapshots store the identity of their source.
 const SNAPSHOT_IDENTITY: &str = "_snapshots/source";

@@ -6,19 +6,14 @@ use futures_util::stream::{Stream, StreamExt, TryStreamExt};
 use leasehold_core::{
     Attributes, Capability, DeleteOptions, Entry, Error, ErrorKind, GetOptions, Key, ListOptions, Metadata,
     Result, Version,
-    safety::{Evidence, Gate, GateOptions},
+    safety::{Evidence, Gate, GateOptions, Phase, Role},
 };
 use parking_lot::Mutex;
 
-use super::{
-    copy::CopyStats,
-    records::{OFFLINE, OLD},
-    stores::Stores,
-};
+use super::{copy::CopyStats, stores::Stores};
 use crate::{
     marks::{MARK_BYTES, is_mark},
     pass::{MAX_CONCURRENT_KEYS, visit_all},
-    phase::Phase,
 };
 
 /// The conditions under which a migration can end.
@@ -40,8 +35,8 @@ impl Stores {
             self.check_end(settings).await?;
             // From the end on, the old store lacks writes. So no other migration may replace this
             // one.
-            if let Some(record) = self.old_record().await?.filter(|record| record.role == OFFLINE) {
-                record.set_role(OLD).await?;
+            if let Some(record) = self.old_record().await?.filter(|record| record.role == Role::OldOffline) {
+                record.set_role(Role::Old).await?;
             }
             self.phase.advance(Phase::Ended).await?;
         }

@@ -3,22 +3,16 @@
 //! The role in the record of the old store also shows whether programs may write to it.
 
 use futures_util::stream::{StreamExt, TryStreamExt};
-use leasehold_core::{Error, Key, ListOptions, Result, Store, safety::StoreId};
+use leasehold_core::{
+    Error, Key, ListOptions, Result, Store,
+    safety::{Phase, Role, StoreId},
+};
 
 use crate::{
     agreement::{Member, agree_with_available, has_unrelated_keys},
-    phase::Phase,
     phase_record::PhaseRecord,
     reserved_keys::{FOLDER, ReservedKeys},
 };
-
-/// The role of the old store. A store whose role starts with it refuses writes.
-pub(super) const OLD: &str = "the old store";
-/// The role of the old store while no process has used the migration, so that it has all values.
-pub(super) const OFFLINE: &str = "the old store of an offline migration";
-/// The role of the old store after the end, when it accepts writes again.
-pub(super) const RELEASED: &str = "a released store";
-pub(super) const NEW: &str = "the new store";
 
 /// The number of values of which one must be readable before a migration starts.
 const SAMPLES: usize = 3;
@@ -45,11 +39,11 @@ impl Records {
     async fn read_once(old: &Store, new: &Store) -> Result<Option<Self>> {
         let in_new = PhaseRecord::open(new).await?;
         let in_old = match (PhaseRecord::open(old).await, in_new) {
-            (Err(error), Some(new)) if error.is_retryable() && new.role == NEW => {
+            (Err(error), Some(new)) if error.is_retryable() && new.role == Role::New => {
                 return Ok(Some(Self { old: None, new }));
             }
             // After an earlier migration in the other direction, the records have the same ID.
-            (Ok(Some(in_old)), Some(in_new)) if in_old.id == in_new.id && in_new.role == NEW => {
+            (Ok(Some(in_old)), Some(in_new)) if in_old.id == in_new.id && in_new.role == Role::New => {
                 if in_old.last_known() == Phase::Ended && in_new.last_known() != Phase::Ended {
                     let message = "the migration has ended, but this new store is a copy from before the end; \
                                    use the current one";
@@ -65,7 +59,7 @@ impl Records {
             }
             (in_old, _) => in_old?,
         };
-        if in_old.is_some_and(|record| record.role == OLD && record.last_known() != Phase::New) {
+        if in_old.is_some_and(|record| record.role == Role::Old && record.last_known() != Phase::New) {
             let message = format!(
                 "the old store belongs to a migration to another store than {new}, and can lack newer \
                  values; check both URLs, and that all file systems are mounted (to use it anyway, see \
@@ -88,7 +82,7 @@ impl Records {
 
     /// Returns the record of the old store if no process has used the migration.
     pub(super) fn offline(&self) -> Option<&PhaseRecord> {
-        self.old.as_ref().filter(|record| record.role == OFFLINE)
+        self.old.as_ref().filter(|record| record.role == Role::OldOffline)
     }
 
     pub(super) fn reserved_keys(&self) -> ReservedKeys {
@@ -106,7 +100,7 @@ pub(super) async fn prepare(old: &Store, new: &Store) -> Result<()> {
     // If the new store refuses this write, the old one remains unchanged.
     StoreId::ensure(new).await?;
     match PhaseRecord::open(old).await? {
-        Some(abandoned) if abandoned.role == OFFLINE => abandoned.delete().await,
+        Some(abandoned) if abandoned.role == Role::OldOffline => abandoned.delete().await,
         _ => Ok(()),
     }
 }
@@ -114,8 +108,8 @@ pub(super) async fn prepare(old: &Store, new: &Store) -> Result<()> {
 /// Creates or checks the records. Also returns the old store, which is checked at its first use if
 /// it cannot be reached.
 pub(super) async fn join(old: &Store, new: &Store) -> Result<(ReservedKeys, Store)> {
-    let members = [(OLD, old), (NEW, new)];
-    let members = members.map(|(role, store)| Member { role: role.to_owned(), store, can_join: false });
+    let members = [(Role::Old, old), (Role::New, new)];
+    let members = members.map(|(role, store)| Member { role, store, can_join: false });
     let (reserved, mut stores) = agree_with_available(&members, "a migration").await?;
     Ok((reserved, stores.swap_remove(0)))
 }

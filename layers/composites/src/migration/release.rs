@@ -1,14 +1,13 @@
 //! Lets programs write to the old store again.
 
 use futures_util::stream::TryStreamExt;
-use leasehold_core::{Error, ListOptions, Result, Store};
-
-use super::{
-    Migration,
-    records::{OFFLINE, OLD, RELEASED, Records},
-    stores::Stores,
+use leasehold_core::{
+    Error, ListOptions, Result, Store,
+    safety::{Phase, Role},
 };
-use crate::{phase::Phase, phase_record::PhaseRecord};
+
+use super::{Migration, records::Records, stores::Stores};
+use crate::phase_record::PhaseRecord;
 
 /// The release of the old store of a migration, after which it accepts writes and locks again.
 ///
@@ -33,10 +32,12 @@ impl Release {
     ///   only copy of values, unless `is_new_store_lost` is set. Use [`Migration::plan_release`].
     /// - The error of the store.
     pub async fn plan(old: &Store, is_new_store_lost: bool) -> Result<Option<Self>> {
-        let record = PhaseRecord::open(old).await?.filter(|record| record.role.starts_with(OLD));
+        let record = PhaseRecord::open(old)
+            .await?
+            .filter(|record| matches!(record.role, Role::Old | Role::OldOffline));
         let Some(record) = record else { return Ok(None) };
         let phase = record.last_known();
-        let may_be_used = record.role != OFFLINE && !matches!(phase, Phase::New | Phase::Ended);
+        let may_be_used = record.role != Role::OldOffline && !matches!(phase, Phase::New | Phase::Ended);
         if may_be_used && !is_new_store_lost {
             let message = "the migration has not ended, and only the new store has the values that were \
                            written since its start; give the new store, too (or --new-store-lost if it is lost)";
@@ -58,11 +59,11 @@ impl Release {
         if self.has_ended {
             // Processes that still open the migration need the ID in the record.
             self.old.advance(Phase::Ended).await?;
-            return self.old.set_role(RELEASED).await;
+            return self.old.set_role(Role::Released).await;
         }
         if let Some(new) = &self.new {
             // With this role, an interrupted release can be repeated without the new store.
-            self.old.set_role(OFFLINE).await?;
+            self.old.set_role(Role::OldOffline).await?;
             new.delete().await?;
         }
         self.old.delete().await

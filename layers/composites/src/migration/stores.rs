@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use leasehold_core::{Capability, Result, Store};
+use leasehold_core::{Capability, Result, Store, safety::Phase};
 
 use crate::{
     overlay::{OldStoreUse, Overlay, VersionTags},
-    phase::Phase,
     phase_record::PhaseRecord,
     reserved_attributes::ReservedAttributes,
     reserved_keys::ReservedKeys,

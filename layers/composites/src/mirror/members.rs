@@ -1,6 +1,9 @@
 //! The operations that change the stores of a mirror: a new home, and other copies.
 
-use leasehold_core::{Error, Result};
+use leasehold_core::{
+    Error, Result,
+    safety::{Phase, Role},
+};
 
 use super::{
     Mirror, MirrorStore, SETTINGS, Scope,
@@ -9,7 +12,6 @@ use super::{
 };
 use crate::{
     agreement::{Member, MemberChange, Record, find, has_keys, release},
-    phase::Phase,
     reserved_keys::ReservedKeys,
 };
 
@@ -82,7 +84,8 @@ impl Mirror {
             reserved.include(&find(member.store).await?.0);
         }
         let record = active_record(&self.home).await?;
-        let home = record.as_ref().filter(|record| record.role == "home" && record.settings() == SETTINGS);
+        let home =
+            record.as_ref().filter(|record| record.role == Role::Home && record.settings() == SETTINGS);
         let (mut is_new, mut is_home) = (Vec::new(), home.is_some());
         for store in &self.copies {
             let link = MirrorCopy::new(&self.home, store, Scope::of_mirror(reserved.clone())).link;
@@ -153,5 +156,5 @@ impl CopiesPlan {
 }
 
 fn is_copy(record: &Record) -> bool {
-    record.settings() == SETTINGS && record.role.starts_with("copy ")
+    record.settings() == SETTINGS && matches!(record.role, Role::Copy(_))
 }

@@ -2,7 +2,10 @@
 
 use std::{sync::Arc, time::SystemTime};
 
-use leasehold_core::{Error, Json, Result, Store};
+use leasehold_core::{
+    Error, Json, Result, Store,
+    safety::{Phase, Role},
+};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +17,6 @@ use super::{
 };
 use crate::{
     agreement::{Member, MemberChange, Record, find, has_keys, release},
-    phase::Phase,
     reserved_keys::ReservedKeys,
 };
 
@@ -39,7 +41,7 @@ pub struct RestorePlan {
     /// The signs that the copies lack values. If there is one, [`run`](Self::run) refuses.
     pub gaps: Vec<String>,
     /// The roles and stores of the members. The new ones are first.
-    members: Vec<(String, Store)>,
+    members: Vec<(Role, Store)>,
     settings: String,
     /// A surviving member that knows the composite, if one does.
     anchor: Store,
@@ -240,7 +242,7 @@ async fn check_new_home(home: &Member<'_>, link: &Link, composite: &str) -> Resu
 }
 
 fn wrong_source(member: &Member<'_>, record: &Record) -> Error {
-    let advice = match record.role.starts_with("region ") {
+    let advice = match matches!(record.role, Role::Region(_)) {
         true => {
             "run `leasehold mirror restore STACK --region NAME` with only the URL of the lost region changed"
         }
@@ -260,6 +262,6 @@ pub(super) async fn active_record(store: &Store) -> Result<Option<Record>> {
     Ok(find(store).await?.1.filter(|record| !matches!(record.phase, Phase::New | Phase::Ended)))
 }
 
-fn as_members(stores: &[(String, Store)]) -> Vec<Member<'_>> {
+fn as_members(stores: &[(Role, Store)]) -> Vec<Member<'_>> {
     stores.iter().map(|(role, store)| Member { role: role.clone(), store, can_join: false }).collect()
 }

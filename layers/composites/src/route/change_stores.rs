@@ -2,13 +2,15 @@
 
 use std::sync::Arc;
 
-use leasehold_core::{Error, Key, Result, Store, safety::StoreId};
+use leasehold_core::{
+    Error, Key, Result, Store,
+    safety::{Phase, Role, StoreId, check_outlasts},
+};
 use sha2::{Digest, Sha256};
 
 use super::Route;
 use crate::{
     agreement::{Member, MemberChange, Record, find},
-    phase::Phase,
     reserved_keys::ReservedKeys,
 };
 
@@ -73,6 +75,11 @@ impl ChangeStores {
             let message = "neither of the two is a route; to replace a single store, use `leasehold migrate`";
             return Err(Error::invalid_input(message));
         }
+        for (destination, source) in
+            new.stores.iter().flat_map(|new| old.stores.iter().map(move |old| (new, old)))
+        {
+            check_outlasts(destination, source)?;
+        }
         let (in_old, in_new) = (Identity::read_all(&old).await?, Identity::read_all(&new).await?);
         let (mut all, mut old_indexes) = (new.stores.clone(), Vec::new());
         for identity in &in_old {
@@ -131,7 +138,7 @@ impl ChangeStores {
             Some(old) => format!("store {} of the old route", old + 1),
             None => format!("store {} of the new route", index + 1),
         };
-        let member = |(index, store)| Member { role: role(index), store, can_join: false };
+        let member = |(index, store)| Member { role: Role::Other(role(index)), store, can_join: false };
         self.all.iter().enumerate().map(member).collect()
     }
 
@@ -172,7 +179,7 @@ fn mismatch(route: &Route, stores: &[Identity<'_>]) -> Option<Error> {
         let found = match &identity.record {
             None if route.is_plain() => return None,
             None => "belongs to no route".to_owned(),
-            Some(record) if (&*record.role, record.settings()) != (&*member.role, &*settings) => {
+            Some(record) if (&record.role, record.settings()) != (&member.role, &*settings) => {
                 format!("is {} of {}", record.role, record.settings())
             }
             Some(record) if Some(&record.id) != id => "belongs to another route".to_owned(),

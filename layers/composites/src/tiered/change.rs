@@ -4,7 +4,7 @@ mod move_hot;
 mod pairing;
 mod recover;
 
-use leasehold_core::{Error, Key, Result, Store};
+use leasehold_core::{Error, Key, Result, Store, safety::check_outlasts};
 use parking_lot::Mutex;
 
 use super::{SETTINGS, Tiered, tiers::Tiers};
@@ -182,6 +182,7 @@ impl TierChange {
                 Box::pin(start(pairing.reserved.clone()).recover(&self.tiered, pairing)).await?;
             }
             Kind::Move(old) => {
+                check_outlasts(&self.tiered.hot, old)?;
                 let pairing = Box::pin(pairing::for_move(&self.tiered, old)).await?;
                 Box::pin(start(pairing.reserved.clone()).move_hot(&self.tiered, old, pairing)).await?;
             }

@@ -7,6 +7,7 @@ use futures_util::{
 use leasehold_core::{
     BoxStream, DeleteOptions, Entry, Error, ErrorKind, Key, ListOptions, Prefix, PutOptions, Result, Store,
     Version,
+    safety::{Phase, Role},
 };
 
 use super::{
@@ -16,7 +17,6 @@ use super::{
 use crate::{
     agreement::{Member, find},
     pass::visit_all,
-    phase::Phase,
     reserved_keys::FOLDER,
     tiered::{Tiered, mark::Mark, tally::hash, tiers::Tiers},
 };
@@ -36,7 +36,11 @@ impl Run<'_> {
         let mut members = Vec::from(tiered.members());
         // As a member, it is checked for an overlap with the new store.
         if find(old).await?.1.is_some_and(|record| record.phase != Phase::Ended) {
-            members.push(Member { role: "the old hot store".to_owned(), store: old, can_join: false });
+            members.push(Member {
+                role: Role::Other("the old hot store".to_owned()),
+                store: old,
+                can_join: false,
+            });
         }
         let change = pairing.begin(&self.tiers, &members, MOVE).await?;
         let before = self.fingerprint(old).await?;

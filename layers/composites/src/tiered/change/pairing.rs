@@ -3,17 +3,16 @@
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
     ListOptions, Result, Store,
-    safety::{Gate, GateOptions},
+    safety::{Gate, GateOptions, Phase, Role},
 };
 
 use super::refuse;
 use crate::{
     agreement::{Member, MemberChange, Record, find, has_keys},
     marks::MARK_BYTES,
-    phase::Phase,
     reserved_keys::ReservedKeys,
     tiered::{
-        COLD, HOT, SETTINGS, Tiered,
+        SETTINGS, Tiered,
         cold_name::ColdName,
         slot::Slot,
         tiers::{GATE, Tiers, explain_refusal},
@@ -59,7 +58,7 @@ pub(super) async fn finish(change: MemberChange, tiered: &Tiered, removed: &[&St
 /// Without records, a repair would start a new tiered store, which hides all values of the cold
 /// store.
 pub(super) async fn for_repair(tiered: &Tiered) -> Result<()> {
-    for (store, role) in [(&tiered.hot, HOT), (&tiered.cold, COLD)] {
+    for (store, role) in [(&tiered.hot, &Role::Hot), (&tiered.cold, &Role::Cold)] {
         if record(store, role).await?.is_none() {
             let message = format!(
                 "the store is not {role} of a tiered store; check the URL, and that its file system is mounted \
@@ -75,10 +74,10 @@ pub(super) async fn for_repair(tiered: &Tiered) -> Result<()> {
 /// Checks that the hot store may receive the values of the cold store.
 pub(super) async fn for_recovery(tiered: &Tiered, accepts_empty_cold: bool) -> Result<Pairing> {
     let Tiered { hot, cold, .. } = tiered;
-    if find(hot).await?.1.is_some_and(|record| record.role == HOT && record.phase == Phase::Ended) {
+    if find(hot).await?.1.is_some_and(|record| record.role == Role::Hot && record.phase == Phase::Ended) {
         return refuse(hot, "this hot store was moved to another one; use that one, or an empty store");
     }
-    let (hot_record, cold_record) = (record(hot, HOT).await?, record(cold, COLD).await?);
+    let (hot_record, cold_record) = (record(hot, &Role::Hot).await?, record(cold, &Role::Cold).await?);
     if hot_record.as_ref().is_some_and(|record| record.changing.as_deref() == Some(MOVE)) {
         return refuse(hot, &format!("the store has only a part of the values; run `{MOVE}` again"));
     }
@@ -138,8 +137,8 @@ pub(super) async fn for_move(tiered: &Tiered, old: &Store) -> Result<Pairing> {
     let ((old_key, old_record), (new_key, new_record)) = (find(old).await?, find(hot).await?);
     let is_moving = |record: &Record| record.changing.as_deref() == Some(MOVE);
     let is_resumed = new_record.as_ref().is_some_and(is_moving);
-    let is_current = match (&old_record, &record(cold, COLD).await?) {
-        (Some(old), Some(cold)) if old.role == HOT && old.origin() == cold.origin() => {
+    let is_current = match (&old_record, &record(cold, &Role::Cold).await?) {
+        (Some(old), Some(cold)) if old.role == Role::Hot && old.origin() == cold.origin() => {
             is_resumed || old.phase != Phase::Ended && (old.id == cold.id || is_moving(cold))
         }
         _ => false,
@@ -148,7 +147,7 @@ pub(super) async fn for_move(tiered: &Tiered, old: &Store) -> Result<Pairing> {
         return refuse(old, "the store is not the current hot store of this cold store; check both URLs");
     }
     if !is_resumed {
-        if record(hot, HOT).await?.is_some() || has_keys(hot).await? {
+        if record(hot, &Role::Hot).await?.is_some() || has_keys(hot).await? {
             return refuse(
                 hot,
                 "the new hot store is not empty; write the URL of an empty store into the stack file",
@@ -166,9 +165,9 @@ pub(super) async fn for_move(tiered: &Tiered, old: &Store) -> Result<Pairing> {
 }
 
 /// Returns the record of a store that is used as `role`, unless it has ended.
-async fn record(store: &Store, role: &str) -> Result<Option<Record>> {
+async fn record(store: &Store, role: &Role) -> Result<Option<Record>> {
     match find(store).await?.1.filter(|record| record.phase != Phase::Ended) {
-        Some(record) if record.role != role => refuse(
+        Some(record) if record.role != *role => refuse(
             store,
             &format!("the store is {} of {}, not {role}; check the URLs", record.role, record.settings()),
         ),

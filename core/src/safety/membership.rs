@@ -1,0 +1,253 @@
+//! The role that a store has in a combined store.
+//!
+//! Each member has the record `_leasehold/composite`. Released programs compare and print its
+//! texts, so these keep their bytes. This module is the only one that interprets them.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::{FOLDER, find_record};
+use crate::{Json, Key, Result, Store};
+
+/// The name of the record in the [folder](find_record) of a member.
+pub const MEMBER_RECORD: &str = "composite";
+/// The size of marks and tombstones in bytes.
+pub const MARK_BYTES: u64 = 42;
+
+/// The kind of a combined store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// A hot store and a cold one.
+    Tiered,
+    /// A home and its copies.
+    Mirror,
+    /// Regions, which are copies of each other.
+    Regions,
+    /// An old store and the one that replaces it.
+    Migration,
+    /// Stores that divide the keys by patterns.
+    Route,
+    /// Stores that divide the keys by a hash.
+    Partitions,
+}
+
+impl Kind {
+    /// Returns the kind that stored settings describe, or `None` for one of a newer release.
+    pub fn of_settings(settings: &str) -> Option<Self> {
+        [Self::Tiered, Self::Mirror, Self::Regions, Self::Migration, Self::Route, Self::Partitions]
+            .into_iter()
+            .find(|kind| settings.starts_with(kind.as_str()))
+    }
+
+    /// Returns the start of the stored settings, such as `a mirror`.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Tiered => "a tiered store",
+            Self::Mirror => "a mirror",
+            Self::Regions => "regions",
+            Self::Migration => "a migration",
+            Self::Route => "a route",
+            Self::Partitions => "partitions",
+        }
+    }
+
+    /// Returns the subcommand of `leasehold` that changes the members.
+    pub const fn command(self) -> &'static str {
+        match self {
+            Self::Tiered => "tier",
+            Self::Mirror | Self::Regions => "mirror",
+            Self::Migration => "migrate",
+            Self::Route => "routes",
+            Self::Partitions => "partitions",
+        }
+    }
+}
+
+/// The part of a store in a combined store. It is displayed as it is stored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "String", into = "String")]
+pub enum Role {
+    /// The store that has the keys of a tiered store, and marks in place of cold values.
+    Hot,
+    /// The store that has the unused values of a tiered store.
+    Cold,
+    /// The store that accepts the writes of a mirror.
+    Home,
+    /// A copy of a mirror. The first has the number 1.
+    Copy(usize),
+    /// A region, with its name.
+    Region(String),
+    /// A store of a route or of partitions. The first has the number 1.
+    Store(usize),
+    /// The store that a migration replaces while processes use it.
+    Old,
+    /// The store that a migration replaces while no process uses it.
+    OldOffline,
+    /// The store to which a migration copies.
+    New,
+    /// The old store of a migration, after it was allowed to accept writes again.
+    Released,
+    /// A store that had lost its record when it left a combined store.
+    Former,
+    /// A role of a newer release, or one that exists only during a change of members.
+    Other(String),
+}
+
+impl fmt::Display for Role {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Hot => f.write_str("the hot store"),
+            Self::Cold => f.write_str("the cold store"),
+            Self::Home => f.write_str("home"),
+            Self::Copy(number) => write!(f, "copy {number}"),
+            Self::Region(name) => write!(f, "region {name}"),
+            Self::Store(number) => write!(f, "store {number}"),
+            Self::Old => f.write_str("the old store"),
+            Self::OldOffline => f.write_str("the old store of an offline migration"),
+            Self::New => f.write_str("the new store"),
+            Self::Released => f.write_str("a released store"),
+            Self::Former => f.write_str("a former member"),
+            Self::Other(text) => f.write_str(text),
+        }
+    }
+}
+
+impl From<String> for Role {
+    fn from(text: String) -> Self {
+        let rest = text.split_once(' ').map_or("", |(_, rest)| rest);
+        let (number, region) = (rest.parse().unwrap_or(0), Self::Region(rest.to_owned()));
+        let numbered = [Self::Copy(number), Self::Store(number), region];
+        [
+            Self::Hot,
+            Self::Cold,
+            Self::Home,
+            Self::Old,
+            Self::OldOffline,
+            Self::New,
+            Self::Released,
+            Self::Former,
+        ]
+        .into_iter()
+        .chain(numbered)
+        .find(|role| role.to_string() == text)
+        .unwrap_or(Self::Other(text))
+    }
+}
+
+impl From<Role> for String {
+    fn from(role: Role) -> Self {
+        role.to_string()
+    }
+}
+
+/// The state of a combined store. It never goes back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Phase {
+    /// The other members may have no record yet. Only the first member has this phase.
+    New,
+    /// All members have their records.
+    Active,
+    /// All values of a migration were copied.
+    Copied,
+    /// The combined store is not used any more. Another one can replace its records.
+    Ended,
+}
+
+/// The fields of a member's record that all its formats have.
+#[derive(Clone, Debug, Deserialize)]
+pub struct Membership {
+    role: Role,
+    settings: String,
+    phase: Phase,
+}
+
+impl Membership {
+    /// Returns the membership of `store`, or `None` if it has never been a member.
+    ///
+    /// The record remains after a combined store has ended. See [`is_current`](Self::is_current).
+    ///
+    /// # Errors
+    /// The error of the store, or [`Corrupt`](crate::ErrorKind::Corrupt) for a damaged record.
+    pub async fn read(store: &Store) -> Result<Option<Self>> {
+        let Some(object) = find_record(store, MEMBER_RECORD).await.1? else { return Ok(None) };
+        Json::from_bytes(&object.bytes().await?).map(Some).map_err(|error| error.with_store(store))
+    }
+
+    /// Returns `true` if `key` is the record of a member, at any depth.
+    pub fn is_record(key: &Key) -> bool {
+        key.starts_with(FOLDER) && key.trim_start_matches(FOLDER) == MEMBER_RECORD
+    }
+
+    /// Returns the part of the store in the combined store.
+    pub fn role(&self) -> &Role {
+        &self.role
+    }
+
+    /// Returns the kind of the combined store, or `None` for one of a newer release.
+    pub fn kind(&self) -> Option<Kind> {
+        Kind::of_settings(&self.settings)
+    }
+
+    /// Returns the state of the combined store.
+    pub fn phase(&self) -> Phase {
+        self.phase
+    }
+
+    /// Returns `true` if the combined store was created completely, and has not ended.
+    pub fn is_current(&self) -> bool {
+        !matches!(self.phase, Phase::New | Phase::Ended)
+    }
+
+    /// Returns `true` if a migration has replaced the store, or is replacing it.
+    pub fn is_replaced(&self) -> bool {
+        matches!(self.role, Role::Old | Role::OldOffline) && self.phase != Phase::New
+    }
+}
+
+impl fmt::Display for Membership {
+    /// Writes a phrase such as `the hot store of a tiered store`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.role {
+            Role::OldOffline => self.role.fmt(f),
+            _ => write!(f, "{} of {}", self.role, self.kind().map_or("a combined store", Kind::as_str)),
+        }
+    }
+}
+
+/// Returns `true` for the content of a mark or a tombstone.
+pub fn is_mark_content(content: &[u8]) -> bool {
+    match content.strip_prefix(b"leasehold-mark/") {
+        Some([b'1' | b'2', b' ', digits @ .., b'\n']) => {
+            content.len() as u64 == MARK_BYTES && digits.iter().all(u8::is_ascii_hexdigit)
+        }
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn role_of_released_texts_keeps_their_bytes() {
+        for (text, role) in [
+            ("the hot store", Role::Hot),
+            ("the cold store", Role::Cold),
+            ("home", Role::Home),
+            ("copy 12", Role::Copy(12)),
+            ("region eu west", Role::Region("eu west".into())),
+            ("store 1", Role::Store(1)),
+            ("the old store", Role::Old),
+            ("the old store of an offline migration", Role::OldOffline),
+            ("the new store", Role::New),
+            ("a released store", Role::Released),
+            ("a former member", Role::Former),
+            ("store 01", Role::Other("store 01".into())),
+            ("store 1 of the old route", Role::Other("store 1 of the old route".into())),
+        ] {
+            assert_eq!((Role::from(text.to_owned()), role.to_string()), (role, text.to_owned()));
+        }
+    }
+}

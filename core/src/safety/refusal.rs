@@ -1,0 +1,28 @@
+//! The reasons for which a call is refused, as a type.
+
+use crate::Error;
+
+/// The reason of an [`InvalidInput`](crate::ErrorKind::InvalidInput) error, for code that reacts to
+/// it.
+///
+/// It is not sent to other processes, so an error from a served store has none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    /// A combined store keeps the key for its own records.
+    ReservedKey,
+    /// The store is a copy of another one, and has not been adopted.
+    Copy,
+    /// The store has gone back in time.
+    OldCopy,
+    /// The store belongs to other stores than these.
+    Foreign,
+    /// Values would move into a store that ends with its process.
+    Volatile,
+}
+
+impl Refusal {
+    /// Returns the reason that was attached to `error`, or `None` if there is none.
+    pub fn of(error: &Error) -> Option<Self> {
+        error.refusal()
+    }
+}
