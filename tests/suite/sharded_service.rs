@@ -15,6 +15,7 @@ use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
     process::{Child, Command},
+    sync::Notify,
 };
 
 use crate::examples::example_path;
@@ -45,7 +46,7 @@ async fn request(cluster: &Store, request: &str) -> Option<u64> {
 }
 
 /// Increments a counter until `has_ended`. Each result must be greater than all earlier ones.
-async fn count(cluster: &Store, key: &str, has_ended: &AtomicBool) -> u64 {
+async fn count(cluster: &Store, key: &str, has_ended: &AtomicBool, counted: &Notify) -> u64 {
     let (mut last, mut attempts) = (0, 0);
     while !has_ended.load(Ordering::Relaxed) {
         // A request can be sent to several hosts. Only the owner applies it.
@@ -54,6 +55,7 @@ async fn count(cluster: &Store, key: &str, has_ended: &AtomicBool) -> u64 {
             Some(count) => {
                 assert!((last + 1..=attempts).contains(&count), "{key}: {count} after {last}");
                 last = count;
+                counted.notify_one();
             }
             None => tokio::time::sleep(Duration::from_millis(20)).await,
         }
@@ -72,10 +74,15 @@ async fn kill_hosts_while_clients_count(url: &str, coordinator: &str) {
     let directory = tempfile::tempdir().unwrap();
     let cluster = leasehold::open(url).await.unwrap();
     let mut hosts = HOSTS.map(|host| start(directory.path(), url, host, coordinator));
-    let has_ended = AtomicBool::new(false);
+    let (has_ended, counted) = (AtomicBool::new(false), Notify::new());
     let keys: Vec<_> = (0..8).map(|client| format!("client-{client}")).collect();
-    let clients = futures_util::future::join_all(keys.iter().map(|key| count(&cluster, key, &has_ended)));
+    let clients =
+        futures_util::future::join_all(keys.iter().map(|key| count(&cluster, key, &has_ended, &counted)));
     let kill = async {
+        // On a busy machine, the hosts can need longer for their start than a whole round takes.
+        tokio::time::timeout(Duration::from_secs(120), counted.notified())
+            .await
+            .expect("no host has counted");
         for _ in 0..Effort::from_environment().rounds(5) {
             tokio::time::sleep(Duration::from_millis(fastrand::u64(500..3_000))).await;
             let killed = fastrand::usize(..HOSTS.len());
@@ -88,8 +95,6 @@ async fn kill_hosts_while_clients_count(url: &str, coordinator: &str) {
     };
     let (counts, ()) = futures_util::future::join(clients, kill).await;
     println!("{coordinator}: {counts:?}");
-    // On a busy machine, the shard of a single client can be unavailable all the time.
-    assert!(counts.iter().any(|count| *count > 0), "{counts:?}");
 }
 
 #[tokio::test]
