@@ -9,7 +9,7 @@ pub use leasehold_composites::{
     MoveOptions, MoveStats, PartitionRange, Partitioned, PartitionedStore, PlannedMove, Release,
     RemainingValues, RestorePlan, RestoreStats, Route, RouteChange, RoutePlan, RouteStats, TierChange,
     TierChangeReport, TierPass, TierPassOptions, TierUsage, Tiered, TieredStore, TieringStats, Verification,
-    is_member,
+    check_detach, detach, is_member,
 };
 #[cfg(feature = "verify")]
 pub use leasehold_layers::Verify;

@@ -161,6 +161,9 @@ pub struct OpenStack {
     /// The errors of the members that are themselves combined and could not be opened. The three
     /// lists above lack their stores.
     pub failed_members: Vec<Error>,
+    /// The stores between which the keys are divided, for
+    /// [`Tiered::hot_parts`](crate::layers::Tiered::hot_parts).
+    pub parts: Vec<Store>,
 }
 
 /// One level of an [`OpenStack`]: the store without layers, or a layer.

@@ -1,6 +1,7 @@
 //! The `leasehold` command: a store, its locks and its cluster from the shell.
 
 mod admin;
+mod adopt;
 mod atomic;
 mod cert;
 mod cluster;
@@ -118,6 +119,10 @@ enum Command {
     Stack(stack::StackArgs),
     /// Back up the store and restore it
     Snapshot(snapshot::SnapshotArgs),
+    /// Make a copy of a store the original, as after a move to another disk
+    Adopt(adopt::AdoptArgs),
+    /// Make a copy of a store, or a former member of a combined one, independent
+    Detach(adopt::DetachArgs),
     /// Move unused values to a cheaper store; move or recover the hot one
     Tier(tier::TierArgs),
     /// Replace a store with another one, also while processes use it
@@ -267,7 +272,9 @@ async fn run(cli: Cli) -> Result<u8, CliError> {
         Command::Ui(arguments) => Box::pin(ui::run(arguments, require_url(url)?)).await,
         Command::Stack(arguments) => stack::run(arguments, require_url(url)?).await,
         Command::Snapshot(arguments) => Box::pin(snapshot::run(arguments, url)).await,
-        Command::Tier(arguments) => tier::run(arguments, url).await,
+        Command::Adopt(arguments) => Box::pin(adopt::run_adopt(arguments, url)).await,
+        Command::Detach(arguments) => Box::pin(adopt::run_detach(arguments, url)).await,
+        Command::Tier(arguments) => Box::pin(tier::run(arguments, url)).await,
         Command::Migrate(arguments) => migrate::run(arguments).await,
         Command::Mirror(arguments) => mirror::run(arguments, url).await,
         Command::Geo(arguments) => geo::run(arguments, url).await,

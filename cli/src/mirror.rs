@@ -17,6 +17,7 @@ use leasehold::{
 };
 use tokio::time;
 
+pub(crate) use self::skip_ids::raise as raise_ids;
 use crate::{exit::CliError, opened_stores, output, store::require_url};
 pub(crate) use members::open_members;
 pub(crate) use pass::run_pass;

@@ -71,9 +71,9 @@ struct MoveArgs {
     #[arg(long, value_name = "STORE", requires = "partitions", value_parser = clap::value_parser!(u16).range(1..))]
     to: Option<u16>,
     /// Print how many values would be copied and deleted, and change nothing
-    #[arg(long)]
+    #[arg(short = 'n', long)]
     dry_run: bool,
-    /// Continue although the first store was restored from a backup, if its table hides no key
+    /// Continue although a store was restored from a backup, if the table hides no key
     #[arg(long)]
     accept_table: bool,
 }
@@ -135,12 +135,18 @@ async fn print_status(partitioned: &PartitionedStore, stores: &[String], json: b
         let source = source.map_or_else(String::new, |source| source.to_string());
         table.add_row([bounds(&range.partitions), store.to_string(), stores[range.store].clone(), source]);
     }
-    if json {
-        return Ok(());
+    if !json {
+        output::print_bytes(table.text(output::stdout_has_colors()).as_bytes())?;
+        if has_unfinished {
+            output::print_note(UNFINISHED);
+        }
     }
-    output::print_bytes(table.text(output::stdout_has_colors()).as_bytes())?;
-    if has_unfinished {
-        output::print_note(UNFINISHED);
+    match partitioned.check_age().await {
+        // The table is most useful during an outage.
+        Err(error) if error.is_retryable() => {
+            output::print_note(&format!("a store was not checked: {error}"))
+        }
+        result => result?,
     }
     Ok(())
 }
@@ -189,7 +195,7 @@ async fn move_partitions(partitioned: &PartitionedStore, arguments: &MoveArgs) -
     print_moved(&stats, arguments)?;
     if arguments.accept_table {
         output::print_error(
-            "warning: the keys of the first store lack all writes since its backup; if the replaced store \
+            "warning: the keys of a restored store lack all writes since its backup; if the replaced store \
              still exists, keep it and read them by its own URL",
         );
     }

@@ -1,6 +1,7 @@
 //! The command `tier`: moves unused values to the cold store.
 
 mod change;
+mod skip_ids;
 
 use std::{pin::pin, time::Duration};
 
@@ -19,6 +20,7 @@ use crate::{
     store::require_url,
 };
 use change::{ChangeOptions, MoveArgs, RecoverArgs};
+pub(crate) use skip_ids::SkipIds;
 
 /// The time between two updates of the progress, and before the first one.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
@@ -68,7 +70,7 @@ struct RunArgs {
     #[command(flatten)]
     options: TierOptions,
     /// Only print what would be moved and deleted
-    #[arg(long)]
+    #[arg(short = 'n', long)]
     dry_run: bool,
     /// Also delete unused cold values whose names show no owner, after the grace period
     ///
@@ -207,7 +209,7 @@ fn print_problems(pass: &TierPass) -> u8 {
 }
 
 /// Runs `work`, and shows the text of `describe` on a terminal meanwhile.
-async fn with_progress<T>(work: impl Future<Output = T>, describe: impl Fn() -> String) -> T {
+pub(crate) async fn with_progress<T>(work: impl Future<Output = T>, describe: impl Fn() -> String) -> T {
     let target = if output::is_quiet() { ProgressDrawTarget::hidden() } else { ProgressDrawTarget::stderr() };
     let style = ProgressStyle::with_template("{elapsed}  {msg}").expect("the template is valid");
     let line = ProgressBar::with_draw_target(None, target).with_style(style);

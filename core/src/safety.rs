@@ -3,7 +3,7 @@
 //! Combined stores, snapshots and the command share this code. Applications do not need it, and it
 //! is outside of the promise of compatibility. The records that it stores are inside.
 //!
-//! - [`StoreId`] identifies a store. A URL cannot, because it may name another store tomorrow.
+//! - [`Identity`] identifies a store, and shows whether it is a copy. A URL can do neither.
 //! - [`Membership`] is the role of a store in a combined store.
 //! - [`check_outlasts`] keeps values out of stores that end with their process.
 //! - [`Gate`] performs all deletions and overwrites that no caller has asked for.
@@ -14,9 +14,11 @@ mod folder;
 mod gate;
 mod generation;
 mod grace;
+mod identity;
 mod internal_folder;
 mod lifetime;
 mod membership;
+mod origin;
 mod refusal;
 mod store_id;
 
@@ -24,9 +26,11 @@ pub use announcement::Announcement;
 pub use folder::{FOLDER, MAX_DEPTH, find_record};
 pub use gate::{DEFAULT_GRACE, Evidence, Gate, GateOptions};
 pub use grace::{Deferred, Kept, KeptValues};
+pub use identity::Identity;
 pub use internal_folder::InternalFolder;
 pub use lifetime::check_outlasts;
 pub use membership::{Kind, MARK_BYTES, MEMBER_RECORD, Membership, Phase, Role, is_mark_content};
+pub use origin::Origin;
 pub use refusal::Refusal;
 pub use store_id::StoreId;
 

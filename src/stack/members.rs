@@ -25,6 +25,12 @@ impl Stack {
         self.source.members().into_iter().enumerate().map(|(index, stack)| (role(index), stack)).collect()
     }
 
+    /// Returns this stack with `member` in place of its combined store, below the same layers.
+    #[must_use]
+    pub fn with_member_alone(&self, member: &Self) -> Self {
+        Self { layers: [&*member.layers, &*self.layers].concat(), ..member.clone() }
+    }
+
     /// Works like [`open_existing`](Self::open_existing), but ignores the role that the store has
     /// in a combined store.
     ///

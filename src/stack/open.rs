@@ -82,7 +82,8 @@ async fn open_source(
 ) -> Result<OpenStack> {
     let members = open_members(stack, members, if_missing).await?;
     let stores: Vec<_> = members.iter().map(|(_, member)| member.store.clone()).collect();
-    Ok(match &stack.source {
+    let parts = parts(&stack.source, &members);
+    let opened = match &stack.source {
         Source::Url(url) => OpenStack::single(crate::url::open_url(url, if_missing).await?),
         Source::Route(entries) => {
             let mut route = Route::new(stores.last().expect("a list has at least two stores").clone());
@@ -94,7 +95,8 @@ async fn open_source(
             combine("route", route.open().await?, members)
         }
         Source::Tiered(settings) => {
-            let tiered = settings.combine(stores[0].clone(), stores[1].clone()).open().await?;
+            let tiered = settings.combine(stores[0].clone(), stores[1].clone());
+            let tiered = tiered.hot_parts(parts.clone()).open().await?;
             let mut stack = combine("tiered", tiered.store().clone(), members);
             stack.tiered.push(tiered);
             stack
@@ -120,7 +122,21 @@ async fn open_source(
             stack.partitioned.push(partitioned);
             stack
         }
-    })
+    };
+    Ok(OpenStack { parts, ..opened })
+}
+
+/// Returns the stores between which the keys of `source` are divided, at any depth.
+fn parts(source: &Source, members: &[(String, OpenStack)]) -> Vec<Store> {
+    match source {
+        Source::Route(_) | Source::Partitioned(_) => members
+            .iter()
+            .flat_map(|(_, member)| member.parts.iter().chain([&member.store]))
+            .cloned()
+            .collect(),
+        Source::Tiered(_) | Source::Copied(_) => members[0].1.parts.clone(),
+        Source::Url(_) | Source::Migration(_) => Vec::new(),
+    }
 }
 
 impl TieredSource {
@@ -171,6 +187,7 @@ impl OpenStack {
             mirrors: Vec::new(),
             partitioned: Vec::new(),
             failed_members: Vec::new(),
+            parts: Vec::new(),
         }
     }
 

@@ -35,7 +35,7 @@ pub(super) async fn skip_ids(store: Result<Store>, margin: u64) -> Result<(), Cl
 }
 
 /// Returns the number of records that were raised.
-async fn raise(store: &Store, margin: u64) -> Result<u64> {
+pub(crate) async fn raise(store: &Store, margin: u64) -> Result<u64> {
     let (mut entries, mut namespaces, mut raised) = (store.list("").stream(), BTreeSet::new(), 0);
     while let Some(entry) = entries.try_next().await? {
         let Some(record) = SequenceRecord::at(&entry.key) else { continue };

@@ -1,27 +1,34 @@
 //! The commands `tier repair`, `tier recover` and `tier move`.
 
+use std::future::ready;
+
 use clap::Args;
 use indicatif::HumanBytes;
 use leasehold::{
-    ErrorKind, Stack, Store,
-    layers::{TierChange, TierChangeReport, Tiered, is_member},
+    Capability, ErrorKind, OpenStack, Stack, Store,
+    layers::{Deferred, TierChange, TierChangeReport, Tiered, is_member},
     memory::Memory,
+    safety::Identity,
+    store_url::StoreUrl,
 };
 use serde_json::json;
 
-use super::{TierOptions, with_progress};
+use super::{SkipIds, TierOptions, with_progress};
 use crate::{
     exit::{CliError, EXIT_FAILED},
     output,
     store::{refuse_other_files, require_url},
 };
 
+/// The options of a recovery that have no meaning if it only reads.
+const TAKEOVER_OPTIONS: [&str; 3] = ["force", "prefer_cold", "cold_is_lost"];
+
 #[derive(Args, Debug)]
 pub(super) struct ChangeOptions {
     #[command(flatten)]
     options: TierOptions,
     /// Only print the plan
-    #[arg(long)]
+    #[arg(short = 'n', long)]
     dry_run: bool,
 }
 
@@ -34,10 +41,29 @@ Stop all processes that use the stores. If the hot store is lost, write the URL 
 of a restored backup, into the stack file as `hot`. Each key then receives its last cold value, \
 unless the hot store has a later one. Keys return that were deleted within the grace period.
 
-The command deletes nothing. If it is interrupted, run it again.")]
+With a stack file, the command takes the cold store over, and the previous hot store is refused \
+afterwards. It deletes nothing. If it is interrupted, run it again.
+
+With two URLs or with --read-only, it only reads the cold store, and copies its values into an empty \
+store. Use that for a trial.
+
+Examples:
+  leasehold tier recover stack.toml --dry-run
+  leasehold tier recover fs:/srv/trial s3://archive")]
 pub(super) struct RecoverArgs {
     #[command(flatten)]
     change: ChangeOptions,
+    /// The URL of the cold store, if STACK is the URL of an empty store; implies --read-only
+    #[arg(value_name = "COLD", conflicts_with_all = TAKEOVER_OPTIONS)]
+    cold: Option<String>,
+    /// Only read the cold store, and copy its values into the empty hot store
+    #[arg(long, conflicts_with_all = TAKEOVER_OPTIONS)]
+    read_only: bool,
+    /// Take the cold store over although its hot store still exists
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    skip_ids: SkipIds,
     /// Use the last cold value also if the hot store has one with a later time
     ///
     /// Use it for an old copy whose files have the time of the copy.
@@ -64,79 +90,171 @@ pub(super) struct MoveArgs {
     from: String,
 }
 
+/// The hot and the cold store of a change. A store is `None` if the change creates it.
+struct Pair<'a> {
+    hot: (&'a Stack, Option<OpenStack>),
+    cold: (&'a Stack, Option<OpenStack>),
+}
+
 pub(super) async fn repair(options: ChangeOptions, url: Option<String>) -> Result<u8, CliError> {
-    run(&options, url, [false, false], TierChange::repair).await
+    let stack = options.stack(url)?;
+    let report =
+        Pair::open(members(&stack)?, [false, false]).await?.run(&options, None, TierChange::repair).await?;
+    print_result(&report, &options)
 }
 
 pub(super) async fn recover(arguments: RecoverArgs, url: Option<String>) -> Result<u8, CliError> {
-    let RecoverArgs { change, prefer_cold, cold_is_lost } = arguments;
-    let recover =
-        |tiered| TierChange::recover(tiered).prefer_cold(prefer_cold).accept_empty_cold(cold_is_lost);
-    let code = run(&change, url, [true, cold_is_lost], recover).await?;
-    if !change.dry_run {
+    let RecoverArgs { change: options, cold, read_only, force, skip_ids, prefer_cold, cold_is_lost } =
+        arguments;
+    let (stack, cold) = (options.stack(url)?, cold.as_deref().map(Stack::from_url).transpose()?);
+    let members = cold.as_ref().map_or_else(|| members(&stack), |cold| Ok([&stack, cold]))?;
+    let read_only = read_only || cold.is_some();
+    let recover = |tiered| {
+        TierChange::recover(tiered)
+            .prefer_cold(prefer_cold)
+            .accept_empty_cold(cold_is_lost)
+            .read_only(read_only)
+    };
+    let pair = Pair::open(members, [true, cold_is_lost]).await?;
+    if !read_only && !force {
+        refuse_live_hot_store(&pair).await?;
+    }
+    let cold_urls = members[1].stores().join(", ");
+    let first_step = match read_only {
+        true => format!("only read {cold_urls}"),
+        false => format!("take over {cold_urls}, which refuses all other hot stores afterwards"),
+    };
+    let report = pair.run(&options, Some(first_step), recover).await?;
+    let code = print_result(&report, &options);
+    if !options.dry_run {
+        match (cold.is_some(), read_only) {
+            (true, _) => skip_ids.raise_readable(&stack).await,
+            (false, true) => skip_ids.raise_all(&stack.with_member_alone(members[0])).await?,
+            (false, false) => skip_ids.raise_all(&stack).await?,
+        }
         output::print_note(
-            "values that were only in a lost hot store, such as locks and ids, are not restored; if you have a \
-             backup, see leasehold snapshot restore --help",
+            "values that were only in a lost hot store, such as locks, are not restored; if you have a backup, \
+             see leasehold snapshot restore --help",
         );
     }
-    Ok(code)
+    code
 }
 
 pub(super) async fn move_hot(arguments: MoveArgs, url: Option<String>) -> Result<u8, CliError> {
-    let old = open(&Stack::from_url(&arguments.from)?, false).await?.expect("a missing store is an error");
-    run(&arguments.change, url, [true, false], |tiered| TierChange::move_hot(tiered, old.clone())).await
+    let old =
+        open(&Stack::from_url(&arguments.from)?, false).await?.expect("a missing store is an error").store;
+    let stack = arguments.change.stack(url)?;
+    let pair = Pair::open(members(&stack)?, [true, false]).await?;
+    let report =
+        pair.run(&arguments.change, None, |tiered| TierChange::move_hot(tiered, old.clone())).await?;
+    print_result(&report, &arguments.change)
 }
 
-/// Prints the plan of a change, and applies it. `may_create` is for the hot and the cold store.
-async fn run(
-    options: &ChangeOptions,
-    url: Option<String>,
-    may_create: [bool; 2],
-    change: impl Fn(Tiered) -> TierChange,
-) -> Result<u8, CliError> {
-    let url = require_url(options.options.file.clone().or(url))?;
-    let stack = Stack::from_url(&url)?;
-    let (hot, cold) = match &*stack.members() {
-        [(first, hot), (second, cold)] if first == "hot" && second == "cold" => (*hot, *cold),
-        _ => {
-            return Err(CliError::usage(format!(
-                "{url} has no hot and cold store; name the stack file that has both"
-            )));
+impl ChangeOptions {
+    fn stack(&self, url: Option<String>) -> Result<Stack, CliError> {
+        Ok(Stack::from_url(&require_url(self.options.file.clone().or(url))?)?)
+    }
+}
+
+/// Returns the hot and the cold store of `stack`.
+fn members(stack: &Stack) -> Result<[&Stack; 2], CliError> {
+    match &*stack.members() {
+        [(first, hot), (second, cold)] if first == "hot" && second == "cold" => Ok([*hot, *cold]),
+        _ => Err(CliError::usage(format!(
+            "{} has no hot and cold store; name the stack file that has both",
+            stack.stores().join(", ")
+        ))),
+    }
+}
+
+impl<'a> Pair<'a> {
+    /// Opens the hot and the cold store. `may_create` is for the same two.
+    async fn open([hot, cold]: [&'a Stack; 2], may_create: [bool; 2]) -> Result<Self, CliError> {
+        Ok(Self {
+            hot: (hot, open(hot, may_create[0]).await?),
+            cold: (cold, open(cold, may_create[1]).await?),
+        })
+    }
+
+    /// Returns the tiered store, with empty stores in place of the missing ones.
+    fn tiered(&self) -> Tiered {
+        let [hot, cold] = [&self.hot.1, &self.cold.1]
+            .map(|opened| opened.as_ref().map_or_else(placeholder, |opened| opened.store.clone()));
+        Tiered::new(hot, cold).hot_parts(self.hot.1.iter().flat_map(|hot| hot.parts.clone()))
+    }
+
+    /// Prints the plan of a change, and applies it.
+    async fn run(
+        mut self,
+        options: &ChangeOptions,
+        first_step: Option<String>,
+        change: impl Fn(Tiered) -> TierChange,
+    ) -> Result<TierChangeReport, CliError> {
+        let planned = change(self.tiered());
+        let progress = || format!("planning: {}", steps(&planned.progress()).join(", "));
+        let plan = with_progress(Box::pin(planned.plan()), progress).await?;
+        if !options.options.json {
+            for (stack, _) in [&self.hot, &self.cold].into_iter().filter(|(_, opened)| opened.is_none()) {
+                output::print_line(&format!("plan: create a new store in {}", stack.stores().join(", ")))?;
+            }
+            for step in first_step.into_iter().chain(steps(&plan)) {
+                output::print_line(&format!("plan: {step}"))?;
+            }
         }
+        if options.dry_run {
+            return Ok(plan);
+        }
+        // A missing store is created only after the plan has shown that the change is possible.
+        for (stack, opened) in [&mut self.hot, &mut self.cold] {
+            if opened.is_none() {
+                *opened = Some(stack.create_as_member().await?);
+            }
+        }
+        let applied = change(self.tiered());
+        Ok(with_progress(Box::pin(applied.apply()), || steps(&applied.progress()).join(", ")).await?)
+    }
+}
+
+/// Returns an empty store for a plan, in place of one that is not created yet.
+fn placeholder() -> Store {
+    let empty = Store::new(Memory::new());
+    // The real store outlasts this process, so the plan must not refuse it as volatile.
+    let capabilities = empty.capabilities().with(Capability::Durable).without(Capability::Durable);
+    Store::new(Deferred::new("a new store", capabilities, move || ready(Ok(empty.clone()))))
+}
+
+/// Fails if the hot store that the cold store accepts is another one, and can be opened.
+async fn refuse_live_hot_store(pair: &Pair<'_>) -> Result<(), CliError> {
+    let Some(cold) = &pair.cold.1 else { return Ok(()) };
+    let Some(name) = TierChange::recover(pair.tiered()).previous_hot().await? else { return Ok(()) };
+    // The name comes from a shared store, so it must not cause requests with the user's credentials.
+    if !matches!(StoreUrl(&name).scheme(), Some("fs" | "sqlite")) || Stack::is_stack_file(&name) {
+        return Ok(());
+    }
+    let is_alive = async || -> leasehold::Result<bool> {
+        let previous = Stack::from_url(&name)?.open_as_member().await?.store;
+        let is_original = is_member(&previous).await? && !Identity::read(&previous).await?.is_copy();
+        let tiered = Tiered::new(previous, cold.store.clone());
+        Ok(is_original && tiered.open().await?.check_age().await.is_ok())
     };
-    let (hot_store, cold_store) = (open(hot, may_create[0]).await?, open(cold, may_create[1]).await?);
-    // A missing store is created only after the plan has shown that the change is possible.
-    let or_empty = |store: &Option<Store>| store.clone().unwrap_or_else(|| Store::new(Memory::new()));
-    let planned = change(Tiered::new(or_empty(&hot_store), or_empty(&cold_store)));
-    let mut report =
-        with_progress(planned.plan(), || format!("planning: {}", steps(&planned.progress()).join(", ")))
-            .await?;
-    if !options.options.json {
-        for (stack, _) in [(hot, &hot_store), (cold, &cold_store)].iter().filter(|(_, store)| store.is_none())
-        {
-            output::print_line(&format!("plan: create a new store in {}", stack.stores().join(", ")))?;
-        }
-        for step in steps(&report) {
-            output::print_line(&format!("plan: {step}"))?;
-        }
+    match is_alive().await.unwrap_or(false) {
+        false => Ok(()),
+        true => Err(CliError::usage(format!(
+            "the hot store {name} still exists, and a recovery would lock it out; use --read-only for a trial, \
+             `leasehold tier move` to replace it, or --force if it is never used again"
+        ))),
     }
-    if !options.dry_run {
-        let applied =
-            change(Tiered::new(or_create(hot_store, hot).await?, or_create(cold_store, cold).await?));
-        report = with_progress(applied.apply(), || steps(&applied.progress()).join(", ")).await?;
-    }
-    print_result(&report, options)
 }
 
 /// Opens a member. Returns `None` if it is missing and may be created.
-async fn open(stack: &Stack, may_create: bool) -> Result<Option<Store>, CliError> {
+async fn open(stack: &Stack, may_create: bool) -> Result<Option<OpenStack>, CliError> {
     // Opening a bucket sends no request.
     let opened = async {
-        let store = stack.open_as_member().await?.store;
-        is_member(&store).await.map(|_| store)
+        let opened = stack.open_as_member().await?;
+        is_member(&opened.store).await.map(|_| opened)
     };
     match opened.await {
-        Ok(store) => Ok(Some(store)),
+        Ok(opened) => Ok(Some(opened)),
         Err(error) if error.kind() != ErrorKind::StoreNotFound => Err(error.into()),
         Err(_) if may_create => refuse_other_files(stack).map(|()| None),
         Err(_) => Err(CliError::usage(format!(
@@ -144,13 +262,6 @@ async fn open(stack: &Stack, may_create: bool) -> Result<Option<Store>, CliError
              leasehold tier recover --help)",
             stack.stores().join(", ")
         ))),
-    }
-}
-
-async fn or_create(store: Option<Store>, stack: &Stack) -> Result<Store, CliError> {
-    match store {
-        Some(store) => Ok(store),
-        None => Ok(stack.create_as_member().await?.store),
     }
 }
 

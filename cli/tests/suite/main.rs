@@ -4,6 +4,7 @@
 
 #[cfg(feature = "raft")]
 mod access;
+mod adopt;
 mod cert;
 #[cfg(all(feature = "azure", feature = "gcs"))]
 mod cloud_credentials;

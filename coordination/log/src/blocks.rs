@@ -9,14 +9,13 @@
 mod deletion;
 mod layout;
 mod opener;
-mod origin;
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, future::select, stream::FuturesUnordered};
 use leasehold_core::{
     Bytes, Error, ErrorKind, Result, Store,
-    safety::{GateOptions, check_outlasts},
+    safety::{GateOptions, Identity, check_outlasts},
 };
 
 pub use layout::{BlockStores, Placement};
@@ -83,6 +82,10 @@ impl Blocks {
         let write = || async {
             let store = self.opener.connect(member).await?;
             check_outlasts(&store, &self.home)?;
+            // The mark of a fork would stop the retention of the original.
+            if Identity::read(&self.home).await?.is_copy() {
+                return Err(Identity::refuse_copy(&self.home, &store));
+            }
             let put = async { store.put(key, bytes.clone()).await.and(store.flush().await) };
             put.await.map_err(|error| member.unusable(error)).map(|()| store)
         };

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use super::{
-    generation::Pair,
+    generation::{Pair, Standing},
     grace::{Deferred, KeptValues},
     store_id::Records,
 };
 use crate::{
-    Body, Capability, DeleteOptions, GetOptions, Key, Precondition, PutOptions, Result, Store, Version,
+    Body, Capability, DeleteOptions, Error, GetOptions, Key, Precondition, PutOptions, Result, Store, Version,
 };
 
 /// The time for which a gate keeps what it has removed without proof: one week.
@@ -43,10 +43,11 @@ impl Default for GateOptions {
 /// The permission to delete and overwrite values in one store because of the state of another one.
 ///
 /// For example, the home of a mirror is the *deciding store*, and a copy is the *target*. A gate
-/// opens only if the deciding store is the one that the target has seen before, and is not older.
+/// opens only if the deciding store is the one that the target has seen before, is not older, and
+/// is not a [copy](super::Identity).
 ///
-/// A copy of the deciding store from after the last [`checkpoint`](Self::checkpoint) cannot be
-/// recognised. So the gate keeps all values that it removes without proof for a grace period.
+/// Some copies cannot be recognised. So the gate keeps all values that it removes without proof
+/// for a grace period, and all values while it [is contested](Self::is_contested).
 ///
 /// The caller must ensure that each key belongs to the combination of these two stores.
 #[derive(Clone, Debug)]
@@ -55,6 +56,7 @@ pub struct Gate {
     kept: KeptValues,
     options: GateOptions,
     is_new: bool,
+    is_contested: bool,
 }
 
 impl Gate {
@@ -65,15 +67,15 @@ impl Gate {
     ///
     /// # Errors
     /// Returns [`InvalidInput`](crate::ErrorKind::InvalidInput) if `decider` is another store than
-    /// before, or an old copy of it.
+    /// before, a copy, or old. The error has a [`Refusal`](super::Refusal).
     ///
     /// # Cost
-    /// Eight reads and two writes.
+    /// Nine reads and two writes.
     pub async fn open(decider: &Store, target: &Store, name: &str, options: GateOptions) -> Result<Self> {
         let mut gate = Self::find(decider, target, name, options).await?;
-        gate.is_new = gate.pair.check().await?.is_none();
+        let standing = gate.check().await?;
         if !options.dry_run {
-            gate.pair.advance(false).await?;
+            gate.pair.advance(standing).await?;
         }
         Ok(gate)
     }
@@ -92,9 +94,9 @@ impl Gate {
         options: GateOptions,
     ) -> Result<Self> {
         let mut gate = Self::find(decider, target, name, options).await?;
-        gate.is_new = gate.pair.check().await?.is_none();
+        let standing = gate.check().await?;
         if gate.is_new && !options.dry_run {
-            gate.pair.advance(false).await?;
+            gate.pair.advance(standing).await?;
         }
         Ok(gate)
     }
@@ -105,7 +107,8 @@ impl Gate {
     /// that `decider` has all values that are still needed. Gates refuse the previous store then.
     ///
     /// # Errors
-    /// The errors of both stores.
+    /// Returns [`InvalidInput`](crate::ErrorKind::InvalidInput) if `decider` is a copy. A command
+    /// whose purpose is a takeover calls [`Identity::adopt`](super::Identity::adopt) first.
     pub async fn replace_decider(
         decider: &Store,
         target: &Store,
@@ -113,16 +116,33 @@ impl Gate {
         options: GateOptions,
     ) -> Result<Self> {
         let mut gate = Self::find(decider, target, name, options).await?;
-        if !options.dry_run {
-            gate.pair.advance(true).await?;
-        }
+        gate.pair.replace(options.dry_run).await?;
         Ok(gate)
+    }
+
+    /// Checks `decider` like [`open`](Self::open), but accepts a copy. Writes nothing.
+    ///
+    /// Returns `false` if the target has never seen a deciding store.
+    ///
+    /// # Errors
+    /// Returns [`InvalidInput`](crate::ErrorKind::InvalidInput) if `decider` is another store than
+    /// before, or old.
+    pub async fn check_age(decider: &Store, target: &Store, name: &str) -> Result<bool> {
+        let gate = Self::find(decider, target, name, GateOptions::default()).await?;
+        Ok(gate.pair.check_age().await?.is_some())
+    }
+
+    async fn check(&mut self) -> Result<Standing> {
+        let standing = self.pair.check(self.options.dry_run).await?;
+        (self.is_new, self.is_contested) = (standing.seen.is_none(), standing.is_contested);
+        Ok(standing)
     }
 
     async fn find(decider: &Store, target: &Store, name: &str, options: GateOptions) -> Result<Self> {
         let (decider, target) = (Records::find(decider).await?, Records::find(target).await?);
         let kept = KeptValues::new(&target, name);
-        Ok(Self { pair: Pair { decider, target, name: name.to_owned() }, kept, options, is_new: true })
+        let pair = Pair { decider, target, name: name.to_owned() };
+        Ok(Self { pair, kept, options, is_new: true, is_contested: false })
     }
 
     /// Checks the deciding store again, and makes all copies of it that exist recognisable as old.
@@ -133,10 +153,8 @@ impl Gate {
     /// The errors of [`open`](Self::open).
     pub async fn checkpoint(&self) -> Result<()> {
         let mut pair = Pair { decider: Records::find(&self.pair.decider.store).await?, ..self.pair.clone() };
-        match self.options.dry_run {
-            true => pair.check().await.map(drop),
-            false => pair.advance(false).await,
-        }
+        let standing = pair.check(self.options.dry_run).await?;
+        if self.options.dry_run { Ok(()) } else { pair.advance(standing).await }
     }
 
     /// Returns `true` if the target had not seen the deciding store before this gate was opened.
@@ -144,6 +162,31 @@ impl Gate {
     /// The gate knows nothing about the age of the deciding store then.
     pub fn is_new(&self) -> bool {
         self.is_new
+    }
+
+    /// Returns `true` if the target has refused a store that cannot be distinguished from the
+    /// deciding one.
+    ///
+    /// Either of them can be the original. So the gate keeps all values that it removes, and no
+    /// grace period ends, until the deciding store is [adopted](super::Identity::adopt).
+    pub fn is_contested(&self) -> bool {
+        self.is_contested
+    }
+
+    /// Checks that the gate is not [contested](Self::is_contested).
+    ///
+    /// # Errors
+    /// Returns [`InvalidInput`](crate::ErrorKind::InvalidInput) if the gate is contested.
+    pub fn check_uncontested(&self) -> Result<()> {
+        if !self.is_contested {
+            return Ok(());
+        }
+        Err(Error::invalid_input(format!(
+            "{} and a copy of it have both used {}, so the values of both are kept; stop one of them, and run \
+             `leasehold adopt` in the one that stays",
+            self.pair.decider.store,
+            self.target()
+        )))
     }
 
     /// Returns `true` if the gate writes nothing.
@@ -165,7 +208,7 @@ impl Gate {
         if self.options.dry_run {
             return Ok(());
         }
-        if evidence == Evidence::Unproven {
+        if self.must_keep(evidence) {
             let Some(kept) = self.keep(key, &options.precondition()).await? else { return Ok(()) };
             if self.target().capabilities().supports(Capability::ConditionalDelete) {
                 options.if_match = Some(kept);
@@ -191,7 +234,7 @@ impl Gate {
         if self.options.dry_run {
             return Ok(None);
         }
-        if evidence == Evidence::Unproven && options.precondition != Precondition::Absent {
+        if self.must_keep(evidence) && options.precondition != Precondition::Absent {
             let kept = self.keep(key, &options.precondition).await?;
             options.precondition = kept.map_or(Precondition::Absent, Precondition::Matches);
         }
@@ -219,13 +262,14 @@ impl Gate {
     /// # Errors
     /// The errors of the target.
     pub async fn settle(&self, deferred: &Deferred, is_needed: bool) -> Result<bool> {
-        let is_due =
-            !is_needed && self.kept.has_ended(&deferred.note, deferred.since, self.options.grace).await?;
+        let is_due = !is_needed
+            && !self.is_contested
+            && self.kept.has_ended(&deferred.note, deferred.since, self.options.grace).await?;
         if is_due {
             self.delete(&deferred.key, DeleteOptions::default(), Evidence::Superseded).await?;
         }
-        if is_due || is_needed {
-            self.delete(&deferred.note, DeleteOptions::default(), Evidence::Superseded).await?;
+        if (is_due || is_needed) && !self.options.dry_run {
+            self.target().adapter().delete(&deferred.note, DeleteOptions::default()).await?;
         }
         Ok(is_due)
     }
@@ -235,7 +279,14 @@ impl Gate {
     /// # Errors
     /// The errors of the target.
     pub async fn expire(&self) -> Result<u64> {
-        self.kept.expire(self.options.grace, self.options.dry_run).await
+        match self.is_contested {
+            true => Ok(0),
+            false => self.kept.expire(self.options.grace, self.options.dry_run).await,
+        }
+    }
+
+    fn must_keep(&self, evidence: Evidence) -> bool {
+        evidence == Evidence::Unproven || self.is_contested
     }
 
     /// Keeps the value of `key`. Returns its version, or `None` if the key does not exist.

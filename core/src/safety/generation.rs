@@ -2,11 +2,22 @@
 //!
 //! Both stores have a number, the generation. It is raised in the deciding store first, so the
 //! number there is never the lower one, unless that store is an old copy.
+//!
+//! *Twins* are a store and a copy that cannot be distinguished from it. The twin that makes a
+//! checkpoint first makes the other one old. That one then leaves a key in the target, which keeps
+//! the first from removing anything.
+
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::store_id::{Records, StoreId};
-use crate::{Change, Error, ErrorKind, Json, Result};
+use super::{
+    Identity, Refusal,
+    identity::COPY_ADVICE,
+    origin::Descent,
+    store_id::{Records, StoreId},
+};
+use crate::{Bytes, Change, Error, ErrorKind, Json, Result};
 
 /// The version of the stored formats of the gate.
 pub(super) const FORMAT: u32 = 1;
@@ -28,18 +39,58 @@ pub(super) struct Pair {
     pub(super) name: String,
 }
 
+/// What a check of a [`Pair`] has found.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Standing {
+    /// The generation that the target has seen, or `None` if the stores meet for the first time.
+    pub(super) seen: Option<u64>,
+    /// The target has refused a twin of the deciding store.
+    pub(super) is_contested: bool,
+    /// The deciding store has no record yet that distinguishes it from its copies.
+    is_unrecorded: bool,
+}
+
 impl Pair {
+    /// Fails if the deciding store is another one, a copy, or old.
+    ///
+    /// Unless `is_dry_run` is set, an old store that is not known as a copy contests the target.
+    pub(super) async fn check(&self, is_dry_run: bool) -> Result<Standing> {
+        let (age, descent) = (self.check_age().await, self.descent().await?);
+        let is_old = age.as_ref().is_err_and(|error| Refusal::of(error) == Some(Refusal::OldCopy));
+        let (decider, target) = (&self.decider.store, &self.target.store);
+        let contest = match &descent {
+            Descent::Copy if is_old => {
+                let message = format!(
+                    "{decider} is an old copy of another store, so nothing was deleted or overwritten in \
+                     {target}; use the current store, or {COPY_ADVICE}"
+                );
+                return Err(Error::invalid_input(message).with_refusal(Refusal::Copy));
+            }
+            Descent::Copy => return age.and(Err(Identity::refuse_copy(decider, target))),
+            descent => self.contest_key(descent),
+        };
+        // The other twin may be the one that is used by mistake, so it must keep all values.
+        if is_old && !is_dry_run {
+            target.put(&contest, Bytes::new()).await?;
+            target.flush().await?;
+        }
+        let seen = age?;
+        let is_contested = seen.is_some() && !self.is_one_store() && target.head(contest).await?.is_some();
+        Ok(Standing { seen, is_contested, is_unrecorded: descent == Descent::Unrecorded })
+    }
+
     /// Returns the generation that the target has seen, or `None` if the stores meet for the first
-    /// time. Fails if the deciding store is another one, or an old copy.
-    pub(super) async fn check(&self) -> Result<Option<u64>> {
+    /// time. Fails if the deciding store is another one, or old.
+    pub(super) async fn check_age(&self) -> Result<Option<u64>> {
         // In the other order, a concurrent pass would look like an old copy.
         let Some(seen) = read(&self.target, &self.target_key()).await? else { return Ok(None) };
         let (decider, target) = (&self.decider.store, &self.target.store);
         if self.decider.current_id().await?.as_ref() != Some(&seen.decider) {
-            return Err(Error::invalid_input(format!(
+            let message = format!(
                 "{decider} is not the store that the values in {target} belong to, so nothing was deleted or \
                  overwritten; check all URLs, and that all file systems are mounted"
-            )));
+            );
+            return Err(Error::invalid_input(message).with_refusal(Refusal::Foreign));
         }
         let current = match &self.target.current_id().await? {
             Some(id) => read(&self.decider, &self.decider_key(id)).await?,
@@ -52,24 +103,42 @@ impl Pair {
         };
         let current = current.map_or(0, |record| record.generation);
         if current < seen.generation {
-            return Err(Error::invalid_input(format!(
+            let message = format!(
                 "{decider} is an old copy (generation {current}, but {target} has seen {}), so nothing was \
-                 deleted or overwritten; use the current store",
+                 deleted or overwritten; use the current store, or see `leasehold adopt --help`",
                 seen.generation
-            )));
+            );
+            return Err(Error::invalid_input(message).with_refusal(Refusal::OldCopy));
         }
         Ok(Some(seen.generation))
     }
 
+    /// Makes the target accept the deciding store even if it knew another one. Fails for a copy.
+    pub(super) async fn replace(&mut self, is_dry_run: bool) -> Result<()> {
+        let descent = self.descent().await?;
+        if descent == Descent::Copy {
+            return Err(Identity::refuse_copy(&self.decider.store, &self.target.store));
+        }
+        if is_dry_run {
+            return Ok(());
+        }
+        let seen = read(&self.target, &self.target_key()).await?.map(|seen| seen.generation);
+        let is_unrecorded = descent == Descent::Unrecorded;
+        self.raise(Standing { seen, is_contested: false, is_unrecorded }, true).await?;
+        self.target.store.delete(self.contest_key(&descent)).await?;
+        self.target.store.flush().await
+    }
+
     /// Raises the generation in both stores. Copies of the deciding store from before are old then.
-    ///
-    /// With `replace`, the target accepts the deciding store even if it knew another one.
-    pub(super) async fn advance(&mut self, replace: bool) -> Result<()> {
-        let seen = match replace {
-            true => read(&self.target, &self.target_key()).await?.map(|seen| seen.generation),
-            false => self.check().await?,
-        };
+    pub(super) async fn advance(&mut self, standing: Standing) -> Result<()> {
+        self.raise(standing, false).await
+    }
+
+    async fn raise(&mut self, Standing { seen, is_unrecorded, .. }: Standing, replace: bool) -> Result<()> {
         let (decider, target) = (self.decider.ensure_id().await?, self.target.ensure_id().await?);
+        if is_unrecorded {
+            self.decider.origin().record_if_absent().await?;
+        }
         let mut generation = 0;
         let raise = |stored: Option<Record>| {
             let stored = stored.map_or(0, |stored| stored.generation);
@@ -86,9 +155,29 @@ impl Pair {
         update(&self.target, &self.target_key(), follow).await?;
         // Another deciding store may have met the target at the same time, and been first.
         match seen {
-            None => self.check().await.map(drop),
+            None => self.check_age().await.map(drop),
             Some(_) => Ok(()),
         }
+    }
+
+    async fn descent(&self) -> Result<Descent> {
+        match self.is_one_store() {
+            // A copy that decides about its own values takes nothing from the original.
+            true => Ok(Descent::Original { token: String::new() }),
+            false => self.decider.origin().read().await,
+        }
+    }
+
+    fn is_one_store(&self) -> bool {
+        Arc::ptr_eq(self.decider.store.adapter(), self.target.store.adapter())
+    }
+
+    /// Returns the key that exists in the target after it has refused a twin of this store.
+    ///
+    /// An adoption changes the token, so it ends the contest for the adopted store only.
+    fn contest_key(&self, descent: &Descent) -> String {
+        let token = if let Descent::Original { token } = descent { token.as_str() } else { "" };
+        format!("{}contested/{}/origin-{token}", self.target.folder, self.name)
     }
 
     fn target_key(&self) -> String {

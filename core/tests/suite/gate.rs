@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::TryStreamExt;
 use leasehold_core::{
     Attributes, DeleteOptions, ErrorKind, Key, PutOptions, Result, Store,
-    safety::{Evidence, Gate, GateOptions, KeptValues, StoreId},
+    safety::{Evidence, Gate, GateOptions, Identity, KeptValues, Origin, Refusal, StoreId},
 };
 use leasehold_memory::Memory;
 
@@ -42,6 +42,17 @@ async fn copy_of(store: &Store) -> Store {
     copy
 }
 
+/// Returns a copy that cannot be recognised, like an image of a disk.
+async fn twin_of(store: &Store) -> Store {
+    let twin = copy_of(store).await;
+    Origin::new(&twin, "_leasehold/").record().await.unwrap();
+    twin
+}
+
+fn refusal(result: Result<Gate>) -> Refusal {
+    Refusal::of(&result.unwrap_err()).unwrap()
+}
+
 #[tokio::test]
 async fn open_with_empty_or_foreign_decider_is_refused() {
     let [decider, target, empty, foreign] = &stores();
@@ -59,7 +70,7 @@ async fn open_with_empty_or_foreign_decider_is_refused() {
 async fn open_with_old_copy_is_refused() {
     let [decider, target, other_target] = &stores();
     let gate = open(decider, target).await.unwrap();
-    let old = copy_of(decider).await;
+    let old = twin_of(decider).await;
     gate.checkpoint().await.unwrap();
     // Passes for another target do not make the copy look newer.
     for _ in 0..3 {
@@ -67,8 +78,74 @@ async fn open_with_old_copy_is_refused() {
         let error = open(&old, target).await.unwrap_err();
         assert!(error.to_string().contains("is an old copy"), "{error}");
     }
-    open(&copy_of(decider).await, target).await.unwrap();
+    open(&twin_of(decider).await, target).await.unwrap();
     gate.checkpoint().await.unwrap_err();
+}
+
+#[tokio::test]
+async fn open_with_copy_writes_nothing_until_adoption() {
+    let [decider, target] = &stores();
+    open(decider, target).await.unwrap();
+    let (copy, before) = (&copy_of(decider).await, content(target).await);
+    assert!(Identity::ensure(copy).await.unwrap().is_copy());
+    assert_eq!(refusal(open(copy, target).await), Refusal::Copy);
+    let replaced = Gate::replace_decider(copy, target, "test", GateOptions::default()).await;
+    assert_eq!(refusal(replaced), Refusal::Copy);
+    assert_eq!(content(target).await, before);
+    Gate::open(copy, copy, "own", GateOptions::default()).await.unwrap();
+
+    assert_eq!(Identity::adopt(copy).await.unwrap(), Identity::read(decider).await.unwrap());
+    open(copy, target).await.unwrap();
+    assert_eq!(refusal(open(decider, target).await), Refusal::OldCopy);
+    assert!(!open(copy, target).await.unwrap().is_contested());
+}
+
+#[tokio::test]
+async fn open_with_detached_copy_is_foreign() {
+    let [decider, target, own_target] = &stores();
+    open(decider, target).await.unwrap();
+    let copy = &copy_of(decider).await;
+    assert!(!Identity::detach(copy).await.unwrap().is_copy());
+    assert_eq!(refusal(open(copy, target).await), Refusal::Foreign);
+    open(copy, own_target).await.unwrap();
+    open(decider, target).await.unwrap();
+}
+
+#[tokio::test]
+async fn twin_that_runs_first_keeps_all_values() {
+    let [decider, target] = &stores();
+    open(decider, target).await.unwrap();
+    let twin = &twin_of(decider).await;
+    open(twin, target).await.unwrap().defer(&key("deferred")).await.unwrap();
+    assert_eq!(refusal(open(decider, target).await), Refusal::OldCopy);
+
+    target.put("a", "value").await.unwrap();
+    let gate = Gate::open(twin, target, "test", NO_GRACE).await.unwrap();
+    gate.check_uncontested().unwrap_err();
+    gate.delete(&key("a"), DeleteOptions::default(), Evidence::Superseded).await.unwrap();
+    let deferred = gate.kept().deferred().try_next().await.unwrap().unwrap();
+    assert!(!gate.settle(&deferred, false).await.unwrap());
+    assert_eq!(gate.expire().await.unwrap(), 0);
+
+    Identity::adopt(twin).await.unwrap();
+    open(decider, target).await.unwrap_err();
+    assert_eq!(Gate::open(twin, target, "test", NO_GRACE).await.unwrap().expire().await.unwrap(), 1);
+}
+
+#[tokio::test]
+async fn identity_without_origin_is_original_at_first_use() {
+    let [store] = &stores();
+    let id = StoreId::ensure(store).await.unwrap();
+    let copy = &copy_of(store).await;
+    assert!(!Identity::read(copy).await.unwrap().is_copy());
+    assert_eq!(content(copy).await.len(), 1);
+    assert_eq!(Identity::ensure(copy).await.unwrap().id(), Some(&id));
+
+    let version = copy.head("_leasehold/origin").await.unwrap().unwrap().version;
+    let records = [("_leasehold/origin", ""), ("_leasehold/origin-version", version.as_str())];
+    assert_eq!(content(copy).await[1..], records.map(|(key, text)| (key.to_owned(), text.to_owned())));
+    assert!(!Identity::read(copy).await.unwrap().is_copy());
+    assert!(Identity::read(&copy_of(copy).await).await.unwrap().is_copy());
 }
 
 #[tokio::test]
@@ -158,4 +235,22 @@ async fn records_of_format_1_are_read_and_continued() {
 
     target.put("_leasehold/gates/test", r#"{"format":2}"#).await.unwrap();
     assert_eq!(open(decider, target).await.unwrap_err().kind(), ErrorKind::InvalidInput);
+}
+
+#[tokio::test]
+async fn sample_of_a_contested_store_is_read_and_continued() {
+    let sample = std::fs::read(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/samples/0.1.1/identity.json"));
+    let sample: serde_json::Value = serde_json::from_slice(&sample.unwrap()).unwrap();
+    let [hot, cold] = &stores();
+    for (store, name) in [(hot, "hot"), (cold, "cold")] {
+        for (key, text) in sample[name].as_object().unwrap() {
+            store.put(key, text.as_str().unwrap().to_owned()).await.unwrap();
+        }
+    }
+    let open = || Gate::open(hot, cold, "tier", GateOptions::default());
+    assert_eq!(refusal(open().await), Refusal::Copy);
+    Origin::new(hot, "_leasehold/").record().await.unwrap();
+    assert!(open().await.unwrap().is_contested());
+    Identity::adopt(hot).await.unwrap();
+    assert!(!open().await.unwrap().is_contested());
 }

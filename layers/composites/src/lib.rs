@@ -17,6 +17,7 @@
 mod agreement;
 mod anywhere;
 mod deferred;
+mod detach;
 mod geo;
 mod marks;
 mod merge_lists;
@@ -38,6 +39,7 @@ mod watch_all;
 pub use agreement::is_member;
 pub use anywhere::{GeoConflict, GeoValue};
 pub use deferred::Deferred;
+pub use detach::{check_detach, detach};
 pub use geo::{Geo, GeoPatternChange};
 pub use migration::{
     CopyStats, MigratingStore, Migration, MigrationPlan, Release, RemainingValues, Verification,

@@ -63,6 +63,13 @@ impl ReservedKeys {
     }
 }
 
+/// Returns `true` if `key` shows whether a combined store or a namespace is a copy.
+///
+/// A move would give it another version. Without it, the store is the original at its next use.
+pub(crate) fn is_origin(key: &Key) -> bool {
+    leasehold_core::safety::Origin::folder_of(key).is_some_and(|folder| folder.ends_with(FOLDER))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -3,6 +3,7 @@
 mod adapter;
 mod change;
 mod cold_name;
+mod gates;
 mod mark;
 mod mover;
 mod pass;
@@ -24,7 +25,7 @@ use std::{num::NonZeroU64, sync::Arc, time::Duration};
 
 use leasehold_core::{
     Capability, Result, Store,
-    safety::{Kind, Role, check_outlasts},
+    safety::{Kind, Refusal, Role, check_outlasts},
 };
 
 use crate::{
@@ -32,6 +33,7 @@ use crate::{
     pass::Progress,
 };
 use adapter::TieredAdapter;
+use gates::Gates;
 use pass::Pass;
 use pass_record::PassLog;
 use policy::Policy;
@@ -111,6 +113,7 @@ const SETTINGS: &str = Kind::Tiered.as_str();
 #[must_use = "the stores are combined by `open`"]
 pub struct Tiered {
     hot: Store,
+    hot_parts: Vec<Store>,
     cold: Store,
     policy: Policy,
 }
@@ -118,7 +121,16 @@ pub struct Tiered {
 impl Tiered {
     /// Creates a tiered store with the default settings.
     pub fn new(hot: Store, cold: Store) -> Self {
-        Self { hot, cold, policy: Policy::default() }
+        Self { hot, hot_parts: Vec::new(), cold, policy: Policy::default() }
+    }
+
+    /// Names the members of a hot store that is a [`Route`](crate::Route) or
+    /// [`Partitioned`](crate::Partitioned). Stack files do this by themselves.
+    ///
+    /// A pass then refuses an old copy of each member, instead of only one of them.
+    pub fn hot_parts(mut self, parts: impl IntoIterator<Item = Store>) -> Self {
+        self.hot_parts = parts.into_iter().collect();
+        self
     }
 
     /// Sets how long a value must not have been used before it is moved. The default is 7 days.
@@ -194,7 +206,8 @@ impl Tiered {
         self.require_capabilities()?;
         let (reserved, stores) =
             agree_without_hiding(&self.members(), SETTINGS, &|index, _| index == 1).await?;
-        let tiers = Arc::new(Tiers::new(stores[0].clone(), stores[1].clone(), reserved, self.policy));
+        let tiers = Tiers::new(stores[0].clone(), stores[1].clone(), reserved, self.policy);
+        let tiers = Arc::new(Tiers { hot_parts: self.hot_parts, ..tiers });
         let store = Store::new(TieredAdapter(tiers.clone())).with_environment(tiers.environment.clone());
         Ok(TieredStore { store, tiers, log: Progress::default() })
     }
@@ -204,6 +217,10 @@ impl Tiered {
         check_outlasts(&self.cold, &self.hot)?;
         let required = [Linearizable, ConditionalPut, UniqueVersions, Attributes, ExactListSizes];
         required.into_iter().try_for_each(|capability| self.hot.require(capability))
+    }
+
+    fn gates(&self) -> Gates<'_> {
+        Gates { hot: &self.hot, parts: &self.hot_parts, cold: &self.cold }
     }
 
     fn members(&self) -> [Member<'_>; 2] {
@@ -237,8 +254,9 @@ impl TieredStore {
     /// nothing. The result is stored for [`last_pass`](Self::last_pass).
     ///
     /// # Errors
-    /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the hot store is an old copy.
-    ///   Nothing is moved or deleted until [`TierChange::recover`] was applied.
+    /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the hot store is a copy or
+    ///   old. Nothing is moved or deleted until it is [adopted](Self::adopt) or
+    ///   [recovered](TierChange::recover).
     /// - The error of a store that cannot be reached or listed. Errors of single values are counted
     ///   in the result.
     ///
@@ -246,7 +264,7 @@ impl TieredStore {
     /// If the future is dropped, another pass continues the work.
     ///
     /// # Cost
-    /// A list of both stores, and about 20 requests for records. One read and two writes for each
+    /// A list of both stores, and about 30 requests for records. One read and two writes for each
     /// moved value. Two requests to the hot store for each cold value, and one to each store for
     /// each value in its grace period.
     pub async fn run(&self) -> Result<TieringStats> {
@@ -265,6 +283,29 @@ impl TieredStore {
         }
         let (stats, problems) = (*log.stats.lock(), log.problems.lock().clone());
         Ok(TierPass { ended: self.tiers.environment.clock.wall(), stats, problems })
+    }
+
+    /// Checks that the hot store has not gone back in time. Writes nothing.
+    ///
+    /// # Errors
+    /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the cold store has seen
+    /// a later pass than the hot store, or another hot store.
+    pub async fn check_age(&self) -> Result<()> {
+        self.tiers.gates().check_age().await.map(drop)
+    }
+
+    /// Makes a copy of the hot store the original, as after a move to another disk.
+    ///
+    /// Passes refuse the previous original afterwards. With `accepts_older`, the hot store can be
+    /// old. The cold values that it lacks are then deleted after their grace period.
+    ///
+    /// # Errors
+    /// The errors of [`check_age`](Self::check_age), and those of both stores.
+    pub async fn adopt(&self, accepts_older: bool) -> Result<()> {
+        match self.check_age().await {
+            Err(error) if !accepts_older || Refusal::of(&error) != Some(Refusal::OldCopy) => Err(error),
+            _ => self.tiers.gates().take_over().await,
+        }
     }
 
     /// Returns the progress of the last pass that was started, or its result.

@@ -6,7 +6,7 @@ use std::future::ready;
 use futures_util::{StreamExt, TryStreamExt, future::try_join_all, stream};
 use leasehold_core::{
     DeleteOptions, Entry, Error, ErrorKind, Result, Store,
-    safety::{Evidence, Gate, GateOptions},
+    safety::{Evidence, Gate, GateOptions, Identity, Origin},
 };
 
 use super::{Blocks, Member};
@@ -43,6 +43,19 @@ impl Blocks {
 
     /// Makes the home the only store that may delete these blocks.
     pub(crate) async fn adopt(&self) -> Result<()> {
+        retry(&self.home, || Identity::adopt(&self.home)).await?;
+        self.claim().await
+    }
+
+    /// Works like [`Self::adopt`] for a new log, but a copy of a store stays a copy.
+    pub(crate) async fn start(&self) -> Result<()> {
+        match retry(&self.home, || Identity::read(&self.home)).await?.is_copy() {
+            true => Ok(()),
+            false => self.claim().await,
+        }
+    }
+
+    async fn claim(&self) -> Result<()> {
         for member in &self.layout().await?.stores {
             let adopt = || async {
                 let store = self.opener.connect(member).await?;
@@ -51,7 +64,13 @@ impl Blocks {
             };
             retry(&self.home, adopt).await?;
         }
-        retry(&self.home, || self.record_origin()).await
+        let origin = self.origin();
+        retry(&self.home, || origin.record()).await
+    }
+
+    /// Returns the log's own records of its origin. Programs of preview 3 know no others.
+    fn origin(&self) -> Origin {
+        Origin::new(&self.home, self.folder())
     }
 
     async fn open_gate(&self, member: &Member, dry_run: bool) -> Result<Gate> {
@@ -80,7 +99,9 @@ impl Blocks {
 
     /// Opens a gate. Fails with `InvalidInput` if the home is a copy, or another copy is newer.
     pub(super) async fn gate_of_original(&self, store: &Store, options: GateOptions) -> Result<Gate> {
-        self.check_origin().await?;
+        if self.origin().is_copy().await? {
+            return Err(Identity::refuse_copy(&self.home, store));
+        }
         Gate::open(&self.home, store, &self.gate_name(), options).await
     }
 }

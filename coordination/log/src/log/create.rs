@@ -128,8 +128,8 @@ impl CreateLog {
             };
             let stored = record::update(&self.store, &log.key(SETTINGS), publish).await?;
             if stored == new {
-                if log.blocks.is_some() {
-                    log.adopt_blocks().await?;
+                if let Some(blocks) = &log.blocks {
+                    blocks.start().await?;
                 }
                 return Ok(log);
             }

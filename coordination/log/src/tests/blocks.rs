@@ -6,6 +6,7 @@ use leasehold_core::{
     Error,
     ErrorKind::{Conflict, Corrupt, InvalidInput, StoreNotFound, Unavailable},
     Store,
+    safety::Origin,
 };
 use parking_lot::Mutex;
 
@@ -70,6 +71,7 @@ impl Site {
         for key in block_keys(&clone.home).await {
             clone.home.delete(key).await.unwrap();
         }
+        Origin::new(&clone.home, "_leasehold/").record().await.unwrap();
         clone
     }
 
@@ -257,6 +259,8 @@ async fn old_copy_of_the_home_deletes_blocks_only_after_adoption() {
 #[tokio::test(start_paused = true)]
 async fn copy_of_an_idle_home_deletes_blocks_only_after_adoption() {
     let site = Site::with_log(BlockStores::new(["a"]), 2).await;
+    // As in preview 3, only the log has records of its origin.
+    site.home.delete("_leasehold/origin-version").await.unwrap();
     let clone = site.copy_values_of_home().await;
     clone.assert_cannot_delete().await;
     site.assert_has(0..4).await;
@@ -264,6 +268,16 @@ async fn copy_of_an_idle_home_deletes_blocks_only_after_adoption() {
     clone.log().await.adopt_blocks().await.unwrap();
     site.assert_cannot_delete().await;
     clone.log().await.trim(at(2)).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn copy_of_the_home_writes_no_blocks() {
+    let site = Site::with_log(BlockStores::new(["a"]), 1).await;
+    let clone = site.copy_values_of_home().await;
+    append_numbers(&clone.log().await.writer(), 7..9).await;
+    assert_fails(clone.log().await.compact().await, InvalidInput, "leasehold adopt");
+    assert_eq!(numbers(clone.log().await.read_all()).await.unwrap(), [0, 1, 7, 8]);
+    site.log().await.trim(at(2)).await.unwrap();
 }
 
 /// The gate accepts the home that writes first, which need not be the original.

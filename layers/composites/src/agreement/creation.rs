@@ -1,6 +1,9 @@
 //! Writes the records of new members, and takes them back if the members overlap.
 
-use leasehold_core::{Capability, Error, Json, Result, Store, safety::Phase};
+use leasehold_core::{
+    Capability, Error, Json, Result, Store,
+    safety::{Identity, Phase, Role},
+};
 
 use super::{
     overlap::{find_overlap, same_store},
@@ -37,6 +40,10 @@ impl<'a> Creation<'a> {
         }
         self.refuse_overlap(members, &first.id).await?;
         if first.phase == Phase::New {
+            // The first pass can be days away, and only later copies can be recognised.
+            if members[0].role == Role::Hot {
+                Identity::ensure(members[0].store).await?;
+            }
             let mut exists = false;
             let activate = |stored: Option<Record>| {
                 let mut record = stored.filter(|record| record.id == first.id);

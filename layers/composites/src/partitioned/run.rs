@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
-    Error, ErrorKind, Result,
-    safety::{Gate, GateOptions},
+    Error, ErrorKind, Result, Store,
+    safety::{Gate, GateOptions, Identity, StoreId},
 };
 use parking_lot::Mutex;
 
@@ -14,6 +14,7 @@ use super::{
     cleanup::tombstone_to_delete,
     table::{Move, MovePhase, PARTITIONS, is_pinned},
 };
+use crate::pass::precheck_gate;
 
 /// The name of the gate in each store. The first store decides, because it has the table.
 const GATE: &str = "partitions";
@@ -55,7 +56,7 @@ impl MoveOptions {
         self
     }
 
-    /// Accepts the table of a first store that was restored from a backup.
+    /// Accepts stores that were restored from a backup, and the table in the first one.
     ///
     /// The run still refuses it if a store has a key that the table hides.
     pub fn accept_table(mut self, accepts: bool) -> Self {
@@ -98,8 +99,9 @@ impl PartitionedStore {
         // An invalid goal fails before anything is written.
         self.moves(&options.goal).await?;
         let gates = self.open_gates(&options).await?;
+        let of_stores = &gates[..gates.len().min(self.tables.stores.len())];
         if !options.is_dry_run {
-            self.advance_moves(&gates, &stats).await?;
+            self.advance_moves(of_stores, &stats).await?;
         }
         let (moves, postponed) = self.moves(&options.goal).await?;
         stats.lock().postponed = postponed;
@@ -108,7 +110,7 @@ impl PartitionedStore {
         } else {
             if !moves.is_empty() {
                 self.start_moves(&moves).await?;
-                self.advance_moves(&gates, &stats).await?;
+                self.advance_moves(of_stores, &stats).await?;
             }
             // Only at the end, because the wait for the long lease would restart.
             self.restore_lease().await?;
@@ -118,7 +120,20 @@ impl PartitionedStore {
             stats.lock().expired += expired;
             gate.checkpoint().await?;
         }
+        gates.iter().try_for_each(Gate::check_uncontested)?;
         Ok(*stats.lock())
+    }
+
+    /// Checks that no store has gone back in time. Writes nothing.
+    ///
+    /// # Errors
+    /// Returns [`InvalidInput`](ErrorKind::InvalidInput) if a store is a copy from before the last
+    /// [run](Self::run_moves), and the error of a store that cannot be read.
+    pub async fn check_age(&self) -> Result<()> {
+        for (decider, target, name) in self.pairs().await? {
+            Gate::check_age(decider, target, &name).await.map_err(explain_refusal)?;
+        }
+        Ok(())
     }
 
     /// Returns the progress of the last run of moves that was started, or its result.
@@ -154,32 +169,46 @@ impl PartitionedStore {
         Ok((moves, postponed))
     }
 
-    /// Returns the gate of each store.
+    /// Returns the gate of each store, followed by those that only check the age of a store.
     async fn open_gates(&self, options: &MoveOptions) -> Result<Vec<Gate>> {
-        let (stores, mut gates) = (&self.tables.stores, Vec::new());
         let settings = GateOptions { dry_run: options.is_dry_run, ..GateOptions::default() };
         if options.accepts_table {
             self.check_nothing_is_hidden().await?;
-            for store in stores {
-                gates.push(Gate::replace_decider(&stores[0], store, GATE, settings).await?);
+        } else {
+            // If one gate refuses a store, no other one makes a checkpoint.
+            for (decider, target, name) in self.pairs().await? {
+                precheck_gate(decider, target, &name, options.is_dry_run).await.map_err(explain_refusal)?;
             }
-            return Ok(gates);
         }
-        // If one store refuses the table, no other one receives a checkpoint.
-        for store in stores {
-            let checked = Gate::open(&stores[0], store, GATE, GateOptions { dry_run: true, ..settings });
-            checked.await.map_err(|error| match error.kind() {
-                ErrorKind::InvalidInput => Error::invalid_input(format!(
-                    "{} (if the first store comes from a backup, use --accept-table)",
-                    error.message()
-                )),
-                _ => error,
-            })?;
+        if options.is_dry_run && options.accepts_table {
+            return Ok(Vec::new());
         }
-        for store in stores {
-            gates.push(Gate::open(&stores[0], store, GATE, settings).await?);
+        for store in self.tables.stores.iter().filter(|_| !options.is_dry_run) {
+            match options.accepts_table {
+                true => Identity::adopt(store).await?,
+                false => Identity::ensure(store).await?,
+            };
+        }
+        let mut gates = Vec::new();
+        for (decider, target, name) in self.pairs().await? {
+            gates.push(match options.accepts_table {
+                true => Gate::replace_decider(decider, target, &name, settings).await?,
+                false => Gate::open(decider, target, &name, settings).await?,
+            });
         }
         Ok(gates)
+    }
+
+    /// Returns the deciding store, the target and the name of each gate.
+    ///
+    /// A gate checks only its deciding store, so the first store also has one for each other store.
+    async fn pairs(&self) -> Result<Vec<(&Store, &Store, String)>> {
+        let stores = &self.tables.stores;
+        let mut pairs: Vec<_> = stores.iter().map(|store| (&stores[0], store, GATE.to_owned())).collect();
+        for store in &stores[1..] {
+            pairs.extend(StoreId::read(store).await?.map(|id| (store, &stores[0], format!("{GATE}-{id}"))));
+        }
+        Ok(pairs)
     }
 
     /// Checks that each key is in a store in which the table expects it.
@@ -229,5 +258,16 @@ impl PartitionedStore {
             }
         }
         Ok(())
+    }
+}
+
+/// Adds the next step to the error of a gate that has refused a store.
+fn explain_refusal(error: Error) -> Error {
+    match error.kind() {
+        ErrorKind::InvalidInput => Error::invalid_input(format!(
+            "{} (if a store comes from a backup, use --accept-table)",
+            error.message()
+        )),
+        _ => error,
     }
 }

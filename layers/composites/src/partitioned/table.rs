@@ -6,6 +6,8 @@ use leasehold_core::{Error, ErrorKind, Key, Result, safety::InternalFolder};
 use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher24;
 
+use crate::reserved_keys::is_origin;
+
 /// The number of partitions. It never changes, because the partition of a key depends on it.
 pub(super) const PARTITIONS: u16 = 16_384;
 /// The name of the function that computes the partition of a key. See [`partition`].
@@ -195,11 +197,13 @@ pub(super) fn partition(key: &Key, segments: Option<usize>) -> u16 {
     (hasher.finish() % u64::from(PARTITIONS)) as u16
 }
 
-/// Returns `true` if a key belongs to a lock or to the records of a cluster.
+/// Returns `true` if a key belongs to a lock, to the records of a cluster, or to an origin.
 ///
-/// Unlike for [`InternalFolder`], the last segment counts, too. **The function must never change.**
+/// Unlike for [`InternalFolder`], the last segment counts, too. **The result must never change for
+/// a key that a release writes.**
 pub(super) fn is_pinned(key: &Key) -> bool {
-    key.as_bytes().contains(&b'_') && key.segments().any(|segment| PINNED.contains(&segment))
+    key.as_bytes().contains(&b'_')
+        && (key.segments().any(|segment| PINNED.contains(&segment)) || is_origin(key))
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use futures_util::stream::{Stream, TryStreamExt};
 use leasehold_core::{
     Capability, DeleteOptions, Entry, Error, ErrorKind, GetOptions, Key, ListOptions, Precondition,
     PutOptions, Result,
-    safety::{Evidence, Gate, GateOptions},
+    safety::{Evidence, Gate, GateOptions, Identity},
 };
 use parking_lot::Mutex;
 
@@ -13,7 +13,10 @@ use super::{
     change_stores::{ChangeStores, Stage},
 };
 use crate::{
-    agreement::MemberChange, pass::visit_all, reserved_keys::ReservedKeys, same_value::has_same_content,
+    agreement::MemberChange,
+    pass::visit_all,
+    reserved_keys::{ReservedKeys, is_origin},
+    same_value::has_same_content,
 };
 
 /// A change from one [`Route`] to another, which moves each key to its new store.
@@ -94,6 +97,11 @@ impl RouteChange {
         if !change.plan.is_done {
             change.reserved =
                 MemberChange::check(change.stores.anchor(), &change.stores.all_members()).await?;
+            for store in &change.stores.all {
+                if Identity::read(store).await?.is_copy() {
+                    return Err(Identity::refuse_copy(store, change.stores.anchor()));
+                }
+            }
             change.plan = change.count().await?;
         }
         Ok(change)
@@ -127,8 +135,12 @@ impl RouteChange {
         }
         let change = self.stores.begin(&self.reserved).await?;
         // All copies come first, so that a store that is too small has cost no deletion.
-        for index in 0..self.stores.all.len() {
-            visit_all(self.leaving(index), |entry| self.copy(entry.key)).await?;
+        for (index, store) in self.stores.all.iter().enumerate() {
+            let copy = async |entry: Entry| match is_origin(&entry.key) {
+                true => store.delete(entry.key).await,
+                false => self.copy(entry.key).await,
+            };
+            visit_all(self.leaving(index), copy).await?;
         }
         for store in &self.stores.new.stores {
             store.flush().await?;

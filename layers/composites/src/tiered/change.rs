@@ -1,5 +1,6 @@
-//! [`TierChange`]: repairs, recovers or moves the hot store.
+//! [`TierChange`]: repairs, recovers, moves or detaches the hot store.
 
+mod fetch;
 mod move_hot;
 mod pairing;
 mod recover;
@@ -46,6 +47,7 @@ pub struct TierChange {
     kind: Kind,
     prefers_cold: bool,
     accepts_empty_cold: bool,
+    is_read_only: bool,
     report: Mutex<TierChangeReport>,
 }
 
@@ -53,6 +55,7 @@ pub struct TierChange {
 enum Kind {
     Repair,
     Recover,
+    Detach,
     /// The old hot store.
     Move(Store),
 }
@@ -61,7 +64,7 @@ enum Kind {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TierChangeReport {
-    /// The number of values and marks that are copied from the old hot store.
+    /// The number of values and marks that are copied from the old hot store, or from the cold one.
     pub copied: u64,
     /// Their size in bytes.
     pub copied_bytes: u64,
@@ -82,11 +85,13 @@ pub struct TierChangeReport {
 }
 
 /// One run of a change over open stores.
+#[derive(Clone, Copy)]
 struct Run<'a> {
-    tiers: Tiers,
+    tiers: &'a Tiers,
     report: &'a Mutex<TierChangeReport>,
     is_dry_run: bool,
     prefers_cold: bool,
+    is_read_only: bool,
 }
 
 impl TierChange {
@@ -101,6 +106,9 @@ impl TierChange {
     ///
     /// The hot store can be a new one, an old copy, or one that has lost its record. Keys return
     /// that were deleted within the grace period. Values that were never moved do not return.
+    ///
+    /// It takes the cold store over, so the previous hot store is refused afterwards. For a trial,
+    /// add [`read_only`](Self::read_only).
     pub fn recover(tiered: Tiered) -> Self {
         Self::new(tiered, Kind::Recover)
     }
@@ -110,8 +118,23 @@ impl TierChange {
         Self::new(tiered, Kind::Move(old))
     }
 
+    /// Creates a change that copies the cold values into the hot store, and makes it independent.
+    ///
+    /// It only reads the cold store, so it suits a copy of the hot store. It fails if a value is
+    /// missing. Use the hot store alone afterwards.
+    pub fn detach(tiered: Tiered) -> Self {
+        Self::new(tiered, Kind::Detach)
+    }
+
     fn new(tiered: Tiered, kind: Kind) -> Self {
-        Self { tiered, kind, prefers_cold: false, accepts_empty_cold: false, report: Mutex::default() }
+        Self {
+            tiered,
+            kind,
+            prefers_cold: false,
+            accepts_empty_cold: false,
+            is_read_only: false,
+            report: Mutex::default(),
+        }
     }
 
     /// Makes a recovery use the last cold value also if the hot store has one with a later time.
@@ -126,6 +149,27 @@ impl TierChange {
     pub fn accept_empty_cold(mut self, accepts_empty_cold: bool) -> Self {
         self.accepts_empty_cold = accepts_empty_cold;
         self
+    }
+
+    /// Makes a recovery only read the cold store, and copy its values into an empty hot store.
+    ///
+    /// The result is an independent store. If the recovery is interrupted, use another empty one.
+    pub fn read_only(mut self, is_read_only: bool) -> Self {
+        self.is_read_only = is_read_only;
+        self
+    }
+
+    /// Returns the name of the hot store from which a recovery would take the cold store over.
+    ///
+    /// Returns `None` if the cold store accepts the given hot store already, or knows no name.
+    ///
+    /// # Errors
+    /// The error of the cold store.
+    pub async fn previous_hot(&self) -> Result<Option<String>> {
+        match self.tiered.gates().check(true).await {
+            Ok(()) => Ok(None),
+            Err(_) => self.tiered.gates().hot_name().await,
+        }
     }
 
     /// Returns what [`apply`](Self::apply) would do. Writes nothing.
@@ -161,37 +205,53 @@ impl TierChange {
     async fn run(&self, is_dry_run: bool) -> Result<TierChangeReport> {
         *self.report.lock() = TierChangeReport::default();
         self.tiered.require_capabilities()?;
-        let start = |reserved| Run {
-            tiers: Tiers::new(
-                self.tiered.hot.clone(),
-                self.tiered.cold.clone(),
-                reserved,
-                self.tiered.policy,
-            ),
-            report: &self.report,
-            is_dry_run,
-            prefers_cold: self.prefers_cold,
-        };
+        let Tiered { hot, cold, policy, .. } = &self.tiered;
+        let tiers = |reserved| Tiers::new(hot.clone(), cold.clone(), reserved, *policy);
         match &self.kind {
             Kind::Repair => {
                 pairing::for_repair(&self.tiered).await?;
-                start(agree(&self.tiered.members(), SETTINGS).await?).check_marks().await?;
+                let tiers = tiers(agree(&self.tiered.members(), SETTINGS).await?);
+                self.start(&tiers, is_dry_run).check_marks().await?;
+            }
+            Kind::Detach => {
+                pairing::require_records(&self.tiered).await?;
+                // The cold store may have been taken over since, and still has the values.
+                let tiers = tiers(Box::pin(pairing::for_recovery(&self.tiered, false)).await?.reserved);
+                Box::pin(self.start(&tiers, is_dry_run).detach()).await?;
+            }
+            Kind::Recover if self.is_read_only => {
+                let tiers = tiers(Box::pin(pairing::for_read_only(&self.tiered)).await?);
+                Box::pin(self.start(&tiers, is_dry_run).restore_all()).await?;
+                hot.flush().await?;
             }
             Kind::Recover => {
                 let pairing = Box::pin(pairing::for_recovery(&self.tiered, self.accepts_empty_cold)).await?;
-                Box::pin(start(pairing.reserved.clone()).recover(&self.tiered, pairing)).await?;
+                let tiers = tiers(pairing.reserved.clone());
+                Box::pin(self.start(&tiers, is_dry_run).recover(&self.tiered, pairing)).await?;
             }
             Kind::Move(old) => {
                 check_outlasts(&self.tiered.hot, old)?;
                 let pairing = Box::pin(pairing::for_move(&self.tiered, old)).await?;
-                Box::pin(start(pairing.reserved.clone()).move_hot(&self.tiered, old, pairing)).await?;
+                let tiers = tiers(pairing.reserved.clone());
+                Box::pin(self.start(&tiers, is_dry_run).move_hot(&self.tiered, old, pairing)).await?;
             }
         }
         Ok(self.progress())
     }
+
+    fn start<'a>(&'a self, tiers: &'a Tiers, is_dry_run: bool) -> Run<'a> {
+        let Self { report, prefers_cold, is_read_only, .. } = self;
+        Run { tiers, report, is_dry_run, prefers_cold: *prefers_cold, is_read_only: *is_read_only }
+    }
 }
 
 impl Run<'_> {
+    fn count_copy(&self, bytes: u64) {
+        let mut report = self.report.lock();
+        report.copied += 1;
+        report.copied_bytes += bytes;
+    }
+
     fn count_missing(&self, key: &Key) {
         let mut report = self.report.lock();
         report.missing += 1;

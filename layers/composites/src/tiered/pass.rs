@@ -3,10 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use fastbloom::AtomicBloomFilter;
-use leasehold_core::{
-    Entry, ListOptions, Prefix, Result,
-    safety::{Gate, GateOptions},
-};
+use leasehold_core::{Entry, ListOptions, Prefix, Result, safety::GateOptions};
 use parking_lot::Mutex;
 
 use super::{
@@ -14,7 +11,7 @@ use super::{
     slot::{Slot, damaged},
     sweep::Sweep,
     tally::Tally,
-    tiers::{GATE, Tiers, explain_refusal},
+    tiers::Tiers,
 };
 use crate::{marks::MARK_BYTES, pass::visit_all};
 
@@ -85,13 +82,15 @@ impl<'a> Pass<'a> {
 
     /// Moves values out of a hot store that has rejected a write because it is full.
     pub(super) async fn free_space(mut self) -> Result<()> {
+        // The original would delete the values that a copy has moved.
+        self.tiers.gates().check(true).await?;
         self.spill_time = self.tiers.spill_time(true).await?;
         self.for_each_hot_key(|entry| self.move_value(entry)).await
     }
 
     async fn run_steps(&mut self) -> Result<()> {
         // A hot store that is full accepts the record of the gate only after the moves.
-        self.open_gate(true).await?;
+        self.tiers.gates().check(self.options.is_dry_run).await?;
         let policy = &self.tiers.policy;
         if policy.depends_on_reads() {
             let keys = self.tiers.reads.read_within(policy.min_idle, !self.options.is_dry_run).await?;
@@ -103,18 +102,17 @@ impl<'a> Pass<'a> {
         if self.log.stats.lock().damaged > 0 {
             return Ok(());
         }
-        let gate = self.open_gate(self.options.is_dry_run).await?;
+        let options = GateOptions { grace: self.tiers.policy.grace, dry_run: self.options.is_dry_run };
+        let gate = self.tiers.gates().open(options).await?;
+        if let Err(error) = gate.check_uncontested() {
+            self.log.problems.lock().push(error.to_string());
+            return Ok(());
+        }
         Sweep::new(self.tiers, self.log, &self.tally, gate).run(self.options.sweeps_unowned).await?;
         if self.tally.is_balanced() {
             return Ok(());
         }
         self.for_each_hot_key(|entry| self.check_mark(entry)).await
-    }
-
-    async fn open_gate(&self, dry_run: bool) -> Result<Gate> {
-        let options = GateOptions { grace: self.tiers.policy.grace, dry_run };
-        let gate = Gate::open(&self.tiers.hot_store, &self.tiers.cold_store, GATE, options).await;
-        gate.map_err(explain_refusal)
     }
 
     /// Calls `step` for each key of a caller in the hot store, and counts its errors.

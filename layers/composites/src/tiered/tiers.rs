@@ -11,6 +11,7 @@ use tokio::sync::Mutex;
 
 use super::{
     cold_name::ColdName,
+    gates::Gates,
     mark::Mark,
     policy::Policy,
     promotion::{Promoted, Promotion},
@@ -23,8 +24,6 @@ use crate::{
     reserved_keys::ReservedKeys,
 };
 
-/// The name of the gate in the cold store.
-pub(super) const GATE: &str = "tier";
 /// The number of times that a read starts over because the key was written in the meantime.
 const MAX_READS: usize = 16;
 
@@ -38,6 +37,8 @@ pub(super) struct Tiers {
     /// The same two stores, for the records of the composite.
     pub(super) hot_store: Store,
     pub(super) cold_store: Store,
+    /// The stores of which the hot one consists.
+    pub(super) hot_parts: Vec<Store>,
     /// The owner in the names of the cold values.
     pub(super) owner: String,
     pub(super) is_format_raised: AtomicBool,
@@ -66,6 +67,7 @@ impl Tiers {
             reads: ReadRecord::new(hot.adapter().clone(), environment.clone(), folder),
             hot_store: hot,
             cold_store: cold,
+            hot_parts: Vec::new(),
             owner: ColdName::owner_of(&reserved.composite),
             is_format_raised: AtomicBool::new(false),
             attributes: ReservedAttributes::new(&reserved),
@@ -74,6 +76,10 @@ impl Tiers {
             is_freeing_space: Mutex::default(),
             environment,
         }
+    }
+
+    pub(super) fn gates(&self) -> Gates<'_> {
+        Gates { hot: &self.hot_store, parts: &self.hot_parts, cold: &self.cold_store }
     }
 
     /// Reads a value from the store that has it.
@@ -222,15 +228,5 @@ impl Tiers {
         metadata.age = None;
         metadata.attributes = Attributes::new();
         Ok(Some(Entry::new(entry.key, metadata)))
-    }
-}
-
-/// Adds the next step to the error of a gate that has refused the hot store.
-pub(super) fn explain_refusal(error: Error) -> Error {
-    match error.kind() {
-        ErrorKind::InvalidInput => Error::invalid_input(format!(
-            "{error} (if the right store is lost, see `leasehold tier recover --help`)"
-        )),
-        _ => error,
     }
 }

@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use futures_util::TryStreamExt;
-use leasehold_core::{ErrorKind, Store, safety::KeptValues};
+use leasehold_core::{
+    ErrorKind, Store,
+    safety::{Identity, KeptValues},
+};
 use leasehold_layers::FaultInjection;
 
 use super::{MovePhase, PARTITIONS, Partitioned, keys, open, stores, text};
@@ -58,6 +61,31 @@ async fn old_copy_of_the_first_store_is_refused() {
             Err(error) => assert!(has_moved && keys(&third).await == ["a", "b"], "{error}"),
         }
     }
+}
+
+#[tokio::test]
+async fn old_copy_of_another_store_is_refused() {
+    let [first, second] = filled().await;
+    let partitioned = open(&[first.clone(), second.clone()]).await;
+    partitioned.move_partitions(0..PARTITIONS, 1).await.unwrap();
+    let old = backup(&second).await;
+    partitioned.run_moves(MoveOptions::default()).await.unwrap();
+
+    let restored = open(&[first, old]).await;
+    for error in [restored.check_age().await.unwrap_err(), restored.balance().await.unwrap_err()] {
+        assert!(error.message().contains("is an old copy"), "{error}");
+    }
+    restored.run_moves(MoveOptions::default().accept_table(true)).await.unwrap();
+    restored.check_age().await.unwrap();
+    partitioned.check_age().await.unwrap_err();
+}
+
+#[tokio::test]
+async fn moved_partitions_are_no_copy() {
+    let partitioned = open(&filled::<2>().await).await;
+    let identity = Identity::ensure(partitioned.store()).await.unwrap();
+    partitioned.move_partitions(0..PARTITIONS, 1).await.unwrap();
+    assert_eq!(Identity::read(partitioned.store()).await.unwrap(), identity);
 }
 
 #[tokio::test]

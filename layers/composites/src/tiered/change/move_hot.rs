@@ -17,7 +17,7 @@ use super::{
 use crate::{
     agreement::{Member, find},
     pass::visit_all,
-    reserved_keys::FOLDER,
+    reserved_keys::{FOLDER, is_origin},
     tiered::{Tiered, mark::Mark, tally::hash, tiers::Tiers},
 };
 
@@ -31,7 +31,7 @@ impl Run<'_> {
                 })
                 .await?;
             let tiers = Tiers::new(old.clone(), tiered.cold.clone(), pairing.reserved, tiered.policy);
-            return Run { tiers, ..*self }.check_marks().await;
+            return Run { tiers: &tiers, ..*self }.check_marks().await;
         }
         let mut members = Vec::from(tiered.members());
         // As a member, it is checked for an overlap with the new store.
@@ -42,7 +42,7 @@ impl Run<'_> {
                 can_join: false,
             });
         }
-        let change = pairing.begin(&self.tiers, &members, MOVE).await?;
+        let change = pairing.begin(self.tiers, &members, MOVE).await?;
         let before = self.fingerprint(old).await?;
         let forget = async |entry: Entry| self.forget_if_deleted(old, &entry.key).await;
         visit_all(self.entries(&tiered.hot)?, forget).await?;
@@ -63,7 +63,8 @@ impl Run<'_> {
             .adapter()
             .list(ListOptions::default())
             .try_filter(|entry| ready(!entry.key.starts_with(FOLDER)));
-        Ok(of_callers.chain(hot.adapter().list(ListOptions::prefix(outer))).boxed())
+        let entries = of_callers.chain(hot.adapter().list(ListOptions::prefix(outer)));
+        Ok(entries.try_filter(|entry| ready(!is_origin(&entry.key))).boxed())
     }
 
     /// Returns a number that changes with each write to `hot`.
@@ -91,11 +92,5 @@ impl Run<'_> {
         self.tiers.hot.put(key, object.body, PutOptions::default().attributes(attributes)).await?;
         self.count_copy(object.metadata.size);
         Ok(())
-    }
-
-    fn count_copy(&self, bytes: u64) {
-        let mut report = self.report.lock();
-        report.copied += 1;
-        report.copied_bytes += bytes;
     }
 }

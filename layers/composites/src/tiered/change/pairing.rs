@@ -3,7 +3,7 @@
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
     ListOptions, Result, Store,
-    safety::{Gate, GateOptions, Phase, Role},
+    safety::{Phase, Role},
 };
 
 use super::refuse;
@@ -11,12 +11,7 @@ use crate::{
     agreement::{Member, MemberChange, Record, find, has_keys},
     marks::MARK_BYTES,
     reserved_keys::ReservedKeys,
-    tiered::{
-        SETTINGS, Tiered,
-        cold_name::ColdName,
-        slot::Slot,
-        tiers::{GATE, Tiers, explain_refusal},
-    },
+    tiered::{SETTINGS, Tiered, cold_name::ColdName, gates::Gates, slot::Slot, tiers::Tiers},
 };
 
 pub(super) const RECOVER: &str = "leasehold tier recover";
@@ -49,7 +44,7 @@ impl Pairing {
 /// Makes the hot store the one that decides about the cold store, and lets processes open both.
 pub(super) async fn finish(change: MemberChange, tiered: &Tiered, removed: &[&Store]) -> Result<()> {
     tiered.hot.flush().await?;
-    Gate::replace_decider(&tiered.hot, &tiered.cold, GATE, GateOptions::default()).await?;
+    tiered.gates().take_over().await?;
     change.commit(&tiered.members(), SETTINGS, removed).await
 }
 
@@ -58,6 +53,12 @@ pub(super) async fn finish(change: MemberChange, tiered: &Tiered, removed: &[&St
 /// Without records, a repair would start a new tiered store, which hides all values of the cold
 /// store.
 pub(super) async fn for_repair(tiered: &Tiered) -> Result<()> {
+    require_records(tiered).await?;
+    tiered.gates().check_age().await.map(drop)
+}
+
+/// Checks that both stores have the record of a tiered store.
+pub(super) async fn require_records(tiered: &Tiered) -> Result<()> {
     for (store, role) in [(&tiered.hot, &Role::Hot), (&tiered.cold, &Role::Cold)] {
         if record(store, role).await?.is_none() {
             let message = format!(
@@ -67,8 +68,7 @@ pub(super) async fn for_repair(tiered: &Tiered) -> Result<()> {
             return refuse(store, &message);
         }
     }
-    let options = GateOptions { dry_run: true, ..GateOptions::default() };
-    Gate::open(&tiered.hot, &tiered.cold, GATE, options).await.map(drop).map_err(explain_refusal)
+    Ok(())
 }
 
 /// Checks that the hot store may receive the values of the cold store.
@@ -95,7 +95,7 @@ pub(super) async fn for_recovery(tiered: &Tiered, accepts_empty_cold: bool) -> R
         && !is_proven
         && survey.has_values
         && has_keys(hot).await?
-        && !is_known(hot, cold).await
+        && !tiered.gates().check_age().await.unwrap_or(false)
     {
         let message = "the store has keys, and nothing shows that it is the hot store of this cold store; check the \
                        URL, or use an empty store";
@@ -131,6 +131,16 @@ pub(super) async fn for_recovery(tiered: &Tiered, accepts_empty_cold: bool) -> R
     Ok(Pairing { reserved, anchor: anchor.clone() })
 }
 
+/// Checks that the hot store is empty, and so may receive copies of the cold values.
+pub(super) async fn for_read_only(tiered: &Tiered) -> Result<ReservedKeys> {
+    if find(&tiered.hot).await?.1.is_some() || has_keys(&tiered.hot).await? {
+        let message = "a recovery that only reads needs an empty store; use one, or run `leasehold detach` for a \
+                       copy of the hot store";
+        return refuse(&tiered.hot, message);
+    }
+    Ok(for_recovery(tiered, false).await?.reserved)
+}
+
 /// Checks that `old` is the current hot store, and that the hot store of `tiered` can replace it.
 pub(super) async fn for_move(tiered: &Tiered, old: &Store) -> Result<Pairing> {
     let Tiered { hot, cold, .. } = tiered;
@@ -153,7 +163,7 @@ pub(super) async fn for_move(tiered: &Tiered, old: &Store) -> Result<Pairing> {
                 "the new hot store is not empty; write the URL of an empty store into the stack file",
             );
         }
-        Gate::open(old, cold, GATE, GateOptions { dry_run: true, ..GateOptions::default() }).await?;
+        Gates { hot: old, parts: &[], cold }.check(true).await?;
     }
     if old_key != new_key {
         return refuse(
@@ -173,12 +183,6 @@ async fn record(store: &Store, role: &Role) -> Result<Option<Record>> {
         ),
         record => Ok(record),
     }
-}
-
-/// Returns `true` if a pass over `cold` has used `hot` before.
-async fn is_known(hot: &Store, cold: &Store) -> bool {
-    let gate = Gate::open(hot, cold, GATE, GateOptions { dry_run: true, ..GateOptions::default() }).await;
-    gate.is_ok_and(|gate| !gate.is_new())
 }
 
 /// The first marks of a hot store.

@@ -51,7 +51,7 @@ impl Run<'_> {
     pub(super) async fn recover(&self, tiered: &Tiered, pairing: Pairing) -> Result<()> {
         let change = match self.is_dry_run {
             true => None,
-            false => Some(pairing.begin(&self.tiers, &tiered.members(), RECOVER).await?),
+            false => Some(pairing.begin(self.tiers, &tiered.members(), RECOVER).await?),
         };
         self.check_marks().await?;
         self.restore_all().await?;
@@ -90,7 +90,7 @@ impl Run<'_> {
     }
 
     /// Compares the last cold value of each key with the hot store.
-    async fn restore_all(&self) -> Result<()> {
+    pub(super) async fn restore_all(&self) -> Result<()> {
         let nested = self.tiers.nested_stores().await?;
         let is_own = |value: &ColdValue| match value.name.owner() {
             Some(owner) => owner == self.tiers.owner,
@@ -116,6 +116,9 @@ impl Run<'_> {
     }
 
     async fn restore(&self, value: ColdValue) -> Result<()> {
+        if self.is_read_only {
+            return self.fetch(&value.key, &value.name, None, Precondition::Absent).await.map(drop);
+        }
         let slot = self.tiers.slot(&value.key).await?;
         if self.tiers.needs(&slot, &value.name) {
             return Ok(());
@@ -172,7 +175,7 @@ impl Run<'_> {
         if self.is_dry_run {
             return Ok(true);
         }
-        let tiers = &self.tiers;
+        let tiers = self.tiers;
         let Some(cold) = tiers.cold.head(&value.name.cold_key(&value.key)?).await? else { return Ok(false) };
         // The hot store could give any version of its own to a later value of the key.
         let version = Version::new(tiers.environment.random_id());

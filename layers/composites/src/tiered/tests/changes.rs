@@ -1,7 +1,7 @@
 //! Repairs, recoveries and moves of the hot store.
 
 use leasehold_core::{Attributes, ErrorKind, Store};
-use leasehold_layers::{FaultInjection, OperationKind};
+use leasehold_layers::{FaultInjection, OperationKind, ReadOnly};
 use leasehold_testkit::{Moment, Stop};
 
 use super::{copy_of, eager, keys, memory, move_without_owner, open, text};
@@ -59,6 +59,7 @@ async fn repair_restores_marks_without_attributes() {
     let copy = copy_of(&hot, false).await;
     let report = apply(TierChange::repair(eager(&copy, &cold)), &[&copy, &cold]).await;
     assert_eq!(report, TierChangeReport { repaired: 4, ..Default::default() });
+    open(&copy, &cold).await.adopt(false).await.unwrap();
     assert_eq!(text(&assert_continues(&copy, &cold).await, "hot").await.unwrap(), "only here");
 }
 
@@ -113,6 +114,37 @@ async fn hot_store_that_was_only_unmounted_can_return() {
     assert_continues(&interim, &cold).await;
     TierChange::recover(eager(&hot, &cold)).apply().await.unwrap();
     assert_eq!(text(&assert_continues(&hot, &cold).await, "hot").await.unwrap(), "only here");
+}
+
+#[tokio::test]
+async fn read_only_recovery_and_detach_only_read_the_cold_store() {
+    let (hot, cold) = used().await;
+    let read_only = cold.clone().layer(ReadOnly);
+    let (new, copy, bare) = (memory(), copy_of(&hot, true).await, copy_of(&hot, false).await);
+    let recover = |store: &Store| TierChange::recover(eager(store, &read_only)).read_only(true);
+    recover(&copy).apply().await.unwrap_err();
+    crate::detach(&copy).await.unwrap_err();
+    let detach = |store: &Store| TierChange::detach(eager(store, &read_only));
+    for (store, change) in [(&new, recover(&new)), (&copy, detach(&copy)), (&bare, detach(&bare))] {
+        assert_eq!(apply(change, &[store, &cold]).await.copied, 4);
+        for (key, value) in COLD_VALUES {
+            assert_eq!(text(store, key).await.unwrap(), value, "{key}");
+        }
+        let attributes = store.head("typed").await.unwrap().unwrap().attributes;
+        assert_eq!(attributes, Attributes::new().with("content-type", "text/plain").unwrap());
+        assert_eq!(store.list("_leasehold/").await.unwrap(), []);
+    }
+    assert_continues(&hot, &cold).await;
+}
+
+#[tokio::test]
+async fn detach_with_a_missing_value_writes_nothing() {
+    let (hot, cold) = used().await;
+    cold.delete(cold.list("typed/").await.unwrap().remove(0).key).await.unwrap();
+    let before = hot.list("").await.unwrap();
+    let error = TierChange::detach(eager(&hot, &cold)).apply().await.unwrap_err();
+    assert!(error.message().contains("\"typed\""), "{error}");
+    assert_eq!(hot.list("").await.unwrap(), before);
 }
 
 #[tokio::test]
@@ -219,9 +251,12 @@ async fn move_fails_while_a_process_writes() {
     let ((old, cold), new) = (used().await, memory());
     let (running, faults) = (open(&old, &cold).await, FaultInjection::new());
     let change = TierChange::move_hot(eager(&new, &cold.clone().layer(faults.clone())), old.clone());
-    // The first `head` of the cold store follows the copy.
-    let gate = faults.hold(OperationKind::Head);
+    // The first `head` of the cold store is part of the checks, and the second follows the copy.
+    let check = faults.hold(OperationKind::Head);
     let write = async {
+        check.arrived().await;
+        let gate = faults.hold(OperationKind::Head);
+        check.open();
         gate.arrived().await;
         running.store().delete("hot").await.unwrap();
         running.store().put("late", "v").await.unwrap();

@@ -2,13 +2,84 @@
 
 use std::time::Duration;
 
-use leasehold_core::{ErrorKind, Store};
+use leasehold_core::{
+    ErrorKind, Store,
+    safety::{Origin, Refusal},
+};
 
 use super::{copy_of, eager, keys, memory, move_without_owner, open, text, tiered};
-use crate::{TierPassOptions, agreement::find, marks::mark_body};
+use crate::{Route, TierChange, TierPassOptions, agreement::find, marks::mark_body};
 
 async fn content(stores: [&Store; 2]) -> Vec<leasehold_core::Entry> {
     [stores[0].list("").await.unwrap(), stores[1].list("").await.unwrap()].concat()
+}
+
+/// Returns a copy that cannot be recognised, like an image of a disk.
+async fn twin_of(store: &Store, has_attributes: bool) -> Store {
+    let twin = copy_of(store, has_attributes).await;
+    Origin::new(&twin, "_leasehold/").record().await.unwrap();
+    twin
+}
+
+#[tokio::test]
+async fn copy_that_runs_first_changes_nothing_in_the_cold_store() {
+    for has_run in [false, true] {
+        let (hot, cold, original) = tiered().await;
+        original.store().put("k", "v").await.unwrap();
+        if has_run {
+            original.run().await.unwrap();
+        }
+        let (copy, before) = (open(&copy_of(&hot, true).await, &cold).await, cold.list("").await.unwrap());
+        assert_eq!(text(copy.store(), "k").await.unwrap(), "v");
+        copy.store().put("k", "scrubbed").await.unwrap();
+        assert_eq!(Refusal::of(&copy.run().await.unwrap_err()), Some(Refusal::Copy));
+        assert_eq!(cold.list("").await.unwrap(), before);
+        assert_eq!(original.run().await.unwrap().failed, 0);
+        assert_eq!(text(original.store(), "k").await.unwrap(), "v");
+    }
+}
+
+#[tokio::test]
+async fn twin_that_runs_first_deletes_no_value_of_the_original() {
+    let (hot, cold, original) = tiered().await;
+    original.store().put("k", "v").await.unwrap();
+    original.run().await.unwrap();
+    let twin = twin_of(&hot, true).await;
+    let patient = eager(&twin, &cold).open().await.unwrap();
+    patient.store().put("k", "scrubbed").await.unwrap();
+    assert_eq!(patient.run().await.unwrap().kept, 1);
+    assert_eq!(Refusal::of(&original.run().await.unwrap_err()), Some(Refusal::OldCopy));
+
+    let twin = open(&twin, &cold).await;
+    let pass = twin.run_with(TierPassOptions::default()).await.unwrap();
+    assert!(pass.problems[0].contains("leasehold adopt"), "{pass:?}");
+    assert_eq!(text(twin.store(), "k").await.unwrap(), "scrubbed");
+    original.adopt(false).await.unwrap_err();
+    original.adopt(true).await.unwrap();
+    twin.run().await.unwrap_err();
+    assert_eq!(original.run().await.unwrap().swept, 1);
+    assert_eq!(text(original.store(), "k").await.unwrap(), "v");
+}
+
+#[tokio::test]
+async fn old_copy_of_a_routed_part_stops_the_pass() {
+    let [rest, routed, cold] = [(); 3].map(|()| memory());
+    let combine = async |routed: &Store| {
+        let hot = Route::new(rest.clone()).keys("a/*", routed.clone()).unwrap().open().await.unwrap();
+        eager(&hot, &cold).hot_parts([routed.clone(), rest.clone()]).grace(Duration::ZERO)
+    };
+    let tiered = combine(&routed).await.open().await.unwrap();
+    tiered.run().await.unwrap();
+    let old = combine(&twin_of(&routed, true).await).await;
+    tiered.store().put("a/new", "v").await.unwrap();
+    tiered.run().await.unwrap();
+
+    let error = old.clone().open().await.unwrap().run().await.unwrap_err();
+    assert_eq!(Refusal::of(&error), Some(Refusal::OldCopy));
+    assert_eq!(TierChange::recover(old.clone()).apply().await.unwrap().restored, 1);
+    let recovered = old.open().await.unwrap();
+    assert!(recovered.run_with(TierPassOptions::default()).await.unwrap().is_complete());
+    assert_eq!(text(recovered.store(), "a/new").await.unwrap(), "v");
 }
 
 #[tokio::test]
@@ -17,7 +88,7 @@ async fn hot_store_without_attributes_loses_nothing() {
     original.store().put("k", "0123456789".repeat(10)).await.unwrap();
     original.run().await.unwrap();
 
-    let copied = open(&copy_of(&hot, false).await, &cold).await;
+    let copied = open(&twin_of(&hot, false).await, &cold).await;
     let store = copied.store();
     let reads = [
         store.get("k").await.err(),

@@ -1,0 +1,214 @@
+//! The commands `adopt` and `detach`: make a copy of a store the original, or independent.
+
+use clap::Args;
+use futures_util::stream::TryStreamExt;
+use indicatif::HumanBytes;
+use leasehold::{
+    Stack, Store,
+    layers::{TierChange, Tiered, check_detach, detach, is_member},
+    safety::{Identity, Origin, Refusal},
+};
+use serde_json::json;
+
+use crate::{
+    exit::CliError,
+    opened_stores, output,
+    store::require_url,
+    tier::{SkipIds, with_progress},
+};
+
+#[derive(Args, Debug)]
+struct CopyArgs {
+    /// The store or its stack file, instead of --store
+    #[arg(value_name = "STORE")]
+    url: Option<String>,
+    /// Print the plan, and write nothing
+    #[arg(short = 'n', long)]
+    dry_run: bool,
+    /// Print the result as JSON
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+A copy of a store deletes and overwrites nothing in the stores that it shares with its original, such \
+as a cold store. Adopt it if it has replaced the original, as after a move to another disk. Stop all \
+processes of the original first. To use both, see `leasehold detach`.
+
+Example:
+  leasehold adopt stack.toml")]
+pub(crate) struct AdoptArgs {
+    #[command(flatten)]
+    copy: CopyArgs,
+    /// Adopt a hot store although another copy of it has made a later pass
+    ///
+    /// The cold values of that copy are deleted after the grace period. To receive them instead,
+    /// run `leasehold tier recover`.
+    #[arg(long)]
+    accept_older: bool,
+    #[command(flatten)]
+    skip_ids: SkipIds,
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+The store is a copy, a home of a mirror, or a hot store. It keeps its values, and the stores that it \
+has shared are only read. With the stack file of a tiered store, the hot store receives all cold \
+values. The command refuses a store that needs values of other stores.
+
+Stop the processes that use the store first. Afterwards, name it alone as `store` in the stack file, \
+and keep the layers.
+
+Example:
+  leasehold detach staging.toml")]
+pub(crate) struct DetachArgs {
+    #[command(flatten)]
+    copy: CopyArgs,
+}
+
+pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Result<u8, CliError> {
+    let AdoptArgs { copy: CopyArgs { url: own_url, dry_run, json }, accept_older, skip_ids } = arguments;
+    let stack = Stack::from_url(&require_url(own_url.or(url))?)?;
+    let opened = opened_stores::add_complete(stack.open_as_member().await?)?;
+    let mut is_older = false;
+    for tiered in &opened.tiered {
+        match tiered.check_age().await {
+            Err(error) if Refusal::of(&error) == Some(Refusal::OldCopy) && accept_older => is_older = true,
+            result => result?,
+        }
+    }
+    let mut copies = Vec::new();
+    for store in own_stores(&stack).await? {
+        let identity = Identity::read(&store).await?;
+        copies.extend(identity.is_copy().then(|| store.to_string()));
+        // For an original, this ends a contest with a copy that could not be recognised.
+        if identity.id().is_some() && !dry_run {
+            Identity::adopt(&store).await?;
+        }
+    }
+    let copied_origins = copied_origins(&opened.store).await?;
+    if copies.is_empty() && !copied_origins.is_empty() {
+        copies.push(opened.store.to_string());
+    }
+    if !dry_run {
+        for origin in copied_origins {
+            origin.record().await?;
+        }
+        for tiered in &opened.tiered {
+            tiered.adopt(accept_older).await?;
+        }
+        if is_older {
+            skip_ids.raise_all(&stack).await?;
+        }
+    }
+    if json {
+        output::print_json(&json!({"copies": copies, "is_older": is_older, "dry_run": dry_run}))?;
+        return Ok(0);
+    }
+    for copy in &copies {
+        output::print_line(&format!("plan: make the copy {copy} the original"))?;
+    }
+    if is_older {
+        output::print_line("plan: delete the cold values of the later passes after the grace period")?;
+    }
+    let result = format!("done: {} is the original", opened.store);
+    output::print_line(if dry_run { "nothing was changed" } else { &result })?;
+    Ok(0)
+}
+
+pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Result<u8, CliError> {
+    let CopyArgs { url: own_url, dry_run, json } = arguments.copy;
+    let stack = Stack::from_url(&require_url(own_url.or(url))?)?;
+    let members = stack.members();
+    let roles: Vec<_> = members.iter().map(|(role, _)| role.as_str()).collect();
+    let (detached, cold) = match roles[..] {
+        // The outermost membership ends first, because it is recorded in the combined store.
+        _ if members.is_empty() || is_outer_member(&stack).await => (&stack, None),
+        ["hot", "cold"] => (members[0].1, Some(open(members[1].1).await?)),
+        ["home", ..] => (members[0].1, None),
+        _ => {
+            return Err(CliError::usage(
+                "no single member of this store has all its values; copy them with `leasehold migrate`",
+            ));
+        }
+    };
+    let store = open(detached).await?;
+    let fetch = cold.map(|cold| TierChange::detach(Tiered::new(store.clone(), cold)));
+    let plan = match &fetch {
+        Some(fetch) => with_progress(fetch.plan(), || "counting the cold values".to_owned()).await?,
+        None => check_detach(&store).await.map(|()| Default::default())?,
+    };
+    if !json {
+        if plan.copied > 0 {
+            let (values, size) = (output::values(plan.copied), HumanBytes(plan.copied_bytes));
+            output::print_line(&format!("plan: copy {values} ({size}) from the cold store"))?;
+        }
+        output::print_line(&format!("plan: make {store} independent"))?;
+    }
+    match &fetch {
+        _ if dry_run => {}
+        Some(fetch) => {
+            let progress =
+                || format!("copied {} of {}", fetch.progress().copied, output::values(plan.copied));
+            with_progress(fetch.apply(), progress).await?;
+        }
+        None => detach(&store).await?,
+    }
+    if json {
+        output::print_json(&json!({
+            "store": store.to_string(),
+            "copied": plan.copied,
+            "copied_bytes": plan.copied_bytes,
+            "dry_run": dry_run,
+        }))?;
+    } else {
+        let result = format!("done: use {store} alone from now on, with the same layers");
+        output::print_line(if dry_run { "nothing was changed" } else { &result })?;
+    }
+    if !detached.members().is_empty() {
+        output::print_note(
+            "that store combines others; if it shares one of them, also detach its own stack file",
+        );
+    }
+    Ok(0)
+}
+
+async fn open(stack: &Stack) -> Result<Store, CliError> {
+    Ok(opened_stores::add(stack.open_as_member().await?).store)
+}
+
+/// Returns `true` if the combined store opens, and is itself a member of another one.
+async fn is_outer_member(stack: &Stack) -> bool {
+    let Ok(opened) = stack.open_as_member().await else { return false };
+    is_member(&opened.store).await.unwrap_or(false)
+}
+
+/// Opens `stack` and its members at any depth, without single stores that only follow another one.
+async fn own_stores(stack: &Stack) -> Result<Vec<Store>, CliError> {
+    let (mut stores, mut remaining) = (Vec::new(), vec![stack]);
+    while let Some(stack) = remaining.pop() {
+        stores.push(open(stack).await?);
+        let members = stack.members();
+        let has_leader = members.first().is_some_and(|(role, _)| role == "hot" || role == "home");
+        for (index, (_, member)) in members.into_iter().enumerate() {
+            remaining.extend((index == 0 || !has_leader || !member.members().is_empty()).then_some(member));
+        }
+    }
+    stores.reverse();
+    Ok(stores)
+}
+
+/// Returns the origins that logs and shards have for themselves, if they show a copy.
+async fn copied_origins(store: &Store) -> Result<Vec<Origin>, CliError> {
+    let (mut entries, mut origins) = (store.list("_cluster/").stream(), Vec::new());
+    while let Some(entry) = entries.try_next().await? {
+        let Some(origin) = Origin::folder_of(&entry.key).map(|folder| Origin::new(store, folder)) else {
+            continue;
+        };
+        if origin.is_copy().await? {
+            origins.push(origin);
+        }
+    }
+    Ok(origins)
+}

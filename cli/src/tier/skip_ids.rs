@@ -1,0 +1,74 @@
+//! Skips the ids that were allocated after the state to which a hot store has gone back.
+
+use clap::Args;
+use leasehold::{Result, Stack, coordination::SequenceRecord, layers::is_member};
+
+use crate::{
+    exit::{CliError, EXIT_FAILED},
+    mirror::raise_ids,
+    output,
+};
+
+#[derive(Args, Clone, Copy, Debug)]
+pub(crate) struct SkipIds {
+    /// The number of ids that each sequence and counter skips if the store has gone back in time
+    #[arg(long = "skip-ids", value_name = "N", default_value_t = 1_000_000_000)]
+    margin: u64,
+}
+
+impl SkipIds {
+    /// Raises all sequences and counters of `stack`, also those whose record is lost.
+    ///
+    /// `stack` must have the layers of the programs, or they could not read the new records.
+    pub(crate) async fn raise_all(self, stack: &Stack) -> Result<(), CliError> {
+        let margin = self.margin;
+        if margin == 0 {
+            return Ok(());
+        }
+        let raise = async || -> Result<bool> {
+            let store = stack.open_as_member().await?.store;
+            // The layers above the outer combined store are unknown.
+            if is_member(&store).await? {
+                return Ok(false);
+            }
+            // Only namespaces with a record are raised, and the root may have lost all.
+            SequenceRecord::unknown_in("").raise(&store, None, 1).await?;
+            raise_ids(&store, margin).await.map(|_| true)
+        };
+        match raise().await {
+            Ok(true) => {
+                output::print_note(&format!("raised all sequences and counters by {margin} (--skip-ids)"))
+            }
+            Ok(false) => self.warn(),
+            Err(error) => {
+                let message =
+                    format!("the values are there, but ids were not raised ({error}); {}", self.advice());
+                return Err(CliError::new(EXIT_FAILED, message));
+            }
+        }
+        Ok(())
+    }
+
+    /// Works like [`raise_all`](Self::raise_all) for a store whose layers are unknown.
+    pub(super) async fn raise_readable(self, stack: &Stack) {
+        if self.margin == 0 {
+            return;
+        }
+        if let Ok(opened) = stack.open_existing().await {
+            // The warning also covers the sequences that this has missed.
+            _ = raise_ids(&opened.store, self.margin).await;
+        }
+        self.warn();
+    }
+
+    fn warn(self) {
+        output::print_error(&format!("warning: ids may be allocated twice; {}", self.advice()));
+    }
+
+    fn advice(self) -> String {
+        format!(
+            "before you start programs, skip some in each sequence with leasehold ids allocate NAME {}",
+            self.margin
+        )
+    }
+}

@@ -1,0 +1,107 @@
+//! Which store this is, and whether it is the original or a copy.
+
+use super::{
+    Refusal,
+    origin::{Descent, Origin},
+    store_id::{Records, StoreId},
+};
+use crate::{Error, Result, Store};
+
+/// The id of a store, and whether the store is the original or a copy.
+///
+/// A copy has the id of its original. It works by itself, but must delete and overwrite nothing in
+/// the stores that both use. [`Gate`](super::Gate) refuses it until it is [adopted](Self::adopt).
+///
+/// A store is the original at its first use, and stays that if it is renamed. [`Origin`] explains
+/// which copies are recognised. A combined store has an identity of its own, like each member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Identity {
+    id: Option<StoreId>,
+    is_copy: bool,
+}
+
+impl Identity {
+    /// Returns the identity of `store`. Writes nothing.
+    ///
+    /// # Errors
+    /// The errors of [`StoreId::read`].
+    ///
+    /// # Cost
+    /// Three reads.
+    pub async fn read(store: &Store) -> Result<Self> {
+        let records = Records::find(store).await?;
+        Ok(Self { is_copy: records.origin().is_copy().await?, id: records.id })
+    }
+
+    /// Returns the identity of `store`, and creates it if there is none. A copy stays a copy.
+    ///
+    /// Only copies that are made after the first call can be recognised.
+    ///
+    /// # Errors
+    /// The errors of [`StoreId::ensure`].
+    pub async fn ensure(store: &Store) -> Result<Self> {
+        let mut records = Records::find(store).await?;
+        let id = Some(records.ensure_id().await?);
+        let descent = records.origin().read().await?;
+        if descent == Descent::Unrecorded {
+            records.origin().record_if_absent().await?;
+        }
+        Ok(Self { id, is_copy: descent == Descent::Copy })
+    }
+
+    /// Makes `store` the original, as after a move to another disk. It keeps its id.
+    ///
+    /// Gates still refuse it if it is an old copy. Otherwise they refuse the previous original
+    /// after their next checkpoint. Call it only if an operator has asked for a takeover.
+    ///
+    /// # Errors
+    /// The errors of [`StoreId::ensure`].
+    pub async fn adopt(store: &Store) -> Result<Self> {
+        let mut records = Records::find(store).await?;
+        let id = Some(records.ensure_id().await?);
+        records.origin().renew().await?;
+        Ok(Self { id, is_copy: false })
+    }
+
+    /// Makes `store` an original with a new id, so that the stores that knew it refuse it.
+    ///
+    /// The caller must ensure that `store` needs no value of these stores.
+    ///
+    /// # Errors
+    /// The errors of [`StoreId::ensure`].
+    pub async fn detach(store: &Store) -> Result<Self> {
+        let records = Records::find(store).await?;
+        // In the other order, an interruption would leave a second original with the old id.
+        store.put(format!("{}id", records.folder), store.environment().random_id()).await?;
+        store.flush().await?;
+        Self::adopt(store).await
+    }
+
+    /// Returns the id, or `None` if the store has none yet.
+    pub fn id(&self) -> Option<&StoreId> {
+        self.id.as_ref()
+    }
+
+    /// Returns `true` if the store is a copy that was neither adopted nor detached.
+    pub fn is_copy(&self) -> bool {
+        self.is_copy
+    }
+
+    /// Returns the error with which work in a `shared` store refuses `copy`.
+    pub fn refuse_copy(copy: &Store, shared: &Store) -> Error {
+        let message = format!(
+            "{copy} is a copy of another store, so nothing was deleted or overwritten in {shared}; {COPY_ADVICE}"
+        );
+        Error::invalid_input(message).with_refusal(Refusal::Copy)
+    }
+}
+
+/// The next step for a copy.
+pub(super) const COPY_ADVICE: &str =
+    "run `leasehold adopt` if the original is never used again, or `leasehold detach` to use both";
+
+impl Records {
+    pub(super) fn origin(&self) -> Origin {
+        Origin::new(&self.store, &*self.folder)
+    }
+}

@@ -1,0 +1,118 @@
+//! The two records that show whether a store was copied.
+
+use super::InternalFolder;
+use crate::{Bytes, Error, Result, Store};
+
+/// The name of the value whose version is recorded.
+const WITNESS: &str = "origin";
+/// The name of the record with that version.
+const VERSION: &str = "origin-version";
+/// The length of the text that an adoption writes into the witness.
+const TOKEN_BYTES: u64 = 32;
+
+/// The records in one folder that distinguish a store from its copies.
+///
+/// A copy has the same content as its original. But in a directory, and wherever values are copied
+/// one by one, a copied value has another version. So the store has one value that never changes,
+/// the witness, and another one with its version.
+///
+/// A copy that keeps versions looks like the original. Examples are an image of a disk, a dump of a
+/// database, and a bucket whose versions are hashes of the content.
+#[derive(Clone, Debug)]
+pub struct Origin {
+    store: Store,
+    folder: String,
+}
+
+/// The result of a comparison of the two records.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Descent {
+    /// The store has no record, so it becomes the original at its first use.
+    Unrecorded,
+    /// The token is random after an adoption, and empty before the first one.
+    Original {
+        token: String,
+    },
+    Copy,
+}
+
+impl Origin {
+    /// Returns the records whose keys start with `folder`.
+    pub fn new(store: &Store, folder: impl Into<String>) -> Self {
+        Self { store: store.clone(), folder: folder.into() }
+    }
+
+    /// Returns the folder of `key` if it is one of the two records, and `None` for any other key.
+    ///
+    /// Work that rewrites or moves these keys makes the store a copy. If it was the original
+    /// before, the work must call [`record`](Self::record) afterwards.
+    pub fn folder_of(key: &str) -> Option<&str> {
+        let folder = key.strip_suffix(WITNESS).or_else(|| key.strip_suffix(VERSION))?;
+        (folder.ends_with('/') && InternalFolder::of(key).is_some()).then_some(folder)
+    }
+
+    /// Returns `true` if the store was copied after the records were written.
+    ///
+    /// # Errors
+    /// The error of the store.
+    pub async fn is_copy(&self) -> Result<bool> {
+        Ok(self.read().await? == Descent::Copy)
+    }
+
+    /// Records that the store is the original, also if it is a copy.
+    ///
+    /// # Errors
+    /// The error of the store.
+    pub async fn record(&self) -> Result<()> {
+        let version = self.witness_version().await?;
+        self.store.put(self.key(VERSION), version).await?;
+        self.store.flush().await
+    }
+
+    pub(super) async fn read(&self) -> Result<Descent> {
+        let Some(recorded) = self.store.get(self.key(VERSION)).await? else { return Ok(Descent::Unrecorded) };
+        let recorded = recorded.bytes().await?;
+        let witness = self.store.get(self.key(WITNESS)).await?;
+        let Some(witness) = witness.filter(|witness| witness.version().as_str().as_bytes() == recorded)
+        else {
+            return Ok(Descent::Copy);
+        };
+        let token = if witness.metadata.size == TOKEN_BYTES { witness.text().await? } else { String::new() };
+        Ok(Descent::Original { token })
+    }
+
+    /// Works like [`record`](Self::record), but leaves existing records as they are.
+    pub(super) async fn record_if_absent(&self) -> Result<()> {
+        let version = self.witness_version().await?;
+        match self.store.put(self.key(VERSION), version).if_absent().await {
+            Err(error) if !error.is_conflict() => Err(error),
+            _ => self.store.flush().await,
+        }
+    }
+
+    /// Works like [`record`](Self::record), with a new token that no other copy has.
+    pub(super) async fn renew(&self) -> Result<()> {
+        self.store.put(self.key(WITNESS), self.store.environment().random_id()).await?;
+        self.record().await
+    }
+
+    /// Returns the version of the witness, and creates it if there is none.
+    async fn witness_version(&self) -> Result<String> {
+        let key = self.key(WITNESS);
+        if self.store.head(&key).await?.is_none()
+            && let Err(error) = self.store.put(&key, Bytes::new()).if_absent().await
+            && !error.is_conflict()
+        {
+            return Err(error);
+        }
+        // A layer that delays writes knows the stored version only after this.
+        self.store.flush().await?;
+        let deleted = || Error::conflict(format!("{key:?} was deleted while it was created; retry"));
+        let witness = self.store.head(&key).await?.ok_or_else(deleted)?;
+        Ok(witness.version.as_str().to_owned())
+    }
+
+    fn key(&self, name: &str) -> String {
+        format!("{}{name}", self.folder)
+    }
+}

@@ -1,0 +1,93 @@
+//! Makes a copy of a store, or a member of a combined store, independent.
+
+use futures_util::stream::TryStreamExt;
+use leasehold_core::{
+    Entry, Error, Key, Result, Store,
+    safety::{FOLDER, Identity, MEMBER_RECORD, Membership, Role, is_mark_content},
+};
+
+use crate::{
+    agreement::{find, has_keys},
+    marks::MARK_BYTES,
+    pass::visit_all,
+};
+
+/// Makes `store` independent of its original, and of the combined store whose member it is.
+///
+/// It keeps all values, and no other store is read or written. Stop the processes that use it
+/// first. [`TierChange::detach`](crate::TierChange::detach) is for a hot store with cold values.
+///
+/// # Errors
+/// The errors of [`check_detach`], and those of the store.
+///
+/// # Cancel safety
+/// If the future is dropped, another call continues the work.
+pub async fn detach(store: &Store) -> Result<()> {
+    check_detach(store).await?;
+    match Membership::read(store).await?.is_some_and(|member| member.is_current()) {
+        true => erase_records(store).await,
+        false => Identity::detach(store).await.map(drop),
+    }
+}
+
+/// Checks that `store` has all its values without other stores. Writes nothing.
+///
+/// # Errors
+/// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if [`detach`] would lose
+/// values, or hide them.
+pub async fn check_detach(store: &Store) -> Result<()> {
+    let Some(member) = Membership::read(store).await? else { return Ok(()) };
+    let changing = find(store).await?.1.and_then(|record| record.changing);
+    let obstacle = match member.role() {
+        _ if changing.is_some() => format!("`{}` has not ended; run it again", changing.unwrap_or_default()),
+        _ if member.is_replaced() => {
+            "it can lack newer values; see --release in `leasehold migrate --help`".into()
+        }
+        Role::Hot => match first_mark(store).await? {
+            Some(key) => {
+                format!("values such as {key:?} are in the cold store; name the stack file that has both")
+            }
+            None => return Ok(()),
+        },
+        Role::Home => return Ok(()),
+        _ if !member.is_current() || !has_keys(store).await? => return Ok(()),
+        Role::Cold => {
+            "the hot store may need its values; see --read-only in `leasehold tier recover --help`".into()
+        }
+        Role::Copy(_) => "it can lack values; see `leasehold mirror restore --help`".into(),
+        _ => "it has only a part of the values; copy all of them with `leasehold migrate`".into(),
+    };
+    Err(Error::invalid_input(format!("the store is {member}, and {obstacle}")).with_store(store))
+}
+
+/// Deletes Leasehold's records in a member, so that it receives new ones at its next use.
+///
+/// They cannot stay, because the layers above the combined store could not read them.
+pub(crate) async fn erase_records(store: &Store) -> Result<()> {
+    let (record, _) = find(store).await?;
+    let folder = record.strip_suffix(MEMBER_RECORD).expect("the key ends with the name of the record");
+    store.flush().await?;
+    // Gates refuse the store from this step on, also if the records of its origin are gone.
+    store.delete(format!("{folder}id")).await?;
+    store.flush().await?;
+    let is_erased = |key: &Key| *key != record && !key.trim_start_matches(FOLDER).starts_with("kept/");
+    let erase =
+        async |entry: Entry| if is_erased(&entry.key) { store.delete(entry.key).await } else { Ok(()) };
+    visit_all(store.list(folder).stream(), erase).await?;
+    store.flush().await?;
+    store.delete(&record).await?;
+    store.flush().await
+}
+
+async fn first_mark(store: &Store) -> Result<Option<Key>> {
+    let mut entries = store.list("").stream();
+    while let Some(Entry { key, metadata, .. }) = entries.try_next().await? {
+        if metadata.size == MARK_BYTES
+            && let Some(object) = store.get(&key).await?
+            && is_mark_content(&object.bytes().await?)
+        {
+            return Ok(Some(key));
+        }
+    }
+    Ok(None)
+}

@@ -1,0 +1,96 @@
+//! Copies cold values into the hot store, so that it needs no cold store. Only reads that one.
+
+use leasehold_core::{Attributes, Entry, GetOptions, Key, ListOptions, Precondition, PutOptions, Result};
+
+use super::{Run, refuse};
+use crate::{
+    detach::erase_records,
+    marks::MARK_BYTES,
+    pass::visit_all,
+    tiered::{cold_name::ColdName, slot::Slot},
+};
+
+impl Run<'_> {
+    /// Replaces each mark with its value, and then ends the membership of the hot store.
+    pub(super) async fn detach(&self) -> Result<()> {
+        Run { is_dry_run: true, ..*self }.replace_marks().await?;
+        self.refuse_missing()?;
+        if self.is_dry_run {
+            return Ok(());
+        }
+        *self.report.lock() = Default::default();
+        self.replace_marks().await?;
+        self.refuse_missing()?;
+        let usage = self.tiers.usage().await?;
+        if usage.cold_values + usage.damaged > 0 {
+            let message = "a process still moves values to the cold store; stop it, and repeat the command";
+            return refuse(&self.tiers.hot_store, message);
+        }
+        erase_records(&self.tiers.hot_store).await
+    }
+
+    /// Copies a cold value into the hot store. Returns `false` if the cold store lacks it.
+    ///
+    /// Without `attributes`, the value receives those that the cold store has saved.
+    pub(super) async fn fetch(
+        &self,
+        key: &Key,
+        name: &ColdName,
+        attributes: Option<Attributes>,
+        precondition: Precondition,
+    ) -> Result<bool> {
+        let (tiers, cold_key) = (self.tiers, name.cold_key(key)?);
+        let Some(cold) = tiers.cold.head(&cold_key).await? else { return Ok(false) };
+        if !self.is_dry_run {
+            let Some(object) = tiers.cold.get(&cold_key, GetOptions::default()).await?.found() else {
+                return Ok(false);
+            };
+            let attributes = attributes.map_or_else(|| tiers.saved_attributes(&cold), Ok)?;
+            match tiers.hot.put(key, object.body, PutOptions::from(precondition).attributes(attributes)).await
+            {
+                // A caller has written the key.
+                Err(error) if error.is_conflict() && !error.is_indeterminate() => return Ok(true),
+                result => result?,
+            };
+        }
+        self.count_copy(cold.size);
+        Ok(true)
+    }
+
+    async fn replace_marks(&self) -> Result<()> {
+        let replace = async |entry: Entry| {
+            if entry.metadata.size == MARK_BYTES && !self.replace_mark(&entry.key).await? {
+                self.count_missing(&entry.key);
+            }
+            Ok(())
+        };
+        visit_all(self.tiers.hot.list(ListOptions::default()), replace).await
+    }
+
+    /// Returns `false` if `key` has a mark whose value is missing.
+    async fn replace_mark(&self, key: &Key) -> Result<bool> {
+        let (name, attributes, stored) = match self.tiers.slot(key).await? {
+            Slot::Empty | Slot::Value(_) => return Ok(true),
+            Slot::Mark(mark, mut stored) => {
+                self.tiers.attributes.remove_from(&mut stored.attributes);
+                (mark.name, Some(stored.attributes), stored.version)
+            }
+            Slot::Damaged(content, stored) => match self.tiers.value_of_damaged(key, &content).await? {
+                Some(value) => (value.name, None, stored.version),
+                None => return Ok(false),
+            },
+        };
+        self.fetch(key, &name, attributes, Precondition::Matches(stored)).await
+    }
+
+    fn refuse_missing(&self) -> Result<()> {
+        let report = self.report.lock();
+        let Some(key) = report.missing_keys.first() else { return Ok(()) };
+        let message = format!(
+            "values are missing in the cold store: {}, such as {key:?}; check its URL, or write or delete these \
+             keys",
+            report.missing
+        );
+        refuse(&self.tiers.cold_store, &message)
+    }
+}

@@ -1,0 +1,110 @@
+//! The gates of the cold store, which decide whether a hot store may change it.
+
+use leasehold_core::{
+    Error, ErrorKind, Result, Store,
+    safety::{Gate, GateOptions, Identity, Refusal, find_record},
+};
+
+use crate::{agreement::find, pass::precheck_gate};
+
+/// The name of the gate through which passes delete.
+const GATE: &str = "tier";
+/// The record in the cold store with the name of the hot store that its gates accept.
+const HOT_NAME: &str = "hot-store";
+
+/// The stores between which the gates are.
+///
+/// A combined hot store has its record of a gate in only one of its parts. Any other part can be an
+/// old copy, too, so each has a gate of its own.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Gates<'a> {
+    pub(super) hot: &'a Store,
+    pub(super) parts: &'a [Store],
+    pub(super) cold: &'a Store,
+}
+
+impl Gates<'_> {
+    /// Checks that no gate refuses its store, and makes no checkpoint.
+    pub(super) async fn check(self, is_dry_run: bool) -> Result<()> {
+        for (decider, name) in self.deciders().await? {
+            precheck_gate(&decider, self.cold, &name, is_dry_run).await.map_err(explain_refusal)?;
+        }
+        Ok(())
+    }
+
+    /// Works like [`check`](Self::check), but accepts a copy that is not old. Writes nothing.
+    ///
+    /// Returns `false` if the cold store has never seen a hot store.
+    pub(super) async fn check_age(self) -> Result<bool> {
+        let mut is_known = false;
+        for (decider, name) in self.deciders().await? {
+            is_known |= Gate::check_age(&decider, self.cold, &name).await.map_err(explain_refusal)?;
+        }
+        Ok(is_known)
+    }
+
+    /// Opens all gates. Returns one that is contested, or else the one through which passes delete.
+    pub(super) async fn open(self, options: GateOptions) -> Result<Gate> {
+        let mut gates = Vec::new();
+        for (decider, name) in self.deciders().await? {
+            gates.push(Gate::open(&decider, self.cold, &name, options).await.map_err(explain_refusal)?);
+        }
+        if !options.dry_run {
+            self.record_hot_name().await?;
+        }
+        Ok(gates.swap_remove(gates.iter().position(Gate::is_contested).unwrap_or(0)))
+    }
+
+    /// Makes the hot store the original, and the only one that the gates accept.
+    pub(super) async fn take_over(self) -> Result<()> {
+        for (decider, name) in self.deciders().await? {
+            Identity::adopt(&decider).await?;
+            Gate::replace_decider(&decider, self.cold, &name, GateOptions::default()).await?;
+        }
+        self.record_hot_name().await
+    }
+
+    /// Returns the name that the accepted hot store had in its last pass, if it is known.
+    pub(super) async fn hot_name(self) -> Result<Option<String>> {
+        match find_record(self.cold, HOT_NAME).await.1? {
+            Some(record) => record.text().await.map(Some),
+            None => Ok(None),
+        }
+    }
+
+    async fn record_hot_name(self) -> Result<()> {
+        let (name, (folder, record)) = (self.hot.to_string(), find_record(self.cold, HOT_NAME).await);
+        if let Some(record) = record?
+            && record.bytes().await? == name
+        {
+            return Ok(());
+        }
+        self.cold.put(format!("{folder}{HOT_NAME}"), name).await?;
+        self.cold.flush().await
+    }
+
+    /// Returns the hot store and then its parts, each with the name of its gate.
+    async fn deciders(self) -> Result<Vec<(Store, String)>> {
+        let mut deciders = vec![(self.hot.clone(), GATE.to_owned())];
+        for part in self.parts {
+            // Unlike the id of a store, this record is in each copy that was made of the member.
+            let Some(record) = find(part).await?.1 else { continue };
+            deciders.push((part.clone(), format!("{GATE}-{}-{}", record.id, record.role).replace(' ', "-")));
+        }
+        Ok(deciders)
+    }
+}
+
+/// Adds the next step to the error of a gate that has refused the hot store.
+fn explain_refusal(error: Error) -> Error {
+    if error.kind() != ErrorKind::InvalidInput {
+        return error;
+    }
+    let explained = Error::invalid_input(format!(
+        "{error} (if the right store is lost, see `leasehold tier recover --help`)"
+    ));
+    match Refusal::of(&error) {
+        Some(refusal) => explained.with_refusal(refusal),
+        None => explained,
+    }
+}
