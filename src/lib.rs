@@ -107,7 +107,7 @@ pub use leasehold_core::{
     StorageAdapter, Store, SystemClock, SystemRandom, Transaction, Value, Version, WatchScope, async_trait,
 };
 #[cfg(feature = "stack")]
-pub use stack::{CopiedStores, Level, MemberStore, OpenStack, Stack};
+pub use stack::{CopiedStores, Level, MemberStore, OldKeyUse, OpenStack, RekeyReport, Stack};
 #[cfg(feature = "stack")]
 pub use upgrade::{Upgrade, UpgradeEvent, UpgradeReport, upgrade};
 pub use url::{create, open, open_existing};

@@ -7,6 +7,7 @@ mod members;
 mod mirror;
 mod open;
 mod order;
+mod rekey;
 mod route_change;
 mod settings;
 mod source;
@@ -26,7 +27,11 @@ use self::{
 };
 use crate::url::IfMissing;
 
-pub use self::{key_source::read_key_file, mirror::CopiedStores};
+pub use self::{
+    key_source::read_key_file,
+    mirror::CopiedStores,
+    rekey::{OldKeyUse, RekeyReport},
+};
 
 /// The size of the largest stack file, in bytes.
 const MAX_FILE_BYTES: u64 = 1 << 20;

@@ -83,7 +83,7 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
         let identity = Identity::read(&store).await?;
         copies.extend(identity.is_copy().then(|| store.to_string()));
         // For an original, this ends a contest with a copy that could not be recognised.
-        if identity.id().is_some() && !dry_run {
+        if (identity.is_copy() || identity.id().is_some()) && !dry_run {
             Identity::adopt(&store).await?;
         }
     }

@@ -33,6 +33,7 @@ mod progress;
 #[cfg(test)]
 #[cfg(all(feature = "gossip", feature = "raft"))]
 mod reference_pages;
+mod rekey;
 #[cfg(test)]
 mod released_flags;
 mod routes;
@@ -119,6 +120,8 @@ enum Command {
     Stack(stack::StackArgs),
     /// Back up the store and restore it
     Snapshot(snapshot::SnapshotArgs),
+    /// Encrypt all values with the current key, and list what still needs an old one
+    Rekey(rekey::RekeyArgs),
     /// Make a copy of a store the original, as after a move to another disk
     Adopt(adopt::AdoptArgs),
     /// Make a copy of a store, or a former member of a combined one, independent
@@ -272,6 +275,7 @@ async fn run(cli: Cli) -> Result<u8, CliError> {
         Command::Ui(arguments) => Box::pin(ui::run(arguments, require_url(url)?)).await,
         Command::Stack(arguments) => stack::run(arguments, require_url(url)?).await,
         Command::Snapshot(arguments) => Box::pin(snapshot::run(arguments, url)).await,
+        Command::Rekey(arguments) => Box::pin(rekey::run(arguments, url)).await,
         Command::Adopt(arguments) => Box::pin(adopt::run_adopt(arguments, url)).await,
         Command::Detach(arguments) => Box::pin(adopt::run_detach(arguments, url)).await,
         Command::Tier(arguments) => Box::pin(tier::run(arguments, url)).await,

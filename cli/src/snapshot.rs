@@ -64,7 +64,7 @@ pub(crate) async fn run(arguments: SnapshotArgs, url: Option<String>) -> Result<
         SnapshotCommand::List(arguments) => arguments.run().await,
         SnapshotCommand::Verify(arguments) => arguments.run().await,
         SnapshotCommand::Restore(arguments) => arguments.run(&require_url(url)?).await,
-        SnapshotCommand::Prune(arguments) => arguments.run().await,
+        SnapshotCommand::Prune(arguments) => arguments.run(url).await,
         SnapshotCommand::Repair(arguments) => arguments.run().await,
     }
 }
@@ -83,7 +83,10 @@ fn require_complete(snapshot: &Snapshot) -> Result<(), CliError> {
         Some(key) if key.contains("_cluster/logs/") => {
             "check the encryption keys and layers of the store, and each log with `leasehold log show NAME`".to_owned()
         }
-        Some(key) => format!("check the encryption keys and layers of the store with `leasehold get {key:?}`"),
+        Some(key) => format!("use the stack file of the programs, and check its encryption keys and layers with `leasehold get {key:?}`"),
+        None if missing.encryption_key.is_some() => {
+            "add this key at the end of `keys` in the stack file of the repository".to_owned()
+        }
         None if missing.foreign > 0 => {
             "copy such files into a store with `leasehold import`, or leave them out with `create --skip-foreign`".to_owned()
         }

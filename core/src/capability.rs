@@ -2,7 +2,7 @@
 
 use std::{array, fmt};
 
-use crate::{Error, ErrorKind, Limits, Precondition, PutOptions, Result};
+use crate::{Error, ErrorKind, Limits, Precondition, PutOptions, Result, safety::Encoding};
 
 /// An optional feature or guarantee of a store.
 ///
@@ -96,6 +96,7 @@ pub struct Capabilities {
     bits: u32,
     limits: Limits,
     is_volatile: bool,
+    encoding: Encoding,
     /// The layer that removed each capability, by the number of the capability.
     removed_by: [Option<&'static str>; Capability::ALL.len()],
 }
@@ -103,7 +104,13 @@ pub struct Capabilities {
 impl Capabilities {
     /// Returns an empty set with the given limits.
     pub const fn none(limits: Limits) -> Self {
-        Self { bits: 0, limits, is_volatile: false, removed_by: [None; Capability::ALL.len()] }
+        Self {
+            bits: 0,
+            limits,
+            is_volatile: false,
+            encoding: Encoding::PLAIN,
+            removed_by: [None; Capability::ALL.len()],
+        }
     }
 
     /// Adds `capability`.
@@ -165,6 +172,7 @@ impl Capabilities {
             bits: self.bits & other.bits,
             limits: self.limits.min(other.limits),
             is_volatile: self.is_volatile || other.is_volatile,
+            encoding: self.encoding.union(other.encoding),
             removed_by: array::from_fn(|number| self.removed_by[number].or(other.removed_by[number])),
         }
     }
@@ -190,6 +198,19 @@ impl Capabilities {
         let message =
             format!("{layer} removes {capability}, which this call needs; use a store without that");
         Error::new(ErrorKind::Unsupported(capability), message)
+    }
+
+    /// Returns the layers that change the values of the store.
+    #[doc(hidden)]
+    pub const fn encoding(&self) -> Encoding {
+        self.encoding
+    }
+
+    /// Replaces the layers that change the values of the store.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn with_encoding(self, encoding: Encoding) -> Self {
+        Self { encoding, ..self }
     }
 
     /// Replaces the limits.

@@ -5,11 +5,13 @@
 //!
 //! - [`Identity`] identifies a store, and shows whether it is a copy. A URL can do neither.
 //! - [`Membership`] is the role of a store in a combined store.
+//! - [`Encoding`] names the layers that change its values, and their keys.
 //! - [`check_outlasts`] keeps values out of stores that end with their process.
 //! - [`Gate`] performs all deletions and overwrites that no caller has asked for.
 //! - [`InternalFolder`] defines the keys in which Leasehold stores its own state.
 
 mod announcement;
+mod encoding;
 mod folder;
 mod gate;
 mod generation;
@@ -23,10 +25,11 @@ mod refusal;
 mod store_id;
 
 pub use announcement::Announcement;
+pub use encoding::{Encoding, Frame, KeyId, MissingKey};
 pub use folder::{FOLDER, MAX_DEPTH, find_record};
 pub use gate::{DEFAULT_GRACE, Evidence, Gate, GateOptions};
 pub use grace::{Deferred, Kept, KeptValues};
-pub use identity::Identity;
+pub use identity::{Identity, SNAPSHOT_HISTORY};
 pub use internal_folder::InternalFolder;
 pub use lifetime::check_outlasts;
 pub use membership::{Kind, MARK_BYTES, MEMBER_RECORD, Membership, Phase, Role, is_mark_content};

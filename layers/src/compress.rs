@@ -8,7 +8,9 @@ mod tests;
 
 use std::{fmt, str::FromStr, sync::Arc};
 
-use leasehold_core::{Environment, Error, Key, Layer, MAX_COUNTER_BYTES, Result, StorageAdapter};
+use leasehold_core::{
+    Environment, Error, Key, Layer, MAX_COUNTER_BYTES, Result, StorageAdapter, safety::Frame,
+};
 
 pub use codec::Codec;
 
@@ -186,13 +188,14 @@ impl Layer for Compress {
 }
 
 impl FrameCodec for Compress {
-    const KIND: FrameKind = FrameKind {
-        magic: [0xf8, 0x1c, 0xc1, 0x0e, 0xf9, 0x17, 0xfb, 0x06],
-        codec_header_bytes: 0,
-        tag_bytes: crc::TAG_BYTES,
-    };
+    const KIND: FrameKind =
+        FrameKind { magic: Frame::COMPRESS_MAGIC, codec_header_bytes: 0, tag_bytes: crc::TAG_BYTES };
 
     type Chunks = CompressChunks;
+
+    fn frame(&self) -> Frame {
+        Frame::Compress
+    }
 
     fn chunk_log2(&self) -> u8 {
         self.chunk_log2

@@ -8,7 +8,9 @@ mod tests;
 
 use std::{fmt, sync::Arc};
 
-use leasehold_core::{Attributes, Environment, Error, ErrorKind, Key, Layer, Result, StorageAdapter};
+use leasehold_core::{
+    Attributes, Environment, Error, ErrorKind, Key, Layer, Result, StorageAdapter, safety::Frame,
+};
 
 pub use key_ring::KeyRing;
 
@@ -51,8 +53,8 @@ use chunks::EncryptChunks;
 /// id of its key in plain text. If the ring does not have this key, reads return
 /// [`PermissionDenied`](ErrorKind::PermissionDenied) with the id.
 ///
-/// To rotate, create a ring with the new key first, write the old values again, and then remove the
-/// old key.
+/// To rotate, give all programs a ring with the new key first. Then run `leasehold rekey`, which
+/// also encrypts Leasehold's own records again, and reports what still needs the old key.
 ///
 /// # Weakened capabilities
 ///
@@ -171,12 +173,16 @@ const NONCE_PREFIX_BYTES: usize = 19;
 
 impl FrameCodec for Encrypt {
     const KIND: FrameKind = FrameKind {
-        magic: [0xfb, 0x1e, 0xf5, 0x10, 0xc1, 0x19, 0xfd, 0x07],
+        magic: Frame::ENCRYPT_MAGIC,
         codec_header_bytes: NONCE_PREFIX_BYTES + 1 + KeyRing::MAX_ID_BYTES,
         tag_bytes: chunks::TAG_BYTES,
     };
 
     type Chunks = EncryptChunks;
+
+    fn frame(&self) -> Frame {
+        Frame::Encrypt(self.keys.first_id())
+    }
 
     fn chunk_log2(&self) -> u8 {
         self.chunk_log2

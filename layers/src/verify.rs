@@ -6,7 +6,7 @@ mod tests;
 
 use std::sync::Arc;
 
-use leasehold_core::{Environment, Error, ErrorKind, Key, Layer, Result, StorageAdapter};
+use leasehold_core::{Environment, Error, ErrorKind, Key, Layer, Result, StorageAdapter, safety::Frame};
 
 use crate::frame::{
     CHUNK_LOG2_DEFAULT, FrameCodec, FrameKind, FramedAdapter, Header, Threshold, chunk_log2, crc,
@@ -132,13 +132,14 @@ impl Layer for Verify {
 }
 
 impl FrameCodec for Verify {
-    const KIND: FrameKind = FrameKind {
-        magic: [0xfa, 0x16, 0xc0, 0x0f, 0xf6, 0x1d, 0xfc, 0x05],
-        codec_header_bytes: 0,
-        tag_bytes: crc::TAG_BYTES,
-    };
+    const KIND: FrameKind =
+        FrameKind { magic: Frame::VERIFY_MAGIC, codec_header_bytes: 0, tag_bytes: crc::TAG_BYTES };
 
     type Chunks = VerifyChunks;
+
+    fn frame(&self) -> Frame {
+        Frame::Verify
+    }
 
     fn chunk_log2(&self) -> u8 {
         self.chunk_log2

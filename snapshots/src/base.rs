@@ -36,6 +36,8 @@ impl Trust {
     pub(crate) fn between(base: &Snapshot, new: &UnfinishedSnapshot) -> Self {
         match (base.source_id(), new.source_id()) {
             (old, new) if old != new => Self::Content,
+            // Through other layers, the same version has another content.
+            _ if base.encodings().is_none() || base.encodings() != new.encodings() => Self::Content,
             // A migration keeps the identity, but the versions of the new store start again.
             (Some(_), _) if base.source == new.source => Self::Version,
             _ => Self::Stamp,

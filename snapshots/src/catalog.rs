@@ -4,7 +4,7 @@
 
 use std::{collections::HashSet, time::SystemTime};
 
-use leasehold_core::{Backoff, Bytes, Change, Error, ErrorKind, Json, Result, Store};
+use leasehold_core::{Backoff, Bytes, Capability, Change, Error, ErrorKind, Json, Result, Store};
 use serde::{Deserialize, Serialize};
 
 use crate::{Snapshot, UnfinishedSnapshot, format};
@@ -77,6 +77,7 @@ impl Catalog {
         store: &Store,
         mut change: impl FnMut(&mut Self) -> Result<bool> + Send,
     ) -> Result<Self> {
+        store.require(Capability::ConditionalPut)?;
         let mut attempt = 0;
         loop {
             let changed = store.try_update(CATALOG, |stored| -> Result<Change> {
@@ -98,7 +99,8 @@ impl Catalog {
     }
 
     /// Adds an unfinished snapshot. It builds on the newest complete one with the same identity, or
-    /// else with the same name, unless `is_full` is set or that one builds on too many others.
+    /// else with the same name, unless `is_full` is set, or that one builds on too many others or
+    /// is stored through other layers.
     ///
     /// It replaces the entry of the same snapshot from before its origin was known.
     pub(crate) fn start(&mut self, new: &UnfinishedSnapshot, is_full: bool) -> bool {
@@ -110,7 +112,8 @@ impl Catalog {
         let same_id =
             complete.clone().find(|old| old.source_id().is_some() && old.source_id() == new.source_id());
         let newest = same_id.or_else(|| complete.find(|old| old.source == new.source));
-        let base = newest.filter(|base| !is_full && base.increments < MAX_INCREMENTS);
+        let can_reuse = |base: &&Snapshot| new.encodings().unwrap_or_default().can_reuse(base.encodings());
+        let base = newest.filter(|base| !is_full && base.increments < MAX_INCREMENTS).filter(can_reuse);
         self.unfinished.push(UnfinishedSnapshot { base: base.map(|base| base.id.clone()), ..new.clone() });
         self.format = format::NUMBER;
         true

@@ -1,6 +1,6 @@
 //! Checksums of values: CRC-64/NVME, as S3 and the layer `Verify` use it.
 
-use std::sync::Arc;
+use std::{fmt, sync::Arc};
 
 use crc_fast::{CrcAlgorithm, Digest};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
@@ -42,9 +42,15 @@ pub(crate) fn damaged() -> Error {
     Error::new(ErrorKind::Corrupt, "the saved data is damaged; use another snapshot")
 }
 
+impl fmt::Display for Checksum {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
 impl Serialize for Checksum {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(&format_args!("{:016x}", self.0))
+        serializer.collect_str(self)
     }
 }
 

@@ -2,13 +2,23 @@
 
 use std::future::IntoFuture;
 
-use leasehold_core::{BoxFuture, Error, ErrorKind, OmittedNames, Result, Store};
+use leasehold_core::{
+    BoxFuture, Error, ErrorKind, OmittedNames, Result, Store,
+    safety::{Encoding, Identity},
+};
 use leasehold_log::Opener;
 use tokio::sync::Semaphore;
 
 use crate::{
-    Snapshot, SnapshotProgress, UnfinishedSnapshot, base::Trust, catalog::Catalog, data::StoredData,
-    groups::MAX_CONCURRENT_VALUES, index::INDEXES, origin::Origin, verify::find_missing,
+    Snapshot, SnapshotProgress, UnfinishedSnapshot,
+    base::Trust,
+    catalog::Catalog,
+    data::StoredData,
+    groups::MAX_CONCURRENT_VALUES,
+    index::INDEXES,
+    origin::{Encodings, Origin, RecordedLayers},
+    source::check_source,
+    verify::find_missing,
     writer::SnapshotWriter,
 };
 
@@ -25,11 +35,13 @@ const ID_DIGITS: usize = 16;
 ///
 /// The request writes the key `_snapshots/source` of the source, which gives it an identity. If
 /// that fails, for example because the source is read-only, the snapshot has no
-/// [`source_id`](Snapshot::source_id).
+/// [`source_id`](Snapshot::source_id). Two records below `_leasehold/` show later whether a
+/// directory is [a copy](Snapshot::is_of_a_copy) of the source.
 ///
 /// # Errors
 /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the repository is the source, or
-///   a part of it, or if the source is used through the layer `Atomic` and lacks it.
+///   a part of it, or if the source is used through the layer `Atomic` and lacks it. Also for the
+///   reasons of [`check_source`](crate::SnapshotRepository::check_source).
 /// - [`Conflict`](leasehold_core::ErrorKind::Conflict) if the snapshot is deleted in the meantime,
 ///   or if another process continues it.
 /// - [`Corrupt`](leasehold_core::ErrorKind::Corrupt) if values cannot be read, or the source has
@@ -80,7 +92,8 @@ impl CreateSnapshot {
         }
     }
 
-    /// Continues the last unfinished snapshot of the source. Creates a new one if there is none.
+    /// Continues the last unfinished snapshot of the source. Creates a new one if there is none, or
+    /// if the layers or keys of one of the stores have changed.
     ///
     /// Values that were saved before the interruption are not read again, so they can be older.
     pub fn resume(mut self) -> Self {
@@ -145,6 +158,7 @@ impl CreateSnapshot {
             repository: self.repository.clone(),
             id: unfinished.id.clone(),
             trust: base.map_or(Trust::Content, |base| Trust::between(base, &unfinished)),
+            layers: RecordedLayers::read(&self.source).await?.encoding,
             omitted: OmittedNames::default(),
             progress: self.progress.clone(),
             permits: Semaphore::new(MAX_CONCURRENT_VALUES),
@@ -166,6 +180,11 @@ impl CreateSnapshot {
             && snapshot.missing.unreadable > 0
         {
             origin.withdraw_if_new(&self.source).await;
+        }
+        // With a wrong key, the right one could never read these records.
+        if snapshot.missing.unreadable == 0 && snapshot.source_id().is_some() {
+            // The snapshot is correct without them, and the next one tries again.
+            let _ = Box::pin(Identity::record(&self.source)).await;
         }
         // The repository may have lost data meanwhile, most likely during an interruption.
         let stored = StoredData::list(&self.repository).await?;
@@ -195,9 +214,25 @@ impl CreateSnapshot {
             // The attempt is in the list of snapshots even if the source never responds.
             catalog = Catalog::change(repository, |catalog| Ok(catalog.start(&new, true))).await?;
         }
+        if let Err(error) = Box::pin(check_source(&self.source)).await {
+            if error.kind() == ErrorKind::InvalidInput {
+                Catalog::change(repository, |catalog| Ok(catalog.delete(std::slice::from_ref(&new.id))))
+                    .await?;
+            }
+            return Err(error);
+        }
         let seen = |id: &str| catalog.generation_of(id);
-        new.origin = Some(Origin::advance(&self.source, self.source_name.is_some(), seen).await);
-        let is_same = |old: &&UnfinishedSnapshot| old.origin.is_some() && old.source_id() == new.source_id();
+        // A store that is read-only, full or partly down needs its snapshot most.
+        let origin = Box::pin(Origin::advance(&self.source, seen)).await.unwrap_or_default();
+        let encodings =
+            Encodings { source: Encoding::of(&self.source), repository: Encoding::of(repository) };
+        new.origin =
+            Some(Origin { is_named: self.source_name.is_some(), encodings: Some(encodings), ..origin });
+        let is_same = |old: &&UnfinishedSnapshot| {
+            let has_same_layers =
+                old.encodings().is_none_or(|old| old == encodings) && encodings.can_reuse(old.encodings());
+            old.origin.is_some() && old.source_id() == new.source_id() && has_same_layers
+        };
         if let Some(same) = resumable.iter().rfind(is_same) {
             return Ok((catalog, same.clone()));
         }

@@ -2,13 +2,17 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
+use futures_util::{
+    future::join_all,
+    stream::{self, StreamExt, TryStreamExt},
+};
 use leasehold_core::{Body, Bytes, Capability, Entry, Error, ErrorKind, Result, Store};
 
 use crate::{
     checksum::{Checksum, damaged},
-    groups::MAX_SMALL_BYTES,
+    groups::{MAX_CONCURRENT_VALUES, MAX_SMALL_BYTES},
     index::SavedValue,
+    source::if_readable,
 };
 
 /// The start of the keys of all data objects.
@@ -32,28 +36,42 @@ pub(crate) fn object_id(name: &str) -> Option<u128> {
 pub(crate) struct StoredData {
     /// The lower half of the random number of each object and its size, in ascending order.
     objects: Vec<(u64, u64)>,
+    /// Whether the reader may not read some of them, or lacks their key. These have the size 0.
+    pub(crate) has_denied: bool,
 }
 
 impl StoredData {
     /// Lists the objects. Their sizes are ignored if they would cost a request each.
     pub(crate) async fn list(repository: &Store) -> Result<Self> {
         let has_sizes = repository.capabilities().supports(Capability::ExactListSizes);
-        Self::collect(repository.list(DATA).stream(), has_sizes).await
-    }
-
-    /// Lists the objects with their sizes.
-    pub(crate) async fn list_with_sizes(repository: &Store) -> Result<Self> {
-        Self::collect(repository.list(DATA).with_sizes().stream(), true).await
-    }
-
-    async fn collect(mut entries: BoxStream<'static, Result<Entry>>, has_sizes: bool) -> Result<Self> {
-        let mut objects = Vec::new();
+        let (mut entries, mut objects) = (repository.list(DATA).stream(), Vec::new());
         while let Some(Entry { key, metadata, .. }) = entries.try_next().await? {
             let size = if has_sizes { metadata.size } else { u64::MAX };
             objects.extend(object_id(&key).map(|id| (id as u64, size)));
         }
         objects.sort_unstable();
-        Ok(Self { objects })
+        Ok(Self { objects, has_denied: false })
+    }
+
+    /// Lists the objects with their sizes. An object that the layers cannot read has the size 0.
+    pub(crate) async fn list_with_sizes(repository: &Store) -> Result<Self> {
+        if repository.capabilities().supports(Capability::ExactListSizes) {
+            return Self::list(repository).await;
+        }
+        let (mut objects, mut has_denied) = (Vec::new(), false);
+        let mut groups = repository.list(DATA).stream().chunks(MAX_CONCURRENT_VALUES);
+        while let Some(entries) = groups.next().await {
+            let entries = entries.into_iter().collect::<Result<Vec<Entry>>>()?;
+            let heads: Vec<_> = entries.iter().map(|entry| repository.head(entry.key.clone())).collect();
+            let heads = join_all(heads).await;
+            for (entry, head) in entries.into_iter().zip(heads) {
+                has_denied |= head.as_ref().is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
+                let size = if_readable(head)?.flatten().map_or(0, |metadata| metadata.size);
+                objects.extend(object_id(&entry.key).map(|id| (id as u64, size)));
+            }
+        }
+        objects.sort_unstable();
+        Ok(Self { objects, has_denied })
     }
 
     /// Returns `true` if the data of `value` exists and is long enough.
@@ -111,7 +129,7 @@ pub(crate) async fn read_group(store: &Store, values: Vec<SavedValue>) -> Result
 }
 
 /// Reads a range of a data object. Returns fewer bytes if the object is missing or too short.
-async fn read_range(store: &Store, data: &str, range: Range<u64>) -> Result<Bytes> {
+pub(crate) async fn read_range(store: &Store, data: &str, range: Range<u64>) -> Result<Bytes> {
     match store.get(data_key(data)).range(range).await {
         Ok(Some(object)) => object.bytes().await,
         Ok(None) => Ok(Bytes::new()),

@@ -3,17 +3,29 @@
 use std::future::ready;
 
 use futures_util::stream::TryStreamExt;
-use leasehold_core::{ErrorKind, Result, Store, pair_lists};
+use leasehold_core::{
+    ErrorKind, Result, Store, pair_lists,
+    safety::{Encoding, MissingKey},
+};
 
 use crate::{
     Snapshot,
-    index::{SavedValue, read_damaged, read_index},
+    index::{SavedValue, part_key, read_damaged, read_index},
 };
 
-/// Adds the failures that format 1 has stored only in the index.
+/// Adds the failures that the catalog does not have: a missing key, and those of format 1.
 pub(crate) async fn with_failures(store: &Store, mut snapshots: Vec<Snapshot>) -> Result<Vec<Snapshot>> {
-    for snapshot in snapshots.iter_mut().filter(|snapshot| snapshot.origin.is_none()) {
-        if let Some(damaged) = read_damaged(store, snapshot).await? {
+    let encoding = Encoding::of(store);
+    for snapshot in &mut snapshots {
+        if encoding.encrypts()
+            && snapshot.encodings().is_none_or(|saved| saved.repository != encoding)
+            && let Err(error) = store.head(part_key(&snapshot.id, 0)).await
+            && let Some(key) = MissingKey::of(&error)
+        {
+            snapshot.missing.encryption_key = Some(key.into());
+        } else if snapshot.origin.is_none()
+            && let Some(damaged) = read_damaged(store, snapshot).await?
+        {
             damaged.add_to(&mut snapshot.missing);
         }
     }
@@ -64,7 +76,7 @@ async fn share_a_write(store: &Store, old: &Snapshot, new: &Snapshot) -> Result<
         ready(old.version == new.version && old.crc64 == new.crc64 && !has_other_time)
     };
     match pair_lists(read_index(store, old), read_index(store, new)).try_any(is_same).await {
-        Err(error) if error.kind() == ErrorKind::Corrupt => Ok(false),
+        Err(error) if error.kind() == ErrorKind::Corrupt || MissingKey::of(&error).is_some() => Ok(false),
         result => result,
     }
 }

@@ -3,10 +3,12 @@
 //! It consists of numbered parts. The data of a value is stored before the part that refers to it,
 //! so each part is complete. An interrupted snapshot continues after the last part.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
-use leasehold_core::{Attributes, Error, ErrorKind, HasKey, Json, Key, Result, Store, Version};
+use leasehold_core::{
+    Attributes, Error, ErrorKind, HasKey, Json, Key, Result, Store, Version, safety::Frame,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::{Missing, Snapshot, checksum::Checksum, format, groups::IS_TINY, key_kind::KeyKind};
@@ -22,6 +24,8 @@ const MAX_DATA_BYTES: u64 = 1 << 50;
 /// The time after which a part is written even if it is small. An interrupted snapshot repeats the
 /// work since then.
 const MAX_PART_AGE: Duration = Duration::from_secs(10);
+/// The number of different frames that a snapshot names. Each key has another one.
+const MAX_FRAMES: usize = 256;
 
 /// A value in a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,6 +46,9 @@ pub(crate) struct SavedValue {
     /// See [`settled_stamp`](crate::base::settled_stamp).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) stamp: Option<Checksum>,
+    /// The frame that the content has. Previews have not recorded it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) frame: Option<Frame>,
 }
 
 /// Removes the attributes with which stores remember something about a value. An ended migration
@@ -99,6 +106,9 @@ pub(crate) struct PartHeader {
     /// The damaged values up to here.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     damaged: Option<DamagedValues>,
+    /// The frames of the values up to here.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    frames: BTreeSet<Frame>,
     /// The last key up to here, if it is not in this part.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     after: Option<String>,
@@ -107,7 +117,7 @@ pub(crate) struct PartHeader {
     pub(crate) snapshot: Option<Snapshot>,
 }
 
-fn part_key(snapshot: &str, part: u64) -> String {
+pub(crate) fn part_key(snapshot: &str, part: u64) -> String {
     format!("{INDEXES}{snapshot}/{part:08}")
 }
 
@@ -176,6 +186,7 @@ pub(crate) struct IndexWriter {
     next_part: u64,
     totals: Totals,
     damaged: Option<DamagedValues>,
+    frames: BTreeSet<Frame>,
     last_key: Option<Key>,
     /// The lines of the next part.
     lines: Vec<u8>,
@@ -187,7 +198,7 @@ impl IndexWriter {
     pub(crate) async fn open(store: &Store, snapshot: &str) -> Result<Self> {
         let parts = store.list(format!("{INDEXES}{snapshot}/")).await?;
         let next_part = parts.len() as u64;
-        let (totals, damaged, last_key) = match next_part {
+        let (totals, damaged, frames, last_key) = match next_part {
             0 => Default::default(),
             _ => {
                 let (header, mut values) = read_part(store, snapshot, next_part - 1).await?;
@@ -196,6 +207,7 @@ impl IndexWriter {
                 (
                     header.totals,
                     header.damaged,
+                    header.frames,
                     values.pop().map(|value| value.key).max(last_damaged).max(after),
                 )
             }
@@ -206,6 +218,7 @@ impl IndexWriter {
             next_part,
             totals,
             damaged,
+            frames,
             last_key,
             lines: Vec::new(),
             last_write: store.environment().clock.monotonic(),
@@ -234,6 +247,9 @@ impl IndexWriter {
             self.lines.extend_from_slice(&Json(&value).to_bytes()?);
             self.lines.push(b'\n');
             self.last_key = Some(value.key.clone());
+            if self.frames.len() < MAX_FRAMES {
+                self.frames.extend(value.frame);
+            }
             match KeyKind::of(&value.key) {
                 KeyKind::Value | KeyKind::LogArchive => self.totals.values += 1,
                 KeyKind::LogSegment => {}
@@ -257,7 +273,7 @@ impl IndexWriter {
         if let Some(damaged) = &self.damaged {
             damaged.add_to(&mut snapshot.missing);
         }
-        snapshot.parts = self.next_part + 1;
+        (snapshot.parts, snapshot.frames) = (self.next_part + 1, self.frames.clone());
         self.write_part(Some(snapshot.clone())).await?;
         Ok(snapshot)
     }
@@ -268,6 +284,7 @@ impl IndexWriter {
             crc64: Checksum::of(&self.lines),
             totals: self.totals,
             damaged: self.damaged.clone(),
+            frames: self.frames.clone(),
             after: self.last_key.as_ref().filter(|_| self.lines.is_empty()).map(Key::to_string),
             snapshot,
         };

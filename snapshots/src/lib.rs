@@ -9,6 +9,7 @@ mod checksum;
 mod create;
 mod data;
 mod format;
+mod frames;
 mod groups;
 mod histories;
 mod index;
@@ -22,6 +23,7 @@ mod repository;
 mod restore;
 mod restore_records;
 mod snapshot;
+mod source;
 mod sweep;
 #[cfg(test)]
 mod tests;

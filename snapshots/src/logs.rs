@@ -23,7 +23,17 @@ use crate::{
 /// Returns the empty value that stands for the settings of a log until its archive is written.
 pub(crate) fn placeholder(key: Key, version: Version) -> SavedValue {
     let (attributes, crc64) = (Attributes::new(), Checksum::of(&[]));
-    SavedValue { key, version, size: 0, attributes, crc64, data: String::new(), offset: 0, stamp: None }
+    SavedValue {
+        key,
+        version,
+        size: 0,
+        attributes,
+        crc64,
+        data: String::new(),
+        offset: 0,
+        stamp: None,
+        frame: None,
+    }
 }
 
 /// Adds the archives of logs to a new snapshot.

@@ -1,16 +1,20 @@
-//! The identity of a source, which is stored in the source itself.
+//! The history to which a snapshot belongs, and the layers through which it was created.
 //!
-//! It is not the [`StoreId`](leasehold_core::safety::StoreId), which all copies of a store share.
-//! Snapshots of a copy must not replace those of the original. So each snapshot raises a number in
-//! the source, and a source whose number is too low receives a new identity.
+//! The name of the history is stored in the source. It is not the [`StoreId`], because a history
+//! continues if the values migrate to another store. [`Identity`] shows whether the source is a
+//! copy, which must not continue it. Not every copy can be recognised. So each snapshot also raises
+//! a number in the source, and a source whose number is too low starts a new history.
 
-use leasehold_core::{Capability, Change, Error, ErrorKind, Json, Result, Store};
+use leasehold_core::{
+    Capability, Change, Error, Json, Metadata, Result, Store,
+    safety::{Encoding, Frame, Identity, SNAPSHOT_HISTORY, StoreId},
+};
 use serde::{Deserialize, Serialize};
 
-use crate::format::is_default;
+use crate::{checksum::Checksum, format::is_default, source::if_readable};
 
 /// The key of the record in the source.
-pub(crate) const SOURCE: &str = "_snapshots/source";
+pub(crate) const SOURCE: &str = SNAPSHOT_HISTORY;
 const FORMAT: u32 = 1;
 
 /// The store from which a snapshot comes.
@@ -23,6 +27,29 @@ pub(crate) struct Origin {
     /// Whether the caller has chosen the name, and so promised that no other store has it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) is_named: bool,
+    /// Whether the source was a copy of another store.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) is_copy: bool,
+    /// `None` if a preview has written the snapshot, or the catalog after it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) encodings: Option<Encodings>,
+}
+
+/// The layers through which the values of a snapshot were read and stored.
+///
+/// They also hold for the data that the snapshot shares with earlier ones.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct Encodings {
+    pub(crate) source: Encoding,
+    pub(crate) repository: Encoding,
+}
+
+impl Encodings {
+    /// Returns `true` if a snapshot with these encodings can use the data of one that has `old`.
+    pub(crate) fn can_reuse(self, old: Option<Self>) -> bool {
+        // Without a record, any part of the data may need a key that is gone.
+        old.unwrap_or_default().repository == self.repository
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -31,6 +58,39 @@ struct SourceRecord {
     id: String,
     generation: u64,
     is_framed: bool,
+    /// All layers through which the source was saved.
+    #[serde(default, skip_serializing_if = "is_default")]
+    encoding: Encoding,
+    /// The [`Identity`] of the source at its last snapshot.
+    #[serde(default, skip_serializing_if = "is_default")]
+    store: Option<StoreId>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    adoption: Option<String>,
+}
+
+/// The layers through which a store is known to be used.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct RecordedLayers {
+    pub(crate) encoding: Encoding,
+    /// The frame around the record itself, which shows that the reader lacks this layer.
+    pub(crate) frame: Option<Frame>,
+}
+
+impl RecordedLayers {
+    pub(crate) async fn read(store: &Store) -> Result<Self> {
+        let Some(object) = if_readable(store.get(SOURCE).await)?.flatten() else {
+            return Ok(Self::default());
+        };
+        let stored = if_readable(object.bytes().await)?.unwrap_or_default();
+        let frame = Frame::of(&stored);
+        let encoding = match frame {
+            Some(frame) => Encoding::of(store).with(frame),
+            None => {
+                Json::<SourceRecord>::from_bytes(&stored).map_or(Encoding::PLAIN, |record| record.encoding)
+            }
+        };
+        Ok(Self { encoding, frame })
+    }
 }
 
 /// Returns `true` if a layer such as `Compress` changes the values of `source`.
@@ -45,24 +105,49 @@ impl Origin {
     ///
     /// `seen` returns the last generation of an identity in the repository. The catalog must have
     /// been read before this call, or a concurrent snapshot would look like an old copy.
-    pub(crate) async fn advance(source: &Store, is_named: bool, seen: impl Fn(&str) -> u64 + Sync) -> Self {
-        let mut origin = Self { is_named, ..Self::default() };
+    pub(crate) async fn advance(source: &Store, seen: impl Fn(&str) -> u64 + Sync) -> Result<Self> {
+        let identity = if_readable(Identity::read(source).await)?;
+        let is_copy = identity.as_ref().is_some_and(Identity::is_copy);
+        let store = identity.as_ref().and_then(Identity::id).cloned();
+        let adoption = identity.as_ref().and_then(Identity::adoption).map(str::to_owned);
+        let mut origin = Self { is_copy, ..Self::default() };
         let advanced = source.try_update(SOURCE, |stored| -> Result<Change> {
             let stored = stored.map(|stored| parse(&stored, source)).transpose()?;
-            let (id, generation) = match stored {
-                Some(stored) if stored.generation >= seen(&stored.id) => (stored.id, stored.generation),
-                _ => (source.environment().random_id(), 0),
+            if is_copy && stored.is_some() {
+                return Ok(Change::Keep);
+            }
+            let layers = stored.as_ref().map_or(Encoding::PLAIN, |stored| stored.encoding);
+            let continued = stored.filter(|stored| match adoption.is_some() && adoption != stored.adoption {
+                // An adopted store has kept its id. One that has replaced a lost member has not.
+                true => stored.store == store,
+                false => stored.generation >= seen(&stored.id),
+            });
+            let (id, generation) = match continued {
+                Some(SourceRecord { id, generation, .. }) => (id.clone(), generation.max(seen(&id))),
+                None => (source.environment().random_id(), 0),
             };
             let generation = generation.saturating_add(1);
             (origin.id, origin.generation) = (Some(id.clone()), generation);
-            let record = SourceRecord { format: FORMAT, id, generation, is_framed: is_framed(source) };
+            let record = SourceRecord {
+                format: FORMAT,
+                id,
+                generation,
+                is_framed: is_framed(source),
+                encoding: layers.union(Encoding::of(source)).without_keys(),
+                store: store.clone(),
+                adoption: adoption.clone(),
+            };
             Json(record).to_bytes().map(Change::Put)
         });
-        // A store that is read-only, full or partly down needs its snapshot most.
-        match advanced.await.is_ok() && source.flush().await.is_ok() {
-            true => origin,
-            false => Self { is_named, ..Self::default() },
+        advanced.await?;
+        source.flush().await?;
+        if is_copy {
+            // The record stays as it is for an adoption. Only its version is the copy's own.
+            let stamp = |record: Metadata| format!("{} {:?}", record.version, record.modified);
+            let stamp = source.head(SOURCE).await?.map(stamp).zip(read_id(source).await?);
+            origin.id = stamp.map(|(stamp, id)| format!("{}-copy", Checksum::of((stamp + &id).as_bytes())));
         }
+        Ok(origin)
     }
 
     /// Deletes an identity that was just created through layers that can read no value.
@@ -82,10 +167,7 @@ pub(crate) async fn read_id(source: &Store) -> Result<Option<String>> {
         let Some(stored) = source.get(SOURCE).await? else { return Ok(None) };
         parse(&stored.bytes().await?, source).map(|record| Some(record.id))
     };
-    read.await.or_else(|error: Error| match error.kind() {
-        ErrorKind::Corrupt | ErrorKind::InvalidInput => Ok(None),
-        _ => Err(error),
-    })
+    if_readable(read.await).map(Option::flatten)
 }
 
 fn parse(stored: &[u8], source: &Store) -> Result<SourceRecord> {
@@ -108,7 +190,7 @@ mod tests {
     async fn source_record_format_matches_the_sample() {
         let source = Store::new(Memory::new());
         source.put(SOURCE, r#"{"format":1,"id":"7f","generation":3,"is_framed":false}"#).await.unwrap();
-        assert_eq!(Origin::advance(&source, false, |_| 3).await.id.unwrap(), "7f");
+        assert_eq!(Origin::advance(&source, |_| 3).await.unwrap().id.unwrap(), "7f");
         let stored = source.get(SOURCE).await.unwrap().unwrap().text().await.unwrap();
         assert_eq!(stored, r#"{"format":1,"id":"7f","generation":4,"is_framed":false}"#);
     }

@@ -37,17 +37,31 @@ pub struct PruneReport {
 pub struct Prune {
     repository: Store,
     options: GateOptions,
+    is_for_copy: bool,
     progress: SnapshotProgress,
 }
 
 impl Prune {
     pub(crate) fn new(repository: Store) -> Self {
-        Self { repository, options: GateOptions::default(), progress: SnapshotProgress::default() }
+        Self {
+            repository,
+            options: GateOptions::default(),
+            is_for_copy: false,
+            progress: SnapshotProgress::default(),
+        }
     }
 
     /// Checks everything and reports the result, but writes and deletes nothing.
     pub fn dry_run(mut self) -> Self {
         self.options.dry_run = true;
+        self
+    }
+
+    /// Lets [`keep`](Self::keep) delete only snapshots [of copies](Snapshot::is_of_a_copy).
+    ///
+    /// Use it in a copy of a store that shares the repository with its original.
+    pub fn only_copies(mut self) -> Self {
+        self.is_for_copy = true;
         self
     }
 
@@ -103,6 +117,9 @@ impl Prune {
         let mut report = PruneReport { shared_names: shared_names(&histories), ..PruneReport::default() };
         let (mut good, mut old) = (Vec::new(), Vec::new());
         for history in &histories {
+            if self.is_for_copy && !history.iter().all(Snapshot::is_of_a_copy) {
+                continue;
+            }
             let (mut kept, mut has_values) = (0, count == 0);
             for snapshot in history.iter().rev() {
                 // Snapshots of a store that was emptied must not replace the last one with values.

@@ -8,6 +8,7 @@ use crate::{
     data::StoredData,
     histories::{histories, with_failures},
     repair::{read_current, repair},
+    source::check_source,
     verify::{find_damaged, find_missing},
 };
 
@@ -24,7 +25,8 @@ use crate::{
 ///   continue it.
 ///
 /// Add the layer `Encrypt` or `Compress` to the repository to change how the snapshots are stored.
-/// Its keys start with `_snapshots/`, so it can contain other values too.
+/// After a change of these layers or of the current key, the next snapshot copies all values. The
+/// keys of a repository start with `_snapshots/`, so it can contain other values too.
 ///
 /// # Leasehold's own records
 ///
@@ -62,11 +64,11 @@ impl SnapshotRepository {
     ///
     /// # Errors
     /// Returns [`Unsupported`](leasehold_core::ErrorKind::Unsupported) if the store is not
-    /// [`Linearizable`](Capability::Linearizable) or has no
-    /// [`ConditionalPut`](Capability::ConditionalPut).
+    /// [`Linearizable`](Capability::Linearizable). The calls that change the repository also need
+    /// [`ConditionalPut`](Capability::ConditionalPut), so a read-only one can only be listed,
+    /// verified and restored.
     pub fn new(store: Store) -> Result<Self> {
         store.require(Capability::Linearizable)?;
-        store.require(Capability::ConditionalPut)?;
         Ok(Self(store))
     }
 
@@ -75,6 +77,20 @@ impl SnapshotRepository {
     /// See [`CreateSnapshot`] for options and errors.
     pub fn create(&self, source: &Store) -> CreateSnapshot {
         CreateSnapshot::new(self.0.clone(), source.clone())
+    }
+
+    /// Checks that a snapshot of `source` would have all values of its programs.
+    ///
+    /// [`create`](Self::create) does this itself. But a layer such as `Encrypt` or `Namespace` can
+    /// hide that the store below it is a member, so check that store, too.
+    ///
+    /// # Errors
+    /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if `source` is a member of a
+    ///   combined store other than the home of a mirror, the old store of a migration, or a
+    ///   repository without other values.
+    /// - The error of the store.
+    pub async fn check_source(source: &Store) -> Result<()> {
+        check_source(source).await
     }
 
     /// Returns the complete snapshots, from the oldest to the newest.
@@ -151,6 +167,9 @@ impl SnapshotRepository {
     /// # Errors
     /// - [`Corrupt`](leasehold_core::ErrorKind::Corrupt) if the saved data of some values is
     ///   damaged. All others were restored.
+    /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the destination has a layer
+    ///   that values were [saved without](Snapshot::undecoded_layers), or lacks one through which
+    ///   it is used. Nothing was written.
     /// - The error of one of the stores.
     ///
     /// # Cost
@@ -164,6 +183,8 @@ impl SnapshotRepository {
     ///
     /// # Errors
     /// - [`Corrupt`](leasehold_core::ErrorKind::Corrupt) if the index of the snapshot is damaged.
+    /// - [`PermissionDenied`](leasehold_core::ErrorKind::PermissionDenied) if the repository lacks
+    ///   an encryption key that the snapshot needs.
     /// - The error of the store.
     ///
     /// # Cost

@@ -17,6 +17,7 @@ use crate::{
     AffectedKeys, Snapshot, SnapshotProgress,
     checksum::{Checksum, verified},
     data::{read_group, read_large},
+    frames::check_destination,
     groups::{MAX_CONCURRENT_GROUPS, MAX_CONCURRENT_VALUES, group},
     index::{SavedValue, read_index, without_reserved},
     key_kind::KeyKind,
@@ -52,6 +53,8 @@ pub struct RestoreStats {
     pub logs: u64,
     /// The settings of the logs that were not restored, because a log with the same name exists.
     pub existing_logs: AffectedKeys,
+    /// Whether the values were saved below `Encrypt` or `Verify`, so that no ids were skipped.
+    pub is_opaque: bool,
 }
 
 /// A request to restore a snapshot, created by
@@ -132,8 +135,14 @@ impl Restore {
     }
 
     async fn run(self) -> Result<RestoreStats> {
+        let check =
+            check_destination(&self.repository, &self.snapshot, self.saved_values(), &self.destination);
+        let is_opaque = match Box::pin(check).await {
+            Ok(is_opaque) => is_opaque,
+            Err(error) => return check_exists(&self.repository, &self.snapshot).await.and(Err(error)),
+        };
         // Ids come first. Programs may be started although the restore was interrupted.
-        let (stats, records) = self.restore_records().await;
+        let (stats, records) = self.restore_records(is_opaque).await;
         let lacks_capability = |error: &Error| matches!(error.kind(), ErrorKind::Unsupported(_));
         // The values are restored also to a store that cannot have these records.
         if records.as_ref().is_err_and(|error| !lacks_capability(error) && error.kind() != ErrorKind::Corrupt)
@@ -186,7 +195,7 @@ impl Restore {
             .boxed()
     }
 
-    async fn restore_records(&self) -> (RestoreStats, Result<()>) {
+    async fn restore_records(&self, is_opaque: bool) -> (RestoreStats, Result<()>) {
         if !self.prefix.is_empty() && matches!(self.saved_values().try_next().await, Ok(None)) {
             // The prefix may be mistyped, and a raised counter cannot be lowered.
             return (RestoreStats::default(), Ok(()));
@@ -200,7 +209,7 @@ impl Restore {
             prefix: &self.prefix,
             margin: self.skipped_ids.unwrap_or(by_age),
             is_dry_run: self.is_dry_run,
-            stats: RestoreStats::default(),
+            stats: RestoreStats { is_opaque, ..RestoreStats::default() },
             damaged: AffectedKeys::default(),
             clusters: Default::default(),
         };

@@ -75,8 +75,9 @@ impl RecordRestore<'_> {
             }
             self.restore_group(saved, sequences).await?;
         }
-        // Without conditional writes, the store cannot allocate ids.
-        if self.destination.capabilities().supports(Capability::ConditionalPut) {
+        // Without conditional writes, the store cannot allocate ids. And the readers of opaque
+        // values could not read a plain record.
+        if self.destination.capabilities().supports(Capability::ConditionalPut) && !self.stats.is_opaque {
             for namespace in namespaces.difference(&with_floor).filter(|_| !self.is_dry_run) {
                 SequenceRecord::unknown_in(namespace).raise(self.destination, None, self.margin).await?;
             }

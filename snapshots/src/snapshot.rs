@@ -1,13 +1,13 @@
 //! [`Snapshot`]: what the catalog knows about one snapshot.
 
-use std::{fmt, time::SystemTime};
+use std::{collections::BTreeSet, fmt, time::SystemTime};
 
-use leasehold_core::{Result, Store};
+use leasehold_core::{Result, Store, safety::Frame};
 use serde::{Deserialize, Serialize};
 
 use crate::{
     format::{self, is_default},
-    origin::Origin,
+    origin::{Encodings, Origin},
 };
 
 /// A snapshot whose creation has ended.
@@ -40,6 +40,9 @@ pub struct Snapshot {
     /// The number of names in the store that are not valid keys, and were left out on request.
     #[serde(default, skip_serializing_if = "is_default")]
     pub omitted: u64,
+    /// The frames of the values that were saved as a layer has stored them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) frames: BTreeSet<Frame>,
 }
 
 impl Snapshot {
@@ -53,6 +56,31 @@ impl Snapshot {
     /// Returns `None` if the store could not be written, and for a snapshot of format 1.
     pub fn source_id(&self) -> Option<&str> {
         self.origin.as_ref()?.id.as_deref()
+    }
+
+    /// Returns `true` if the store was a copy of another one, and so has a history of its own.
+    pub fn is_of_a_copy(&self) -> bool {
+        self.origin.as_ref().is_some_and(|origin| origin.is_copy)
+    }
+
+    /// Returns the layers, such as `compress`, whose stored form some values have in the snapshot.
+    ///
+    /// The snapshot was created without these layers, and must be restored without them.
+    pub fn undecoded_layers(&self) -> BTreeSet<String> {
+        self.frames.iter().map(Frame::to_string).collect()
+    }
+
+    /// Returns the ids of the keys of values that were saved without being decrypted.
+    ///
+    /// Returns `None` for a snapshot that has not recorded them, as those of previews. The keys of
+    /// the repository are not included.
+    pub fn encryption_keys(&self) -> Option<Vec<String>> {
+        self.encodings()?;
+        Some(self.frames.iter().filter_map(|frame| frame.key()).map(String::from).collect())
+    }
+
+    pub(crate) fn encodings(&self) -> Option<Encodings> {
+        self.origin.as_ref()?.encodings
     }
 
     /// Returns `true` if `store` has another identity than the source of this snapshot.
@@ -71,8 +99,8 @@ impl Snapshot {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Missing {
-    /// The number of values that could not be read, because they are damaged or have another
-    /// encryption key.
+    /// The number of values that could not be read, because they are damaged, have another
+    /// encryption key, or need a layer that the source lacked.
     pub unreadable: u64,
     /// The key of the first of these values.
     pub first_unreadable: Option<String>,
@@ -82,6 +110,9 @@ pub struct Missing {
     pub damaged: u64,
     /// Whether the index may lack parts, for example because it was found without its end.
     pub is_truncated: bool,
+    /// The id of the key that encrypts the snapshot, if this handle of the repository lacks it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption_key: Option<String>,
 }
 
 impl fmt::Display for Missing {
@@ -95,6 +126,7 @@ impl fmt::Display for Missing {
         let mut phrases: Vec<String> =
             counts.into_iter().filter(|(count, _)| *count > 0).map(phrase).collect();
         phrases.extend(self.is_truncated.then(|| "an unknown number of values".to_owned()));
+        phrases.extend(self.encryption_key.iter().map(|id| format!("the encryption key {id:?}")));
         f.write_str(&if phrases.is_empty() { "nothing".to_owned() } else { phrases.join(" and ") })
     }
 }
@@ -122,6 +154,10 @@ impl UnfinishedSnapshot {
         self.origin.as_ref()?.id.as_deref()
     }
 
+    pub(crate) fn encodings(&self) -> Option<Encodings> {
+        self.origin.as_ref()?.encodings
+    }
+
     /// Returns the finished snapshot without any values.
     pub(crate) fn to_snapshot(&self) -> Snapshot {
         Snapshot {
@@ -136,6 +172,7 @@ impl UnfinishedSnapshot {
             origin: self.origin.clone(),
             missing: Missing::default(),
             omitted: 0,
+            frames: BTreeSet::new(),
         }
     }
 }

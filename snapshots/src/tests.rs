@@ -1,6 +1,7 @@
 mod catalog;
 mod crash_points;
 mod damage;
+mod encodings;
 mod faults;
 mod logs;
 mod model;
@@ -31,7 +32,7 @@ fn repository(store: &Store) -> SnapshotRepository {
 async fn values(store: &Store) -> Values {
     let mut values = Values::new();
     for entry in store.list("").await.unwrap() {
-        if !entry.key.starts_with("_snapshots/") && !entry.key.starts_with("_cluster/") {
+        if !["_snapshots/", "_cluster/", "_leasehold/"].iter().any(|folder| entry.key.starts_with(folder)) {
             let object = store.get(&entry.key).await.unwrap().unwrap();
             let attributes = object.metadata.attributes.clone();
             values.insert(entry.key, (object.bytes().await.unwrap().into(), attributes));

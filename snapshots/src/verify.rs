@@ -6,8 +6,9 @@ use parking_lot::Mutex;
 
 use crate::{
     AffectedKeys, Snapshot, SnapshotProgress,
+    base::is_damaged,
     checksum::Checksum,
-    data::{StoredData, read_group, read_large},
+    data::{StoredData, data_key, read_group, read_large},
     groups::{MAX_CONCURRENT_GROUPS, group},
     index::{SavedValue, read_index},
 };
@@ -22,6 +23,13 @@ pub(crate) async fn find_missing(
     let mut values = read_index(store, snapshot);
     while let Some(value) = values.try_next().await? {
         if !stored.has(&value) {
+            if stored.has_denied {
+                // Data whose key is missing is not damaged, and this error names the key.
+                let head = store.head(data_key(&value.data)).await;
+                if !is_damaged(&head) {
+                    head?;
+                }
+            }
             damaged.add(value.key);
         }
     }

@@ -5,6 +5,7 @@ use std::{future::ready, mem, pin::pin, sync::Mutex};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use leasehold_core::{
     Body, Bytes, Capability, Entry, Error, GetResult, Key, Metadata, OmittedNames, Result, Store, pair_lists,
+    safety::Encoding,
 };
 use leasehold_log::{
     Opener,
@@ -18,6 +19,7 @@ use crate::{
     catalog::{CATALOG, Catalog},
     checksum::{Checksum, ChecksumReader},
     data::data_key,
+    frames::peek,
     groups::{MAX_CONCURRENT_GROUPS, MAX_CONCURRENT_VALUES, MAX_SMALL_BYTES, complete_beside, group},
     index::{IndexWriter, SavedValue, without_reserved},
     key_kind::{KeyKind, check_not_below_atomic},
@@ -31,6 +33,8 @@ pub(crate) struct SnapshotWriter {
     pub(crate) repository: Store,
     pub(crate) id: String,
     pub(crate) trust: Trust,
+    /// The layers through which the source is known to be used.
+    pub(crate) layers: Encoding,
     pub(crate) omitted: OmittedNames,
     pub(crate) progress: SnapshotProgress,
     pub(crate) opener: Opener,
@@ -117,7 +121,7 @@ impl SnapshotWriter {
         Ok(values)
     }
 
-    /// Reads a value, unless it is damaged.
+    /// Reads a value, unless it is damaged or needs a layer that the source lacks.
     async fn read_unless_damaged(
         &self,
         entry: Entry,
@@ -125,7 +129,20 @@ impl SnapshotWriter {
     ) -> Result<Option<ReadValue>> {
         let key = entry.key.clone();
         let result = self.read(entry, known).await;
-        if is_damaged(&result) { Ok(Some(ReadValue::Damaged(key))) } else { result }
+        let lacks_layer = match &result {
+            Ok(Some(ReadValue::Saved(value) | ReadValue::Small(value, _))) => self.lacks_layer(value),
+            _ => false,
+        };
+        if lacks_layer || is_damaged(&result) { Ok(Some(ReadValue::Damaged(key))) } else { result }
+    }
+
+    /// Returns `true` if `value` has a frame with which it must not be saved.
+    fn lacks_layer(&self, value: &SavedValue) -> bool {
+        // A restore must understand the records of ids and shards. It only copies other values.
+        value.frame.is_some_and(|frame| {
+            self.layers.exceeds(Encoding::of(&self.source), frame)
+                || KeyKind::of(&value.key) != KeyKind::Value
+        })
     }
 
     /// Reads a value if it has changed, and stores it if it is large. Returns `None` if it is not
@@ -157,12 +174,13 @@ impl SnapshotWriter {
         let stamp = settled_stamp(&self.source, &listed, &object.metadata);
         let Metadata { version, size, attributes, .. } = object.metadata.clone();
         let attributes = without_reserved(attributes);
-        let saved =
-            |crc64, data| SavedValue { key, version, size, attributes, crc64, data, offset: 0, stamp };
         let body = match segment {
             Some(segment) => Body::from(segment.read(object).await?),
             None => object.body,
         };
+        let (frame, body) = peek(body).await?;
+        let saved =
+            |crc64, data| SavedValue { key, version, size, attributes, crc64, data, offset: 0, stamp, frame };
         if size <= MAX_SMALL_BYTES {
             let content = body.bytes().await?;
             self.progress.add_bytes(content.len() as u64);
@@ -214,7 +232,9 @@ impl SnapshotWriter {
                 if (object.version(), object.metadata.size) != (&known.version, known.size) {
                     return Ok(GetResult::Found(object));
                 }
-                let checksum = Checksum::of_body(object.body, &self.progress).await?;
+                let (frame, body) = peek(object.body).await?;
+                known.frame = frame;
+                let checksum = Checksum::of_body(body, &self.progress).await?;
                 (checksum == known.crc64).then_some(object.metadata)
             }
         };

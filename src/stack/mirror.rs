@@ -183,6 +183,11 @@ impl CopiedSource {
         !matches!(self.kind, Kind::Mirror { failover_reads: false, .. })
     }
 
+    /// Returns `true` if the regions have write-anywhere keys.
+    pub(super) fn writes_anywhere(&self) -> bool {
+        matches!(&self.kind, Kind::Geo { anywhere, .. } if !anywhere.is_empty())
+    }
+
     /// Returns the name of the level.
     pub(super) fn name(&self) -> &'static str {
         match self.kind {

@@ -5,13 +5,9 @@
 
 use leasehold_core::{
     Attributes, Body, Bytes, Capability, Error, ErrorKind, Key, Metadata, Precondition, Result, Store,
+    safety::Frame,
 };
 use leasehold_layers::{Compress, Encrypt, Verify};
-
-/// The first bytes of the frames of each layer.
-const COMPRESSED: &[u8] = &[0xf8, 0x1c, 0xc1, 0x0e, 0xf9, 0x17, 0xfb, 0x06];
-const ENCRYPTED: &[u8] = &[0xfb, 0x1e, 0xf5, 0x10, 0xc1, 0x19, 0xfd, 0x07];
-const VERIFIED: &[u8] = &[0xfa, 0x16, 0xc0, 0x0f, 0xf6, 0x1d, 0xfc, 0x05];
 
 /// The number of bytes that contain the header of a fenced value, and most records.
 const START_BYTES: u64 = 4096;
@@ -48,10 +44,10 @@ impl Value {
         };
         for _ in 0..MAX_LAYERS {
             let (store, key) = (value.store.clone(), value.key.clone());
-            value = match value.start.get(..ENCRYPTED.len()) {
-                Some(COMPRESSED) => value.through(store.layer(Compress::default()), key).await?,
-                Some(VERIFIED) => value.through(store.layer(Verify::new()), key).await?,
-                Some(ENCRYPTED) => value.decrypt(encrypt.ok_or_else(no_keys)?).await?,
+            value = match value.start.first_chunk::<8>().copied() {
+                Some(Frame::COMPRESS_MAGIC) => value.through(store.layer(Compress::default()), key).await?,
+                Some(Frame::VERIFY_MAGIC) => value.through(store.layer(Verify::new()), key).await?,
+                Some(Frame::ENCRYPT_MAGIC) => value.decrypt(encrypt.ok_or_else(no_keys)?).await?,
                 _ => break,
             };
         }

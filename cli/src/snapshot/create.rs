@@ -10,6 +10,7 @@ use indicatif::HumanBytes;
 use leasehold::{
     OmittedNames, OpenStack, Stack,
     adapter::is_loopback,
+    safety::check_outlasts,
     snapshots::{SnapshotProgress, SnapshotRepository},
     store_url::StoreUrl,
 };
@@ -31,8 +32,11 @@ ran. So the snapshot can contain a part of a transaction that ran at the same ti
 Ids, counters and the locations of shard data are saved. Locks and the other records of clusters are \
 not, because an old state of them must never return.
 
-Exits with 4 if a value cannot be read, or the store has files or objects that are not keys. The \
-snapshot is then stored as incomplete: restore does not choose it, and prune does not count it.")]
+Exits with 2 for one member of a combined store, the old store of a migration, or a repository.
+
+Exits with 4 if a value cannot be read or needs a layer that is missing, or the store has files or \
+objects that are not keys. The snapshot is then stored as incomplete: restore does not choose it, \
+and prune does not count it.")]
 pub(super) struct CreateArgs {
     /// The store for the snapshots; create it first, with `leasehold init REPOSITORY`
     repository: String,
@@ -57,10 +61,16 @@ pub(super) struct CreateArgs {
 impl CreateArgs {
     pub(super) async fn run(self, url: &str) -> Result<u8, CliError> {
         let stack = Stack::from_url(url)?;
-        let OpenStack { store: source, mirrors, .. } = opened_stores::add(stack.open_existing().await?);
+        let OpenStack { store: source, mirrors, levels, .. } =
+            opened_stores::add(stack.open_existing().await?);
         let repository_stack = store::shared(&self.repository)?;
         check_not_inside(&stack, &repository_stack)?;
         let repository = store::open_existing(&self.repository).await?;
+        check_outlasts(&repository, &source)?;
+        if levels.len() > 1 {
+            let below = stack.below_all_layers().open_as_member().await?.store;
+            Box::pin(SnapshotRepository::check_source(&below)).await?;
+        }
         if stack.encrypts() && !repository_stack.encrypts() {
             destination::warn_of_plain_text(&repository.to_string());
         }
@@ -98,6 +108,18 @@ impl CreateArgs {
             output::print_note(&format!(
                 "skipped {} without a valid key",
                 output::count(snapshot.omitted, "file or object", "files or objects")
+            ));
+        }
+        if snapshot.is_of_a_copy() {
+            output::print_error(
+                "warning: the store is a copy, so its snapshots are kept apart from those of the original; if it \
+                 has replaced the original, run `leasehold adopt`",
+            );
+        }
+        for layer in snapshot.undecoded_layers() {
+            output::print_error(&format!(
+                "warning: values were saved as the layer {layer} has stored them, so they must be restored without \
+                 it; to save them decoded, use the stack file that has this layer"
             ));
         }
         if stack.has_atomic() || atomic::is_used(&source).await {

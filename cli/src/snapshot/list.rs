@@ -42,6 +42,7 @@ impl ListArgs {
         for snapshot in snapshots {
             let store_id = snapshot.source_id().map_or("-", |id| id.get(..8).unwrap_or(id)).to_owned();
             let state = match snapshot.is_complete() {
+                true if snapshot.is_of_a_copy() => "complete, of a copy".to_owned(),
                 true => "complete".to_owned(),
                 false => format!("incomplete: lacks {}", snapshot.missing),
             };
@@ -66,6 +67,8 @@ pub(super) fn snapshot_json(snapshot: &Snapshot) -> Value {
         "store": snapshot.source,
         "started": rfc3339(snapshot.started),
         "store_id": snapshot.source_id(),
+        "is_of_a_copy": snapshot.is_of_a_copy(),
+        "undecoded_layers": snapshot.undecoded_layers(),
         "complete": snapshot.is_complete(),
         "missing": snapshot.missing,
         "omitted": snapshot.omitted,

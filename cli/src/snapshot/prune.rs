@@ -2,13 +2,16 @@
 
 use clap::Args;
 use indicatif::HumanBytes;
-use leasehold::snapshots::{PruneReport, SnapshotProgress};
+use leasehold::{
+    safety::Identity,
+    snapshots::{PruneReport, SnapshotProgress},
+};
 use serde_json::json;
 
 use super::{open_repository, run_with_progress, select::find_id};
 use crate::{
     exit::{CliError, EXIT_FAILED},
-    output,
+    output, store,
 };
 
 #[derive(Args, Debug)]
@@ -16,7 +19,8 @@ use crate::{
 Snapshots can be created at the same time. If the command is interrupted, run it again.
 
 --keep counts only complete snapshots whose data exists, and also keeps the last one with values of a \
-store that is empty. Nothing is deleted if the catalog lacks a stored snapshot.
+store that is empty. Nothing is deleted if the catalog lacks a stored snapshot. If --store names a \
+copy of a store, --keep deletes only snapshots of copies.
 
 Exits with 4 if a snapshot is found to be damaged.
 
@@ -41,12 +45,22 @@ pub(super) struct PruneArgs {
 }
 
 impl PruneArgs {
-    pub(super) async fn run(self) -> Result<u8, CliError> {
+    pub(super) async fn run(self, url: Option<String>) -> Result<u8, CliError> {
         let repository = open_repository(&self.repository).await?;
         let progress = SnapshotProgress::default();
         let mut prune = repository.pruning().progress(&progress);
         if self.dry_run {
             prune = prune.dry_run();
+        }
+        // The store is optional here, and may be the one that was lost.
+        if let Some(url) = url.filter(|_| self.keep.is_some())
+            && let Ok(store) = store::open_existing(&url).await
+            && Identity::read(&store).await.is_ok_and(|identity| identity.is_copy())
+        {
+            output::print_note(
+                "the store is a copy, so the snapshots of its original are kept; see leasehold adopt",
+            );
+            prune = prune.only_copies();
         }
         let report = match self.keep {
             Some(keep) => run_with_progress(Box::pin(prune.keep(keep.into())), &progress, None).await?,

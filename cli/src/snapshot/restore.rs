@@ -23,6 +23,8 @@ The store can be a stack file, which is created with all its members. Stop its p
 Ids may have been used after the snapshot. So every sequence of ids and every counter is raised, also \
 those that the snapshot does not know. Locks are not restored.
 
+The repository is only read.
+
 Exits with 1 if a key has another value and --replace is not given, or if a saved log exists. All other \
 keys are restored. Exits with 4 if the snapshot is incomplete or damaged.")]
 pub(super) struct RestoreArgs {
@@ -87,6 +89,12 @@ impl RestoreArgs {
             return Err(CliError::new(EXIT_NEGATIVE, message));
         }
         self.print(&snapshot.id, &stats)?;
+        if stats.is_opaque {
+            output::print_error(
+                "warning: the values are encoded, so no ids were skipped; if the programs began to allocate ids \
+                 after the snapshot, skip these with `leasehold ids allocate` and the stack file",
+            );
+        }
         require_complete(&snapshot)?;
         if stats.foreign_clusters.count() > 0 {
             return Err(CliError::new(

@@ -51,6 +51,8 @@ mod node;
 #[cfg(all(feature = "etcd", feature = "postgres", target_os = "linux"))]
 mod outages;
 mod partitions;
+#[cfg(all(feature = "raft", target_os = "linux"))]
+mod rekey;
 mod released;
 mod released_output;
 mod routes;

@@ -1,11 +1,14 @@
 //! Which store this is, and whether it is the original or a copy.
 
 use super::{
-    Refusal,
+    Encoding, Refusal,
     origin::{Descent, Origin},
     store_id::{Records, StoreId},
 };
 use crate::{Error, Result, Store};
+
+/// The record that names the snapshots of a store.
+pub const SNAPSHOT_HISTORY: &str = "_snapshots/source";
 
 /// The id of a store, and whether the store is the original or a copy.
 ///
@@ -17,7 +20,7 @@ use crate::{Error, Result, Store};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     id: Option<StoreId>,
-    is_copy: bool,
+    descent: Descent,
 }
 
 impl Identity {
@@ -30,7 +33,7 @@ impl Identity {
     /// Three reads.
     pub async fn read(store: &Store) -> Result<Self> {
         let records = Records::find(store).await?;
-        Ok(Self { is_copy: records.origin().is_copy().await?, id: records.id })
+        Ok(Self { descent: records.origin().read().await?, id: records.id })
     }
 
     /// Returns the identity of `store`, and creates it if there is none. A copy stays a copy.
@@ -41,12 +44,19 @@ impl Identity {
     /// The errors of [`StoreId::ensure`].
     pub async fn ensure(store: &Store) -> Result<Self> {
         let mut records = Records::find(store).await?;
-        let id = Some(records.ensure_id().await?);
-        let descent = records.origin().read().await?;
-        if descent == Descent::Unrecorded {
-            records.origin().record_if_absent().await?;
-        }
-        Ok(Self { id, is_copy: descent == Descent::Copy })
+        records.ensure_id().await?;
+        records.record_origin().await
+    }
+
+    /// Works like [`ensure`](Self::ensure), but creates no id.
+    ///
+    /// An id that is written through `Encrypt` could not be read by a combined store that is later
+    /// put below that layer.
+    ///
+    /// # Errors
+    /// The errors of [`read`](Self::read), and those of a write.
+    pub async fn record(store: &Store) -> Result<Self> {
+        Records::find(store).await?.record_origin().await
     }
 
     /// Makes `store` the original, as after a move to another disk. It keeps its id.
@@ -57,10 +67,8 @@ impl Identity {
     /// # Errors
     /// The errors of [`StoreId::ensure`].
     pub async fn adopt(store: &Store) -> Result<Self> {
-        let mut records = Records::find(store).await?;
-        let id = Some(records.ensure_id().await?);
-        records.origin().renew().await?;
-        Ok(Self { id, is_copy: false })
+        Records::find(store).await?.origin().renew().await?;
+        Self::read(store).await
     }
 
     /// Makes `store` an original with a new id, so that the stores that knew it refuse it.
@@ -71,6 +79,8 @@ impl Identity {
     /// The errors of [`StoreId::ensure`].
     pub async fn detach(store: &Store) -> Result<Self> {
         let records = Records::find(store).await?;
+        // The store may be saved through layers above it, which cannot read its id.
+        store.delete(SNAPSHOT_HISTORY).await?;
         // In the other order, an interruption would leave a second original with the old id.
         store.put(format!("{}id", records.folder), store.environment().random_id()).await?;
         store.flush().await?;
@@ -84,7 +94,17 @@ impl Identity {
 
     /// Returns `true` if the store is a copy that was neither adopted nor detached.
     pub fn is_copy(&self) -> bool {
-        self.is_copy
+        self.descent == Descent::Copy
+    }
+
+    /// Returns a random text that changes when the store is adopted or detached.
+    ///
+    /// Returns `None` before the first time, and for a copy.
+    pub fn adoption(&self) -> Option<&str> {
+        match &self.descent {
+            Descent::Original { token } if !token.is_empty() => Some(token),
+            _ => None,
+        }
     }
 
     /// Returns the error with which work in a `shared` store refuses `copy`.
@@ -102,6 +122,17 @@ pub(super) const COPY_ADVICE: &str =
 
 impl Records {
     pub(super) fn origin(&self) -> Origin {
-        Origin::new(&self.store, &*self.folder)
+        // The store above such a layer and the one below it cannot read each other's records.
+        let level = if Encoding::of(&self.store).changes_records() { "encoded/" } else { "" };
+        Origin::new(&self.store, format!("{}{level}", self.folder))
+    }
+
+    async fn record_origin(self) -> Result<Identity> {
+        let mut descent = self.origin().read().await?;
+        if descent == Descent::Unrecorded {
+            self.origin().record_if_absent().await?;
+            descent = Descent::Original { token: String::new() };
+        }
+        Ok(Identity { id: self.id, descent })
     }
 }

@@ -200,6 +200,11 @@ impl Membership {
         !matches!(self.phase, Phase::New | Phase::Ended)
     }
 
+    /// Returns `true` if the store alone has the current values of all keys.
+    pub fn has_all_values(&self) -> bool {
+        !self.is_replaced() && (!self.is_current() || self.role == Role::Home)
+    }
+
     /// Returns `true` if a migration has replaced the store, or is replacing it.
     pub fn is_replaced(&self) -> bool {
         matches!(self.role, Role::Old | Role::OldOffline) && self.phase != Phase::New

@@ -94,7 +94,9 @@ async fn open_with_copy_writes_nothing_until_adoption() {
     assert_eq!(content(target).await, before);
     Gate::open(copy, copy, "own", GateOptions::default()).await.unwrap();
 
-    assert_eq!(Identity::adopt(copy).await.unwrap(), Identity::read(decider).await.unwrap());
+    let (adopted, original) = (Identity::adopt(copy).await.unwrap(), Identity::read(decider).await.unwrap());
+    assert_eq!((adopted.id(), adopted.is_copy()), (original.id(), false));
+    assert_ne!(adopted.adoption(), original.adoption());
     open(copy, target).await.unwrap();
     assert_eq!(refusal(open(decider, target).await), Refusal::OldCopy);
     assert!(!open(copy, target).await.unwrap().is_contested());

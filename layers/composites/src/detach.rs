@@ -3,7 +3,7 @@
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
     Entry, Error, Key, Result, Store,
-    safety::{FOLDER, Identity, MEMBER_RECORD, Membership, Role, is_mark_content},
+    safety::{FOLDER, Identity, MEMBER_RECORD, Membership, Role, SNAPSHOT_HISTORY, is_mark_content},
 };
 
 use crate::{
@@ -66,6 +66,8 @@ pub async fn check_detach(store: &Store) -> Result<()> {
 pub(crate) async fn erase_records(store: &Store) -> Result<()> {
     let (record, _) = find(store).await?;
     let folder = record.strip_suffix(MEMBER_RECORD).expect("the key ends with the name of the record");
+    // Without the other records, a copy would continue the snapshots of its original.
+    store.delete(SNAPSHOT_HISTORY).await?;
     store.flush().await?;
     // Gates refuse the store from this step on, also if the records of its origin are gone.
     store.delete(format!("{folder}id")).await?;

@@ -3,7 +3,10 @@
 use std::{fmt, sync::Arc};
 
 use leasehold_cipher::XChaCha20Poly1305;
-use leasehold_core::{Error, ErrorKind, Result};
+use leasehold_core::{
+    Error, Result,
+    safety::{KeyId, MissingKey},
+};
 use zeroize::Zeroizing;
 
 use crate::frame::corrupt_frame;
@@ -20,20 +23,20 @@ pub struct KeyRing(Arc<Vec<NamedKey>>);
 
 #[derive(Clone)]
 struct NamedKey {
-    id: String,
+    id: KeyId,
     /// Boxed, so that a growing vector does not leave copies of the key in memory.
     cipher: Box<XChaCha20Poly1305>,
 }
 
 impl KeyRing {
     /// The length of the longest id in bytes.
-    pub const MAX_ID_BYTES: usize = 16;
+    pub const MAX_ID_BYTES: usize = KeyId::MAX_BYTES;
 
     /// Creates a ring with one key of 32 random bytes.
     ///
     /// # Errors
     ///
-    /// Returns [`InvalidInput`](ErrorKind::InvalidInput) if `id` is not valid.
+    /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if `id` is not valid.
     pub fn new(id: &str, key: [u8; 32]) -> Result<Self> {
         Self(Arc::default()).with_key(id, key)
     }
@@ -42,30 +45,34 @@ impl KeyRing {
     ///
     /// # Errors
     ///
-    /// Returns [`InvalidInput`](ErrorKind::InvalidInput) if `id` is not valid or already in the
-    /// ring.
+    /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if `id` is not valid or
+    /// already in the ring.
     pub fn with_key(mut self, id: &str, key: [u8; 32]) -> Result<Self> {
         let key = Zeroizing::new(key);
-        let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-        if id.is_empty() || id.len() > Self::MAX_ID_BYTES || !id.bytes().all(is_valid) {
+        let Some(id) = KeyId::new(id) else {
             return Err(Error::invalid_input(format!(
                 "{id:?} is not a valid key id; use 1 to {} ASCII letters, digits, \"-\", \"_\" and \".\"",
                 Self::MAX_ID_BYTES
             )));
-        }
+        };
         if self.0.iter().any(|key| key.id == id) {
             return Err(Error::invalid_input(format!(
                 "key id {id:?} is already in the ring; use a different id"
             )));
         }
         let cipher = Box::new(XChaCha20Poly1305::new(&key));
-        Arc::make_mut(&mut self.0).push(NamedKey { id: id.to_owned(), cipher });
+        Arc::make_mut(&mut self.0).push(NamedKey { id, cipher });
         Ok(self)
     }
 
     /// Returns the ids. The first is that of the key that encrypts.
     pub fn ids(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(|key| key.id.as_str())
+    }
+
+    /// Returns the id of the key that encrypts.
+    pub(super) fn first_id(&self) -> KeyId {
+        self.0[0].id
     }
 
     /// Returns the cipher that encrypts. A ring always has one.
@@ -75,15 +82,10 @@ impl KeyRing {
 
     /// Returns the cipher for the key id in a frame.
     pub(super) fn cipher(&self, id: &[u8], length: u8) -> Result<Cipher> {
-        let id = id.split_at_checked(usize::from(length)).map(|(id, _)| std::str::from_utf8(id));
-        let Some(Ok(id)) = id else { return Err(corrupt_frame("its key id is not valid")) };
-        let position = self.0.iter().position(|key| key.id == id).ok_or_else(|| {
-            let message = format!(
-                "the value is encrypted with key {id:?}, which is not in the ring; add it with \
-                 KeyRing::with_key"
-            );
-            Error::new(ErrorKind::PermissionDenied, message)
-        })?;
+        let id = id.get(..usize::from(length)).and_then(|id| KeyId::new(str::from_utf8(id).ok()?));
+        let id = id.ok_or_else(|| corrupt_frame("its key id is not valid"))?;
+        let position =
+            self.0.iter().position(|key| key.id == id).ok_or_else(|| MissingKey(id).into_error())?;
         Ok(Cipher { keys: self.clone(), position })
     }
 }
@@ -109,6 +111,6 @@ impl Cipher {
     }
 
     pub(super) fn id(&self) -> &str {
-        &self.keys.0[self.position].id
+        self.keys.0[self.position].id.as_str()
     }
 }

@@ -55,6 +55,7 @@ async fn unknown_key_id_is_permission_denied() {
         store.get("k").range(1..2).await.unwrap_err(),
     ] {
         assert_eq!(error.kind(), ErrorKind::PermissionDenied);
+        assert_eq!(leasehold_core::safety::MissingKey::of(&error).unwrap().as_str(), "2025-q3");
         assert!(
             error.to_string().contains("\"2025-q3\"") && error.to_string().contains("KeyRing::with_key"),
             "{error}"

@@ -56,7 +56,11 @@ impl<C: FrameCodec> StorageAdapter for FramedAdapter<C> {
         let max_attributes_bytes = self.frame_codec.max_attributes_bytes(stored.max_attributes_bytes);
         let limits = Limits { max_value_bytes: self.max_value_bytes(), max_attributes_bytes, ..stored };
         let removed = [Capability::ExactListSizes];
-        self.inner_capabilities.weakened("a layer that encodes values", removed).with_limits(limits)
+        let encoding = self.inner_capabilities.encoding().with(self.frame_codec.frame());
+        self.inner_capabilities
+            .weakened("a layer that encodes values", removed)
+            .with_limits(limits)
+            .with_encoding(encoding)
     }
 
     async fn head(&self, key: &Key) -> Result<Option<Metadata>> {

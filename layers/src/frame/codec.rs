@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use leasehold_core::{Attributes, Key, Result};
+use leasehold_core::{Attributes, Key, Result, safety::Frame};
 
 use super::{
     NO_CODEC_HEADER,
@@ -46,6 +46,9 @@ pub(crate) trait FrameCodec: Clone + fmt::Debug + Send + Sync + 'static {
 
     /// Encodes and decodes the chunks of one value.
     type Chunks: ChunkCodec;
+
+    /// Returns the form that new values receive.
+    fn frame(&self) -> Frame;
 
     /// Returns the base-2 logarithm of the chunk size for new frames.
     fn chunk_log2(&self) -> u8;

@@ -47,7 +47,8 @@ fn catalog_format_matches_the_sample() {
     assert_eq!((&old.snapshots, &old.unfinished), (&catalog.snapshots, &catalog.unfinished));
     assert_eq!(serde_json::to_string(&old).unwrap(), format_1);
 
-    catalog.snapshots[0].origin = Some(Origin { id: Some("7f".to_owned()), generation: 2, is_named: true });
+    catalog.snapshots[0].origin =
+        Some(Origin { id: Some("7f".to_owned()), generation: 2, is_named: true, ..Origin::default() });
     catalog.snapshots[0].omitted = 6;
     catalog.set_damaged("b", 5);
     let sample = concat!(

@@ -1,6 +1,6 @@
 //! Stores that have the same name, are copies of each other, or cannot be written.
 
-use leasehold_core::Store;
+use leasehold_core::{ErrorKind, Store, safety::Identity};
 use leasehold_layers::{ReadOnly, Verify};
 
 use super::{copy, repository, restored, stores, values};
@@ -60,6 +60,102 @@ async fn old_copy_of_a_store_does_not_replace_its_snapshots() {
     }
     assert_eq!(repository.pruning().keep(1).await.unwrap().remaining, 2);
     assert_eq!(restored(&repository, &newest).await, values(&source).await);
+}
+
+/// Returns a store with two snapshots, and a copy of it from between them.
+async fn original_and_copy(repository: &SnapshotRepository) -> [Store; 2] {
+    let [source, clone, _] = stores();
+    source.put("key", "old").await.unwrap();
+    create(repository, &source).await;
+    copy(&source, &clone).await;
+    source.put("key", "new").await.unwrap();
+    create(repository, &source).await;
+    [source, clone]
+}
+
+#[tokio::test]
+async fn copy_that_is_saved_first_has_its_own_history() {
+    let [source, clone, target] = stores();
+    let repository = repository(&target);
+    source.put("key", "production").await.unwrap();
+    let originals = [create(&repository, &source).await, create(&repository, &source).await];
+    copy(&source, &clone).await;
+    clone.put("key", "scrubbed").await.unwrap();
+    let (first, second) = (create(&repository, &clone).await, create(&repository, &clone).await);
+    assert!(second.is_of_a_copy() && second.source_id() != originals[1].source_id());
+    assert_eq!(repository.pruning().only_copies().keep(1).await.unwrap().deleted, [first.id]);
+    assert_eq!(repository.pruning().keep(1).await.unwrap().deleted, [originals[0].id.clone()]);
+    assert_eq!(create(&repository, &source).await.source_id(), originals[1].source_id());
+}
+
+#[tokio::test]
+async fn adopted_copy_continues_the_history() {
+    let repository = repository(&stores()[0]);
+    let [source, clone] = original_and_copy(&repository).await;
+    let history = repository.list().await.unwrap().remove(0);
+    create(&repository, &clone).await;
+    Identity::adopt(&clone).await.unwrap();
+    for _ in 0..2 {
+        assert_eq!(create(&repository, &clone).await.source_id(), history.source_id());
+    }
+    assert_ne!(create(&repository, &source).await.source_id(), history.source_id());
+}
+
+#[tokio::test]
+async fn detached_copy_starts_a_history() {
+    let repository = repository(&stores()[0]);
+    let [source, _] = original_and_copy(&repository).await;
+    let [clone, ..] = stores();
+    copy(&source, &clone).await;
+    Identity::detach(&clone).await.unwrap();
+    let detached = create(&repository, &clone).await;
+    assert_ne!(detached.source_id(), create(&repository, &source).await.source_id());
+    assert_eq!(detached.source_id(), create(&repository, &clone).await.source_id());
+}
+
+#[tokio::test]
+async fn member_without_all_values_is_refused() {
+    for (role, settings, phase, is_whole) in [
+        ("store 1", "a route", "active", false),
+        ("store 1", "partitions", "active", false),
+        ("the hot store", "a tiered store", "active", false),
+        ("copy 1", "a mirror", "active", false),
+        ("the old store", "a migration", "ended", false),
+        ("the new store", "a migration", "active", false),
+        ("the new store", "a migration", "ended", true),
+        ("home", "a mirror", "active", true),
+    ] {
+        let [source, target, _] = stores();
+        let record = serde_json::json!({ "format": 1, "role": role, "settings": settings, "phase": phase });
+        source.put("_leasehold/composite", record.to_string()).await.unwrap();
+        let created = repository(&target).create(&source).await;
+        assert_eq!(
+            created.err().map(|error| error.kind()),
+            (!is_whole).then_some(ErrorKind::InvalidInput),
+            "{record}"
+        );
+        assert_eq!(repository(&target).unfinished().await.unwrap(), []);
+    }
+}
+
+#[tokio::test]
+async fn repository_without_other_values_is_refused() {
+    let [source, first, second] = stores();
+    create(&repository(&first), &source).await;
+    assert_eq!(repository(&second).create(&first).await.unwrap_err().kind(), ErrorKind::InvalidInput);
+    first.put("own", "value").await.unwrap();
+    assert_eq!(create(&repository(&second), &first).await.values, 1);
+}
+
+#[tokio::test]
+async fn read_only_repository_is_restored() {
+    let [source, target, _] = stores();
+    source.put("key", "1").await.unwrap();
+    let snapshot = create(&repository(&target), &source).await;
+    let read_only = repository(&target.layer(ReadOnly));
+    assert_eq!(read_only.verify(&snapshot).await.unwrap().count(), 0);
+    assert_eq!(restored(&read_only, &snapshot).await, values(&source).await);
+    assert!(matches!(read_only.create(&source).await.unwrap_err().kind(), ErrorKind::Unsupported(_)));
 }
 
 #[tokio::test]

@@ -1,0 +1,172 @@
+//! The command `rekey`: replaces old encryption keys, and reports what still needs them.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use clap::Args;
+use leasehold::{RekeyReport, Stack, snapshots::SnapshotRepository};
+use serde_json::json;
+
+use crate::{
+    exit::{CliError, EXIT_FAILED, EXIT_NEGATIVE},
+    output,
+    progress::Progress,
+    store,
+};
+
+/// The places in which a key can be in use without a trace in the stores that were searched.
+const ALWAYS_UNCHECKED: [&str; 3] = [
+    "programs that still encrypt with an old key; restart them, and run this command again",
+    "repositories that were not named, and block stores of logs; run it with their stack files",
+    "copies that other programs have made, such as disk images and old versions in a bucket",
+];
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+First put the new key at the start of `keys` in each stack file, and restart the programs. They can \
+continue while this command runs. If it is interrupted, run it again.
+
+It also encrypts locks, ids, logs and Leasehold's other records again. Each value receives a new version, \
+and cold values return to the hot store. Then it searches all members, and lists what still needs an old \
+key. Kept values and unused cold values stay until a pass deletes them after their grace period.
+
+Exits with 1 if an old key is still needed, and with 4 if a value cannot be encrypted again.
+
+Examples:
+  leasehold --config app.toml rekey --dry-run
+  leasehold --config app.toml rekey backup.toml")]
+pub(crate) struct RekeyArgs {
+    /// Repositories of snapshots, which are encrypted again and searched, too
+    #[arg(value_name = "REPOSITORY")]
+    repositories: Vec<String>,
+    /// List what needs an old key, and write nothing
+    #[arg(short = 'n', long)]
+    dry_run: bool,
+    /// Print one line of JSON
+    #[arg(long)]
+    json: bool,
+}
+
+/// Values that need an old key.
+#[derive(Debug, serde::Serialize)]
+struct Needed {
+    key_id: String,
+    store: String,
+    kind: &'static str,
+    count: u64,
+    first: String,
+}
+
+/// The results for all stacks.
+#[derive(Debug, Default, serde::Serialize)]
+struct Findings {
+    rewritten: u64,
+    failed: u64,
+    old_keys: Vec<String>,
+    needed: Vec<Needed>,
+    not_checked: Vec<String>,
+}
+
+pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8, CliError> {
+    let RekeyArgs { repositories, dry_run, json } = arguments;
+    let url = if repositories.is_empty() { Some(store::require_url(url)?) } else { url };
+    let stacks = url.iter().chain(&repositories).map(|url| Stack::from_url(url));
+    let stacks = stacks.collect::<Result<Vec<_>, _>>()?;
+    if !stacks.iter().any(Stack::encrypts) {
+        return Err(CliError::usage("the store has no layer encrypt; use the stack file that has the keys"));
+    }
+    let (mut findings, mut first_error) = (Findings::default(), None);
+    let shared_with_original = url.is_some() && stacks[1..].iter().any(Stack::encrypts) && !dry_run;
+    if shared_with_original && stacks[0].has_copy().await? {
+        return Err(CliError::usage(
+            "the store is a copy, and its original may use the same repositories, so nothing was written; leave \
+             them out, or see `leasehold adopt --help`",
+        ));
+    }
+    for stack in &stacks {
+        let checked = AtomicU64::new(0);
+        let rekey = Box::pin(stack.rekey(dry_run, &checked));
+        let mut report =
+            Progress::of_keys("values checked").follow(rekey, || checked.load(Ordering::Relaxed)).await?;
+        first_error = first_error.or(report.first_error.take());
+        findings.add(report);
+    }
+    for url in &repositories {
+        findings.add_snapshots(url).await?;
+    }
+    findings.not_checked.extend(ALWAYS_UNCHECKED.map(str::to_owned));
+    match json {
+        true => {
+            let mut line = json!(findings);
+            line["dry_run"] = dry_run.into();
+            output::print_json(&line)?
+        }
+        false => output::print_line(&findings.text(dry_run))?,
+    };
+    if let Some(error) = first_error {
+        let (values, error) = (output::values(findings.failed), CliError::from(error).message);
+        return Err(CliError::new(EXIT_FAILED, format!("{values} cannot be encrypted again: {error}")));
+    }
+    Ok(if findings.needed.is_empty() { 0 } else { EXIT_NEGATIVE })
+}
+
+impl Findings {
+    fn add(&mut self, report: RekeyReport) {
+        self.rewritten += report.rewritten;
+        self.failed += report.failed;
+        self.old_keys.extend(report.old_keys);
+        self.old_keys.sort_unstable();
+        self.old_keys.dedup();
+        self.not_checked.extend(report.unchecked);
+        self.needed.extend(report.remaining.into_iter().map(|found| Needed {
+            key_id: found.key_id,
+            store: found.store,
+            kind: found.kind,
+            count: found.values,
+            first: found.first.to_string(),
+        }));
+    }
+
+    /// Adds the snapshots that have values as `encrypt` had stored them. These never change.
+    async fn add_snapshots(&mut self, url: &str) -> Result<(), CliError> {
+        let repository = store::open_existing(url).await?;
+        let snapshots = SnapshotRepository::new(repository.clone())?.finished().await?;
+        for key_id in &self.old_keys {
+            let mut users =
+                snapshots.iter().filter(|it| it.encryption_keys().is_some_and(|ids| ids.contains(key_id)));
+            if let Some(first) = users.next() {
+                let (store, count) = (repository.to_string(), 1 + users.count() as u64);
+                self.needed.push(Needed {
+                    key_id: key_id.clone(),
+                    store,
+                    kind: "snapshots",
+                    count,
+                    first: first.id.clone(),
+                });
+            }
+        }
+        if snapshots.iter().any(|snapshot| snapshot.encryption_keys().is_none()) {
+            self.not_checked.push(format!(
+                "snapshots of previews in {repository}, if they were created without the layer encrypt of the store"
+            ));
+        }
+        Ok(())
+    }
+
+    fn text(&self, is_dry_run: bool) -> String {
+        let verb = if is_dry_run { "would encrypt" } else { "encrypted" };
+        let mut lines = vec![format!("{verb} {} with the current key", output::values(self.rewritten))];
+        for id in &self.old_keys {
+            let count_before = lines.len();
+            for Needed { store, kind, count, first, .. } in
+                self.needed.iter().filter(|needed| needed.key_id == *id)
+            {
+                lines.push(format!("key {id:?} is needed by {kind} in {store}: {count}, such as {first:?}"));
+            }
+            if lines.len() == count_before && self.failed == 0 {
+                lines.push(format!("key {id:?} is needed by no value that was checked"));
+            }
+        }
+        lines.extend(self.not_checked.iter().map(|place| format!("not checked: {place}")));
+        lines.join("\n")
+    }
+}

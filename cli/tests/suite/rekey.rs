@@ -1,0 +1,208 @@
+//! The command `rekey`, and snapshots of stores whose layers, keys or members have changed.
+
+use std::{fs, os::unix::fs::PermissionsExt, process::Command};
+
+use crate::{site::Site, support::run};
+
+/// Writes the stack file `name.toml`, which encrypts `store` with the keys `k1`, `k2` and so on.
+fn encrypted(site: &Site, name: &str, store: &str, keys: &[u8], layers_above: &str) {
+    let keys = keys.iter().map(|number| {
+        let file = site.path(&format!("k{number}"));
+        fs::write(&file, number.to_string().repeat(64)).unwrap();
+        fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
+        format!("{{ id = 'k{number}', file = 'k{number}' }}")
+    });
+    let keys = keys.collect::<Vec<_>>().join(", ");
+    site.write(
+        &format!("{name}.toml"),
+        &format!("store = {store}\n[[layer]]\nencrypt = {{ keys = [{keys}] }}\n{layers_above}"),
+    );
+}
+
+fn copy_directory(site: &Site, from: &str, to: &str) {
+    run(Command::new("cp").args(["-a", &site.path(from), &site.path(to)])).expect(0);
+}
+
+#[test]
+fn store_and_repository_work_without_the_old_key() {
+    let site = Site::new();
+    let use_keys = |keys: &[u8]| {
+        encrypted(&site, "app", "'fs:data?durable=false'", keys, "[[layer]]\ncompress = { codec = 'lz4' }");
+        encrypted(&site, "backup", "'fs:backup?durable=false'", keys, "");
+    };
+    let app = |arguments: &str| site.run(&format!("--store app.toml {arguments}"));
+    let large = "large".repeat(500);
+    use_keys(&[1]);
+    site.run("init backup.toml").expect(0);
+    app(&format!("put a {large} --attribute owner=ada")).expect(0);
+    let work = [
+        "lock job -- true",
+        "ids allocate orders 1",
+        "snapshot create backup.toml",
+        "snapshot prune backup.toml --keep 9",
+    ];
+    work.iter().for_each(|arguments| _ = app(arguments).expect(0));
+    let first = site.run("snapshot list backup.toml --json").json();
+
+    use_keys(&[2]);
+    app("get a").expect_error(4, "`keys` in the stack file");
+    app("rekey").expect(4);
+    use_keys(&[2, 1]);
+    let planned = app("rekey backup.toml -n --json").expect(1).json();
+    assert_eq!(app("rekey backup.toml --dry-run --json").json(), planned);
+    let done = app("rekey backup.toml").expect(0).stdout;
+    assert!(done.contains(&format!("encrypted {} values", planned["rewritten"])), "{done}");
+    assert!(
+        done.contains("\"k1\" is needed by no value") && done.contains("not checked: programs"),
+        "{done}"
+    );
+
+    use_keys(&[2]);
+    site.run("--store fs:restored snapshot restore backup.toml").expect(0);
+    assert_eq!(site.run("--store fs:restored get a").stdout, large);
+    work.iter().for_each(|arguments| _ = app(arguments).expect(0));
+    assert_eq!(app("stat a --json").json()["attributes"]["owner"], "ada");
+    // New versions of its records must not make the store a copy.
+    assert_eq!(site.run("snapshot list backup.toml --json").json_lines()[1]["store_id"], first["store_id"]);
+}
+
+#[test]
+fn cold_values_keep_the_old_key_until_a_pass_deletes_them() {
+    let site = Site::new();
+    let tiered = "{ hot = 'fs:hot?durable=false', cold = 'fs:cold?durable=false', min-idle = '0s', min-bytes = '1', grace = '0s' }";
+    let app = |arguments: &str| site.run(&format!("--store app.toml {arguments}"));
+    encrypted(&site, "app", tiered, &[1], "");
+    site.run("init fs:backup").expect(0);
+    for arguments in ["put a 1", "snapshot create fs:backup", "tier run"] {
+        app(arguments).expect(0);
+    }
+    encrypted(&site, "app", tiered, &[2, 1], "");
+    let needed = app("rekey --json").expect(1).json()["needed"].take();
+    assert!(
+        needed.as_array().unwrap().iter().all(|it| it["store"].as_str().unwrap().contains("cold")),
+        "{needed}"
+    );
+    app("tier run").expect(0);
+    app("tier run").expect(0);
+    app("rekey").expect(0);
+    encrypted(&site, "app", tiered, &[2], "");
+    assert_eq!(app("get a").stdout, "1");
+    assert_eq!(app("snapshot create fs:backup --json").expect(0).json()["is_of_a_copy"], false);
+}
+
+#[test]
+fn encrypted_member_opens_without_the_old_key() {
+    let site = Site::new();
+    site.write("app.toml", "store = { home = 'fs:home?durable=false', copies = ['copy.toml'] }");
+    let app = |arguments: &str| site.run(&format!("--store app.toml {arguments}"));
+    encrypted(&site, "copy", "'fs:copy?durable=false'", &[1], "");
+    app("put a 1").expect(0);
+    app("mirror run").expect(0);
+    encrypted(&site, "copy", "'fs:copy?durable=false'", &[2, 1], "");
+    site.run("--store copy.toml rekey").expect_error(2, "copy 1 of a mirror");
+
+    // A clone must not give the shared copy a key that production may lack.
+    copy_directory(&site, "home", "clone");
+    site.write("clone.toml", "store = { home = 'fs:clone', copies = ['copy.toml'] }");
+    site.run("--store clone.toml rekey").expect_error(2, "is a copy");
+
+    app("rekey").expect(0);
+    encrypted(&site, "copy", "'fs:copy?durable=false'", &[2], "");
+    app("mirror run").expect(0);
+    app("mirror verify").expect(0);
+}
+
+#[test]
+fn wrong_key_file_rewrites_nothing() {
+    let site = Site::new();
+    for (keys, key) in [(&[1][..], "old"), (&[2, 1], "new")] {
+        encrypted(&site, "app", "'fs:data?durable=false'", keys, "");
+        site.run(&format!("--store app.toml put {key} 1")).expect(0);
+    }
+    fs::write(site.path("k2"), "f".repeat(64)).unwrap();
+    site.run("--store app.toml rekey").expect_error(2, "does not decrypt");
+    encrypted(&site, "app", "'fs:data?durable=false'", &[1], "");
+    site.run("--store app.toml get old").expect(0);
+}
+
+#[test]
+fn snapshot_by_url_is_reported_and_restored_by_url() {
+    let site = Site::new();
+    encrypted(&site, "app", "'fs:data?durable=false'", &[1], "");
+    site.run("--store app.toml put a 1").expect(0);
+    site.run("init fs:backup").expect(0);
+    assert!(site.run("--store fs:data snapshot create fs:backup").expect(0).stderr.contains("layer encrypt"));
+    site.run("--store app.toml snapshot restore fs:backup --replace").expect_error(2, "encoded twice");
+    encrypted(&site, "app", "'fs:data?durable=false'", &[2, 1], "");
+    assert_eq!(
+        site.run("--store app.toml rekey fs:backup --json").expect(1).json()["needed"][0]["kind"],
+        "snapshots"
+    );
+
+    assert!(
+        site.run("--store fs:restored snapshot restore fs:backup")
+            .expect(0)
+            .stderr
+            .contains("no ids were skipped")
+    );
+    encrypted(&site, "new", "'fs:restored'", &[1], "");
+    assert_eq!(site.run("--store new.toml get a").stdout, "1");
+    site.run("--store new.toml ids allocate orders 1").expect(0);
+}
+
+#[test]
+fn former_stack_file_of_a_member_is_not_saved() {
+    let site = Site::new();
+    encrypted(&site, "old", "'fs:data'", &[1], "");
+    encrypted(&site, "new", "[{ keys = 'b/**', url = 'fs:other' }, { url = 'fs:data' }]", &[1], "");
+    site.run("init fs:backup").expect(0);
+    for arguments in [
+        "--store old.toml put b/1 1",
+        "--store old.toml snapshot create fs:backup",
+        "routes change old.toml new.toml",
+    ] {
+        site.run(arguments).expect(0);
+    }
+    for store in ["old.toml", "fs:data"] {
+        site.run(&format!("--store {store} snapshot create fs:backup")).expect_error(2, "of a route");
+    }
+    assert_eq!(site.run("--store new.toml snapshot create fs:backup --json").expect(0).json()["values"], 1);
+}
+
+#[test]
+fn clone_prunes_no_snapshot_of_its_original() {
+    let site = Site::new();
+    site.run("init fs:backup").expect(0);
+    for arguments in ["put a 1", "snapshot create fs:backup", "snapshot create fs:backup"] {
+        site.run(&format!("--store fs:production {arguments}")).expect(0);
+    }
+    copy_directory(&site, "production", "staging");
+    assert!(
+        site.run("--store fs:staging snapshot create fs:backup").expect(0).stderr.contains("leasehold adopt")
+    );
+    let pruned = site.run("--store fs:staging snapshot prune fs:backup --keep 1 --json").expect(0).json();
+    assert_eq!(pruned["remaining"], 3);
+}
+
+#[test]
+fn encrypted_clone_has_the_history_only_after_adopt() {
+    let site = Site::new();
+    site.run("init fs:backup").expect(0);
+    let history = |name: &str| {
+        site.run(&format!("--store {name}.toml snapshot create fs:backup --json")).expect(0).json()["store_id"].take()
+    };
+    for name in ["production", "staging", "moved"] {
+        encrypted(&site, name, &format!("'fs:{name}'"), &[1], "");
+    }
+    site.run("--store production.toml put a 1").expect(0);
+    let original = history("production");
+    for name in ["staging", "moved"] {
+        copy_directory(&site, "production", name);
+        assert_ne!(history(name), original);
+    }
+    site.run("detach staging.toml").expect(0);
+    assert_ne!(history("staging"), original);
+    assert_eq!(history("production"), original);
+    site.run("adopt moved.toml").expect(0);
+    assert_eq!(history("moved"), original);
+}

@@ -1,0 +1,259 @@
+//! The layers that change the values of a store, and the ids of their keys.
+
+use std::{error, fmt, iter};
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Error, ErrorKind, Store};
+
+/// The layers that change the values of a store, and the keys with which they encrypt.
+///
+/// It is a part of the [`Capabilities`](crate::Capabilities), so every layer passes it on. The
+/// layers on a server are not known to its clients. If two handles of one store have the same
+/// encoding, they return the same values, and each can read what the other one writes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Encoding {
+    /// The number of layers of each kind. A member of a combined store can have its own.
+    #[serde(skip_serializing_if = "is_default")]
+    compress: u8,
+    #[serde(skip_serializing_if = "is_default")]
+    verify: u8,
+    #[serde(skip_serializing_if = "is_default")]
+    encrypt: u8,
+    /// The key that encrypts new values.
+    #[serde(skip_serializing_if = "is_default")]
+    key: Option<KeyId>,
+    /// A hash of the ids of further such keys, because capabilities have a fixed size.
+    #[serde(skip_serializing_if = "is_default")]
+    other_keys: u32,
+}
+
+impl Encoding {
+    /// The encoding of a store whose values no layer changes.
+    pub const PLAIN: Self = Self { compress: 0, verify: 0, encrypt: 0, key: None, other_keys: 0 };
+
+    /// Returns the encoding of `store`. Sends no request.
+    pub fn of(store: &Store) -> Self {
+        store.capabilities().encoding()
+    }
+
+    /// Adds the layer that writes `frame`.
+    #[must_use]
+    pub fn with(self, frame: Frame) -> Self {
+        let count = self.count(frame).saturating_add(1);
+        match frame {
+            Frame::Compress => Self { compress: count, ..self },
+            Frame::Verify => Self { verify: count, ..self },
+            Frame::Encrypt(key) => self.union(Self { encrypt: count, key: Some(key), ..Self::PLAIN }),
+        }
+    }
+
+    /// Returns the encoding of a store that has its values in stores with these two encodings.
+    #[must_use]
+    pub fn union(self, other: Self) -> Self {
+        let second_key =
+            self.key.zip(other.key).filter(|(one, two)| one != two).map(|(one, two)| one.min(two));
+        Self {
+            compress: self.compress.max(other.compress),
+            verify: self.verify.max(other.verify),
+            encrypt: self.encrypt.max(other.encrypt),
+            key: self.key.max(other.key),
+            other_keys: second_key
+                .map_or(0, KeyId::fnv1a)
+                .wrapping_add(self.other_keys)
+                .wrapping_add(other.other_keys),
+        }
+    }
+
+    /// Returns the same layers without the ids of their keys.
+    #[must_use]
+    pub fn without_keys(self) -> Self {
+        Self { key: None, other_keys: 0, ..self }
+    }
+
+    /// Returns `true` if this encoding has more layers of the kind of `frame` than `other`.
+    pub fn exceeds(self, other: Self, frame: Frame) -> bool {
+        self.count(frame) > other.count(frame)
+    }
+
+    /// Returns `true` if a layer encrypts values.
+    pub fn encrypts(self) -> bool {
+        self.encrypt > 0
+    }
+
+    /// Returns `true` if a layer changes every value, so also the small records of Leasehold.
+    pub fn changes_records(self) -> bool {
+        self.encrypt > 0 || self.verify > 0
+    }
+
+    fn count(self, frame: Frame) -> u8 {
+        match frame {
+            Frame::Compress => self.compress,
+            Frame::Verify => self.verify,
+            Frame::Encrypt(_) => self.encrypt,
+        }
+    }
+}
+
+/// The stored form that a layer gives to a value. It is displayed as the name of that layer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Frame {
+    /// A compressed value.
+    Compress,
+    /// A value with checksums.
+    Verify,
+    /// A value that is encrypted with this key.
+    Encrypt(KeyId),
+}
+
+impl Frame {
+    /// The first bytes of a compressed value.
+    pub const COMPRESS_MAGIC: [u8; 8] = [0xf8, 0x1c, 0xc1, 0x0e, 0xf9, 0x17, 0xfb, 0x06];
+    /// The first bytes of a value with checksums.
+    pub const VERIFY_MAGIC: [u8; 8] = [0xfa, 0x16, 0xc0, 0x0f, 0xf6, 0x1d, 0xfc, 0x05];
+    /// The first bytes of an encrypted value.
+    pub const ENCRYPT_MAGIC: [u8; 8] = [0xfb, 0x1e, 0xf5, 0x10, 0xc1, 0x19, 0xfd, 0x07];
+    /// The number of bytes that [`of`](Self::of) needs.
+    pub const START_BYTES: u64 = (Self::KEY_OFFSET + KeyId::MAX_BYTES) as u64;
+    /// The position of the id of the key in an encrypted value.
+    const KEY_OFFSET: usize = 40;
+
+    /// Returns the frame of a value that begins with `start`, or `None` if it has none.
+    ///
+    /// Only the layer itself can check that the value is intact.
+    pub fn of(start: &[u8]) -> Option<Self> {
+        match *start.first_chunk::<8>()? {
+            Self::COMPRESS_MAGIC => Some(Self::Compress),
+            Self::VERIFY_MAGIC => Some(Self::Verify),
+            Self::ENCRYPT_MAGIC => {
+                let padded = str::from_utf8(start.get(Self::KEY_OFFSET..Self::START_BYTES as usize)?).ok()?;
+                KeyId::new(padded.trim_end_matches('\0')).map(Self::Encrypt)
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the key of an encrypted value, or `None` for the other frames.
+    pub fn key(self) -> Option<KeyId> {
+        if let Self::Encrypt(key) = self { Some(key) } else { None }
+    }
+}
+
+impl fmt::Display for Frame {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Compress => "compress",
+            Self::Verify => "verify",
+            Self::Encrypt(_) => "encrypt",
+        })
+    }
+}
+
+/// The id of an encryption key: 1 to 16 ASCII letters, digits, `-`, `_` and `.`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct KeyId([u8; KeyId::MAX_BYTES]);
+
+impl KeyId {
+    /// The length of the longest id in bytes.
+    pub const MAX_BYTES: usize = 16;
+
+    /// Returns `None` if `id` is not valid.
+    pub fn new(id: &str) -> Option<Self> {
+        let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+        let mut padded = [0; Self::MAX_BYTES];
+        padded.get_mut(..id.len())?.copy_from_slice(id.as_bytes());
+        (!id.is_empty() && id.bytes().all(is_valid)).then_some(Self(padded))
+    }
+
+    /// Returns the id as text.
+    pub fn as_str(&self) -> &str {
+        str::from_utf8(&self.0).expect("an id is ASCII").trim_end_matches('\0')
+    }
+
+    fn fnv1a(self) -> u32 {
+        self.0.iter().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193))
+    }
+}
+
+impl TryFrom<String> for KeyId {
+    type Error = &'static str;
+
+    fn try_from(id: String) -> Result<Self, Self::Error> {
+        Self::new(&id).ok_or("not the id of a key")
+    }
+}
+
+impl From<KeyId> for String {
+    fn from(id: KeyId) -> Self {
+        id.as_str().to_owned()
+    }
+}
+
+impl fmt::Debug for KeyId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(self.as_str(), f)
+    }
+}
+
+/// The cause of an error for a value whose encryption key the reader does not have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MissingKey(pub KeyId);
+
+impl MissingKey {
+    /// Returns the error for the value, with the next step.
+    pub fn into_error(self) -> Error {
+        let message = format!(
+            "{self}; add it at the end of `keys` in the stack file, or with KeyRing::with_key in a program, and \
+             keep it until `leasehold rekey` finds no value that needs it"
+        );
+        Error::new(ErrorKind::PermissionDenied, message).with_source(self)
+    }
+
+    /// Returns the key that `error` is about, or `None` for any other error.
+    pub fn of(error: &Error) -> Option<KeyId> {
+        let mut causes = iter::successors(error::Error::source(error), |cause| cause.source());
+        causes.find_map(|cause| cause.downcast_ref::<Self>()).map(|missing| missing.0)
+    }
+}
+
+impl fmt::Display for MissingKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the value is encrypted with key {:?}, which is missing", self.0)
+    }
+}
+
+impl error::Error for MissingKey {}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn encrypted(id: &str) -> Encoding {
+        Encoding::PLAIN.with(Frame::Encrypt(KeyId::new(id).unwrap()))
+    }
+
+    #[test]
+    fn encoding_format_matches_the_sample() {
+        let encoding = encrypted("2026").with(Frame::Compress);
+        let sample = r#"{"compress":1,"encrypt":1,"key":"2026"}"#;
+        assert_eq!(serde_json::to_string(&encoding).unwrap(), sample);
+        assert_eq!(serde_json::from_str::<Encoding>(sample).unwrap(), encoding);
+        assert!(serde_json::from_str::<Encoding>(r#"{"key":"not an id"}"#).is_err());
+    }
+
+    #[test]
+    fn union_changes_with_the_key_of_each_member() {
+        let both = encrypted("a").union(encrypted("z"));
+        assert_eq!(both, encrypted("z").union(encrypted("a")));
+        assert_ne!(both, encrypted("b").union(encrypted("z")));
+        assert_ne!(both, encrypted("a").union(encrypted("y")));
+        assert_eq!(encrypted("a").union(encrypted("a")).union(Encoding::PLAIN), encrypted("a"));
+    }
+}

@@ -1,0 +1,103 @@
+//! Values that were saved as a layer has stored them, because the snapshot lacked that layer.
+//!
+//! A host can save an encrypted store without having its key. But such values are correct only
+//! below the same layer. Written through it, they would be encoded twice.
+
+use std::{future::ready, pin::pin};
+
+use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
+use leasehold_core::{
+    Body, Error, Result, Store,
+    safety::{Encoding, Frame},
+};
+
+use crate::{
+    Snapshot,
+    base::is_damaged,
+    data::{read_group, read_range},
+    groups::group,
+    index::SavedValue,
+    origin::RecordedLayers,
+};
+
+/// Returns the frame of a value, and its unchanged content.
+pub(crate) async fn peek(body: Body) -> Result<(Option<Frame>, Body)> {
+    let size = body.size();
+    let mut rest = match body.try_into_bytes() {
+        Ok(bytes) => return Ok((Frame::of(&bytes), bytes.into())),
+        Err(body) => body.into_stream().fuse(),
+    };
+    let (mut chunks, mut start) = (Vec::new(), Vec::new());
+    while start.len() < Frame::START_BYTES as usize
+        && let Some(chunk) = rest.try_next().await?
+    {
+        start.extend(chunk.iter().copied().take(Frame::START_BYTES as usize));
+        chunks.push(Ok(chunk));
+    }
+    Ok((Frame::of(&start), Body::from_stream(stream::iter(chunks).chain(rest).boxed(), size)))
+}
+
+/// Checks that `values` of a snapshot will be readable after they are written to `destination`.
+///
+/// Returns `true` if all of them are encrypted or have checksums. Their readers could not read a
+/// record that the restore adds.
+pub(crate) async fn check_destination(
+    repository: &Store,
+    snapshot: &Snapshot,
+    values: BoxStream<'static, Result<SavedValue>>,
+    destination: &Store,
+) -> Result<bool> {
+    let (saved, current) = (snapshot.encodings().map(|saved| saved.source), Encoding::of(destination));
+    let max_groups = match saved {
+        Some(_) if snapshot.frames.is_empty() => 0,
+        // Nothing is encoded twice, and the first values show whether all are encrypted.
+        None if current == Encoding::PLAIN => 1,
+        _ => usize::MAX,
+    };
+    // The restore itself reports a damaged index.
+    let values = values.take_while(|value| ready(!is_damaged(value))).boxed();
+    let mut groups = pin!(group(values, |value| value.size).take(max_groups));
+    let (mut has_sealed, mut has_others) = (false, false);
+    while let Some(mut values) = groups.try_next().await? {
+        if saved.is_none() {
+            values = with_frames(repository, values).await?;
+        }
+        for SavedValue { key, frame, .. } in values {
+            if let Some(frame) = frame.filter(|frame| current.exceeds(saved.unwrap_or_default(), *frame)) {
+                let message = format!(
+                    "snapshot {} was created without the layer {frame}, so values such as {key:?} would be \
+                     encoded twice, and nothing was written; restore it without that layer, and then use the \
+                     store with it",
+                    snapshot.id
+                );
+                return Err(Error::invalid_input(message).with_store(destination));
+            }
+            let is_sealed = frame.is_some_and(|frame| frame != Frame::Compress);
+            (has_sealed, has_others) = (has_sealed || is_sealed, has_others || !is_sealed);
+        }
+    }
+    if let Some(frame) = RecordedLayers::read(destination).await?.frame.filter(|_| !has_sealed) {
+        let message = format!(
+            "the store is used through the layer {frame}, so nothing was written; restore through the stack \
+             file that has this layer, or into a new store"
+        );
+        return Err(Error::invalid_input(message).with_store(destination));
+    }
+    Ok(has_sealed && !has_others)
+}
+
+/// Reads the frames of values whose index does not have them. Leaves out damaged values.
+async fn with_frames(repository: &Store, values: Vec<SavedValue>) -> Result<Vec<SavedValue>> {
+    let values = read_group(repository, values).await;
+    let mut framed = Vec::new();
+    for (value, content) in if is_damaged(&values) { Vec::new() } else { values? } {
+        let start = match content.transpose() {
+            Some(content) => content,
+            None => read_range(repository, &value.data, 0..Frame::START_BYTES).await,
+        };
+        if !is_damaged(&start) {
+            framed.push(SavedValue { frame: Frame::of(&start?), ..value });
+        }
+    }
+    Ok(framed)
+}

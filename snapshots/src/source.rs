@@ -1,0 +1,53 @@
+//! Refuses the stores of which a snapshot would look complete, and not be.
+
+use futures_util::stream::TryStreamExt;
+use leasehold_core::{Error, ErrorKind, Result, Store, safety::Membership};
+
+use crate::{catalog::CATALOG, key_kind::KeyKind};
+
+/// Checks that `source` is not only a part of a store, or only a repository.
+pub(crate) async fn check_source(source: &Store) -> Result<()> {
+    let member = if_readable(Membership::read(source).await)?.flatten();
+    let message = match member.filter(|member| !member.has_all_values()) {
+        Some(member) if member.is_replaced() => {
+            "the store is the old store of a migration, so it lacks later writes; save the store that the \
+             programs use"
+                .to_owned()
+        }
+        Some(member) => {
+            format!(
+                "the store is {member}, so it lacks values; save the combined store through its stack file"
+            )
+        }
+        None if is_only_repository(source).await? => {
+            "the store is a repository, and has no values of its own; check both URLs, or use `leasehold \
+             mirror` for a second copy of its snapshots"
+                .to_owned()
+        }
+        None => return Ok(()),
+    };
+    Err(Error::invalid_input(message).with_store(source))
+}
+
+/// Returns `None` for a record that was written through other layers, or that the caller may not
+/// read.
+pub(crate) fn if_readable<T>(record: Result<T>) -> Result<Option<T>> {
+    use ErrorKind::{Corrupt, InvalidInput, PermissionDenied};
+    match record {
+        Err(error) if matches!(error.kind(), Corrupt | InvalidInput | PermissionDenied) => Ok(None),
+        record => record.map(Some),
+    }
+}
+
+async fn is_only_repository(source: &Store) -> Result<bool> {
+    if source.list(CATALOG).await?.is_empty() {
+        return Ok(false);
+    }
+    let mut entries = source.list("").stream();
+    while let Some(entry) = entries.try_next().await? {
+        if matches!(KeyKind::of(&entry.key), KeyKind::Value | KeyKind::LogArchive) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}

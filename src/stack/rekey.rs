@@ -1,0 +1,261 @@
+//! Encrypts all values of a stack with the current key, and finds what still needs an old one.
+
+mod rewrite;
+mod scan;
+
+use std::{collections::BTreeMap, sync::atomic::AtomicU64};
+
+use futures_util::stream::TryStreamExt;
+use leasehold_core::{
+    Error, ErrorKind, Key, Result,
+    safety::{Identity, InternalFolder, KeyId, Membership},
+};
+
+use self::rewrite::Rewriter;
+use super::{
+    Stack,
+    settings::{EncryptSettings, LayerSettings},
+    source::Source,
+};
+
+/// The result of [`Stack::rekey`].
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct RekeyReport {
+    /// The number of values that were encrypted again, or would be in a dry run.
+    pub rewritten: u64,
+    /// The number of values that could not be encrypted again. They can need any key.
+    pub failed: u64,
+    /// The reason for one of these values.
+    pub first_error: Option<Error>,
+    /// The ids of the keys that the stack has only to decrypt.
+    pub old_keys: Vec<String>,
+    /// The values that needed one of these keys at the end.
+    pub remaining: Vec<OldKeyUse>,
+    /// The parts of the stack that could not be checked, each as a phrase.
+    pub unchecked: Vec<String>,
+}
+
+/// The values of one kind in one store that need an old key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct OldKeyUse {
+    /// The id of the encryption key.
+    pub key_id: String,
+    /// The URL of the store.
+    pub store: String,
+    /// `values`, `kept values`, `snapshot objects` or `records`.
+    pub kind: &'static str,
+    /// The number of values.
+    pub values: u64,
+    /// The key of the first one.
+    pub first: Key,
+}
+
+/// A layer `encrypt` in a stack file.
+struct EncryptedLevel<'a> {
+    stack: &'a Stack,
+    /// The number of layers below it.
+    position: usize,
+    settings: &'a EncryptSettings,
+    /// The old store of a migration accepts no writes, and neither does one below `read-only`.
+    is_frozen: bool,
+}
+
+impl Stack {
+    /// Encrypts each value that has an old key with the first key of its layer `encrypt`.
+    ///
+    /// This includes Leasehold's own records, the snapshots of a repository, and members with a
+    /// layer of their own. Then all members are searched for values that still need an old key.
+    /// `checked` counts the values whose key was read.
+    ///
+    /// Programs can continue if they have the new key. Each write is conditional, so none of their
+    /// writes is lost. But a value receives a new version, and a cold value returns to the hot
+    /// store. A program that still encrypts with an old key is not detected unless it has written.
+    ///
+    /// # Errors
+    /// - [`InvalidInput`](ErrorKind::InvalidInput) if the stack is one member of a combined store,
+    ///   or a copy that may share members with its original, or if the first key does not decrypt
+    ///   the values that have its id.
+    /// - The errors of [`open_existing`](Self::open_existing), and the first one of a store.
+    ///
+    /// # Cancel safety
+    /// The next call continues. If the future is dropped between the two records that recognise
+    /// copies, the store counts as a copy until it is adopted.
+    ///
+    /// # Cost
+    /// Two or three reads of the first bytes of each value, and one in each copy. A whole read and
+    /// a write of each value that has an old key.
+    pub async fn rekey(&self, is_dry_run: bool, checked: &AtomicU64) -> Result<RekeyReport> {
+        let mut report = RekeyReport::default();
+        let mut levels = Vec::new();
+        self.find_encrypted(false, &mut levels);
+        if levels.is_empty() {
+            return Ok(report);
+        }
+        self.check_is_whole().await?;
+        if !is_dry_run && !self.source.members().is_empty() && self.has_copy().await? {
+            return Err(Error::invalid_input(
+                "the store is a copy, and its original may use the same members, so nothing was written; see \
+                 `leasehold adopt --help`",
+            ));
+        }
+        for level in levels.iter().filter(|level| !level.is_frozen) {
+            let rewriter = level.rewriter(is_dry_run, checked).await?;
+            Box::pin(rewriter.run(&mut report)).await?;
+        }
+        for level in &levels {
+            level.find_remaining(checked, &mut report).await?;
+        }
+        Ok(report)
+    }
+
+    /// Returns the store or the combined store of this stack, without the layers above it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn below_all_layers(&self) -> Self {
+        Self { layers: Vec::new(), ..self.clone() }
+    }
+
+    /// Adds the layers `encrypt` of this stack and its members to `found`, the outer ones first.
+    fn find_encrypted<'a>(&'a self, is_frozen: bool, found: &mut Vec<EncryptedLevel<'a>>) {
+        let is_frozen =
+            is_frozen || self.layers.iter().any(|(_, layer)| matches!(layer, LayerSettings::ReadOnly(_)));
+        for (position, (_, layer)) in self.layers.iter().enumerate() {
+            if let LayerSettings::Encrypt(settings) = layer {
+                found.push(EncryptedLevel { stack: self, position, settings, is_frozen });
+            }
+        }
+        for (index, member) in self.source.members().into_iter().enumerate() {
+            member.find_encrypted(
+                is_frozen || index == 0 && matches!(self.source, Source::Migration(_)),
+                found,
+            );
+        }
+    }
+
+    /// Returns this stack and all stack files in it.
+    fn with_descendants(&self) -> Vec<&Self> {
+        [self].into_iter().chain(self.source.members().into_iter().flat_map(Self::with_descendants)).collect()
+    }
+
+    /// Refuses a member. A write to it alone would drop the attributes of its combined store.
+    async fn check_is_whole(&self) -> Result<()> {
+        for stack in [&self.below_all_layers(), self] {
+            let store = stack.open_as_member().await?.store;
+            if let Some(Some(member)) = if_readable(Membership::read(&store).await)?
+                && !member.has_all_values()
+            {
+                let message = format!("the store is {member}; use the stack file that the programs use");
+                return Err(Error::invalid_input(message).with_store(&store));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns `true` if a store of this stack is a copy that was neither adopted nor detached.
+    ///
+    /// # Errors
+    /// The errors of [`open_existing`](Self::open_existing), and the first one of a store.
+    #[doc(hidden)]
+    pub async fn has_copy(&self) -> Result<bool> {
+        // The single stores come first, because a combined store may refuse a copy.
+        for member in self.with_descendants().into_iter().rev() {
+            for stack in [&member.below_all_layers(), member] {
+                let store = stack.open_as_member().await?.store;
+                if if_readable(Identity::read(&store).await)?.is_some_and(|identity| identity.is_copy()) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+}
+
+impl EncryptedLevel<'_> {
+    /// Returns the stack below the layer. A cache could return values that were replaced.
+    fn below(&self) -> Stack {
+        let layers = self.stack.layers[..self.position].iter();
+        let layers = layers.filter(|(_, layer)| !matches!(layer, LayerSettings::Cache(_))).cloned().collect();
+        Stack { layers, ..self.stack.clone() }
+    }
+
+    async fn rewriter<'a>(&self, is_dry_run: bool, checked: &'a AtomicU64) -> Result<Rewriter<'a>> {
+        let below = self.below().open_as_member().await?.store;
+        let encrypted = below.clone().layer(self.settings.build()?);
+        let current = KeyId::new(&self.settings.keys[0].id).expect("the layer has accepted the id");
+        // Other programs can use the keys outside of a namespace, with encryption keys of their own.
+        let prefix = Stack { layers: self.stack.layers[self.position..].to_vec(), ..self.stack.clone() }
+            .namespace_prefix();
+        Ok(Rewriter { below, encrypted, current, prefix, is_dry_run, checked })
+    }
+
+    /// Searches each store below the layer, because a combined store hides its copies.
+    async fn find_remaining(&self, checked: &AtomicU64, report: &mut RekeyReport) -> Result<()> {
+        let old_keys: Vec<&str> = self.settings.keys.iter().skip(1).map(|key| &*key.id).collect();
+        for id in &old_keys {
+            if !report.old_keys.iter().any(|known| known == id) {
+                report.old_keys.push((*id).to_owned());
+            }
+        }
+        let below = self.below();
+        for stack in below.with_descendants().into_iter().filter(|_| !old_keys.is_empty()) {
+            if !stack.source.members().is_empty() {
+                report.unchecked.extend(stack.hidden_values());
+                continue;
+            }
+            let store = stack.open_as_member().await?.store;
+            let mut uses = BTreeMap::new();
+            let mut values = scan::encrypted_values(&store, store.list("").stream(), checked);
+            while let Some((key, id)) = values.try_next().await? {
+                if old_keys.contains(&id.as_str()) {
+                    uses.entry((id, kind_of(&key))).or_insert((0, key)).0 += 1;
+                }
+            }
+            for ((id, kind), (values, first)) in uses {
+                report.remaining.push(OldKeyUse {
+                    key_id: id.into(),
+                    store: store.to_string(),
+                    kind,
+                    values,
+                    first,
+                });
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Stack {
+    /// Names the values in the members of a combined store whose own encryption cannot be seen.
+    fn hidden_values(&self) -> Option<String> {
+        let wraps = |(_, layer): &(usize, LayerSettings)| {
+            matches!(layer, LayerSettings::Atomic(_) | LayerSettings::Encrypt(_))
+        };
+        let what = match &self.source {
+            _ if self.layers.iter().any(wraps) => "copies, cold values and kept values",
+            Source::Copied(source) if source.writes_anywhere() => {
+                "kept values and conflicts of write-anywhere keys"
+            }
+            _ => return None,
+        };
+        Some(format!("{what} in {}", self.stores().join(", ")))
+    }
+}
+
+fn kind_of(key: &str) -> &'static str {
+    match InternalFolder::of(key) {
+        None => "values",
+        Some(InternalFolder::Leasehold) if key.contains("_leasehold/kept/") => "kept values",
+        Some(InternalFolder::Snapshots) if !key.ends_with("/source") => "snapshot objects",
+        Some(_) => "records",
+    }
+}
+
+/// Returns `None` for a record that was written through other layers.
+fn if_readable<T>(record: Result<T>) -> Result<Option<T>> {
+    match record {
+        Err(error) if scan::is_unreadable(&error) || error.kind() == ErrorKind::InvalidInput => Ok(None),
+        record => record.map(Some),
+    }
+}

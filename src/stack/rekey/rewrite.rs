@@ -1,0 +1,147 @@
+//! Writes the values below one layer `encrypt` again.
+//!
+//! No layer above it takes part. So a value keeps its compression, its fencing token and its state
+//! in a transaction, byte for byte.
+
+use std::sync::atomic::AtomicU64;
+
+use futures_util::{
+    future::{join_all, ready},
+    stream::{StreamExt, TryStreamExt},
+};
+use leasehold_core::{
+    BoxStream, Capability, Error, ErrorKind, Key, Result, Store,
+    safety::{FOLDER, KeyId, Origin, find_record},
+};
+
+use super::{
+    RekeyReport, if_readable,
+    scan::{MAX_CONCURRENT_VALUES, encrypted_values, frame, is_unreadable, key_id},
+};
+
+/// The number of attempts for a value that other programs write at the same time.
+const MAX_ATTEMPTS: usize = 4;
+/// The number of values with the id of the current key of which one must be readable.
+const MAX_SAMPLES: usize = 8;
+
+/// Replaces the old keys of one layer.
+pub(super) struct Rewriter<'a> {
+    pub(super) below: Store,
+    /// The same store with the layer.
+    pub(super) encrypted: Store,
+    pub(super) current: KeyId,
+    /// The start of all keys that the layer receives.
+    pub(super) prefix: String,
+    pub(super) is_dry_run: bool,
+    pub(super) checked: &'a AtomicU64,
+}
+
+impl Rewriter<'_> {
+    pub(super) async fn run(&self, report: &mut RekeyReport) -> Result<()> {
+        self.below.require(Capability::ConditionalPut)?;
+        self.check_current_key().await?;
+        let mut groups = self.values().await?.chunks(MAX_CONCURRENT_VALUES);
+        while let Some(group) = groups.next().await {
+            let (mut writes, mut origins) = (Vec::new(), Vec::new());
+            for value in group {
+                let (key, id) = value?;
+                match Origin::folder_of(&key) {
+                    _ if id == self.current => {}
+                    Some(_) => origins.push(key),
+                    None => writes.push(self.rewrite(key)),
+                }
+            }
+            for result in join_all(writes).await {
+                count(result, report)?;
+            }
+            // One after the other, because the two records of a store depend on each other.
+            for key in origins {
+                count(self.rewrite_origin(key).await, report)?;
+            }
+        }
+        self.encrypted.flush().await
+    }
+
+    /// Returns the encrypted values, each with the id of its key.
+    async fn values(&self) -> Result<BoxStream<'_, Result<(Key, KeyId)>>> {
+        let mut entries = self.below.list(&self.prefix).stream();
+        // A combined store lists the records of the layers above it only on request.
+        let (folder, record) = find_record(&self.below, "id").await;
+        if_readable(record)?;
+        if self.prefix.is_empty() && folder != FOLDER {
+            entries = entries.chain(self.below.list(folder).stream()).boxed();
+        }
+        Ok(encrypted_values(&self.below, entries, self.checked))
+    }
+
+    /// Refuses a wrong key file. All values would receive a key that the programs do not have.
+    async fn check_current_key(&self) -> Result<()> {
+        let current = self.current;
+        let values = self.values().await?.try_filter(move |(_, id)| ready(*id == current));
+        let (mut samples, mut refusal) = (values.take(MAX_SAMPLES), Ok(()));
+        while let Some((key, _)) = samples.try_next().await? {
+            if if_readable(self.encrypted.head(&key).await)?.is_some() {
+                return Ok(());
+            }
+            let message = format!(
+                "key {current:?} does not decrypt the values that have its id, such as {key:?}; check that it is \
+                 the key that the programs use"
+            );
+            refusal = Err(Error::invalid_input(message).with_store(&self.below));
+        }
+        refusal
+    }
+
+    /// Encrypts a value with the current key. Returns `false` if another program was faster.
+    async fn rewrite(&self, key: Key) -> Result<bool> {
+        if self.is_dry_run {
+            return Ok(self.encrypted.head(&key).await?.is_some());
+        }
+        for _ in 0..MAX_ATTEMPTS {
+            let Some(object) = self.encrypted.get(&key).await? else { return Ok(false) };
+            let put = self.encrypted.put(&key, object.body).attributes(object.metadata.attributes);
+            match put.if_match(object.metadata.version).await {
+                Err(error) if error.is_conflict() && !error.is_indeterminate() => {}
+                written => return written.map(|_| true),
+            }
+            if key_id(&self.below, &key).await?.is_none_or(|id| id == self.current) {
+                break;
+            }
+        }
+        // If the other program has an old key, the search at the end reports the value.
+        Ok(false)
+    }
+
+    /// Rewrites one of the two records whose versions show that the store is not a copy.
+    async fn rewrite_origin(&self, key: Key) -> Result<bool> {
+        if frame(&self.encrypted, &key).await?.is_some() {
+            let message =
+                "another layer encodes this record; `leasehold adopt` writes it with the current key";
+            return Err(Error::invalid_input(message).with_context("put", &key).with_store(&self.below));
+        }
+        let origin = Origin::new(&self.encrypted, Origin::folder_of(&key).unwrap_or_default());
+        let was_copy = origin.is_copy().await?;
+        let is_written = self.rewrite(key).await?;
+        if !was_copy && origin.is_copy().await? {
+            origin.record().await?;
+        }
+        Ok(is_written)
+    }
+}
+
+/// Adds the result for one value to `report`. Fails if the error concerns more than this value.
+fn count(result: Result<bool>, report: &mut RekeyReport) -> Result<()> {
+    match result {
+        Ok(is_written) => report.rewritten += u64::from(is_written),
+        Err(error)
+            if !error.is_indeterminate()
+                && (is_unreadable(&error)
+                    || matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported(_))) =>
+        {
+            report.failed += 1;
+            report.first_error.get_or_insert(error);
+        }
+        Err(error) => return Err(error),
+    }
+    Ok(())
+}
