@@ -1,6 +1,7 @@
 //! [`Stack`]: a store and its layers, described in a TOML file.
 
 mod build;
+mod decode;
 mod error;
 mod key_source;
 mod members;

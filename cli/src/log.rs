@@ -19,7 +19,7 @@ use clap::{Args, Subcommand};
 use leasehold::{Store, log::Log};
 use tokio::time;
 
-pub(crate) use addresses::opener;
+pub(crate) use addresses::{check as check_address, opener};
 pub(crate) use repair::cut_restored_logs;
 
 use self::place::Place;

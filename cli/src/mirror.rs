@@ -12,7 +12,7 @@ use std::{pin::pin, time::Duration};
 
 use clap::{Args, Subcommand};
 use leasehold::{
-    Stack,
+    OpenStack, Stack,
     layers::{MirrorOptions, MirrorStore},
 };
 use tokio::time;
@@ -21,6 +21,7 @@ pub(crate) use self::skip_ids::raise as raise_ids;
 use crate::{exit::CliError, opened_stores, output, store::require_url};
 pub(crate) use members::open_members;
 pub(crate) use pass::run_pass;
+use skip_ids::{DEFAULT_MARGIN, skip_ids};
 
 /// The time between two reports of the progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
@@ -51,12 +52,12 @@ enum MirrorCommand {
     /// Print the keys that differ
     Verify(verify::VerifyArgs),
     /// List the deleted and overwritten values that the copies still keep
-    Kept(StackArgs),
+    Kept(kept::KeptArgs),
     /// Make kept values the current ones
     Recover(kept::RecoverArgs),
     /// Add, remove or replace copies, as the stack file says
     SetCopies(members::SetCopiesArgs),
-    /// Copy all values from the copies to a new store, after home or a region was lost
+    /// Copy all values from the copies to a new store, for a trial or after a loss
     Restore(restore::RestoreArgs),
 }
 
@@ -80,6 +81,13 @@ struct ChangeArgs {
     /// values for the grace period
     #[arg(long)]
     accept_older_home: bool,
+    /// The number of ids that each sequence and counter of an older home skips
+    #[arg(long, value_name = "N", default_value_t = DEFAULT_MARGIN, requires = "accept_older_home")]
+    skip_ids: u64,
+    /// Replace values in the copies that lack the attribute of a copy; they are kept for the grace
+    /// period
+    #[arg(long)]
+    replace_foreign: bool,
 }
 
 pub(crate) async fn run(arguments: MirrorArgs, url: Option<String>) -> Result<u8, CliError> {
@@ -87,7 +95,7 @@ pub(crate) async fn run(arguments: MirrorArgs, url: Option<String>) -> Result<u8
         MirrorCommand::Run(arguments) => arguments.run(url).await,
         MirrorCommand::Status(arguments) => status::run(arguments, url).await,
         MirrorCommand::Verify(arguments) => arguments.run(url).await,
-        MirrorCommand::Kept(arguments) => kept::list(arguments, url).await,
+        MirrorCommand::Kept(arguments) => Box::pin(arguments.run(url)).await,
         MirrorCommand::Recover(arguments) => arguments.run(url).await,
         MirrorCommand::SetCopies(arguments) => Box::pin(arguments.run(url)).await,
         MirrorCommand::Restore(arguments) => Box::pin(arguments.run(url)).await,
@@ -97,12 +105,17 @@ pub(crate) async fn run(arguments: MirrorArgs, url: Option<String>) -> Result<u8
 impl StackArgs {
     /// Opens the mirrors that the stack file describes.
     async fn open(&self, url: Option<String>) -> Result<Vec<MirrorStore>, CliError> {
-        let url = require_url(self.file.clone().or(url))?;
-        let opened = opened_stores::add_complete(Stack::from_url(&url)?.open_existing().await?)?;
+        Ok(self.open_stack(url).await?.1.mirrors)
+    }
+
+    /// Works like [`open`](Self::open), but returns the whole stack.
+    async fn open_stack(&self, url: Option<String>) -> Result<(Stack, OpenStack), CliError> {
+        let stack = Stack::from_url(&require_url(self.file.clone().or(url))?)?;
+        let opened = opened_stores::add_complete(stack.open_existing().await?)?;
         if opened.mirrors.is_empty() {
             return Err(CliError::usage("the store has no copies; see leasehold mirror --help"));
         }
-        Ok(opened.mirrors)
+        Ok((stack, opened))
     }
 }
 
@@ -115,7 +128,21 @@ impl ChangeArgs {
         if self.accept_older_home {
             options = options.accept_older_home();
         }
+        if self.replace_foreign {
+            options = options.replace_foreign();
+        }
         options
+    }
+
+    /// Skips the ids that were allocated after the state of an accepted home.
+    async fn finish(&self, stack: &Stack, opened: &OpenStack) {
+        if self.accept_older_home
+            && !self.dry_run
+            && let Some(raised) =
+                Box::pin(skip_ids(stack, &opened.store, &opened.mirrors, self.skip_ids)).await
+        {
+            output::print_note(&raised);
+        }
     }
 }
 

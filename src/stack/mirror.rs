@@ -7,8 +7,8 @@ use leasehold_core::{Error, KeyPattern, Result, Store};
 use serde::Deserialize;
 
 use super::{
-    Place, Stack,
-    settings::DurationText,
+    OpenStack, Place, Stack,
+    settings::{DurationText, LayerSettings},
     source::{Patterns, Source, member},
 };
 
@@ -54,6 +54,26 @@ impl Stack {
                 "the store has no copies; use the stack file that has `copies` or `regions`",
             )),
         }
+    }
+
+    /// Adds the layers of this stack to `store`, which takes the place of its own store.
+    ///
+    /// Use it for a store that was restored from a member.
+    ///
+    /// # Errors
+    /// Returns [`InvalidInput`](crate::ErrorKind::InvalidInput) if a setting is not valid.
+    pub async fn open_over(&self, store: Store) -> Result<OpenStack> {
+        Ok(self.build().await?.over(store))
+    }
+
+    /// Returns the text that the layers of this stack put before each key. It is empty, or ends
+    /// with a slash.
+    pub fn key_prefix(&self) -> String {
+        let prefix = |(_, layer): &(usize, LayerSettings)| match layer {
+            LayerSettings::Namespace(settings) => Some(format!("{}/", settings.name)),
+            _ => None,
+        };
+        self.layers.iter().filter_map(prefix).collect()
     }
 }
 

@@ -57,7 +57,10 @@ pub(super) struct ConflictsArgs {
 impl ConflictsArgs {
     pub(super) async fn run(self, url: Option<String>) -> Result<u8, CliError> {
         let url = require_url(self.file.clone().or(url))?;
-        let opened = opened_stores::add_complete(Stack::from_url(&url)?.open_existing().await?)?;
+        let stack = Stack::from_url(&url)?;
+        let opened = opened_stores::add_complete(stack.open_existing().await?)?;
+        // Inside of another combined store, the keys and values are those of that store.
+        let layers = (opened.levels[0].name == "geo").then_some(&stack);
         let stores: Vec<_> = opened.mirrors.iter().filter(|store| store.writes_anywhere()).collect();
         if stores.is_empty() {
             return Err(CliError::usage("the store has no write-anywhere keys; see leasehold geo --help"));
@@ -72,7 +75,7 @@ impl ConflictsArgs {
                     Ok(conflict) if key.as_ref().is_some_and(|key| *key != conflict.key) => break,
                     Ok(conflict) => {
                         is_found = true;
-                        self.handle(store, &conflict).await
+                        Box::pin(self.handle(store, layers, &conflict)).await
                     }
                     Err(error) => Err(CliError::new(EXIT_FAILED, error.to_string())),
                 };
@@ -98,11 +101,20 @@ impl ConflictsArgs {
     }
 
     /// Prints or resolves one conflict. Returns `false` if the command has nothing more to do.
-    async fn handle(&self, store: &MirrorStore, conflict: &GeoConflict) -> Result<bool, CliError> {
+    async fn handle(
+        &self,
+        store: &MirrorStore,
+        layers: Option<&Stack>,
+        conflict: &GeoConflict,
+    ) -> Result<bool, CliError> {
         let find = |id: &String| conflict.values().find(|value| value.id == *id).ok_or_else(|| unknown(id));
         if let Some(id) = &self.print {
             let deleted = || CliError::new(EXIT_NEGATIVE, "this write is a delete, so it has no content");
-            return output::print_bytes(find(id)?.content.as_ref().ok_or_else(deleted)?);
+            let mut content = find(id)?.content.clone().ok_or_else(deleted)?;
+            if let Some(stack) = layers {
+                content = stack.decode(&conflict.key, content.into()).await?.bytes().await?;
+            }
+            return output::print_bytes(&content);
         }
         let kept =
             self.keep.as_ref().map(find).transpose()?.or(self.keep_current.then_some(&conflict.current));

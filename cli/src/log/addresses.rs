@@ -42,7 +42,7 @@ pub(super) fn absolute(url: &str) -> Result<String, CliError> {
 ///
 /// Each process that can write to the store of a log can change its addresses. S3 only signs
 /// requests, but the other protocols send a password or a token.
-fn check(address: &str) -> Result<()> {
+pub(crate) fn check(address: &str) -> Result<()> {
     let url = StoreUrl(address);
     let has_no_user = !address.contains('@') && !address.contains("%40");
     match url.scheme() {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use clap::{ArgAction, Args};
 use futures_util::TryStreamExt;
 use leasehold::{
-    Result, Store,
+    Error, Result, Store,
     log::{
         Cut, Log,
         backup::{self, LogKey},
@@ -89,24 +89,21 @@ impl RepairArgs {
 /// Cuts the logs in all namespaces of a restored home at their gaps. A mirror copies single keys,
 /// so a copy can have a later part of a log without an earlier one.
 ///
-/// `stored` has the keys, and `open` returns the same store with its layers. Returns `false` if a
-/// log was cut, or could not be checked.
-pub(crate) async fn cut_restored_logs(
-    stored: &Store,
-    open: impl AsyncFnOnce() -> Result<Store>,
-) -> Result<bool> {
+/// `stored` has the keys. `store` is the same store with its layers, which put `prefix` before each
+/// key. Returns `false` if a log was cut, or could not be checked.
+pub(crate) async fn cut_restored_logs(stored: &Store, store: &Store, prefix: &str) -> Result<bool> {
     let (mut entries, mut logs) = (stored.list("").stream(), BTreeSet::new());
     while let Some(entry) = entries.try_next().await? {
         // An interrupted creation leaves only roots.
         let key = LogKey::parse(&entry.key).filter(|_| !entry.key.ends_with("/root"));
         logs.extend(key.map(|(folder, _)| folder.to_owned()));
     }
-    if logs.is_empty() {
-        return Ok(true);
-    }
-    let (store, mut are_whole) = (open().await, true);
+    let mut are_whole = true;
     for folder in &logs {
-        let result = async { backup::cut_copy(&store.clone()?, folder, &opener()).await }.await;
+        let result = match folder.strip_prefix(prefix) {
+            Some(folder) => backup::cut_copy(store, folder, &opener()).await,
+            None => Err(Error::invalid_input("it is outside of the namespace of this stack file")),
+        };
         are_whole &= result.as_ref().is_ok_and(|cuts| cuts.iter().all(|cut| cut.is_lossless));
         match result {
             Ok(cuts) => cuts.iter().for_each(|cut| report(folder, cut, false)),

@@ -2,7 +2,7 @@
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeMap, btree_map::Entry},
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
     time::Duration,
 };
 
@@ -11,6 +11,7 @@ use futures_util::stream::TryStreamExt;
 use leasehold::{
     Clock, Key, SystemClock,
     layers::{KeptCopy, MirrorStore},
+    log::backup::LogKey,
 };
 use serde_json::json;
 
@@ -20,6 +21,15 @@ use crate::{
     exit::{CliError, EXIT_FAILED, EXIT_NEGATIVE},
     output,
 };
+
+#[derive(Args, Debug)]
+pub(super) struct KeptArgs {
+    #[command(flatten)]
+    stack: StackArgs,
+    /// Write the value with this id to stdout
+    #[arg(long, value_name = "ID", conflicts_with = "json")]
+    get: Option<String>,
+}
 
 #[derive(Args, Debug)]
 #[command(group = ArgGroup::new("values").required(true), after_help = "\
@@ -43,16 +53,23 @@ pub(super) struct RecoverArgs {
     dry_run: bool,
 }
 
-pub(super) async fn list(arguments: StackArgs, url: Option<String>) -> Result<u8, CliError> {
-    for mirror in arguments.open(url).await? {
-        let mut values = mirror.kept();
-        while let Some(value) = values.try_next().await? {
-            if !print(&value, arguments.json)? {
-                return Ok(0);
+impl KeptArgs {
+    pub(super) async fn run(self, url: Option<String>) -> Result<u8, CliError> {
+        let (stack, opened) = self.stack.open_stack(url).await?;
+        for mirror in &opened.mirrors {
+            let mut values = mirror.kept();
+            while let Some(value) = values.try_next().await? {
+                if self.get.as_ref() == Some(&value.id) {
+                    let content = stack.decode(&value.key, value.read().await?.0).await?;
+                    return output::print_bytes(&content.bytes().await?).map(|_| 0);
+                }
+                if self.get.is_none() && !print(&value, self.stack.json)? {
+                    return Ok(0);
+                }
             }
         }
+        self.get.map_or(Ok(0), |id| Err(unknown(&id)))
     }
-    Ok(0)
 }
 
 impl RecoverArgs {
@@ -64,10 +81,18 @@ impl RecoverArgs {
         }
         let is_missing = |id: &&String| !chosen.iter().any(|(_, value)| value.id == **id);
         if let Some(id) = self.ids.iter().find(is_missing) {
-            let message = format!("no kept value has the id {id:?}; see leasehold mirror kept");
-            return Err(CliError::new(EXIT_NEGATIVE, message));
+            return Err(unknown(id));
         }
         let (mut recovered, mut code) = (0, 0);
+        let continued = continued_logs(&chosen).await?;
+        for slots in continued {
+            chosen.retain(|(_, value)| !value.key.starts_with(slots.as_str()));
+            code = EXIT_FAILED;
+            output::print_error(&format!(
+                "{slots:?} has other messages in the place of kept ones, so none of these was recovered; read them \
+                 with leasehold mirror kept --get ID"
+            ));
+        }
         for (mirror, value) in &chosen {
             if self.dry_run || Box::pin(mirror.recover(value)).await? {
                 recovered += 1;
@@ -96,6 +121,26 @@ impl RecoverArgs {
             mirror.kept().try_filter(|value| std::future::ready(is_chosen(value))).try_collect().await?;
         Ok(if self.since.is_some() { first_of_each_key(values) } else { values })
     }
+}
+
+/// Returns the folders with the slots of logs in which home has the key of a `chosen` slot.
+///
+/// That slot is not replaced, and the later ones would be damaged without it.
+async fn continued_logs(chosen: &[(&MirrorStore, KeptCopy)]) -> Result<BTreeSet<String>, CliError> {
+    let mut folders = BTreeSet::new();
+    for (mirror, value) in chosen {
+        if let Some((partition, _)) = value.key.rsplit_once("/slots/")
+            && LogKey::parse(&value.key).is_some()
+            && mirror.store().head(&value.key).await?.is_some()
+        {
+            folders.insert(format!("{partition}/slots/"));
+        }
+    }
+    Ok(folders)
+}
+
+fn unknown(id: &str) -> CliError {
+    CliError::new(EXIT_NEGATIVE, format!("no kept value has the id {id:?}; see leasehold mirror kept"))
 }
 
 /// Takes the value of each key that each copy has removed first, and of these the newest.

@@ -18,8 +18,9 @@ use crate::{
 The copies keep each value that this command deletes or overwrites. `leasehold mirror kept` lists \
 them, and `leasehold mirror recover` writes them back.
 
-The command stops if home is another store than before, or has gone back in time. If you have put \
-an older state of home in place on purpose, run it once with --accept-older-home.
+The command stops if home is another store than before, a clone, or has gone back in time. If you \
+have put an older state of home in place on purpose, run it once with --accept-older-home. If you \
+have moved home to another disk, run `leasehold adopt`.
 
 The exit code is 4 if a key, or a file that is not a key, has no copy.")]
 pub(super) struct RunArgs {
@@ -36,10 +37,11 @@ impl RunArgs {
     pub(super) async fn run(self, url: Option<String>) -> Result<u8, CliError> {
         let options = self.change.options();
         let options = self.grace.map_or(options, |grace| options.grace(grace));
-        let mut code = 0;
-        for mirror in self.stack.open(url).await? {
-            code = code.max(run_pass(&mirror, options, self.change.dry_run, self.stack.json).await?);
+        let ((stack, opened), mut code) = (self.stack.open_stack(url).await?, 0);
+        for mirror in &opened.mirrors {
+            code = code.max(run_pass(mirror, options, self.change.dry_run, self.stack.json).await?);
         }
+        self.change.finish(&stack, &opened).await;
         Ok(code)
     }
 }

@@ -1,27 +1,32 @@
-//! The command `mirror restore`: replaces a lost home or region.
+//! The command `mirror restore`: restores the copies into a new store, and can take them over.
+
+use std::time::Duration;
 
 use clap::Args;
 use futures_util::stream::TryStreamExt;
 use indicatif::HumanBytes;
 use leasehold::{
-    CopiedStores, Stack,
+    CopiedStores, Stack, Store,
     layers::{Mirror, MirrorOptions, RestorePlan},
 };
+use tokio::time;
 
 use super::{
     members::{open_member, open_members, open_new_member},
     pass::run_pass,
-    skip_ids::skip_ids,
+    skip_ids::{DEFAULT_MARGIN, skip_ids},
     with_progress,
 };
 use crate::{
     atomic,
     exit::{CliError, EXIT_FAILED},
-    log::cut_restored_logs,
-    output,
+    log::{check_address, cut_restored_logs},
+    opened_stores, output,
     store::require_url,
 };
 
+/// The time after which an old home that does not respond counts as lost.
+const OLD_HOME_TIMEOUT: Duration = Duration::from_secs(10);
 const TRANSACTIONS_WARNING: &str = "\
 warning: the store is used through the layer Atomic, and its keys were copied one by one, so a restore \
 cannot promise whole transactions; check the values that were written last";
@@ -30,8 +35,11 @@ cannot promise whole transactions; check the values that were written last";
 #[command(
     override_usage = "leasehold mirror restore [OPTIONS] [STACK]\n       leasehold mirror restore [OPTIONS] <HOME> <COPY>...",
     after_help = "\
-Stop all programs that use the mirror. In the stack file, replace the URL of the lost store with \
-that of a new, empty one. Then run this command. If it is interrupted, run it again.
+With URLs or --read-only, the command only reads the copies, so you can try it at any time.
+
+With a stack file, the new store also takes the copies over, and they refuse the old home from then \
+on. Stop all programs that use the mirror. In the stack file, replace the URL of the lost store \
+with that of a new, empty one. Then run this command. If it is interrupted, run it again.
 
 Each key receives the newest value that a copy has. Writes that were not copied before the loss are \
 lost. If a log has a gap, it is cut there, and the command exits with 4.
@@ -39,7 +47,7 @@ lost. If a log has a gap, it is cut there, and the command exits with 4.
 Examples:
   leasehold mirror restore stack.toml --dry-run
   leasehold mirror restore stack.toml --region us
-  leasehold mirror restore fs:/srv/new-data s3://backup"
+  leasehold mirror restore fs:/srv/trial s3://backup"
 )]
 pub(super) struct RestoreArgs {
     /// The stack file, instead of --config; or the URL of the new home, if copies follow
@@ -51,11 +59,17 @@ pub(super) struct RestoreArgs {
     /// The name of the lost region; can be repeated
     #[arg(long = "region", value_name = "NAME", conflicts_with = "copies")]
     regions: Vec<String>,
+    /// Only read the copies, so that they continue to follow their home
+    #[arg(long)]
+    read_only: bool,
+    /// Take the copies over although their home still responds
+    #[arg(long, conflicts_with_all = ["copies", "read_only"])]
+    force: bool,
     /// Restore what the copies have, although values may be missing
     #[arg(long)]
     allow_incomplete: bool,
     /// The number of ids that each sequence and counter skips
-    #[arg(long, value_name = "N", default_value_t = 1_000_000_000)]
+    #[arg(long, value_name = "N", default_value_t = DEFAULT_MARGIN)]
     skip_ids: u64,
     /// Print the plan, and write nothing
     #[arg(short = 'n', long)]
@@ -63,53 +77,71 @@ pub(super) struct RestoreArgs {
 }
 
 impl RestoreArgs {
-    pub(super) async fn run(self, url: Option<String>) -> Result<u8, CliError> {
+    pub(super) async fn run(mut self, url: Option<String>) -> Result<u8, CliError> {
+        self.read_only |= !self.copies.is_empty();
         let first = Stack::from_url(&require_url(self.first.clone().or(url))?)?;
-        let stores = self.open(&first).await?;
+        let (stores, home) = self.open(&first).await?;
         let plan = with_progress(self.plan(&stores), || "counting the values".to_owned()).await?;
         let plan = if self.allow_incomplete { plan.allow_incomplete() } else { plan };
+        let plan = if self.read_only { plan.read_only() } else { plan };
+        if !self.read_only && !self.force {
+            Box::pin(check_is_lost(&plan)).await?;
+        }
         plan.check()?;
-        print_plan(&plan)?;
+        self.print_plan(&plan)?;
         if first.has_atomic() {
             output::print_error(TRANSACTIONS_WARNING);
         }
         if self.dry_run {
             return Ok(0);
         }
-        let progress = || format!("restored {} of {}", plan.progress().restored, output::values(plan.values));
-        let stats = with_progress(Box::pin(plan.run()), progress).await?;
-        output::print_line(&format!("restored {}", output::values(stats.restored)))?;
-        if stats.damaged > 0 {
-            output::print_error(&format!(
-                "left out {}",
-                output::count(stats.damaged, "damaged value", "damaged values")
-            ));
-        }
-        let mirror = stores.open().await?;
-        if !first.has_atomic() && atomic::is_used(mirror.store()).await {
-            output::print_error(TRANSACTIONS_WARNING);
-        }
-        let with_layers = async || match self.copies.is_empty() {
-            true => first.open_existing().await.map(|opened| opened.store),
-            false => Ok(mirror.store().clone()),
-        };
-        // Regions cannot allocate ids, because their reads are not current.
-        if self.skip_ids > 0 && self.regions.is_empty() {
-            skip_ids(with_layers().await, self.skip_ids).await?;
-        }
-        let has_whole_logs = Box::pin(cut_restored_logs(mirror.store(), with_layers)).await?;
-        if mirror.kept().try_next().await?.is_some() {
+        restore_values(&plan).await?;
+        let (code, has_whole_logs) = if self.read_only {
+            // The store of a region has only a part of each log.
+            let has_whole_logs = !self.regions.is_empty() || Box::pin(self.repair(&first, home)).await?;
             output::print_note(
-                "the copies also keep values that were deleted or overwritten; see leasehold mirror kept",
+                "the new store has no copies; if the old one is lost, name the new one and the copies in a stack \
+                 file, and run leasehold mirror restore STACK",
             );
-        }
-        // The clock of the new store can be behind that of the lost one.
-        let code = run_pass(&mirror, MirrorOptions::default().accept_older_home(), false, false).await?;
+            (0, has_whole_logs)
+        } else {
+            let mirror = stores.open().await?;
+            let has_whole_logs = Box::pin(self.repair(&first, mirror.store().clone())).await?;
+            if mirror.kept().try_next().await?.is_some() {
+                output::print_note(
+                    "the copies also keep values that were deleted or overwritten; see leasehold mirror kept",
+                );
+            }
+            // The clock of the new store can be behind that of the lost one.
+            let options = MirrorOptions::default().accept_older_home();
+            (run_pass(&mirror, options, false, false).await?, has_whole_logs)
+        };
         Ok(if has_whole_logs { code } else { EXIT_FAILED })
     }
 
-    /// Opens the stores. `first` is the new home if the arguments have copies.
-    async fn open(&self, first: &Stack) -> Result<CopiedStores, CliError> {
+    /// Skips ids and cuts logs in the restored store. Returns `false` if a log may not be whole.
+    async fn repair(&self, first: &Stack, stored: Store) -> Result<bool, CliError> {
+        if !first.has_atomic() && atomic::is_used(&stored).await {
+            output::print_error(TRANSACTIONS_WARNING);
+        }
+        let (store, prefix) = match self.copies.is_empty() {
+            true => (opened_stores::add(first.open_over(stored.clone()).await?).store, first.key_prefix()),
+            false => (stored.clone(), String::new()),
+        };
+        // Regions cannot allocate ids, because their reads are not current.
+        if self.regions.is_empty()
+            && let Some(raised) = skip_ids(first, &store, &[], self.skip_ids).await
+        {
+            output::print_line(&raised)?;
+        }
+        let has_whole_logs = cut_restored_logs(&stored, &store, &prefix).await?;
+        store.flush().await?;
+        Ok(has_whole_logs)
+    }
+
+    /// Opens the stores, and also returns the first member. `first` is the new home if the arguments
+    /// have copies.
+    async fn open(&self, first: &Stack) -> Result<(CopiedStores, Store), CliError> {
         if self.copies.is_empty() {
             let roles: Vec<_> = first.members().into_iter().map(|(role, _)| role).collect();
             let has_regions = roles.len() > 1 && roles[1] != "copy 1";
@@ -122,14 +154,15 @@ impl RestoreArgs {
                 true => self.regions.iter().any(|region| region == role),
                 false => role == "home",
             };
-            return Ok(first.copied_stores(&open_members(first, is_lost, self.dry_run).await?)?);
+            let members = open_members(first, is_lost, self.dry_run).await?;
+            return Ok((first.copied_stores(&members)?, members[0].clone()));
         }
         let mut copies = Vec::new();
         for url in &self.copies {
             copies.push(open_member(&Stack::from_url(url)?).await?);
         }
         let home = open_new_member(first, self.dry_run).await?;
-        Ok(CopiedStores::Mirror(copies.into_iter().fold(Mirror::new(home), Mirror::copy)))
+        Ok((CopiedStores::Mirror(copies.into_iter().fold(Mirror::new(home.clone()), Mirror::copy)), home))
     }
 
     async fn plan(&self, stores: &CopiedStores) -> Result<RestorePlan, CliError> {
@@ -140,15 +173,54 @@ impl RestoreArgs {
             _ => Err(CliError::usage("the stack file has no regions; leave out --region")),
         }
     }
+
+    fn print_plan(&self, plan: &RestorePlan) -> Result<(), CliError> {
+        let last_pass =
+            plan.last_pass.map(|time| format!("; the last complete pass was at {}", output::rfc3339(time)));
+        let (values, size) = (output::values(plan.values), HumanBytes(plan.bytes));
+        output::print_line(&format!("the copies have {values} ({size}){}", last_pass.unwrap_or_default()))?;
+        let old =
+            if plan.old_homes.is_empty() { "their home".to_owned() } else { plan.old_homes.join(" and ") };
+        output::print_line(&match self.read_only {
+            true => format!("plan: only read the copies, which continue to follow {old}"),
+            false => format!("plan: take the copies over from {old}; for a trial, use --read-only"),
+        })?;
+        for gap in &plan.gaps {
+            output::print_error(&format!("warning: {gap}"));
+        }
+        Ok(())
+    }
 }
 
-fn print_plan(plan: &RestorePlan) -> Result<(), CliError> {
-    let last_pass =
-        plan.last_pass.map(|time| format!("; the last complete pass was at {}", output::rfc3339(time)));
-    let (values, size) = (output::values(plan.values), HumanBytes(plan.bytes));
-    output::print_line(&format!("the copies have {values} ({size}){}", last_pass.unwrap_or_default()))?;
-    for gap in &plan.gaps {
-        output::print_error(&format!("warning: {gap}"));
+/// Refuses a takeover while a home that it would replace is still at its address.
+async fn check_is_lost(plan: &RestorePlan) -> Result<(), CliError> {
+    // Each process that can write to a copy can choose the address.
+    for address in plan.old_homes.iter().filter(|address| check_address(address).is_ok()) {
+        let is_alive = async {
+            let Ok(stack) = Stack::from_url(address) else { return false };
+            let Ok(opened) = stack.open_as_member().await else { return false };
+            plan.is_old_home(&opened.store).await
+        };
+        if time::timeout(OLD_HOME_TIMEOUT, is_alive).await == Ok(true) {
+            return Err(CliError::usage(format!(
+                "the copies follow {address}, which is not lost, so nothing was restored; for a trial, use \
+                 --read-only, and to replace that store, stop its programs and use --force"
+            )));
+        }
+    }
+    Ok(())
+}
+
+async fn restore_values(plan: &RestorePlan) -> Result<(), CliError> {
+    let progress = || format!("restored {} of {}", plan.progress().restored, output::values(plan.values));
+    let stats = with_progress(Box::pin(plan.run()), progress).await?;
+    output::print_line(&match plan.is_filled {
+        true => "the new store has the values of an earlier restore".to_owned(),
+        false => format!("restored {}", output::values(stats.restored)),
+    })?;
+    if stats.damaged > 0 {
+        let damaged = output::count(stats.damaged, "damaged value", "damaged values");
+        output::print_error(&format!("left out {damaged}"));
     }
     Ok(())
 }

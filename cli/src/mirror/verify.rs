@@ -12,6 +12,7 @@ use crate::{
 
 #[derive(Args, Debug)]
 #[command(mut_arg("accept_older_home", |argument| argument.requires("heal")))]
+#[command(mut_arg("replace_foreign", |argument| argument.requires("heal")))]
 pub(super) struct VerifyArgs {
     #[command(flatten)]
     stack: StackArgs,
@@ -27,8 +28,8 @@ pub(super) struct VerifyArgs {
 
 impl VerifyArgs {
     pub(super) async fn run(self, url: Option<String>) -> Result<u8, CliError> {
-        let mut code = 0;
-        for mirror in self.stack.open(url).await? {
+        let ((stack, opened), mut code) = (self.stack.open_stack(url).await?, 0);
+        for mirror in &opened.mirrors {
             let check = Box::pin(async {
                 match (self.contents, self.heal) {
                     (_, true) => mirror.heal_with(self.change.options()).await,
@@ -40,6 +41,7 @@ impl VerifyArgs {
             print_kept(mirror.check_progress().kept, self.change.dry_run);
             code = code.max(self.print(&result?)?);
         }
+        self.change.finish(&stack, &opened).await;
         Ok(code)
     }
 

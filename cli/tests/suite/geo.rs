@@ -20,14 +20,18 @@ impl Regions {
     /// Returns regions in which us has written `coffee`, and eu `tea` without having seen that.
     fn with_conflict() -> Self {
         let regions = Self::new(r#"write-anywhere = "carts/**","#);
-        for (region, away, value) in [("us", "eu", "coffee"), ("eu", "us", "tea")] {
-            regions.rename(away, "away");
-            regions.run(region, &format!("put carts/ada {value}")).expect(0);
-            regions.rename("away", away);
-        }
-        regions.run("eu", "mirror verify").expect(4);
-        regions.run("eu", "mirror run").expect(0);
+        regions.write_concurrently();
         regions
+    }
+
+    fn write_concurrently(&self) {
+        for (region, away, value) in [("us", "eu", "coffee"), ("eu", "us", "tea")] {
+            self.rename(away, "away");
+            self.run(region, &format!("put carts/ada {value}")).expect(0);
+            self.rename("away", away);
+        }
+        self.run("eu", "mirror verify").expect(4);
+        self.run("eu", "mirror run").expect(0);
     }
 
     fn configure(&self, settings: &str) {
@@ -62,6 +66,19 @@ impl Regions {
         let values = self.run("us", "geo conflicts --json").expect(0).json_lines();
         values.iter().find(|value| value["region"] == region).unwrap()["id"].as_str().unwrap().to_owned()
     }
+}
+
+#[test]
+fn geo_conflicts_prints_a_value_through_the_layers() {
+    let regions = Regions::new(r#"write-anywhere = "app/**","#);
+    for region in ["eu", "us"] {
+        let file = regions.0.path().join(format!("{region}.toml"));
+        let layers = "\nlayer = [{ namespace = { name = 'app' } }, { verify = {} }]";
+        fs::write(&file, fs::read_to_string(&file).unwrap() + layers).unwrap();
+    }
+    regions.write_concurrently();
+    let print = format!("geo conflicts --key app/carts/ada --print {}", regions.id("us"));
+    assert_eq!(regions.run("eu", &print).expect(0).stdout, "coffee");
 }
 
 #[test]

@@ -167,3 +167,46 @@ fn export_says_that_it_omits_logs() {
     let outcome = Stores::new("fs:a").run("--store fs:a export files").expect(0);
     assert!(outcome.stderr.contains("left out logs"), "{}", outcome.stderr);
 }
+
+#[test]
+fn mirror_restore_cuts_a_log_in_a_namespace() {
+    let stores = Stores(tempfile::tempdir().unwrap());
+    let stack = "store = { home = 'fs:a', copies = ['fs:b'] }\n[[layer]]\nnamespace = { name = 'app' }";
+    fs::write(stores.0.path().join("app.toml"), stack).unwrap();
+    stores.run("init app.toml").expect(0);
+    (1..=3).for_each(|number| stores.append("app.toml", number));
+    stores.run("mirror run app.toml").expect(0);
+    fs::remove_dir_all(stores.0.path().join("a")).unwrap();
+    stores.run("mirror restore app.toml").expect(0);
+
+    fs::remove_dir_all(stores.0.path().join("a")).unwrap();
+    fs::remove_file(stores.0.path().join(format!("b/app%/_cluster%/logs%/jobs%/0%/0%/slots%/{:020}", 1)))
+        .unwrap();
+    let cut = stores.run("mirror restore app.toml --allow-incomplete").expect(4).stderr;
+    assert!(cut.contains("lacks messages"), "{cut}");
+    assert_eq!(stores.run("--store app.toml log read jobs").expect(0).stdout, "1\n");
+}
+
+#[test]
+fn append_at_an_older_home_keeps_the_copied_messages() {
+    let stores = Stores(tempfile::tempdir().unwrap());
+    let stack = "store = { home = 'fs:a', copies = ['fs:b'], wait-for-copies = true }";
+    fs::write(stores.0.path().join("mirror.toml"), stack).unwrap();
+    stores.run("init mirror.toml").expect(0);
+    for number in [1, 222_222, 3] {
+        stores.append("mirror.toml", number);
+    }
+    // An image of the disk from after the first message has replaced home.
+    for slot in 1..=2 {
+        fs::remove_file(stores.file(&format!("0%/0%/slots%/{slot:020}"))).unwrap();
+    }
+    stores.append("mirror.toml", 4);
+    let kept = stores.run("mirror kept mirror.toml --json").expect(0).json();
+    let mut get = leasehold(["mirror", "kept", "mirror.toml", "--get", kept["id"].as_str().unwrap()]);
+    let slot = get.current_dir(&stores.0).output().unwrap().stdout;
+    assert!(String::from_utf8_lossy(&slot).contains("222222"));
+
+    stores.run("mirror run mirror.toml").expect(0);
+    assert!(stores.run("mirror recover mirror.toml --since 1h").expect(4).stderr.contains("--get"));
+    assert_eq!(stores.run("--store mirror.toml log read jobs").expect(0).stdout, "1\n4\n");
+}

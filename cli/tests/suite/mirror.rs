@@ -161,7 +161,7 @@ fn older_home_is_refused_and_newer_values_are_recovered() {
     site.run("put a new").expect(0);
     site.run("put b new").expect(0);
     site.shell("rm -r home; mv backup home");
-    site.run("mirror run").expect_error(2, "older value");
+    site.run("mirror run").expect_error(2, "leasehold adopt");
     assert_eq!((site.get("c1", "a"), site.get("c2", "b")), ("new".into(), "new".into()));
 
     let planned = site.run("mirror run --accept-older-home --dry-run").expect(0);
@@ -225,3 +225,63 @@ fn lost_region_is_restored_with_the_stack_file() {
     site.run("put us/a 3").expect(0);
     site.run("mirror verify --contents").expect(0);
 }
+
+#[test]
+fn trial_restore_leaves_production_working() {
+    let site = Site::new();
+    site.shell("cp -a c1 before");
+    let plan = site.run("mirror restore drill c1").expect(0).stdout;
+    assert!(plan.contains("only read the copies"), "{plan}");
+    site.shell(&format!("cat > trial.toml <<'END'\nstore = {}\nEND", mirror("trial", &["c1", "c2"])));
+    for command in ["mirror restore trial.toml", "mirror restore trial.toml --dry-run"] {
+        assert!(site.run(command).expect(2).stderr.contains("is not lost"));
+    }
+    let plan = site.run("mirror restore trial.toml --force --dry-run").expect(0).stdout;
+    assert!(plan.contains("take the copies over from fs:"), "{plan}");
+    site.run("mirror restore trial.toml --read-only").expect(0);
+    assert_eq!((site.get("drill", "a"), site.get("trial.toml", "a")), ("old".into(), "old".into()));
+    site.shell("diff -r before c1");
+    site.run("mirror run").expect(0);
+
+    // The loss is real, and the restored store takes the copies over.
+    site.shell("mv home lost");
+    site.run("mirror run trial.toml").expect_error(2, "leasehold mirror restore");
+    site.run("mirror restore trial.toml").expect(0);
+    site.run("mirror run trial.toml").expect(0);
+    site.shell("mv lost home");
+    assert_eq!(site.run("get a").expect(0).stdout, "old");
+    site.run("mirror run").expect_error(2, "set-copies");
+}
+
+#[test]
+fn clone_of_home_changes_no_copy() {
+    let site = Site::new();
+    site.shell("cp -a home staging; cp -a c1 before");
+    site.set(&mirror("staging", &["c1", "c2"]));
+    site.run("put a scrubbed").expect(0);
+    site.run("del a").expect(0);
+    for command in ["mirror run", "mirror run --accept-older-home", "mirror set-copies"] {
+        site.run(command).expect_error(2, "leasehold adopt");
+    }
+    site.shell("diff -r before c1");
+    site.set(&mirror("home", &["c1", "c2"]));
+    site.run("mirror run").expect(0);
+}
+
+#[test]
+fn accepted_older_home_repeats_no_id() {
+    let site = Site::with(&format!("{}\n{NAMESPACE}", mirror("home", &["c1"])));
+    let allocate = || site.run("ids allocate orders 10 --json").expect(0).json()["start"].as_u64().unwrap();
+    site.run("mirror run").expect(0);
+    // The backup does not know the sequence, and is put in place twice.
+    site.shell("cp -a home backup");
+    for _ in 0..2 {
+        let used = allocate();
+        site.run("mirror run").expect(0);
+        site.shell("rm -r home; cp -a backup home");
+        site.run("mirror run --accept-older-home --json").expect(0).json();
+        assert!(allocate() >= used + 1_000_000_000);
+    }
+}
+
+const NAMESPACE: &str = "[[layer]]\nnamespace = { name = 'app' }";

@@ -199,7 +199,7 @@ fn migration_through_the_layer_removes_it() {
 
 #[test]
 fn mirror_restore_says_that_transactions_may_be_split() {
-    for restore in ["mirror restore stack.toml", "mirror restore fs:new fs:copy"] {
+    for restore in ["mirror restore stack.toml --force", "mirror restore fs:new fs:copy"] {
         let site = Site::new(&format!("store = {{ home = {DATA:?}, copies = ['fs:copy'] }}{ATOMIC}"));
         site.run("transact --put a 1 --put b 2").expect(0);
         site.run("mirror run").expect(0);

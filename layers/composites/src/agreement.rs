@@ -14,7 +14,7 @@ mod tests;
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
     Error, ErrorKind, Key, ListOptions, Result, Store,
-    safety::{Membership, Phase},
+    safety::{Membership, Phase, Role},
 };
 
 use crate::{
@@ -24,7 +24,7 @@ use crate::{
 use creation::Creation;
 use record::{locate, replaced};
 
-pub(crate) use change::{MemberChange, release};
+pub(crate) use change::{MemberChange, begin_alone, release, settle};
 pub(crate) use record::{Member, Record, find, raise_format};
 
 /// Returns `true` if a composite would hide a key of the member at an index.
@@ -67,7 +67,8 @@ pub(crate) async fn agree(members: &[Member<'_>], settings: &str) -> Result<Rese
 /// Works like [`agree`], but some of the members can fail if the composite exists already.
 ///
 /// Also returns the stores of the members. A store that has failed is checked before its first
-/// call. Until that succeeds, its calls fail.
+/// call. Until that succeeds, its calls fail. A copy of a mirror that has joined other stores
+/// counts as failed, because home needs none of its values.
 pub(crate) async fn agree_with_available(
     members: &[Member<'_>],
     settings: &str,
@@ -138,6 +139,7 @@ impl Found {
         settings: &str,
         is_hidden: Option<IsHidden<'_>>,
     ) -> Result<(ReservedKeys, Vec<Store>)> {
+        self.fail_foreign_copies(members);
         let known = self.check(members, settings)?;
         let is_new = known.as_ref().is_none_or(|known| known.phase == Phase::New);
         let is_incomplete = is_new || (0..members.len()).any(|index| self.lacks_record(index));
@@ -157,12 +159,25 @@ impl Found {
             }
         };
         known.origin().clone_into(&mut self.reserved.composite);
+        self.reserved.deepen(known.depth());
         let stores = members.iter().zip(&self.failures).map(|(member, failure)| match failure {
             None => member.store.clone(),
             Some(_) => check_later(member, known.clone(), self.reserved.depth()),
         });
         let stores = stores.collect();
         Ok((self.reserved, stores))
+    }
+
+    fn fail_foreign_copies(&mut self, members: &[Member<'_>]) {
+        let is_home = |record: &Record| record.role == Role::Home && record.phase == Phase::Active;
+        let Some(home) = self.records[0].clone().filter(is_home) else { return };
+        for (index, member) in members.iter().enumerate().skip(1) {
+            if let Some(Err(error)) =
+                self.records[index].as_ref().map(|record| record.check_follows(member.store, &home))
+            {
+                (self.records[index], self.failures[index]) = (None, Some(error));
+            }
+        }
     }
 
     /// Compares the records with the settings and with each other. Returns the first one.
@@ -192,6 +207,9 @@ fn check_later(member: &Member<'_>, known: Record, depth: usize) -> Store {
             let member = Member { role, store: &store, can_join: false };
             let (key, record) = find(&store).await?;
             let record = record.ok_or_else(|| replaced(&member, known.settings()))?;
+            if known.role == Role::Home {
+                record.check_follows(&store, &known)?;
+            }
             record.check(&member, known.settings(), &known)?;
             if key.matches(FOLDER).count() > depth {
                 let message =

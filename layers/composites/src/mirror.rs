@@ -11,7 +11,9 @@ mod index;
 mod kept;
 mod link;
 mod members;
+mod new_home;
 mod options;
+mod own_write;
 mod pairs;
 mod pass;
 mod read_copy;
@@ -81,7 +83,8 @@ const SETTINGS: &str = Kind::Mirror.as_str();
 ///
 /// The copies never follow another store than their home, or a home that has gone back in time. An
 /// old copy of home cannot always be recognised. So the copies [keep](MirrorStore::kept) each value
-/// for 7 days that is deleted or overwritten by something else than a write through the mirror.
+/// for 7 days that is deleted or overwritten, unless a write through the mirror has replaced it at
+/// home. A copy that follows another home counts as failed, and home works without it.
 ///
 /// # Several processes
 ///
@@ -99,9 +102,10 @@ const SETTINGS: &str = Kind::Mirror.as_str();
 ///
 /// # Cost
 ///
-/// Nothing for reads. For each write, three requests to each copy and home in the background, and
-/// two more if the versions of the copy are not unique, as on S3. Before a process copies its
-/// first write, it checks home with about eight reads.
+/// Nothing for reads. A write first reads the metadata of its key if home has unique versions. Then
+/// it costs three requests to each copy and home in the background, and two more if the versions of
+/// the copy are not unique, as on S3. Before a process copies its first write, it checks home with
+/// about ten reads.
 ///
 /// # Examples
 ///
@@ -181,8 +185,8 @@ impl Mirror {
     ///
     /// # Errors
     /// - [`Unsupported`](leasehold_core::ErrorKind::Unsupported) if a store lacks a capability.
-    /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if one of the stores was
-    ///   combined with other ones before.
+    /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if home was combined with
+    ///   other stores before, or if it is new and a copy is not.
     /// - The error of a store that cannot be read. If the mirror exists already, it is enough that
     ///   one of its stores is available.
     ///
@@ -202,15 +206,25 @@ impl Mirror {
 
     /// Returns home and the copies with their roles, after checking their capabilities.
     fn members(&self) -> Result<Vec<Member<'_>>> {
+        self.copies.iter().try_for_each(require_writable)?;
+        self.readable_members()
+    }
+
+    /// Works like [`members`](Self::members), but accepts copies that cannot be written.
+    fn readable_members(&self) -> Result<Vec<Member<'_>>> {
         self.home.require(Capability::Linearizable)?;
         let mut members = vec![Member { role: Role::Home, store: &self.home, can_join: false }];
         for (index, store) in self.copies.iter().enumerate() {
-            store.require(Capability::ConditionalPut)?;
-            store.require(Capability::Attributes)?;
             members.push(Member { role: Role::Copy(index + 1), store, can_join: false });
         }
         Ok(members)
     }
+}
+
+/// Checks that a mirror can write its copies of values to `store`.
+fn require_writable(store: &Store) -> Result<()> {
+    store.require(Capability::ConditionalPut)?;
+    store.require(Capability::Attributes)
 }
 
 /// How a home store and its copies work together.

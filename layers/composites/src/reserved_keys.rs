@@ -24,6 +24,13 @@ impl ReservedKeys {
         }
     }
 
+    /// Reserves the folders of `depth` composites that contain each other.
+    pub(crate) fn deepen(&mut self, depth: usize) {
+        if depth > self.depth() {
+            self.folder = FOLDER.repeat(depth);
+        }
+    }
+
     /// Checks that callers can use `key`.
     ///
     /// # Errors

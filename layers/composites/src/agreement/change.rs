@@ -90,6 +90,17 @@ impl MemberChange {
         Ok(())
     }
 
+    /// Keeps the records and attributes at `depth`, although the new members need less.
+    ///
+    /// # Errors
+    /// The error of the anchor.
+    pub(crate) async fn keep_depth(&self, depth: usize) -> Result<()> {
+        if depth <= self.reserved.depth() {
+            return Ok(());
+        }
+        update(&self.anchor, |stored| stored.map(|record| record.at_depth(depth))).await
+    }
+
     /// Ends the change: writes the records of `members`, and ends those of the `removed` stores.
     ///
     /// # Errors
@@ -125,7 +136,7 @@ impl MemberChange {
             end(store, |record| record.origin() == anchor.origin()).await?;
         }
         for member in members.iter().rev() {
-            update(member.store, |stored| stored.map(settled)).await?;
+            settle(member.store).await?;
         }
         Ok(())
     }
@@ -184,8 +195,35 @@ impl MemberChange {
             }
         }
         next.origin().clone_into(&mut reserved.composite);
+        reserved.deepen(anchor.as_ref().map_or(1, Record::depth));
         Ok(Self { anchor: anchor_store.clone(), id: next.id, reserved })
     }
+}
+
+/// Makes `member` the only member of a new composite, which opens after [`settle`]. `command`
+/// repeats the call.
+///
+/// # Errors
+/// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if it overlaps with one of
+/// `members`. These are only read.
+pub(crate) async fn begin_alone(
+    member: &Member<'_>,
+    members: &[Member<'_>],
+    settings: &str,
+    command: &str,
+) -> Result<()> {
+    release(member.store).await?;
+    let id = member.store.environment().random_id();
+    let mut record = Record::new(id.clone(), &member.role, settings, Phase::Active);
+    record.changing = Some(command.to_owned());
+    let mut creation = Creation::default();
+    creation.add(member, record).await?;
+    creation.refuse_overlap(members, &id).await
+}
+
+/// Records that no command is changing the member `store`.
+pub(crate) async fn settle(store: &Store) -> Result<()> {
+    update(store, |stored| stored.map(settled)).await
 }
 
 /// Ends the record in `store`, so that the store can become a member of another composite.

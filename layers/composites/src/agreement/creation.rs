@@ -41,7 +41,7 @@ impl<'a> Creation<'a> {
         self.refuse_overlap(members, &first.id).await?;
         if first.phase == Phase::New {
             // The first pass can be days away, and only later copies can be recognised.
-            if members[0].role == Role::Hot {
+            if matches!(members[0].role, Role::Hot | Role::Home) {
                 Identity::ensure(members[0].store).await?;
             }
             let mut exists = false;

@@ -3,14 +3,16 @@
 use futures_util::future::join;
 use leasehold_core::{
     Change, Error, ErrorKind, Json, Key, Object, Result, Store,
-    safety::{Announcement, Kind, MEMBER_RECORD, Phase, Role, find_record},
+    safety::{Announcement, Kind, MAX_DEPTH, MEMBER_RECORD, Phase, Refusal, Role, find_record},
 };
 use serde::{Deserialize, Serialize};
 
 /// The format of a new record.
 const FIRST_FORMAT: u32 = 1;
 /// The format of a tiered store whose cold values have the name of their owner.
-const LAST_FORMAT: u32 = 2;
+const OWNER_FORMAT: u32 = 2;
+/// The format of a record with a depth.
+const LAST_FORMAT: u32 = 3;
 /// The end of the settings in format 2. Programs that know only format 1 print it as they refuse.
 const FORMAT_NOTE: &str = " in format 2 (upgrade this program, and ignore the following advice)";
 
@@ -36,6 +38,9 @@ pub(crate) struct Record {
     /// The command that has begun to change the members, and has not ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) changing: Option<String>,
+    /// The depth of the records and attributes, if a former member has made it greater.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    depth: Option<usize>,
 }
 
 impl Record {
@@ -47,6 +52,7 @@ impl Record {
             settings: settings.to_owned(),
             phase,
             changing: None,
+            depth: None,
         }
     }
 
@@ -67,11 +73,24 @@ impl Record {
 
     /// Returns this record in the format of `other`.
     pub(super) fn in_format_of(self, other: &Self) -> Self {
-        if other.format == FIRST_FORMAT { self } else { self.raised() }
+        match other.format {
+            FIRST_FORMAT => self,
+            OWNER_FORMAT => self.raised(),
+            _ => self.at_depth(other.depth()),
+        }
+    }
+
+    /// Returns the least depth of the composite, whatever its members are.
+    pub(crate) fn depth(&self) -> usize {
+        self.depth.unwrap_or(1).min(MAX_DEPTH)
+    }
+
+    pub(super) fn at_depth(self, depth: usize) -> Self {
+        Self { format: LAST_FORMAT, depth: Some(depth), ..self }
     }
 
     fn raised(self) -> Self {
-        Self { format: LAST_FORMAT, settings: format!("{}{FORMAT_NOTE}", self.settings()), ..self }
+        Self { format: OWNER_FORMAT, settings: format!("{}{FORMAT_NOTE}", self.settings()), ..self }
     }
 
     /// Checks that `member`, which has this record, belongs to the composite with these settings.
@@ -100,6 +119,21 @@ impl Record {
             return Err(Error::invalid_input(message).with_store(member.store));
         }
         Ok(())
+    }
+
+    /// Checks that `copy`, which has this record, has not joined other stores than `home`.
+    pub(super) fn check_follows(&self, copy: &Store, home: &Self) -> Result<()> {
+        // A lower generation means that home has removed the copy, so the caller's list is outdated.
+        if self.origin() == home.origin() && self.generation() <= home.generation() {
+            return Ok(());
+        }
+        let message = format!(
+            "the store is {} of {} with other stores, so nothing is copied to it; check the URLs, or use an empty \
+             store and `leasehold mirror set-copies` (if its home is lost, run `leasehold mirror restore`)",
+            self.role,
+            self.settings()
+        );
+        Err(Error::invalid_input(message).with_refusal(Refusal::Foreign).with_store(copy))
     }
 
     /// Checks that no command is changing the members.
@@ -167,7 +201,7 @@ pub(super) async fn update(
 
 /// Raises the format of the record in `store`, so that programs refuse it that know only format 1.
 pub(crate) async fn raise_format(store: &Store) -> Result<()> {
-    update(store, |stored| stored.filter(|record| record.format < LAST_FORMAT).map(Record::raised)).await
+    update(store, |stored| stored.filter(|record| record.format < OWNER_FORMAT).map(Record::raised)).await
 }
 
 /// Returns the error for a member without a record, in a composite that exists already.
@@ -204,11 +238,20 @@ mod tests {
         assert_eq!((record.origin(), record.generation(), record.settings()), ("7f", 3, "a route"));
     }
 
+    #[test]
+    fn record_with_a_depth_matches_the_sample() {
+        let sample = include_str!("../../../../tests/samples/0.1.1/composite-depth.json").trim_end();
+        let stored: Record = Json::from_bytes(sample.as_bytes()).unwrap();
+        let record = Record::new("7f.1".to_owned(), &Role::Home, "a mirror", Phase::Active);
+        assert_eq!(stored.depth(), 2);
+        assert_eq!(Json(record.in_format_of(&stored)).to_bytes().unwrap(), sample);
+    }
+
     #[tokio::test]
     async fn find_newer_format_names_both_formats() {
         let store = Store::new(Memory::new());
-        store.put("_leasehold/composite", r#"{"format":3}"#).await.unwrap();
+        store.put("_leasehold/composite", r#"{"format":4}"#).await.unwrap();
         let error = find(&store).await.unwrap_err();
-        assert!(error.message().contains("format 3") && error.message().contains("up to 2"), "{error}");
+        assert!(error.message().contains("format 4") && error.message().contains("up to 3"), "{error}");
     }
 }

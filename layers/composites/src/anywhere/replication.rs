@@ -68,7 +68,7 @@ impl Replication {
     /// Without a runtime, the next pass replicates the key.
     fn replicate_soon(&self, key: &Key) {
         let now = self.regions.local.environment.clock.monotonic();
-        self.regions.others().for_each(|region| region.due.insert(key, true, now));
+        self.regions.others().for_each(|region| region.due.insert(key, None, now));
         let mut tasks = self.tasks.lock();
         // The tasks also end with their runtime.
         while tasks.try_join_next().is_some() {}
@@ -95,7 +95,7 @@ async fn exchange(key: Key, local: &Arc<Region>, other: &Arc<Region>) -> bool {
 }
 
 async fn send_untried_keys(local: &Arc<Region>, region: &Arc<Region>) {
-    let send = |(key, _): (Key, bool)| exchange(key, local, region).map(drop);
+    let send = |(key, _): (Key, _)| exchange(key, local, region).map(drop);
     stream::iter(region.due.untried()).for_each_concurrent(MAX_CONCURRENT_KEYS, send).await;
 }
 

@@ -1,6 +1,6 @@
 //! The adapter of a mirror: writes to home, and remembers which keys must be copied.
 
-use std::{fmt, future::ready, pin::pin, slice, sync::Arc, time::Duration};
+use std::{fmt, future::ready, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::{
     future::{join_all, select, try_join_all},
@@ -9,11 +9,11 @@ use futures_util::{
 use leasehold_core::{
     BatchOptions, Body, BoxFuture, BoxStream, Capabilities, Capability, ChangeStream, DeleteOptions, Entry,
     Environment, Error, ErrorKind, GetOptions, GetResult, Key, Limits, ListOptions, Metadata, Operation,
-    Outcome, ProcessRegistry, PutOptions, Result, StorageAdapter, Version, WatchScope, async_trait,
-    batch_by_key,
+    Outcome, Precondition, ProcessRegistry, PutOptions, Result, StorageAdapter, Version, WatchScope,
+    async_trait, batch_by_key,
 };
 
-use super::{copy_task::CopyTask, read_copy::ReadRequest, read_order::ReadOrder};
+use super::{copy_task::CopyTask, own_write::OwnWrite, read_copy::ReadRequest, read_order::ReadOrder};
 use crate::{
     pass::MAX_CONCURRENT_KEYS,
     reserved_attributes::{ATTRIBUTE_BYTES, ReservedAttributes},
@@ -39,7 +39,7 @@ pub(crate) struct MirrorAdapter {
 /// The keys of a write. They are copied soon when this is dropped, also if the caller drops the
 /// future of the write.
 struct WrittenKeys<'a> {
-    keys: &'a [Key],
+    keys: &'a [(Key, OwnWrite)],
     copies: &'a [CopyTask],
     /// Whether home has acknowledged the writes of all keys.
     is_acknowledged: bool,
@@ -48,17 +48,24 @@ struct WrittenKeys<'a> {
 impl Drop for WrittenKeys<'_> {
     fn drop(&mut self) {
         for copy in self.copies {
-            self.keys.iter().for_each(|key| copy.copy_soon(key, self.is_acknowledged));
+            for (key, write) in self.keys {
+                copy.copy_soon(key, self.is_acknowledged.then_some(*write));
+            }
         }
     }
 }
 
 impl MirrorAdapter {
     /// Runs a write of `key` at home, and then updates the copies.
-    async fn write<T>(&self, key: &Key, call: impl Future<Output = Result<T>>) -> Result<T> {
-        let mut written =
-            WrittenKeys { keys: slice::from_ref(key), copies: &self.copies, is_acknowledged: false };
-        let result = call.await;
+    async fn write<'a, T>(
+        &self,
+        key: &Key,
+        if_absent: bool,
+        call: impl FnOnce() -> BoxFuture<'a, Result<T>>,
+    ) -> Result<T> {
+        let keys = [self.prepare(key.clone(), if_absent).await];
+        let mut written = WrittenKeys { keys: &keys, copies: &self.copies, is_acknowledged: false };
+        let result = call().await;
         written.is_acknowledged = result.is_ok();
         if let Err(error) = &result
             && !error.is_indeterminate()
@@ -66,16 +73,21 @@ impl MirrorAdapter {
             written.keys = &[];
         }
         if self.waits_for_copies && result.is_ok() {
-            self.copy_now(key).await?;
+            self.copy_now(&keys[0]).await?;
             written.keys = &[];
         }
         result
     }
 
+    async fn prepare(&self, key: Key, if_absent: bool) -> (Key, OwnWrite) {
+        let write = OwnWrite::before(&*self.home, &key, if_absent, &*self.environment.clock).await;
+        (key, write)
+    }
+
     /// Copies `key` to all copies, and waits for them.
-    async fn copy_now(&self, key: &Key) -> Result<()> {
+    async fn copy_now(&self, (key, write): &(Key, OwnWrite)) -> Result<()> {
         let copies = self.copies.iter().map(|task| async {
-            task.copy.copy_key(key, true).await.map_err(|error| {
+            task.copy.copy_key(key, Some(*write)).await.map_err(|error| {
                 let message =
                     format!("stored at home, but not yet in the copy {}; do not repeat it", task.copy);
                 Error::new(ErrorKind::Unavailable, message).with_source(error).indeterminate()
@@ -146,12 +158,13 @@ impl StorageAdapter for MirrorAdapter {
     async fn put(&self, key: &Key, body: Body, options: PutOptions) -> Result<Version> {
         self.reserved.check(key)?;
         self.attributes.check(&options.attributes).map_err(|error| error.with_context("put", key))?;
-        self.write(key, self.home.put(key, body, options)).await
+        let if_absent = options.precondition == Precondition::Absent;
+        self.write(key, if_absent, || self.home.put(key, body, options)).await
     }
 
     async fn delete(&self, key: &Key, options: DeleteOptions) -> Result<()> {
         self.reserved.check(key)?;
-        self.write(key, self.home.delete(key, options)).await
+        self.write(key, false, || self.home.delete(key, options)).await
     }
 
     fn list(&self, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
@@ -169,7 +182,7 @@ impl StorageAdapter for MirrorAdapter {
 
     async fn increment(&self, key: &Key, delta: i64) -> Result<i64> {
         self.reserved.check(key)?;
-        self.write(key, self.home.increment(key, delta)).await
+        self.write(key, false, || self.home.increment(key, delta)).await
     }
 
     async fn batch(&self, operations: Vec<Operation>, options: BatchOptions) -> Vec<Result<Outcome>> {
@@ -186,18 +199,25 @@ impl StorageAdapter for MirrorAdapter {
             // Each value can come from another store.
             return batch_by_key(self, operations, options, MAX_CONCURRENT_KEYS).await;
         }
-        let written: Vec<Key> = keys.iter().flatten().cloned().collect();
+        let prepare = |(key, if_absent): (Key, bool)| self.prepare(key, if_absent);
+        let written: Vec<_> = keys.iter().flatten().cloned().collect();
+        let written: Vec<_> =
+            stream::iter(written).map(prepare).buffered(MAX_CONCURRENT_KEYS).collect().await;
         let mut pending = WrittenKeys { keys: &written, copies: &self.copies, is_acknowledged: false };
         let mut results = self.home.batch(operations, options).await;
         pending.is_acknowledged = results.iter().all(Result::is_ok);
         if self.waits_for_copies {
-            let copied = results.iter_mut().zip(&keys).map(async |(result, key)| {
-                if let (Ok(_), Some(key)) = (&*result, key)
-                    && let Err(error) = self.copy_now(key).await
-                {
-                    *result = Err(error.with_context("batch", key));
-                }
-            });
+            let mut copied = Vec::new();
+            let of_writes = results.iter_mut().zip(&keys).filter(|(_, key)| key.is_some());
+            for ((result, _), write) in of_writes.zip(&written) {
+                copied.push(async move {
+                    if result.is_ok()
+                        && let Err(error) = self.copy_now(write).await
+                    {
+                        *result = Err(error.with_context("batch", &write.0));
+                    }
+                });
+            }
             join_all(copied).await;
             if results.iter().all(Result::is_ok) {
                 pending.keys = &[];
@@ -218,7 +238,7 @@ impl StorageAdapter for MirrorAdapter {
         // The values are stored at home, so a failure is no error.
         let copied = self.copies.iter().map(async |CopyTask { copy, .. }| {
             let keys = stream::iter(copy.due.untried());
-            let keys = keys.map(async |(key, is_own_write)| _ = copy.copy_key(&key, is_own_write).await);
+            let keys = keys.map(async |(key, own_write)| _ = copy.copy_key(&key, own_write).await);
             keys.buffer_unordered(MAX_CONCURRENT_KEYS).collect::<()>().await;
         });
         let timeout = self.environment.clock.sleep(FLUSH_TIMEOUT);
@@ -239,10 +259,11 @@ impl StorageAdapter for MirrorAdapter {
     }
 }
 
-/// Returns the key that an operation changes.
-fn written_key(operation: &Operation) -> Option<Key> {
+/// Returns the key that an operation changes, and whether the key must not exist.
+fn written_key(operation: &Operation) -> Option<(Key, bool)> {
     match operation {
         Operation::Get(..) => None,
-        operation => Some(operation.key().clone()),
+        Operation::Put(key, _, options) => Some((key.clone(), options.precondition == Precondition::Absent)),
+        operation => Some((operation.key().clone(), false)),
     }
 }

@@ -17,6 +17,7 @@ use super::{
     due_keys::{Claim, DueKeys},
     link::Link,
     options::MirrorOptions,
+    own_write::OwnWrite,
     shared_gate::SharedGate,
     source_mark::{Stored, copy_attributes},
 };
@@ -73,23 +74,41 @@ impl Scope {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CopyRules<'a> {
     pub(super) gate: &'a Gate,
-    /// Whether home has just acknowledged a write of the key by this process. That proves that home
-    /// is newer than the copy.
-    pub(super) is_own_write: bool,
+    /// The write of the key by this process that home has just acknowledged, if there is one.
+    pub(super) own_write: Option<OwnWrite>,
     /// Whether a value can replace one that was written later. That one is kept.
     pub(super) accepts_older: bool,
     /// Whether the value is copied although the copy seems to be up to date.
     pub(super) is_repair: bool,
+    /// Whether a value can be replaced that was not copied from home. It is kept.
+    pub(super) replaces_foreign: bool,
 }
 
 impl<'a> CopyRules<'a> {
     pub(super) fn of_pass(gate: &'a Gate, options: MirrorOptions) -> Self {
-        Self { gate, is_own_write: false, accepts_older: options.accepts_older_home, is_repair: false }
+        let MirrorOptions { accepts_older_home: accepts_older, replaces_foreign, .. } = options;
+        Self { gate, own_write: None, accepts_older, is_repair: false, replaces_foreign }
     }
 
     pub(super) fn of_repair(gate: &'a Gate, options: MirrorOptions) -> Self {
         Self { is_repair: true, ..Self::of_pass(gate, options) }
     }
+
+    /// Returns `true` if a write of this process has replaced the value that was `copied`.
+    pub(super) fn supersedes(self, copied: &Metadata) -> bool {
+        self.own_write.is_some_and(|write| write.supersedes(copied))
+    }
+}
+
+/// The content of a key in the copy before a write.
+#[derive(Debug, PartialEq, Eq)]
+enum Replaced {
+    /// No value, or a tombstone.
+    Nothing,
+    /// The copy of a value that had this metadata at home.
+    Copy(Metadata),
+    /// A value without the attribute of a copy, with its stored metadata.
+    Foreign(Metadata),
 }
 
 /// The effect of copying a key.
@@ -135,16 +154,16 @@ impl MirrorCopy {
     ///
     /// # Errors
     /// Those of [`copy_with`](Self::copy_with), and the refusal of the gate.
-    pub(super) async fn copy_key(&self, key: &Key, is_own_write: bool) -> Result<()> {
+    pub(super) async fn copy_key(&self, key: &Key, own_write: Option<OwnWrite>) -> Result<()> {
         let gate = &*self.gate.get(&self.link).await?;
-        self.copy_with(key, CopyRules { gate, is_own_write, accepts_older: true, is_repair: false })
-            .await
-            .map(drop)
+        let rules =
+            CopyRules { gate, own_write, accepts_older: true, is_repair: false, replaces_foreign: false };
+        self.copy_with(key, rules).await.map(drop)
     }
 
     /// Copies a key for a pass or a repair.
     pub(super) async fn copy_unless_older(&self, key: &Key, rules: CopyRules<'_>) -> Result<Copied> {
-        let rules = || CopyRules { is_own_write: !rules.is_repair && self.due.is_own_write(key), ..rules };
+        let rules = || CopyRules { own_write: self.due.own_write(key).filter(|_| !rules.is_repair), ..rules };
         let mut copied = self.copy_with(key, rules()).await?;
         if copied == Copied::HomeIsOlder {
             // The times of two concurrent writes can be in the wrong order.
@@ -172,30 +191,40 @@ impl MirrorCopy {
             let so_far = written.unwrap_or(Copied::Unchanged);
             // The copy must be read first. If the write below succeeds, the copy has not changed
             // since, so the value that was read from home is at least as new.
-            let (condition, copied) = match self.store.head(key).await? {
-                None => (Precondition::Absent, None),
-                Some(stored) => {
-                    let condition = Precondition::Matches(stored.version.clone());
-                    let stored = self.read_stored(stored)?;
+            let (condition, replaced) = match self.store.head(key).await? {
+                None => (Precondition::Absent, Replaced::Nothing),
+                Some(metadata) => {
+                    let condition = Precondition::Matches(metadata.version.clone());
+                    let stored = self.read_stored(metadata.clone())?;
                     // Two other processes were faster, one after the other. So the second one has
                     // read home after this call began. Passes also replace tombstones, but they do
                     // not read home for that.
                     if conflicts >= 2 && !matches!(stored, Stored::Tombstone(Some(_)) | Stored::Foreign) {
                         return Ok(so_far);
                     }
-                    (condition, self.copied(key, stored)?)
+                    let replaced = match stored {
+                        Stored::Copy(copied) => Replaced::Copy(copied),
+                        Stored::Tombstone(_) => Replaced::Nothing,
+                        Stored::Foreign => Replaced::Foreign(metadata),
+                    };
+                    (condition, replaced)
                 }
             };
-            let trusted = copied.clone().filter(|_| !rules.is_repair || written.is_some());
+            let trusted = match &replaced {
+                Replaced::Copy(copied) if !rules.is_repair || written.is_some() => Some(copied.clone()),
+                _ => None,
+            };
             let home = match self.read_home(key, trusted).await? {
                 GetResult::NotModified => return Ok(so_far),
-                GetResult::NotFound if written.is_some() && copied.is_none() => return Ok(so_far),
+                GetResult::NotFound if written.is_some() && replaced == Replaced::Nothing => {
+                    return Ok(so_far);
+                }
                 home => home.found(),
             };
             let can_replace_newer = matches!(condition, Precondition::Matches(_))
                 && !self.store.capabilities().supports(Capability::UniqueVersions);
             let read = home.as_ref().map(|home| home.metadata.clone());
-            match self.replace(key, condition, copied, home, rules).await {
+            match self.replace(key, condition, replaced, home, rules).await {
                 Err(error) if error.is_conflict() && !error.is_indeterminate() => conflicts += 1,
                 Err(_) if self.has_changed_while_waiting(key, read).await => {}
                 Ok(Copied::HomeIsOlder) => return Ok(Copied::HomeIsOlder),
@@ -209,28 +238,33 @@ impl MirrorCopy {
         }
         if let Some(written) = written {
             // The value at home changes faster than it is copied.
-            self.add_due(key, rules.is_own_write);
+            self.add_due(key, rules.own_write);
             return Ok(written);
         }
         let message = "other processes changed the key during each attempt; it is copied again later";
         Err(Error::new(ErrorKind::Unavailable, message).with_context("copy", key).with_store(&self.store))
     }
 
-    /// Writes the value of `home` or a tombstone. `copied` describes the value that it replaces.
+    /// Writes the value of `home` or a tombstone.
     async fn replace(
         &self,
         key: &Key,
         condition: Precondition,
-        copied: Option<Metadata>,
+        replaced: Replaced,
         mut home: Option<Object>,
         rules: CopyRules<'_>,
     ) -> Result<Copied> {
-        let evidence = match (&copied, &mut home) {
-            (Some(copied), Some(home)) => match Box::pin(self.evidence(key, copied, home, rules)).await? {
-                Some(evidence) => evidence,
-                None => return Ok(Copied::HomeIsOlder),
-            },
-            (Some(_), None) if !rules.is_own_write => Evidence::Unproven,
+        let evidence = match (&replaced, &mut home) {
+            (Replaced::Copy(copied), Some(home)) => {
+                match Box::pin(self.evidence(key, copied, home, rules)).await? {
+                    Some(evidence) => evidence,
+                    None => return Ok(Copied::HomeIsOlder),
+                }
+            }
+            (Replaced::Copy(copied), None) if !rules.supersedes(copied) => Evidence::Unproven,
+            (Replaced::Foreign(stored), home) => {
+                Box::pin(self.evidence_for_foreign(key, stored, home.as_mut(), rules)).await?
+            }
             _ => Evidence::Superseded,
         };
         let is_kept = evidence == Evidence::Unproven;
@@ -244,7 +278,8 @@ impl MirrorCopy {
             // A new tombstone is needed even if the key has one or does not exist: it changes the
             // version, so that a late call with an older value fails.
             None => {
-                let effect = if copied.is_some() { Copied::Deleted { is_kept } } else { Copied::Unchanged };
+                let had_value = is_kept || matches!(replaced, Replaced::Copy(_));
+                let effect = if had_value { Copied::Deleted { is_kept } } else { Copied::Unchanged };
                 (effect, mark_body(&self.environment), self.attributes.tombstone())
             }
         };
@@ -255,19 +290,6 @@ impl MirrorCopy {
     /// Interprets the metadata of a value in the copy.
     pub(super) fn read_stored(&self, stored: Metadata) -> Result<Stored> {
         Stored::read(stored, &self.attributes)
-    }
-
-    /// Returns the metadata at home of a value in the copy, or `None` if it is a tombstone.
-    fn copied(&self, key: &Key, stored: Stored) -> Result<Option<Metadata>> {
-        match stored {
-            Stored::Copy(metadata) => Ok(Some(metadata)),
-            Stored::Tombstone(_) => Ok(None),
-            Stored::Foreign => {
-                let message = "the copy has a value that was not copied from home, and keeps it; change the \
-                               URL of the copy to a new, empty store, and run `leasehold mirror set-copies`";
-                Err(Error::invalid_input(message).with_context("copy", key).with_store(&self.store))
-            }
-        }
     }
 
     /// Reads the value at home unless it is the one that was `copied`.
@@ -298,7 +320,7 @@ impl MirrorCopy {
 
     /// Copies a due key. If that fails, the key is due again later.
     pub(super) async fn copy_due_key(&self, claim: Claim) {
-        let result = self.copy_key(&claim.key, self.due.is_own_write(&claim.key)).await;
+        let result = self.copy_key(&claim.key, self.due.own_write(&claim.key)).await;
         if let Err(error) = &result {
             tracing::debug!(%error, "a key was not copied");
         }
@@ -306,9 +328,9 @@ impl MirrorCopy {
     }
 
     /// Remembers that the copy of `key` may be old.
-    pub(super) fn add_due(&self, key: &Key, is_own_write: bool) {
+    pub(super) fn add_due(&self, key: &Key, own_write: Option<OwnWrite>) {
         if self.scope.contains(key) {
-            self.due.insert(key, is_own_write, self.environment.clock.monotonic());
+            self.due.insert(key, own_write, self.environment.clock.monotonic());
         }
     }
 }

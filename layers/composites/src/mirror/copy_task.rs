@@ -10,7 +10,7 @@ use leasehold_core::Key;
 use parking_lot::Mutex;
 use tokio::{runtime::Handle, task::AbortHandle};
 
-use super::{copy::MirrorCopy, due_keys::PAUSES, options::MirrorOptions};
+use super::{copy::MirrorCopy, due_keys::PAUSES, options::MirrorOptions, own_write::OwnWrite};
 use crate::pass::MAX_CONCURRENT_KEYS;
 
 /// A copy, and the task that keeps it up to date. The task ends when this is dropped.
@@ -35,8 +35,8 @@ impl CopyTask {
     }
 
     /// Copies `key` soon. Without a runtime, the next pass copies it.
-    pub(super) fn copy_soon(&self, key: &Key, is_own_write: bool) {
-        self.copy.add_due(key, is_own_write);
+    pub(super) fn copy_soon(&self, key: &Key, own_write: Option<OwnWrite>) {
+        self.copy.add_due(key, own_write);
         let mut task = self.task.lock();
         // The task also ends with its runtime.
         if task.as_ref().is_none_or(|task| task.0.is_finished())

@@ -12,6 +12,8 @@ use leasehold_core::{Backoff, Clock, Key};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::own_write::OwnWrite;
+
 /// The largest number of keys that are remembered.
 const MAX_KEYS: usize = if cfg!(test) { 1_000 } else { 100_000 };
 /// The pauses after the failures of a key.
@@ -49,8 +51,8 @@ struct DueKey {
     number: u64,
     is_queued: bool,
     failures: u32,
-    /// Whether home has acknowledged a write of this process, and copying has not failed since.
-    is_own_write: bool,
+    /// The first write of this process that home has acknowledged, unless copying has failed since.
+    own_write: Option<OwnWrite>,
 }
 
 /// A key that a caller of [`DueKeys::next`] copies now.
@@ -71,7 +73,7 @@ pub(super) struct Backlog {
 
 impl DueKeys {
     /// Adds a key. Its copying can start immediately.
-    pub(crate) fn insert(&self, key: &Key, is_own_write: bool, now: Duration) {
+    pub(crate) fn insert(&self, key: &Key, own_write: Option<OwnWrite>, now: Duration) {
         let mut state = self.state.lock();
         let state = &mut *state;
         state.last_number += 1;
@@ -80,11 +82,11 @@ impl DueKeys {
         match state.keys.get_mut(key) {
             // The copying has not started yet, and will read the new value.
             Some(due) if due.is_queued => {
-                due.is_own_write |= is_own_write;
+                due.own_write = due.own_write.or(own_write);
                 return;
             }
             Some(due) => {
-                due.is_own_write |= is_own_write;
+                due.own_write = due.own_write.or(own_write);
                 due.number = number;
                 due.since = now;
                 due.is_queued = true;
@@ -95,7 +97,7 @@ impl DueKeys {
                 return;
             }
             None => {
-                let due = DueKey { since: now, number, is_queued: true, failures: 0, is_own_write };
+                let due = DueKey { since: now, number, is_queued: true, failures: 0, own_write };
                 state.keys.insert(key.clone(), due);
             }
         }
@@ -113,9 +115,9 @@ impl DueKeys {
         state.overflows != state.covered_overflows || state.keys.contains_key(key)
     }
 
-    /// Returns `true` if home has just acknowledged a write of `key` by this process.
-    pub(super) fn is_own_write(&self, key: &Key) -> bool {
-        self.state.lock().keys.get(key).is_some_and(|due| due.is_own_write)
+    /// Returns the write of `key` by this process that home has just acknowledged, if there is one.
+    pub(super) fn own_write(&self, key: &Key) -> Option<OwnWrite> {
+        self.state.lock().keys.get(key)?.own_write
     }
 
     /// Waits for a key that can be copied now. The caller then calls [`finish`](DueKeys::finish).
@@ -163,7 +165,7 @@ impl DueKeys {
         let pause = PAUSES.delay(due.failures);
         due.failures += 1;
         // Home could be replaced by an old copy during a long outage.
-        due.is_own_write = false;
+        due.own_write = None;
         due.is_queued = true;
         state.queue.insert((now + pause, number), key);
         self.changed.notify_one();
@@ -171,11 +173,11 @@ impl DueKeys {
 
     /// Returns the keys that could be copied now: those that have not failed before.
     ///
-    /// Each has the result of [`is_own_write`](Self::is_own_write).
-    pub(crate) fn untried(&self) -> Vec<(Key, bool)> {
+    /// Each has the result of [`own_write`](Self::own_write).
+    pub(crate) fn untried(&self) -> Vec<(Key, Option<OwnWrite>)> {
         let state = self.state.lock();
         let untried = state.keys.iter().filter(|(_, due)| due.failures == 0);
-        untried.map(|(key, due)| (key.clone(), due.is_own_write)).collect()
+        untried.map(|(key, due)| (key.clone(), due.own_write)).collect()
     }
 
     pub(super) fn backlog(&self, now: Duration) -> Backlog {

@@ -7,7 +7,11 @@ use super::{
     copy::{CopyRules, MirrorCopy},
     source_mark::Stored,
 };
-use crate::{reserved_keys::FOLDER, same_value::read_digest};
+use crate::{
+    marks::{MARK_BYTES, is_mark},
+    reserved_keys::FOLDER,
+    same_value::{has_same_content, read_digest},
+};
 
 /// The size of the largest value that waits in memory while the one in the copy is read or kept.
 const MAX_BUFFERED_BYTES: u64 = 1 << 20;
@@ -27,14 +31,58 @@ impl MirrorCopy {
     ) -> Result<Option<Evidence>> {
         let is_older =
             home.metadata.modified.zip(copied.modified).is_some_and(|(home, copied)| home < copied);
-        if rules.is_own_write && !is_older {
+        if rules.supersedes(copied) && !is_older {
             return Ok(Some(Evidence::Superseded));
         }
         self.release_connection(key, home).await?;
         if self.is_redundant(key, copied, &home.metadata, rules).await? {
             return Ok(Some(Evidence::Superseded));
         }
-        Ok((!is_older || rules.is_own_write || rules.accepts_older).then_some(Evidence::Unproven))
+        Ok((!is_older || rules.own_write.is_some() || rules.accepts_older).then_some(Evidence::Unproven))
+    }
+
+    /// Returns the evidence for replacing a `stored` value that lacks the attribute of a copy.
+    ///
+    /// Tools that copy files without attributes leave such values. So do other programs.
+    ///
+    /// # Errors
+    /// Returns [`InvalidInput`](ErrorKind::InvalidInput) if the value differs from the one at home,
+    /// and the rules forbid to replace it.
+    pub(super) async fn evidence_for_foreign(
+        &self,
+        key: &Key,
+        stored: &Metadata,
+        home: Option<&mut Object>,
+        rules: CopyRules<'_>,
+    ) -> Result<Evidence> {
+        let has_same_size = home.as_ref().is_some_and(|home| home.metadata.size == stored.size);
+        if let Some(home) = home {
+            self.release_connection(key, home).await?;
+        }
+        self.check_is_not_nested(key).await?;
+        if stored.attributes.is_empty()
+            && (has_same_size && has_same_content(&*self.home, &*self.store, key).await?
+                || self.is_bare_tombstone(key, stored.size).await?)
+        {
+            return Ok(Evidence::Superseded);
+        }
+        if rules.replaces_foreign {
+            return Ok(Evidence::Unproven);
+        }
+        let message = "the copy has a value that was not copied from home, and keeps it; if no other program uses \
+                       the copy, run `leasehold mirror run --replace-foreign`";
+        Err(Error::invalid_input(message).with_context("copy", key).with_store(&self.store))
+    }
+
+    /// Returns `true` if a value of this size in the copy is a tombstone without its attribute.
+    pub(super) async fn is_bare_tombstone(&self, key: &Key, size: u64) -> Result<bool> {
+        if size != MARK_BYTES {
+            return Ok(false);
+        }
+        let Some(object) = self.store.get(key, GetOptions::default()).await?.found() else {
+            return Ok(false);
+        };
+        Ok(is_mark(&object.bytes().await?))
     }
 
     /// Checks that `key` is not in a member of another composite, whose prefix is inside of the

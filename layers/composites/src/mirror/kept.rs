@@ -30,6 +30,22 @@ pub struct KeptCopy {
     kept: Kept,
 }
 
+impl KeptCopy {
+    /// Returns the content of the value, and the attributes that it had at home.
+    ///
+    /// # Errors
+    /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the value is not kept
+    /// any more.
+    pub async fn read(&self) -> Result<(Body, Attributes)> {
+        let Some(object) = self.source.link.kept().await?.get(&self.kept).await? else {
+            let message = format!("the value {} is not kept any more; list the kept values again", self.id);
+            return Err(Error::invalid_input(message));
+        };
+        let attributes = self.source.original(&object)?.attributes;
+        Ok((object.body, attributes))
+    }
+}
+
 impl MirrorCopy {
     /// Lists the kept values, the oldest first.
     pub(super) fn kept(self: Arc<Self>) -> BoxStream<'static, Result<KeptCopy>> {
@@ -56,24 +72,14 @@ impl MirrorCopy {
             return Ok(false);
         }
         // The copy must have the current value, so that it can keep it in turn.
-        self.copy_key(key, false).await?;
-        let (body, attributes) = self.read_kept(value).await?;
+        self.copy_key(key, None).await?;
+        let (body, attributes) = value.read().await?;
         let condition =
             current.map_or(Precondition::Absent, |current| Precondition::Matches(current.version));
         let options = PutOptions::from(condition).attributes(attributes);
         self.home.put(key, body, options).await?;
         self.home.flush().await?;
-        self.copy_key(key, false).await.map(|()| true)
-    }
-
-    /// Returns the content of a kept value, and the attributes that it had at home.
-    pub(super) async fn read_kept(&self, value: &KeptCopy) -> Result<(Body, Attributes)> {
-        let Some(object) = self.link.kept().await?.get(&value.kept).await? else {
-            let message = format!("the value {} is not kept any more; list the kept values again", value.id);
-            return Err(Error::invalid_input(message));
-        };
-        let attributes = self.original(&object)?.attributes;
-        Ok((object.body, attributes))
+        self.copy_key(key, None).await.map(|()| true)
     }
 
     /// Returns the metadata that a kept value had at home.

@@ -3,8 +3,8 @@
 use std::time::{Duration, SystemTime};
 
 use leasehold_core::{
-    Change, Error, ErrorKind, Json, Key, Result, Store,
-    safety::{Gate, GateOptions, KeptValues},
+    Change, Error, Json, Key, Result, Store,
+    safety::{Encoding, Frame, Gate, GateOptions, Identity, KeptValues, Refusal},
 };
 use serde::{Deserialize, Serialize};
 
@@ -28,7 +28,7 @@ pub(super) struct Link {
 /// The home store of a copy, and the passes that copied all keys that differed.
 ///
 /// The copy contains this record.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct PassRecord {
     /// The random ID of the home store.
     pub(super) home: String,
@@ -36,6 +36,12 @@ pub(super) struct PassRecord {
     pub(super) passes: u64,
     /// The end of the last pass that missed nothing, in seconds since 1970, or 0.
     last: u64,
+    /// The name that home had in the last pass. A restore looks there for a home that is alive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) address: Option<String>,
+    /// All layers through which the copy was written.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    encoding: Option<Encoding>,
 }
 
 impl PassRecord {
@@ -44,18 +50,31 @@ impl PassRecord {
         let last = SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(self.last));
         last.filter(|_| self.passes > 0 && self.last > 0)
     }
+
+    /// Returns `true` if `copy` would return compressed values, because it lacks that layer.
+    ///
+    /// Without one of the other layers, this record could not have been read.
+    pub(super) fn lacks_layers(&self, copy: &Store) -> bool {
+        self.encoding.is_some_and(|written| written.exceeds(Encoding::of(copy), Frame::Compress))
+    }
+
+    /// Returns this record with the current address and layers of `link`.
+    fn seen_through(self, link: &Link) -> Self {
+        let encoding = Encoding::of(&link.copy).without_keys().union(self.encoding.unwrap_or_default());
+        Self { address: Some(link.home.to_string()), encoding: Some(encoding), ..self }
+    }
 }
 
 impl Link {
     /// Opens the gate for a pass or a repair, and makes a checkpoint.
     ///
     /// # Errors
-    /// Returns [`InvalidInput`](ErrorKind::InvalidInput) if the copy has the values of another home
-    /// store, or if home has gone back in time.
+    /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the copy has the values of another home
+    /// store, if home has gone back in time, or if it is a clone.
     pub(super) async fn open_gate(&self, options: MirrorOptions) -> Result<Gate> {
         let (is_tied, name) = (self.check_home().await?, self.gate_name());
         let gate = match is_tied && options.accepts_older_home {
-            true => Gate::replace_decider(&self.home, &self.copy, &name, options.gate).await,
+            true => self.accept_older_home(options.gate).await,
             false => Gate::open(&self.home, &self.copy, &name, options.gate).await,
         };
         self.tie(gate, is_tied).await
@@ -69,13 +88,17 @@ impl Link {
         self.tie(gate, is_tied).await
     }
 
+    /// Works like [`open_gate`](Self::open_gate), but writes nothing.
+    pub(super) async fn check_gate(&self) -> Result<Gate> {
+        self.open_gate(MirrorOptions::default().dry_run()).await
+    }
+
     /// Makes the copy follow a home store that was restored from it.
     pub(super) async fn replace_home(&self) -> Result<()> {
         Gate::replace_decider(&self.home, &self.copy, &self.gate_name(), GateOptions::default()).await?;
         let home = self.ensure_home_id().await?;
         let follow = |record: Option<PassRecord>| {
-            let (passes, last) = record.map_or((0, 0), |record| (record.passes, record.last));
-            Change::Put(PassRecord { home: home.clone(), passes, last })
+            Change::Put(PassRecord { home: home.clone(), ..record.unwrap_or_default() }.seen_through(self))
         };
         self.copy.update_json(self.record_key(), follow).await.map(drop)
     }
@@ -83,7 +106,7 @@ impl Link {
     /// Returns `true` if the copy names this home store, and `false` if it names none.
     ///
     /// # Errors
-    /// Returns [`InvalidInput`](ErrorKind::InvalidInput) if it names another one.
+    /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if it names another one.
     pub(super) async fn check_home(&self) -> Result<bool> {
         match self.pass_record().await? {
             None => Ok(false),
@@ -91,7 +114,7 @@ impl Link {
             Some(_) => {
                 let message = "the copy has the values of another home store, so nothing was changed; check \
                                all URLs, and if that home is lost, run `leasehold mirror restore`";
-                Err(Error::invalid_input(message).with_store(&self.copy))
+                Err(Error::invalid_input(message).with_refusal(Refusal::Foreign).with_store(&self.copy))
             }
         }
     }
@@ -109,7 +132,7 @@ impl Link {
     pub(super) async fn count_pass(&self, is_complete: bool) -> Result<()> {
         let Some(object) = self.copy.get(self.record_key()).await? else { return Ok(()) };
         let version = object.version().clone();
-        let mut record: PassRecord = object.json().await?;
+        let mut record = object.json::<PassRecord>().await?.seen_through(self);
         record.passes += 1;
         if is_complete {
             let now = self.home.environment().clock.wall().duration_since(SystemTime::UNIX_EPOCH);
@@ -141,16 +164,40 @@ impl Link {
         format!("{}id", self.folder)
     }
 
+    /// Makes the copy follow an older state of its home.
+    async fn accept_older_home(&self, options: GateOptions) -> Result<Gate> {
+        // The gate of a dry run would refuse a home that is not adopted yet. It writes nothing.
+        let needs_adoption = self.adopt_backup(options.dry_run).await? && options.dry_run;
+        let decider = if needs_adoption { &self.copy } else { &self.home };
+        Gate::replace_decider(decider, &self.copy, &self.gate_name(), options).await
+    }
+
+    /// Adopts home and returns `true` if it is a backup in the place of the original.
+    ///
+    /// A clone in another place has not replaced the original.
+    pub(super) async fn adopt_backup(&self, is_dry_run: bool) -> Result<bool> {
+        let address = self.pass_record().await?.and_then(|record| record.address);
+        let is_backup = address.is_none_or(|address| address == self.home.to_string())
+            && self.check_home().await?
+            && Identity::read(&self.home).await?.is_copy();
+        if is_backup && !is_dry_run {
+            Identity::adopt(&self.home).await?;
+        }
+        Ok(is_backup)
+    }
+
     /// Stores the ID of home in the copy, after the gate has accepted home.
     async fn tie(&self, gate: Result<Gate>, is_tied: bool) -> Result<Gate> {
-        let gate = gate.map_err(|error| match error.kind() {
-            ErrorKind::InvalidInput => {
+        let gate = gate.map_err(|error| match Refusal::of(&error) {
+            Some(refusal @ (Refusal::OldCopy | Refusal::Foreign)) => {
                 Error::invalid_input(format!("{}, or, {OLDER_HOME_ADVICE}", error.message()))
+                    .with_refusal(refusal)
             }
             _ => error,
         })?;
         if !is_tied && !gate.is_dry_run() {
-            let record = PassRecord { home: self.ensure_home_id().await?, passes: 0, last: 0 };
+            let record =
+                PassRecord { home: self.ensure_home_id().await?, ..Default::default() }.seen_through(self);
             match self.copy.put(self.record_key(), Json(record)).if_absent().await {
                 Err(error) if error.is_conflict() => _ = self.check_home().await?,
                 result => _ = result?,
@@ -195,7 +242,8 @@ mod tests {
 
     #[test]
     fn record_matches_the_sample() {
-        let record = PassRecord { home: "7f".to_owned(), passes: 2, last: 1_700_000_000 };
+        let record =
+            PassRecord { home: "7f".to_owned(), passes: 2, last: 1_700_000_000, ..Default::default() };
         assert_eq!(
             record.last_pass(),
             SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(1_700_000_000))

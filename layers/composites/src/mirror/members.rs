@@ -48,9 +48,11 @@ impl Mirror {
 
     /// Checks that home can be restored from the copies, and counts the values. Writes nothing.
     ///
-    /// Use this if the old home store is lost permanently. Home must be a new, empty store. Stop
-    /// all processes that use the mirror before. Each key receives the newest value that a copy
-    /// has. Writes that were not copied before the loss are lost, and all values get new versions.
+    /// Home must be a new, empty store. Each key receives the newest value that a copy has. Writes
+    /// that were not copied before the loss are lost, and all values get new versions.
+    ///
+    /// If the old home is lost permanently, stop all processes that use the mirror before. For a
+    /// trial, use [`RestorePlan::read_only`].
     ///
     /// The copies may lack the last unique ids. Skip those that may have been used before you start
     /// the processes again, as after the restore of a backup.
@@ -63,7 +65,7 @@ impl Mirror {
     /// # Cost
     /// A list of each copy, and one request to each for each key.
     pub async fn plan_restore(&self) -> Result<RestorePlan> {
-        let members = self.members()?;
+        let members = self.readable_members()?;
         let scope = |_, reserved: &ReservedKeys| Scope::of_mirror(reserved.clone());
         Box::pin(RestorePlan::new(&members, SETTINGS, &[0], scope, |_, record| is_copy(record))).await
     }
@@ -75,13 +77,17 @@ impl Mirror {
     ///
     /// # Errors
     /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if home is not the home of a
-    ///   mirror, or if a copy is neither empty nor a copy of this home.
+    ///   mirror or is a clone of it, or if a copy is neither empty nor a copy of this home.
     /// - The error of a store that cannot be read, or that lacks a capability.
     pub async fn plan_copies(&self) -> Result<CopiesPlan> {
         let members = self.members()?;
         let mut reserved = ReservedKeys::default();
         for member in &members {
-            reserved.include(&find(member.store).await?.0);
+            let (key, record) = find(member.store).await?;
+            reserved.include(&key);
+            reserved.deepen(
+                record.filter(|record| record.phase == Phase::Active).map_or(1, |record| record.depth()),
+            );
         }
         let record = active_record(&self.home).await?;
         let home =
@@ -107,6 +113,10 @@ impl Mirror {
                 }
                 None => is_tied,
             };
+            if is_known {
+                // A clone or an old backup of home would take the copy away from the current home.
+                link.check_gate().await?;
+            }
             if !is_known && has_keys(store).await? {
                 let message = "the store has keys, and is not a copy of this home; use an empty store";
                 return Err(Error::invalid_input(message).with_store(store));

@@ -11,6 +11,7 @@ use leasehold_core::safety::GateOptions;
 pub struct MirrorOptions {
     pub(super) gate: GateOptions,
     pub(super) accepts_older_home: bool,
+    pub(super) replaces_foreign: bool,
 }
 
 impl MirrorOptions {
@@ -30,9 +31,20 @@ impl MirrorOptions {
     /// Makes the copies follow a home that was replaced by an older state of itself.
     ///
     /// The copies [keep](super::MirrorStore::kept) their newer values for the grace period. Another
-    /// store than the previous home is still refused.
+    /// store than the previous home is still refused, and so is a clone in another place.
+    ///
+    /// The older home lacks the last unique ids. Skip them before you start processes again.
     pub fn accept_older_home(mut self) -> Self {
         self.accepts_older_home = true;
+        self
+    }
+
+    /// Also replaces values in the copies that lack the attribute of a copy, as after `rsync -a`.
+    ///
+    /// The copies [keep](super::MirrorStore::kept) them for the grace period. Without this setting,
+    /// such a value is only replaced by an equal one.
+    pub fn replace_foreign(mut self) -> Self {
+        self.replaces_foreign = true;
         self
     }
 }

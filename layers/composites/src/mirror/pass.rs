@@ -89,7 +89,7 @@ impl MirrorCopy {
         let mut index = Index::new(&self.link, previous);
         let result = async {
             pass.compare_all(&mut index, &omitted).await?;
-            gate.checkpoint().await
+            if gate.is_dry_run() { Ok(()) } else { gate.checkpoint().await }
         };
         let result = result.await;
         stats.lock().omitted += omitted.count();
@@ -108,7 +108,7 @@ impl MirrorCopy {
         }
         let expired = gate.expire().await?;
         stats.lock().expired += expired;
-        Ok(())
+        gate.check_uncontested()
     }
 }
 

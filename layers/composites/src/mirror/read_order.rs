@@ -74,7 +74,7 @@ impl ReadOrder {
     async fn fetch(&self, key: &Key, request: &ReadRequest) -> Result<GetResult> {
         let result = self.read_home(key, request).await?;
         if let (GetResult::Found(_), Some(nearest)) = (&result, self.nearest) {
-            self.copies[nearest].copy_soon(key, false);
+            self.copies[nearest].copy_soon(key, None);
         }
         Ok(result)
     }

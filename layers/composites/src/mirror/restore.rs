@@ -1,27 +1,31 @@
-//! Creates a new home store from the copies, after the old one was lost.
+//! Creates a new home store from the copies, for a trial or after the old one was lost.
+//!
+//! A restore first fills the new store, and only reads the copies for that. Unless it is read-only,
+//! it then takes them over.
 
 use std::{sync::Arc, time::SystemTime};
 
 use leasehold_core::{
-    Error, Json, Result, Store,
-    safety::{Phase, Role},
+    Error, Result, Store,
+    safety::{MAX_DEPTH, Phase, Role},
 };
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 
 use super::{
     Scope,
     copy::MirrorCopy,
     link::Link,
+    new_home::NewHome,
+    require_writable,
     restore_values::{RestoreStats, Sources},
 };
 use crate::{
-    agreement::{Member, MemberChange, Record, find, has_keys, release},
+    agreement::{Member, MemberChange, Record, begin_alone, find, release},
     reserved_keys::ReservedKeys,
 };
 
 /// The command that continues an interrupted restore.
-const COMMAND: &str = "leasehold mirror restore";
+pub(super) const COMMAND: &str = "leasehold mirror restore";
 
 /// A restore that was checked and has written nothing yet.
 ///
@@ -40,22 +44,24 @@ pub struct RestorePlan {
     pub last_pass: Option<SystemTime>,
     /// The signs that the copies lack values. If there is one, [`run`](Self::run) refuses.
     pub gaps: Vec<String>,
+    /// The names of the stores that the copies follow, as far as they have recorded them.
+    ///
+    /// Before a takeover, open them and ask [`is_old_home`](Self::is_old_home).
+    pub old_homes: Vec<String>,
+    /// Whether a [read-only](Self::read_only) restore has filled the new stores already.
+    pub is_filled: bool,
     /// The roles and stores of the members. The new ones are first.
     members: Vec<(Role, Store)>,
     settings: String,
     /// A surviving member that knows the composite, if one does.
     anchor: Store,
-    homes: Vec<Sources>,
+    reserved: ReservedKeys,
+    homes: Vec<NewHome>,
+    /// Whether the copies have changed since an earlier restore into the new stores began.
+    is_outdated: bool,
     allows_incomplete: bool,
+    is_read_only: bool,
     stats: Mutex<RestoreStats>,
-}
-
-/// The record in a new home store that allows a restore to continue although the store has keys.
-#[derive(Serialize, Deserialize)]
-struct Started {
-    format: u32,
-    /// The ID of the composite.
-    composite: String,
 }
 
 impl RestorePlan {
@@ -83,47 +89,80 @@ impl RestorePlan {
             }
             has_record.push(record.is_some());
         }
-        let mut reserved = ReservedKeys::default();
-        for member in members {
-            reserved.include(&find(member.store).await?.0);
-        }
-        let sources = |index: &usize| {
-            let (home, scope) = (members[*index].store, scope(*index, &reserved));
-            Sources(
-                survivors
-                    .iter()
-                    .map(|(_, store)| Arc::new(MirrorCopy::new(home, store, scope.clone())))
-                    .collect(),
-            )
-        };
-        let homes: Vec<_> = lost.iter().map(sources).collect();
-        for sources in &homes {
-            check_sources(sources, &has_record).await?;
-        }
         let anchor = survivors[has_record.iter().position(|has_record| *has_record).unwrap_or(0)].1.clone();
-        let composite = MemberChange::check(&anchor, &as_members(&survivors)).await?.composite;
+        let sources = |index: usize, reserved: &ReservedKeys| {
+            let (home, scope) = (members[index].store, scope(index, reserved));
+            let copy = |(_, store): &(Role, Store)| Arc::new(MirrorCopy::new(home, store, scope.clone()));
+            Sources(survivors.iter().map(copy).collect())
+        };
+        let checked = MemberChange::check(&anchor, &as_members(&survivors)).await?;
+        let (mut reserved, home_id) = find_depth(checked, |reserved| sources(lost[0], reserved)).await?;
+        // Without records, the ID would be random, and an interrupted restore could not continue.
+        if let Some(id) = home_id.as_ref().filter(|_| !has_record.contains(&true)) {
+            id.clone_into(&mut reserved.composite);
+        }
+        for member in lost.iter().map(|index| &members[*index]) {
+            let depth = reserved.depth();
+            reserved.include(&find(member.store).await?.0);
+            if home_id.is_some() && reserved.depth() > depth {
+                let message = "the new store combines more stores than the lost one, so nothing was restored; \
+                               restore into a single store";
+                return Err(Error::invalid_input(message).with_store(member.store));
+            }
+        }
         let new = lost.iter().map(|index| (members[*index].role.clone(), members[*index].store.clone()));
         let mut plan = Self {
             values: 0,
             bytes: 0,
             last_pass: None,
             gaps: Vec::new(),
+            old_homes: Vec::new(),
+            is_filled: true,
             members: new.chain(survivors.iter().cloned()).collect(),
             settings: settings.to_owned(),
             anchor,
+            reserved,
             homes: Vec::new(),
+            is_outdated: false,
             allows_incomplete: false,
+            is_read_only: false,
             stats: Mutex::default(),
         };
-        for (index, sources) in lost.iter().zip(homes) {
-            check_new_home(&members[*index], &sources.0[0].link, &composite).await?;
-            let survey = sources.survey().await?;
+        for index in lost {
+            let sources = sources(*index, &plan.reserved);
+            plan.old_homes.extend(check_sources(&sources, &has_record).await?);
+            let home = NewHome::check(&members[*index], sources, &plan.reserved.composite).await?;
+            let survey = home.sources.survey().await?;
             (plan.values, plan.bytes) = (plan.values + survey.values, plan.bytes + survey.bytes);
             plan.last_pass = plan.last_pass.into_iter().chain(survey.last_pass).min();
             plan.gaps.extend(survey.gaps);
-            plan.homes.push(sources);
+            plan.is_filled &= home.is_filled();
+            plan.is_outdated |= home.is_outdated().await?;
+            plan.homes.push(home);
         }
         Ok(plan)
+    }
+
+    /// Makes [`run`](Self::run) only read the copies, so that their home can continue to use them.
+    ///
+    /// The new store works by itself afterwards. As long as the copies do not change, a second
+    /// restore into it can take them over.
+    pub fn read_only(mut self) -> Self {
+        self.is_read_only = true;
+        self
+    }
+
+    /// Returns `true` if `store` is a home that is to be replaced, and a copy still accepts it.
+    ///
+    /// Returns `false` for an old backup of that home, and for a store that cannot be read.
+    pub async fn is_old_home(&self, store: &Store) -> bool {
+        for copy in self.homes.iter().flat_map(|home| &home.sources.0) {
+            let link = Link { home: store.clone(), ..copy.link.clone() };
+            if link.check_home().await.is_ok_and(|is_tied| is_tied) && link.check_gate().await.is_ok() {
+                return true;
+            }
+        }
+        false
     }
 
     /// Restores what the copies have, although values may be missing or damaged.
@@ -135,10 +174,21 @@ impl RestorePlan {
     /// Checks that [`run`](Self::run) would start.
     ///
     /// # Errors
-    /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if there are
-    /// [gaps](Self::gaps), unless they are [allowed](Self::allow_incomplete).
+    /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if there are
+    ///   [gaps](Self::gaps), unless they are [allowed](Self::allow_incomplete). Also if the new
+    ///   store has an outdated restore.
+    /// - [`Unsupported`](leasehold_core::ErrorKind::Unsupported) if a copy cannot be taken over.
     pub fn check(&self) -> Result<()> {
-        self.gaps.first().map_or(Ok(()), |gap| self.check_is_allowed(gap))
+        if !self.is_read_only {
+            self.members[self.homes.len()..].iter().try_for_each(|(_, store)| require_writable(store))?;
+        }
+        let problem = match self.is_read_only {
+            true if self.is_filled => "the store was restored already",
+            false if self.is_outdated => "the copies have changed since the store was restored from them",
+            _ => return self.gaps.first().map_or(Ok(()), |gap| self.check_is_allowed(gap)),
+        };
+        let message = format!("{problem}, so nothing was restored; use a new, empty store");
+        Err(Error::invalid_input(message).with_store(self.homes[0].store()))
     }
 
     /// Returns the progress of [`run`](Self::run), or its result.
@@ -146,52 +196,72 @@ impl RestorePlan {
         *self.stats.lock()
     }
 
-    /// Copies the values to the new home, and makes the copies follow it. Changes no value in a
-    /// copy.
+    /// Copies the values to the new home. Then makes the copies follow it, unless the restore is
+    /// [read-only](Self::read_only). Changes no value in a copy.
     ///
-    /// Then open the stores and [run a pass](super::MirrorStore::run). The lost store is refused if
-    /// it returns.
+    /// After a takeover, open the stores and [run a pass](super::MirrorStore::run). The copies
+    /// refuse the lost store if it returns.
     ///
     /// # Errors
-    /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if there are
-    ///   [gaps](Self::gaps) or damaged values, unless they are [allowed](Self::allow_incomplete).
+    /// - The errors of [`check`](Self::check).
+    /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if values are damaged, unless
+    ///   that is [allowed](Self::allow_incomplete), or if the copies change before the takeover.
     /// - The error of a store that cannot be read or written.
     ///
     /// # Cancel safety
-    /// The stores cannot be opened until the restore was planned and run again. It continues then.
+    /// The stores cannot be opened with the new home until the restore was planned and run again.
+    /// It continues then.
     ///
     /// # Cost
     /// Reads and writes all values.
     pub async fn run(&self) -> Result<RestoreStats> {
         self.check()?;
         let members = as_members(&self.members);
-        for member in &members[..self.homes.len()] {
-            // An attempt to open the new store with the old ones can have left a record.
-            if find(member.store).await?.1.is_some_and(|record| record.phase == Phase::New) {
-                release(member.store).await?;
+        for (home, member) in self.homes.iter().zip(&members) {
+            // Restoring its values again would undo the deletes of programs that have used it.
+            if !home.is_filled() {
+                begin_alone(member, &members, &self.settings, COMMAND).await?;
+                home.fill(&self.stats).await?;
             }
-        }
-        let change = MemberChange::begin(&self.anchor, &members, &self.settings, COMMAND).await?;
-        for sources in &self.homes {
-            let link = &sources.0[0].link;
-            let started = Started { format: 1, composite: change.reserved.composite.clone() };
-            link.home.put(started_key(link), Json(started)).await?;
-            sources.copy_to_home(&self.stats).await?;
-            link.home.flush().await?;
         }
         let stats = self.progress();
         if stats.damaged > 0 {
             self.check_is_allowed(&format!("{} of the values in the copies are damaged", stats.damaged))?;
         }
-        for copy in self.homes.iter().flat_map(|sources| &sources.0) {
-            copy.link.replace_home().await?;
-        }
-        change.commit(&members, &self.settings, &[]).await?;
-        for link in self.homes.iter().map(|sources| &sources.0[0].link) {
-            link.home.delete(started_key(link)).await?;
-            link.home.flush().await?;
+        if self.is_read_only {
+            for home in &self.homes {
+                home.finish_alone().await?;
+            }
+        } else {
+            Box::pin(self.take_over(&members)).await?;
         }
         Ok(stats)
+    }
+
+    /// Makes the copies follow the filled stores.
+    async fn take_over(&self, members: &[Member<'_>]) -> Result<()> {
+        for home in &self.homes {
+            if home.is_outdated().await? {
+                return Err(Error::invalid_input(
+                    "the copies have changed during the restore, so their home is alive, and keeps them; for a \
+                     trial, run the command again with --read-only",
+                ));
+            }
+        }
+        for home in &self.homes {
+            release(home.store()).await?;
+        }
+        let origin = Some(&*self.reserved.composite);
+        let change = MemberChange::begin_as(origin, &self.anchor, members, &self.settings, COMMAND).await?;
+        change.keep_depth(self.reserved.depth()).await?;
+        for copy in self.homes.iter().flat_map(|home| &home.sources.0) {
+            copy.link.replace_home().await?;
+        }
+        change.commit(members, &self.settings, &[]).await?;
+        for home in &self.homes {
+            home.finish().await?;
+        }
+        Ok(())
     }
 
     fn check_is_allowed(&self, gap: &str) -> Result<()> {
@@ -205,40 +275,49 @@ impl RestorePlan {
     }
 }
 
-/// Checks that each source is a copy, and that all are copies of the same home.
-async fn check_sources(sources: &Sources, has_record: &[bool]) -> Result<()> {
-    let mut first_home = None;
+/// Returns the keys that the lost home had reserved, and its ID if a copy has recorded it.
+///
+/// If that home was a combined store, the records in the copies are deeper than they need to be.
+async fn find_depth(
+    least: ReservedKeys,
+    sources: impl Fn(&ReservedKeys) -> Sources,
+) -> Result<(ReservedKeys, Option<String>)> {
+    let mut reserved = least.clone();
+    for depth in least.depth()..=MAX_DEPTH {
+        reserved.deepen(depth);
+        for copy in sources(&reserved).0 {
+            if let Some(record) = copy.link.pass_record().await? {
+                return Ok((reserved, Some(record.home)));
+            }
+        }
+    }
+    Ok((least, None))
+}
+
+/// Checks that all sources are copies of the same home. Returns its name if they have recorded it.
+async fn check_sources(sources: &Sources, has_record: &[bool]) -> Result<Option<String>> {
+    let (mut first_home, mut address) = (None, None);
     for (copy, has_record) in sources.0.iter().zip(has_record) {
         let message = match copy.link.pass_record().await? {
             None if *has_record => continue,
             None => "the store is not a copy of a mirror, so nothing was restored; check the URL",
+            Some(record) if record.lacks_layers(&copy.link.copy) => {
+                "the copy was written through other layers, such as compress, so nothing was restored; name the \
+                 stack file of the copy in place of its URL"
+            }
             // An interrupted restore has made it follow the new home.
             Some(record) if Some(&record.home) == copy.link.home_id().await?.as_ref() => continue,
-            Some(record) if *first_home.get_or_insert(record.home.clone()) == record.home => continue,
+            Some(record) if *first_home.get_or_insert(record.home.clone()) == record.home => {
+                address = address.or(record.address);
+                continue;
+            }
             Some(_) => {
                 "the copies follow different home stores, so nothing was restored; name only the current ones"
             }
         };
         return Err(Error::invalid_input(message).with_store(&copy.link.copy));
     }
-    Ok(())
-}
-
-/// Checks that a restore cannot mix its values with others.
-async fn check_new_home(home: &Member<'_>, link: &Link, composite: &str) -> Result<()> {
-    if let Some(object) = home.store.get(started_key(link)).await?
-        && object.json::<Started>().await?.composite == composite
-    {
-        return Ok(());
-    }
-    let record = active_record(home.store).await?;
-    let problem = match record.filter(|record| record.role != home.role || record.origin() != composite) {
-        Some(record) => format!("the store is {} of {} with other stores", record.role, record.settings()),
-        None if has_keys(home.store).await? => "the store has keys".to_owned(),
-        None => return Ok(()),
-    };
-    let message = format!("{problem}, so nothing was restored; use a new, empty store as {}", home.role);
-    Err(Error::invalid_input(message).with_store(home.store))
+    Ok(address)
 }
 
 fn wrong_source(member: &Member<'_>, record: &Record) -> Error {
@@ -251,10 +330,6 @@ fn wrong_source(member: &Member<'_>, record: &Record) -> Error {
     let (role, settings) = (&record.role, record.settings());
     Error::invalid_input(format!("the store is {role} of {settings}, so nothing was restored; {advice}"))
         .with_store(member.store)
-}
-
-fn started_key(link: &Link) -> String {
-    format!("{}restore", link.folder)
 }
 
 /// Returns the record of `store` if it is a member of a composite that was completely created.

@@ -6,8 +6,8 @@ use futures_util::stream::TryStreamExt;
 use leasehold_core::{Entry, ErrorKind, GetOptions, Key, Precondition, PutOptions, Result};
 use parking_lot::Mutex;
 
-use super::{copy::MirrorCopy, source_mark::Stored};
-use crate::{marks::MARK_BYTES, pass::visit_all, same_value::read_digest};
+use super::{copy::MirrorCopy, index::fingerprint, source_mark::Stored};
+use crate::{pass::visit_all, same_value::read_digest};
 
 /// The progress or the result of [`RestorePlan::run`](super::RestorePlan::run).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -139,6 +139,19 @@ impl Sources {
         Ok(survey)
     }
 
+    /// Returns a number for each copy that changes with each of its values.
+    pub(super) async fn fingerprints(&self) -> Result<Vec<u64>> {
+        let mut fingerprints = Vec::new();
+        for copy in &self.0 {
+            let (mut entries, mut sum) = (copy.stored_entries(), 0_u64);
+            while let Some(Entry { key, metadata, .. }) = entries.try_next().await? {
+                sum = sum.wrapping_add(fingerprint(&copy.link, &key, None, &metadata));
+            }
+            fingerprints.push(sum);
+        }
+        Ok(fingerprints)
+    }
+
     /// Writes the newest value of each key to home, unless home has the key.
     pub(super) async fn copy_to_home(&self, stats: &Mutex<RestoreStats>) -> Result<()> {
         for (index, copy) in self.0.iter().enumerate() {
@@ -196,15 +209,10 @@ async fn candidate<'a>(copy: &'a MirrorCopy, key: &Key) -> Result<Option<Candida
     let (stored, time) = match copy.read_stored(metadata).unwrap_or(Stored::Foreign) {
         Stored::Copy(home) => (Stored::Copy(home.clone()), home.modified),
         // A tool that copied the store without attributes has also changed the times.
-        Stored::Foreign if size == MARK_BYTES && is_mark(copy, key).await? => (Stored::Tombstone(None), None),
+        Stored::Foreign if copy.is_bare_tombstone(key, size).await? => (Stored::Tombstone(None), None),
         stored => (stored, modified),
     };
     Ok(Some(Candidate { copy, stored, size, time }))
-}
-
-async fn is_mark(copy: &MirrorCopy, key: &Key) -> Result<bool> {
-    let Some(object) = copy.store.get(key, GetOptions::default()).await?.found() else { return Ok(false) };
-    Ok(crate::marks::is_mark(&object.bytes().await?))
 }
 
 async fn restore_value(copy: &MirrorCopy, key: &Key) -> Result<()> {

@@ -8,7 +8,7 @@ use std::{
 use futures_util::future::{Either, select};
 use leasehold_core::{Error, ErrorKind};
 
-use super::{READ_TIMEOUT, copy::MirrorCopy, options::MirrorOptions};
+use super::{READ_TIMEOUT, copy::MirrorCopy};
 
 /// The state of one copy, as [`MirrorStore::status`](super::MirrorStore::status) returns it.
 #[derive(Clone, Debug)]
@@ -67,7 +67,7 @@ impl MirrorCopy {
 
     /// Returns the reason why the gate refuses home. An outage of home is no fault of the copy.
     async fn refusal(&self) -> Option<Error> {
-        let check = pin!(self.link.open_gate(MirrorOptions::default().dry_run()));
+        let check = pin!(async { self.link.check_gate().await?.check_uncontested() });
         match select(check, self.environment.clock.sleep(READ_TIMEOUT)).await {
             Either::Left((Err(error), _)) if error.kind() == ErrorKind::InvalidInput => Some(error),
             _ => None,

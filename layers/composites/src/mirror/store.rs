@@ -66,7 +66,7 @@ impl MirrorStore {
     ///
     /// # Errors
     /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if a copy belongs to another
-    ///   home store, or if home has gone back in time.
+    ///   home store, if home has gone back in time, or if home is a clone that was not adopted.
     /// - The error of a store whose keys cannot be listed.
     ///
     /// The passes over the other copies continue. Keys that cannot be copied are counted in the
@@ -89,6 +89,12 @@ impl MirrorStore {
     /// Those of [`run`](MirrorStore::run).
     pub async fn run_with(&self, options: MirrorOptions) -> Result<MirrorStats> {
         let counters = self.counters.start();
+        if options.accepts_older_home {
+            // Concurrent passes would undo each other's adoption. They report its errors.
+            for copy in self.copies.iter() {
+                _ = Box::pin(copy.link.adopt_backup(options.gate.dry_run)).await;
+            }
+        }
         let merged = match &self.anywhere {
             Some(anywhere) => Box::pin(anywhere.regions().run_pass(options.gate.dry_run, &counters)).await,
             None => Ok(()),
@@ -148,7 +154,7 @@ impl MirrorStore {
     ///   more, or if the copy does not follow this home.
     pub async fn recover(&self, value: &KeptCopy) -> Result<bool> {
         if let Some(anywhere) = self.replication_of(&value.key) {
-            let (body, attributes) = value.source.read_kept(value).await?;
+            let (body, attributes) = value.read().await?;
             return Box::pin(anywhere.recover(&value.key, body, &attributes)).await.map(|()| true);
         }
         if !value.source.recover(value).await? {
@@ -156,7 +162,7 @@ impl MirrorStore {
         }
         for copy in self.copies.iter().filter(|copy| copy.scope.contains(&value.key)) {
             // The value is at home and in one copy. The next pass brings it to a copy that is away.
-            if let Err(error) = copy.copy_key(&value.key, false).await {
+            if let Err(error) = copy.copy_key(&value.key, None).await {
                 tracing::warn!(%error, "a key was not copied");
             }
         }

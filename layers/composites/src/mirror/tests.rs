@@ -1,3 +1,4 @@
+mod clones;
 mod cost;
 mod crash_points;
 mod failover;
@@ -7,9 +8,11 @@ mod random_faults;
 mod recovery;
 mod restore;
 mod rollback_model;
+mod takeover;
 
 use std::time::Duration;
 
+use futures_util::stream::TryStreamExt;
 use leasehold_conformance::ContentVersions;
 use leasehold_core::{
     Attributes, BatchOptions, Capability, DeleteOptions, ErrorKind, Key, Operation, PutOptions, Store,
@@ -17,7 +20,7 @@ use leasehold_core::{
 use leasehold_layers::{Batch, Fault, FaultInjection, OperationKind};
 use leasehold_memory::Memory;
 
-use super::{Mirror, MirrorStore};
+use super::{Mirror, MirrorStore, own_write::OwnWrite};
 use crate::{
     Migration, Tiered,
     store_content::{keys, text},
@@ -36,6 +39,21 @@ async fn open_with_gate(home: &Store, copy: &Store) -> MirrorStore {
     let mirror = open(home, copy).await;
     mirror.copies[0].gate.get(&mirror.copies[0].link).await.unwrap();
     mirror
+}
+
+fn mirror(home: &Store, copies: &[&Store]) -> Mirror {
+    copies.iter().map(|copy| (*copy).clone()).fold(Mirror::new(home.clone()), Mirror::copy)
+}
+
+/// Returns the contents of the kept values, sorted.
+async fn kept_texts(mirror: &MirrorStore) -> Vec<String> {
+    let mut texts = Vec::new();
+    for value in mirror.kept().try_collect::<Vec<_>>().await.unwrap() {
+        let content = value.read().await.unwrap().0.bytes().await.unwrap();
+        texts.push(String::from_utf8_lossy(&content).into_owned());
+    }
+    texts.sort();
+    texts
 }
 
 /// Waits until the background task has copied all keys.
@@ -197,7 +215,7 @@ async fn copy_during_another_copy(kind: OperationKind, is_deleted: bool) -> Mirr
 }
 
 async fn copy_key(mirror: &MirrorStore) {
-    mirror.copies[0].copy_key(&Key::new("k").unwrap(), true).await.unwrap();
+    mirror.copies[0].copy_key(&Key::new("k").unwrap(), Some(OwnWrite::Unchecked)).await.unwrap();
 }
 
 #[tokio::test]

@@ -76,8 +76,8 @@ impl MirrorCopy {
         }
         check.lock().omitted += omitted.count();
         match gate {
-            Some((gate, _)) => gate.checkpoint().await,
-            None => Ok(()),
+            Some((gate, _)) if !gate.is_dry_run() => gate.checkpoint().await,
+            _ => Ok(()),
         }
     }
 

@@ -3,19 +3,22 @@
 use std::time::Duration;
 
 use futures_util::stream::TryStreamExt;
-use leasehold_core::{ErrorKind, Key, Store};
+use leasehold_conformance::ContentVersions;
+use leasehold_core::{Entry, ErrorKind, Key, Store, safety::Identity};
 use leasehold_layers::{Fault, FaultInjection, OperationKind};
+use leasehold_memory::Memory;
 
 use super::{Mirror, MirrorStore, copied, memory, open, text};
 use crate::{KeptCopy, MirrorOptions};
 
-/// Copies all keys of a store as `cp -r` does: the values get new versions and times.
+/// Copies all keys of a store as `cp -r` does, and adopts it. The values get new versions and times.
 async fn duplicate(store: &Store) -> Store {
     let duplicate = memory();
     for entry in store.list("").await.unwrap() {
         let object = store.get(&entry.key).await.unwrap().unwrap();
         duplicate.put(&entry.key, object.body).attributes(object.metadata.attributes).await.unwrap();
     }
+    Identity::adopt(&duplicate).await.unwrap();
     duplicate
 }
 
@@ -40,13 +43,20 @@ async fn mirror_with_old_home() -> (MirrorStore, Store, Store) {
 /// Checks that a pass, a repair and the copying of a write all leave the copy as it is.
 async fn assert_refused(home: &Store, copy: &Store) {
     let mirror = Mirror::new(home.clone()).copy(copy.clone()).wait_for_copies().open().await.unwrap();
-    let before = copy.list("").await.unwrap();
+    let before = values(copy).await;
     assert_eq!(mirror.run().await.unwrap_err().kind(), ErrorKind::InvalidInput);
     assert_eq!(mirror.heal().await.unwrap_err().kind(), ErrorKind::InvalidInput);
     assert!(mirror.store().delete("a").await.unwrap_err().is_indeterminate());
     mirror.store().flush().await.unwrap();
     assert!(!mirror.status().await[0].is_complete());
-    assert_eq!(copy.list("").await.unwrap(), before);
+    assert_eq!(values(copy).await, before);
+}
+
+/// Lists the values and records of a copy, except the note that it has refused an old home.
+async fn values(copy: &Store) -> Vec<Entry> {
+    let mut entries = copy.list("").await.unwrap();
+    entries.retain(|entry| !entry.key.starts_with("_leasehold/contested/"));
+    entries
 }
 
 #[tokio::test]
@@ -151,9 +161,13 @@ async fn own_writes_and_equal_values_are_not_kept() {
 
 #[tokio::test]
 async fn write_with_unknown_outcome_is_no_proof() {
-    let (_, copy, old) = mirror_with_old_home().await;
-    let faults = FaultInjection::new();
-    let mirror = open(&old.layer(faults.clone()), &copy).await;
+    // On a bucket, a write does not read the previous value.
+    let (home, copy, faults) =
+        (Store::new(ContentVersions::new(Memory::new())), memory(), FaultInjection::new());
+    let mirror = open(&home.clone().layer(faults.clone()), &copy).await;
+    home.put("b", "old").await.unwrap();
+    mirror.run().await.unwrap();
+    home.put("b", "new").await.unwrap();
     faults.next(OperationKind::Put, Fault::ApplyLate);
     assert!(mirror.store().put("b", "newest").await.unwrap_err().is_indeterminate());
     copied(&mirror).await;
@@ -187,7 +201,7 @@ async fn large_value_that_changes_during_keeping_is_copied() {
         home.put("k", "newest").await.unwrap();
         keeping.open();
     };
-    tokio::join!(mirror.copies[0].copy_key(&key, false), change).0.unwrap();
+    tokio::join!(mirror.copies[0].copy_key(&key, None), change).0.unwrap();
     assert_eq!(text(&copy, "k").await.unwrap(), "newest");
 }
 

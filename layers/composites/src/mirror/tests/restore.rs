@@ -3,11 +3,7 @@
 use leasehold_core::{Attributes, ErrorKind, Store};
 use leasehold_testkit::{Moment, Stop};
 
-use super::{Mirror, keys, memory, open, text};
-
-fn mirror(home: &Store, copies: &[&Store]) -> Mirror {
-    copies.iter().map(|copy| (*copy).clone()).fold(Mirror::new(home.clone()), Mirror::copy)
-}
+use super::{keys, memory, mirror, open, text};
 
 /// Returns a home with the keys `a`, `b` and `c`, and two complete copies.
 async fn complete_mirror() -> [Store; 3] {
@@ -69,8 +65,8 @@ async fn restore_takes_the_newest_state_of_each_key() {
     assert_eq!(keys(&new).await, ["a", "c", "d"]);
     assert_eq!(text(&new, "a").await.unwrap(), "new");
     assert!(restored.run().await.unwrap().is_complete());
-    // The lost home is refused if it returns, also by a process that still runs.
-    mirror(&home, &[&behind, &current]).open().await.unwrap_err();
+    // The copies refuse the lost home if it returns, also in a process that still runs.
+    mirror(&home, &[&behind, &current]).open().await.unwrap().run().await.unwrap_err();
     both.run().await.unwrap_err();
 }
 

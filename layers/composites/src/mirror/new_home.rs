@@ -1,0 +1,137 @@
+//! The store that a restore fills, and its record of how far the restore has come.
+
+use leasehold_core::{Error, Json, Result, Store};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use super::{
+    link::Link,
+    restore::{COMMAND, active_record},
+    restore_values::{RestoreStats, Sources},
+};
+use crate::agreement::{Member, Record, has_keys, settle};
+
+const FORMAT: u32 = 2;
+
+/// A new home store, and the copies from which it is restored.
+#[derive(Debug)]
+pub(super) struct NewHome {
+    pub(super) sources: Sources,
+    started: Started,
+}
+
+/// The record that allows a restore to continue although the store has keys.
+///
+/// It exists until the copies follow the store.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Started {
+    format: u32,
+    /// The ID of the composite.
+    composite: String,
+    /// The fingerprints that the copies had before the first value was restored. Format 1 has none.
+    #[serde(default)]
+    copies: Vec<u64>,
+    /// Whether a read-only restore has ended. Programs may have used the store since.
+    #[serde(default)]
+    is_filled: bool,
+}
+
+impl NewHome {
+    /// Checks that a restore of `composite` cannot mix its values with others in `home`.
+    pub(super) async fn check(home: &Member<'_>, sources: Sources, composite: &str) -> Result<Self> {
+        let started = match read_started(&sources.0[0].link).await?.filter(|it| it.composite == composite) {
+            Some(started) if !started.copies.is_empty() => started,
+            earlier => {
+                if earlier.is_none() {
+                    check_is_empty(home, composite).await?;
+                }
+                let copies = sources.fingerprints().await?;
+                Started { format: FORMAT, composite: composite.to_owned(), copies, is_filled: false }
+            }
+        };
+        Ok(Self { sources, started })
+    }
+
+    pub(super) fn is_filled(&self) -> bool {
+        self.started.is_filled
+    }
+
+    /// Returns `true` if a copy has other values than when the first one was restored.
+    pub(super) async fn is_outdated(&self) -> Result<bool> {
+        Ok(self.sources.fingerprints().await?.iter().any(|copy| !self.started.copies.contains(copy)))
+    }
+
+    /// Writes the values that the store lacks.
+    pub(super) async fn fill(&self, stats: &Mutex<RestoreStats>) -> Result<()> {
+        self.store().put(started_key(self.link()), Json(&self.started)).await?;
+        self.store().flush().await?;
+        self.sources.copy_to_home(stats).await?;
+        self.store().flush().await
+    }
+
+    /// Ends a read-only restore.
+    pub(super) async fn finish_alone(&self) -> Result<()> {
+        settle(self.store()).await?;
+        let started = Started { is_filled: true, ..self.started.clone() };
+        self.store().put(started_key(self.link()), Json(started)).await?;
+        self.store().flush().await
+    }
+
+    /// Ends a restore after which the copies follow the store.
+    pub(super) async fn finish(&self) -> Result<()> {
+        self.store().delete(started_key(self.link())).await?;
+        self.store().flush().await
+    }
+
+    pub(super) fn store(&self) -> &Store {
+        &self.link().home
+    }
+
+    fn link(&self) -> &Link {
+        &self.sources.0[0].link
+    }
+}
+
+async fn read_started(link: &Link) -> Result<Option<Started>> {
+    let Some(object) = link.home.get(started_key(link)).await? else { return Ok(None) };
+    match object.json::<Started>().await? {
+        Started { format, .. } if format > FORMAT => Err(Error::invalid_input(format!(
+            "{:?} has format {format}, but this program knows only formats up to {FORMAT}; use a newer Leasehold",
+            started_key(link)
+        ))),
+        started => Ok(Some(started)),
+    }
+}
+
+async fn check_is_empty(home: &Member<'_>, composite: &str) -> Result<()> {
+    // A restore gives the store its role before it writes anything else.
+    let is_own = |record: &Record| {
+        record.role == home.role
+            && (record.origin() == composite || record.changing.as_deref() == Some(COMMAND))
+    };
+    let problem = match active_record(home.store).await?.filter(|record| !is_own(record)) {
+        Some(record) => format!("the store is {} of {} with other stores", record.role, record.settings()),
+        None if has_keys(home.store).await? => "the store has keys".to_owned(),
+        None => return Ok(()),
+    };
+    let message = format!("{problem}, so nothing was restored; use a new, empty store as {}", home.role);
+    Err(Error::invalid_input(message).with_store(home.store))
+}
+
+fn started_key(link: &Link) -> String {
+    format!("{}restore", link.folder)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn record_matches_the_sample() {
+        let sample = include_str!("../../../../tests/samples/0.1.1/mirror-restore.json").trim_end();
+        let record =
+            Started { format: FORMAT, composite: "7f".to_owned(), copies: vec![17, 4], is_filled: true };
+        assert_eq!(Json::<Started>::from_bytes(sample.as_bytes()).unwrap(), record);
+        assert_eq!(Json(record).to_bytes().unwrap(), sample);
+    }
+}

@@ -1,0 +1,57 @@
+//! What a write through the mirror proves about the value that it replaces in a copy.
+
+use std::time::SystemTime;
+
+use leasehold_core::{Capability, Clock, Key, Metadata, StorageAdapter};
+
+/// A write of this process that home has acknowledged.
+///
+/// It supersedes only values that home has had. A copy can also have others: those of the time
+/// after the backup from which home was restored, or those of a clone of home.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum OwnWrite {
+    /// Nothing is known about the previous value.
+    Unchecked,
+    /// Home had no write of the key between these two times.
+    Checked {
+        /// The time of the previous value, or `None` if the key did not exist.
+        previous: Option<SystemTime>,
+        started: SystemTime,
+    },
+}
+
+impl OwnWrite {
+    /// Describes a write of `key` that is about to start. `if_absent` says that it succeeds only if
+    /// the key does not exist.
+    pub(super) async fn before(
+        home: &dyn StorageAdapter,
+        key: &Key,
+        if_absent: bool,
+        clock: &dyn Clock,
+    ) -> Self {
+        let started = clock.wall();
+        if if_absent {
+            return Self::Checked { previous: None, started };
+        }
+        // On a bucket, the read would double the time of the write, and times are only seconds.
+        if !home.capabilities().supports(Capability::UniqueVersions) {
+            return Self::Unchecked;
+        }
+        match home.head(key).await {
+            Ok(Some(Metadata { modified: None, .. })) => Self::Unchecked,
+            Ok(Some(Metadata { modified, .. })) => Self::Checked { previous: modified, started },
+            // A damaged value must stay replaceable, and its copy is worth keeping.
+            Ok(None) | Err(_) => Self::Checked { previous: None, started },
+        }
+    }
+
+    /// Returns `false` if home may never have had the value that was `copied`.
+    pub(super) fn supersedes(self, copied: &Metadata) -> bool {
+        match self {
+            Self::Unchecked => true,
+            Self::Checked { previous, started } => {
+                copied.modified.is_some_and(|written| Some(written) <= previous || written >= started)
+            }
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! Two stores have the identity of home, or a copy has lost its attributes.
+
+use leasehold_core::{
+    BatchOptions, Key, Operation, Store,
+    safety::{Identity, Refusal},
+};
+
+use super::{copied, kept_texts, memory, mirror, open, text};
+use crate::{Geo, MirrorOptions, store_content::backup};
+
+/// Returns a home and its complete copy with the keys `a` and `b`.
+async fn production() -> (Store, Store) {
+    let (home, copy) = (memory(), memory());
+    for key in ["a", "b"] {
+        home.put(key, "first").await.unwrap();
+    }
+    open(&home, &copy).await.run().await.unwrap();
+    (home, copy)
+}
+
+/// Returns a clone that cannot be recognised, like an image of a disk.
+async fn twin(home: &Store) -> Store {
+    let twin = backup(home).await;
+    Identity::adopt(&twin).await.unwrap();
+    twin
+}
+
+#[tokio::test]
+async fn clone_of_home_works_and_changes_no_copy() {
+    let (home, copy) = production().await;
+    let (clone, before) = (backup(&home).await, copy.list("").await.unwrap());
+    let staging = open(&clone, &copy).await;
+    staging.store().put("a", "scrubbed").await.unwrap();
+    staging.store().delete("b").await.unwrap();
+    staging.store().flush().await.unwrap();
+    assert_eq!(text(staging.store(), "a").await.unwrap(), "scrubbed");
+    for error in [
+        staging.run().await.unwrap_err(),
+        staging.heal().await.unwrap_err(),
+        staging.status().await[0].error.clone().unwrap(),
+        mirror(&clone, &[&copy, &memory()]).plan_copies().await.unwrap_err(),
+    ] {
+        assert_eq!(Refusal::of(&error), Some(Refusal::Copy), "{error}");
+    }
+    assert_eq!(copy.list("").await.unwrap(), before);
+    assert!(open(&home, &copy).await.run().await.unwrap().is_complete());
+}
+
+#[tokio::test]
+async fn clone_of_an_unused_home_does_not_take_the_copy() {
+    let (home, copy) = (memory(), memory());
+    let original = open(&home, &copy).await;
+    open(&backup(&home).await, &copy).await.run().await.unwrap_err();
+    original.run().await.unwrap();
+}
+
+#[tokio::test]
+async fn put_if_absent_at_an_older_home_keeps_the_copied_value() {
+    let (home, copy) = production().await;
+    let restored = twin(&home).await;
+    let lost = mirror(&home, &[&copy]).wait_for_copies().open().await.unwrap();
+    lost.store().put("slot", "acknowledged").if_absent().await.unwrap();
+    let current = mirror(&restored, &[&copy]).wait_for_copies().open().await.unwrap();
+    current.store().put("slot", "later").if_absent().await.unwrap();
+    assert_eq!(text(&copy, "slot").await.unwrap(), "later");
+    assert_eq!(kept_texts(&current).await, ["acknowledged"]);
+}
+
+#[tokio::test]
+async fn writes_of_twins_keep_the_values_of_both() {
+    let (home, copy) = production().await;
+    let (two, one) = (open(&twin(&home).await, &copy).await, open(&home, &copy).await);
+    for key in ["a", "b"] {
+        one.store().put(key, format!("{key} of one")).await.unwrap();
+    }
+    copied(&one).await;
+    assert_eq!(kept_texts(&one).await, [""; 0]);
+    let put = Operation::Put(Key::new("a").unwrap(), "a of two".into(), Default::default());
+    two.store().batch(vec![put], BatchOptions::default()).await[0].as_ref().unwrap();
+    two.store().delete("b").await.unwrap();
+    copied(&two).await;
+    one.store().put("a", "last").await.unwrap();
+    copied(&one).await;
+    assert_eq!(kept_texts(&one).await, ["a of one", "a of two", "b of one"]);
+}
+
+#[tokio::test]
+async fn pass_of_the_first_twin_reports_the_second() {
+    let (home, copy) = production().await;
+    let (first, second) = (open(&twin(&home).await, &copy).await, open(&home, &copy).await);
+    // An image of a disk also has the token of its original.
+    for store in [&first.copies[0].link.home, &home] {
+        store.delete("_leasehold/origin").await.unwrap();
+        store.delete("_leasehold/origin-version").await.unwrap();
+    }
+    first.run().await.unwrap();
+    second.run().await.unwrap_err();
+    assert!(first.run().await.unwrap_err().message().contains("leasehold adopt"));
+    assert!(!first.status().await[0].is_complete());
+}
+
+#[tokio::test]
+async fn writes_of_two_processes_at_one_home_keep_nothing() {
+    let (home, copy) = production().await;
+    let (one, two) = (open(&home, &copy).await, open(&home, &copy).await);
+    for round in 0..5 {
+        for mirror in [&one, &two, &one] {
+            mirror.store().put("a", round.to_string()).await.unwrap();
+            mirror.store().increment("n", 1).await.unwrap();
+        }
+        one.store().delete("b").await.unwrap();
+        one.store().put("b", round.to_string()).if_absent().await.unwrap();
+        tokio::join!(copied(&one), copied(&two));
+    }
+    assert_eq!(kept_texts(&one).await, [""; 0]);
+}
+
+#[tokio::test]
+async fn regions_without_attributes_are_repaired_by_a_pass() {
+    let (eu, us) = (memory(), memory());
+    let geo = Geo::at("eu").region("eu", eu.clone()).region("us", us.clone());
+    let regions = geo.keys("us/**", "us").unwrap().open().await.unwrap();
+    for key in ["changed", "deleted", "same"] {
+        eu.put(key, "old").await.unwrap();
+    }
+    regions.run().await.unwrap();
+    eu.delete("deleted").await.unwrap();
+    regions.run().await.unwrap();
+    for key in ["changed", "deleted", "same"] {
+        us.put(key, text(&us, key).await.unwrap()).await.unwrap();
+    }
+    eu.put("changed", "new").await.unwrap();
+
+    assert_eq!(regions.run().await.unwrap().failed, 1);
+    assert_eq!(regions.verify_contents().await.unwrap().keys, [Key::new("changed").unwrap()]);
+    assert!(regions.run_with(MirrorOptions::default().replace_foreign()).await.unwrap().is_complete());
+    assert_eq!(text(&us, "changed").await.unwrap(), "new");
+    // The other kept value is that of the deleted key.
+    assert_eq!(kept_texts(&regions).await, ["old", "old"]);
+}

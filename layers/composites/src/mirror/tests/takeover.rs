@@ -1,0 +1,175 @@
+//! Restores that only read the copies, and restores that take them over.
+
+use leasehold_core::{ErrorKind, Store, safety::Refusal};
+use leasehold_layers::{Compress, FaultInjection, OperationKind, ReadOnly};
+use leasehold_testkit::{Moment, Stop};
+
+use super::{kept_texts, keys, memory, mirror, open, text};
+use crate::{MirrorStore, Route, store_content::backup};
+
+/// Returns a mirror of `home` with the keys `a` and `b`, and its complete copy.
+async fn production(home: &Store) -> (MirrorStore, Store) {
+    let copy = memory();
+    for key in ["a", "b"] {
+        home.put(key, "old").await.unwrap();
+    }
+    let mirror = open(home, &copy).await;
+    mirror.run().await.unwrap();
+    (mirror, copy)
+}
+
+async fn trial(new: &Store, copy: &Store) -> leasehold_core::Result<u64> {
+    Ok(Box::pin(mirror(new, &[copy]).plan_restore().await?.read_only().run()).await?.restored)
+}
+
+#[tokio::test]
+async fn read_only_restore_writes_nothing_to_the_copy() {
+    let (home, new) = (memory(), memory());
+    let (_, copy) = production(&home).await;
+    let read_only = copy.clone().layer(ReadOnly);
+    let error = mirror(&new, &[&read_only]).restore().await.unwrap_err();
+    assert!(matches!(error.kind(), ErrorKind::Unsupported(_)), "{error}");
+    assert_eq!(trial(&new, &read_only).await.unwrap(), 2);
+    assert_eq!(keys(&new).await, ["a", "b"]);
+    assert!(trial(&new, &read_only).await.unwrap_err().message().contains("restored already"));
+
+    // The new store works with the settings of production, and still leaves the copy alone.
+    let (before, drill) = (copy.list("").await.unwrap(), open(&new, &copy).await);
+    drill.store().delete("a").await.unwrap();
+    drill.store().flush().await.unwrap();
+    assert_eq!(Refusal::of(&drill.run().await.unwrap_err()), Some(Refusal::Foreign));
+    assert_eq!(copy.list("").await.unwrap(), before);
+    assert!(open(&home, &copy).await.run().await.unwrap().is_complete());
+}
+
+#[tokio::test]
+async fn read_only_restore_inside_the_copy_is_refused() {
+    let (_, copy) = production(&memory()).await;
+    let before = copy.list("").await.unwrap();
+    assert!(trial(&copy.namespace("drill").unwrap(), &copy).await.unwrap_err().message().contains("inside"));
+    assert_eq!(copy.list("").await.unwrap(), before);
+}
+
+#[tokio::test]
+async fn read_only_restore_stopped_at_any_call_is_continued() {
+    for call in 0.. {
+        let ((_, copy), new, stop) = (production(&memory()).await, memory(), Stop::new(Moment::Before));
+        let plan = mirror(&stop.wrap(&new), &[&copy]).plan_restore().await.unwrap().read_only();
+        stop.at(call);
+        if let Some(result) = stop.run(Box::pin(plan.run())).await {
+            result.unwrap();
+            return assert!(call > 10, "{call} calls");
+        }
+        if mirror(&new, &[&copy]).open().await.is_err() {
+            trial(&new, &copy).await.unwrap();
+        }
+        assert_eq!(keys(open(&new, &copy).await.store()).await, ["a", "b"], "call {call}");
+    }
+}
+
+#[tokio::test]
+async fn takeover_after_a_read_only_restore_keeps_later_writes() {
+    let ((_, copy), new) = (production(&memory()).await, memory());
+    trial(&new, &copy).await.unwrap();
+    new.delete("a").await.unwrap();
+    new.put("b", "new").await.unwrap();
+    let restored = mirror(&new, &[&copy]).restore().await.unwrap();
+    assert!(restored.run().await.unwrap().is_complete());
+    assert_eq!((keys(&new).await, text(&copy, "b").await.unwrap()), (vec!["b".into()], "new".into()));
+}
+
+#[tokio::test]
+async fn takeover_by_an_outdated_trial_is_refused() {
+    let (home, new) = (memory(), memory());
+    let (production, copy) = production(&home).await;
+    trial(&new, &copy).await.unwrap();
+    home.put("a", "new").await.unwrap();
+    production.run().await.unwrap();
+    assert!(mirror(&new, &[&copy]).restore().await.unwrap_err().message().contains("have changed"));
+    production.run().await.unwrap();
+}
+
+#[tokio::test]
+async fn takeover_of_a_copy_that_changes_meanwhile_is_refused() {
+    let (home, new, pauses) = (memory(), memory(), FaultInjection::new());
+    let (production, copy) = production(&home).await;
+    let plan = mirror(&new.clone().layer(pauses.clone()), &[&copy]).plan_restore().await.unwrap();
+    let write = pauses.hold(OperationKind::Put);
+    let work = async {
+        write.arrived().await;
+        home.put("a", "new").await.unwrap();
+        production.run().await.unwrap();
+        write.open();
+    };
+    assert!(tokio::join!(plan.run(), work).0.unwrap_err().message().contains("--read-only"));
+    open(&home, &copy).await.run().await.unwrap();
+    trial(&new, &copy).await.unwrap();
+}
+
+#[tokio::test]
+async fn is_old_home_accepts_only_the_current_one() {
+    let home = memory();
+    let (production, copy) = production(&home).await;
+    let old = backup(&home).await;
+    production.run().await.unwrap();
+    let plan = mirror(&memory(), &[&copy]).plan_restore().await.unwrap();
+    assert_eq!(plan.old_homes, [home.to_string()]);
+    assert!(plan.is_old_home(&home).await);
+    assert!(!plan.is_old_home(&old).await && !plan.is_old_home(&memory()).await);
+}
+
+#[tokio::test]
+async fn home_works_after_one_of_its_copies_was_taken_over() {
+    let (home, taken, other, new) = (memory(), memory(), memory(), memory());
+    let both = mirror(&home, &[&taken, &other]).failover_reads();
+    both.clone().open().await.unwrap().run().await.unwrap();
+    let successor = mirror(&new, &[&taken]).restore().await.unwrap();
+
+    let former = both.open().await.unwrap();
+    former.store().put("a", "1").await.unwrap();
+    assert_eq!(Refusal::of(&former.run().await.unwrap_err()), Some(Refusal::Foreign));
+    assert_eq!((text(&taken, "a").await, text(&other, "a").await), (None, Some("1".into())));
+    assert_eq!(
+        former.status().await.iter().map(|copy| copy.is_complete()).collect::<Vec<_>>(),
+        [false, true]
+    );
+    mirror(&home, &[&other]).plan_copies().await.unwrap().run().await.unwrap().run().await.unwrap();
+    successor.run().await.unwrap();
+}
+
+#[tokio::test]
+async fn combined_home_is_restored_into_a_single_store() {
+    let (_, copy) = production(&Route::new(memory()).open().await.unwrap()).await;
+    for _ in 0..2 {
+        let new = memory();
+        let restored = mirror(&new, &[&copy]).restore().await.unwrap();
+        assert!(restored.run().await.unwrap().is_complete());
+        assert!(new.head("a").await.unwrap().unwrap().attributes.is_empty());
+        let extended = mirror(&new, &[&copy, &memory()]).plan_copies().await.unwrap().run().await.unwrap();
+        assert!(extended.run().await.unwrap().is_complete());
+        assert_eq!(
+            (keys(extended.store()).await, kept_texts(&extended).await.len()),
+            (vec!["a".into(), "b".into()], 0)
+        );
+    }
+}
+
+#[tokio::test]
+async fn single_home_is_not_restored_into_a_combined_store() {
+    let ((_, copy), new) = (production(&memory()).await, Route::new(memory()).open().await.unwrap());
+    assert!(mirror(&new, &[&copy]).restore().await.unwrap_err().message().contains("single store"));
+}
+
+#[tokio::test]
+async fn restore_without_the_layers_of_the_copy_is_refused() {
+    let (home, stored, new, value) = (memory(), memory(), memory(), "long ".repeat(1000));
+    let copy = stored.clone().layer("lz4".parse::<Compress>().unwrap());
+    home.put("a", value.clone()).await.unwrap();
+    open(&home, &copy).await.run().await.unwrap();
+    // A pass that has forgotten the layer must not make the copy look plain.
+    open(&home, &stored).await.run().await.unwrap();
+    assert!(trial(&new, &stored).await.unwrap_err().message().contains("layers"));
+    assert_eq!(new.list("").await.unwrap(), []);
+    trial(&new, &copy).await.unwrap();
+    assert_eq!(text(&new, "a").await.unwrap(), value);
+}
