@@ -2,6 +2,7 @@
 
 mod build;
 mod decode;
+mod direct;
 mod error;
 mod key_source;
 mod members;
@@ -146,6 +147,8 @@ pub struct Stack {
     source: Source,
     /// The layers from the bottom to the top, with the number of the line that describes each.
     layers: Vec<(usize, LayerSettings)>,
+    /// Set by [`without_writes`](Self::without_writes).
+    refuses_writes: bool,
 }
 
 /// An opened [`Stack`].
@@ -252,7 +255,7 @@ impl Stack {
         if Self::is_stack_file(&url) {
             Self::load_at(url.as_ref(), place.depth)
         } else {
-            Ok(Self { file: None, source: Source::Url(url), layers: Vec::new() })
+            Ok(Self { file: None, source: Source::Url(url), layers: Vec::new(), refuses_writes: false })
         }
     }
 
@@ -346,7 +349,7 @@ impl Stack {
             layer.resolve_paths(place);
         }
         order::check_order(&layers, &source.members())?;
-        Ok(Self { file: None, source, layers })
+        Ok(Self { file: None, source, layers, refuses_writes: false })
     }
 
     /// Opens the store and adds the layers. Creates the store if it does not exist, as
@@ -380,7 +383,10 @@ impl Stack {
     }
 
     pub(crate) async fn open_with(&self, if_missing: IfMissing) -> Result<OpenStack> {
-        self.build().await?.open_alone(if_missing).await
+        let mut opened = self.build().await?.open_alone(if_missing).await?;
+        // A layer could otherwise acknowledge a write before the store refuses it.
+        opened.store = self.restrict(opened.store);
+        Ok(opened)
     }
 }
 

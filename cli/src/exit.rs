@@ -28,7 +28,8 @@ pub(crate) const HELP: &str = "\
 Exit codes:
   0        success
   1        negative result: a lost race, a deadlock, no such key, lock, leader or
-           node, a group without a leader, a failed conformance test or demo
+           node, a group without a leader, a failed conformance test or demo,
+           a warning of check
   2        invalid arguments, key or value; there is no such store
   3        outcome unknown: the write may have been applied; read the value before
            writing again
@@ -36,7 +37,9 @@ Exit codes:
            store unreachable, corrupt data
   70       lock, semaphore, elect: the lock or leadership was lost while CMD ran
            cluster join, log consume: the node was removed or replaced
+           maintain: its lease has ended
   75       lock, semaphore, elect: not acquired in time
+           maintain: another process does the work
   126,127  CMD cannot be executed, or was not found
   128+N    terminated by signal N
 

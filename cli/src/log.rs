@@ -5,6 +5,7 @@ mod append;
 mod blocks;
 mod consume;
 mod encoding;
+mod found;
 mod groups;
 mod manage;
 mod place;
@@ -19,8 +20,12 @@ use clap::{Args, Subcommand};
 use leasehold::{Store, log::Log};
 use tokio::time;
 
-pub(crate) use addresses::{check as check_address, opener};
+pub(crate) use addresses::{check as check_address, opener, opener_without_writes};
+pub(crate) use blocks::block_problems;
+pub(crate) use found::FoundLogs;
+pub(crate) use manage::compact;
 pub(crate) use repair::cut_restored_logs;
+pub(crate) use show::describe_retention;
 
 use self::place::Place;
 use crate::{exit::CliError, output, store};

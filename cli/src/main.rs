@@ -4,6 +4,7 @@ mod admin;
 mod adopt;
 mod atomic;
 mod cert;
+mod check;
 mod cluster;
 mod conformance;
 mod data;
@@ -13,12 +14,15 @@ mod duration;
 mod election;
 mod exit;
 mod geo;
+mod health;
+mod html;
 mod http_server;
 mod ids;
 mod init;
 mod input;
 mod lock;
 mod log;
+mod maintain;
 mod manual;
 mod migrate;
 mod mirror;
@@ -29,6 +33,7 @@ mod opened_stores;
 mod outage;
 mod output;
 mod partitions;
+mod pass_report;
 mod progress;
 #[cfg(test)]
 #[cfg(all(feature = "gossip", feature = "raft"))]
@@ -118,6 +123,10 @@ enum Command {
     Ui(ui::UiArgs),
     /// Print the layers of the store and the guarantees that remain above them
     Stack(stack::StackArgs),
+    /// Do all work that the store needs from a timer
+    Maintain(maintain::MaintainArgs),
+    /// Check that nothing is missing, and that the backup would restore; changes nothing
+    Check(check::CheckArgs),
     /// Back up the store and restore it
     Snapshot(snapshot::SnapshotArgs),
     /// Encrypt all values with the current key, and list what still needs an old one
@@ -274,6 +283,8 @@ async fn run(cli: Cli) -> Result<u8, CliError> {
         Command::Cluster(arguments) => Box::pin(cluster::run(arguments, url)).await,
         Command::Ui(arguments) => Box::pin(ui::run(arguments, require_url(url)?)).await,
         Command::Stack(arguments) => stack::run(arguments, require_url(url)?).await,
+        Command::Maintain(arguments) => Box::pin(maintain::run(arguments, url)).await,
+        Command::Check(arguments) => Box::pin(check::run(arguments, url)).await,
         Command::Snapshot(arguments) => Box::pin(snapshot::run(arguments, url)).await,
         Command::Rekey(arguments) => Box::pin(rekey::run(arguments, url)).await,
         Command::Adopt(arguments) => Box::pin(adopt::run_adopt(arguments, url)).await,

@@ -20,7 +20,7 @@ use tokio::time;
 pub(crate) use self::skip_ids::raise as raise_ids;
 use crate::{exit::CliError, opened_stores, output, store::require_url};
 pub(crate) use members::open_members;
-pub(crate) use pass::run_pass;
+pub(crate) use pass::{copy_keys, run_pass};
 use skip_ids::{DEFAULT_MARGIN, skip_ids};
 
 /// The time between two reports of the progress.
@@ -163,21 +163,30 @@ fn keys(number: u64) -> String {
 
 /// Prints how the values can be recovered that a command has deleted or overwritten.
 fn print_kept(kept: u64, is_dry_run: bool) {
-    if kept > 0 && !is_dry_run {
-        let kept =
-            output::count(kept, "deleted or overwritten value is", "deleted or overwritten values are");
-        output::print_note(&format!("{kept} kept for the grace period; see leasehold mirror kept"));
+    if let Some(note) = describe_kept(kept, is_dry_run) {
+        output::print_note(&note);
     }
+}
+
+fn describe_kept(kept: u64, is_dry_run: bool) -> Option<String> {
+    let values = output::count(kept, "deleted or overwritten value is", "deleted or overwritten values are");
+    (kept > 0 && !is_dry_run)
+        .then(|| format!("{values} kept for the grace period; see leasehold mirror kept"))
 }
 
 /// Prints the error for files or objects at home that have no copy.
 fn print_omitted(omitted: u64) {
-    if omitted > 0 {
-        let names =
-            output::count(omitted, "name at home is not a valid key", "names at home are not valid keys");
-        output::print_error(&format!(
+    if let Some(error) = describe_omitted(omitted) {
+        output::print_error(&error);
+    }
+}
+
+fn describe_omitted(omitted: u64) -> Option<String> {
+    let names = output::count(omitted, "name at home is not a valid key", "names at home are not valid keys");
+    (omitted > 0).then(|| {
+        format!(
             "{names}, so the copy is not complete; move these files or objects out of the store, and add them \
              with leasehold import"
-        ));
-    }
+        )
+    })
 }

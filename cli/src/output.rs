@@ -9,6 +9,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use leasehold::Key;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde::Serialize;
 use tracing_subscriber::{
@@ -21,6 +22,9 @@ use crate::exit::{CliError, EXIT_UNKNOWN};
 
 /// The interval at which a command that waits checks whether its output is still read.
 const READER_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The largest number of keys in a message.
+const MAX_PRINTED_KEYS: usize = 5;
 
 /// Set by `--quiet`.
 static IS_QUIET: AtomicBool = AtomicBool::new(false);
@@ -139,6 +143,13 @@ pub(crate) fn count(number: u64, singular: &str, plural: &str) -> String {
 /// Formats a number of values, such as "1 value".
 pub(crate) fn values(number: u64) -> String {
     count(number, "value", "values")
+}
+
+/// Formats the first of `keys`, of which there are `count` in all.
+pub(crate) fn first_keys(keys: &[Key], count: u64) -> String {
+    let first: Vec<String> = keys.iter().take(MAX_PRINTED_KEYS).map(|key| format!("{key:?}")).collect();
+    let more = if count > first.len() as u64 { ", …" } else { "" };
+    format!("{}{more}", first.join(", "))
 }
 
 /// Formats a time as RFC 3339 in UTC, with a precision of one second.

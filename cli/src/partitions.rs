@@ -14,6 +14,7 @@ use serde_json::json;
 use crate::{
     exit::CliError,
     opened_stores, output,
+    pass_report::PassReport,
     progress::Progress,
     store::require_url,
     table::{Table, escape_control},
@@ -101,11 +102,13 @@ pub(crate) async fn run(arguments: PartitionsArgs, url: Option<String>) -> Resul
         return Err(CliError::usage(message));
     };
     let stores: Vec<_> = partitioned.stores().iter().map(ToString::to_string).collect();
+    // Inside of another combined store, the keys and values are those of that store.
+    let layers = (opened.levels[0].name == "partitions").then_some(&stack);
     match &arguments.command {
         PartitionsCommand::Status(options) => print_status(partitioned, &stores, options.json).await?,
         PartitionsCommand::Plan(options) => print_plan(partitioned, &stores, options.json).await?,
         PartitionsCommand::Move(arguments) => Box::pin(move_partitions(partitioned, arguments)).await?,
-        PartitionsCommand::Kept(arguments) => kept::run(partitioned, arguments).await?,
+        PartitionsCommand::Kept(arguments) => Box::pin(kept::run(partitioned, layers, arguments)).await?,
     }
     Ok(0)
 }
@@ -185,25 +188,14 @@ async fn move_partitions(partitioned: &PartitionedStore, arguments: &MoveArgs) -
     if !arguments.dry_run {
         output::print_note("this takes about a minute, and longer for many values");
     }
-    let moves =
-        partitioned.run_moves(options.dry_run(arguments.dry_run).accept_table(arguments.accept_table));
-    let done = || {
-        let MoveStats { copied, deleted, deleted_marks, .. } = partitioned.progress();
-        copied + deleted + deleted_marks
-    };
-    let stats = Progress::of_keys("values copied or deleted").follow(moves, done).await?;
-    print_moved(&stats, arguments)?;
+    let report =
+        run_moves(partitioned, options.accept_table(arguments.accept_table), arguments.dry_run).await?;
+    report.print(arguments.options.json)?;
     if arguments.accept_table {
         output::print_error(
             "warning: the keys of a restored store lack all writes since its backup; if the replaced store \
              still exists, keep it and read them by its own URL",
         );
-    }
-    if stats.postponed > 0 {
-        let partitions = output::count(stats.postponed as u64, "partition is", "partitions are");
-        output::print_note(&format!(
-            "{partitions} not moved, because the last move was less than 24 hours ago"
-        ));
     }
     if partitioned.partitions().await?.iter().any(|range| range.leaves_marks) {
         output::print_note(UNFINISHED);
@@ -211,22 +203,29 @@ async fn move_partitions(partitioned: &PartitionedStore, arguments: &MoveArgs) -
     Ok(())
 }
 
-fn print_moved(stats: &MoveStats, arguments: &MoveArgs) -> Result<(), CliError> {
-    if arguments.options.json {
-        output::print_json(&json!({
-            "copied": stats.copied,
-            "deleted": stats.deleted,
-            "kept": stats.kept,
-            "expired": stats.expired,
-            "deleted_marks": stats.deleted_marks,
-            "postponed": stats.postponed,
-            "dry_run": arguments.dry_run,
-        }))?;
-        return Ok(());
-    }
-    let (moved, deleted) =
-        if arguments.dry_run { ("would move", "would delete") } else { ("moved", "deleted") };
-    output::print_line(&format!("{moved} {}", output::values(stats.copied)))?;
+/// Continues the interrupted moves, and performs those of `options`.
+pub(crate) async fn run_moves(
+    partitioned: &PartitionedStore,
+    options: MoveOptions,
+    is_dry_run: bool,
+) -> Result<PassReport, CliError> {
+    let moves = Box::pin(partitioned.run_moves(options.dry_run(is_dry_run)));
+    let done = || {
+        let MoveStats { copied, deleted, deleted_marks, .. } = partitioned.progress();
+        copied + deleted + deleted_marks
+    };
+    let stats = Progress::of_keys("values copied or deleted").follow(moves, done).await?;
+    let json = json!({
+        "copied": stats.copied,
+        "deleted": stats.deleted,
+        "kept": stats.kept,
+        "expired": stats.expired,
+        "deleted_marks": stats.deleted_marks,
+        "postponed": stats.postponed,
+        "dry_run": is_dry_run,
+    });
+    let (moved, deleted) = if is_dry_run { ("would move", "would delete") } else { ("moved", "deleted") };
+    let mut report = PassReport::new(format!("{moved} {}", output::values(stats.copied)), json);
     let lines = [
         (stats.deleted, format!("{deleted} {} from former stores", output::values(stats.deleted))),
         (stats.kept, format!("kept {} of them for a week; see leasehold partitions kept", stats.kept)),
@@ -236,8 +235,12 @@ fn print_moved(stats: &MoveStats, arguments: &MoveArgs) -> Result<(), CliError> 
             format!("{deleted} the marks of {}", output::count(stats.deleted_marks, "key", "keys")),
         ),
     ];
-    for (_, line) in lines.iter().filter(|(count, _)| *count > 0) {
-        output::print_line(line)?;
+    report.lines.extend(lines.into_iter().filter(|(count, _)| *count > 0).map(|(_, line)| line));
+    if stats.postponed > 0 {
+        let partitions = output::count(stats.postponed as u64, "partition is", "partitions are");
+        report
+            .notes
+            .push(format!("{partitions} not moved, because the last move was less than 24 hours ago"));
     }
-    Ok(())
+    Ok(report)
 }

@@ -16,6 +16,7 @@ use tokio::time;
 
 use crate::{
     exit::{CliError, EXIT_FAILED},
+    output,
     progress::Progress,
     signals::Signals,
     store::{self, require_url},
@@ -23,8 +24,6 @@ use crate::{
 
 /// The interval at which a progress bar changes.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
-/// The largest number of keys in a message.
-const MAX_PRINTED_KEYS: usize = 5;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -125,8 +124,5 @@ async fn run_with_progress<T>(
 
 /// Returns the first keys as text.
 fn first_keys(keys: &AffectedKeys) -> String {
-    let first: Vec<String> =
-        keys.first().iter().take(MAX_PRINTED_KEYS).map(|key| format!("{key:?}")).collect();
-    let more = if keys.count() > first.len() as u64 { ", …" } else { "" };
-    format!("{}{more}", first.join(", "))
+    output::first_keys(keys.first(), keys.count())
 }

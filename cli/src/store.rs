@@ -1,6 +1,8 @@
 //! Opens the store that the command line names.
 
-use leasehold::{ErrorKind, Stack, Store};
+use std::path::Path;
+
+use leasehold::{ErrorKind, Stack, Store, layers::is_member};
 
 use crate::{
     exit::{CliError, EXIT_FAILED},
@@ -67,10 +69,11 @@ pub(crate) async fn create_in_empty_directories(stack: &Stack) -> Result<Store, 
 /// Checks that no directory of a stack that is about to be created contains files.
 pub(crate) fn refuse_other_files(stack: &Stack) -> Result<(), CliError> {
     // The directories of members that exist already are stores.
-    for path in stack.directories().into_iter().filter(|path| !path.join(".leasehold/format").exists()) {
+    for path in stack.directories().into_iter().filter(|path| !is_store(path)) {
         let mut names =
             std::fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.file_name());
-        if let Some(name) = names.find(|name| name != "lost+found") {
+        // An interrupted creation leaves `.leasehold` without the format file.
+        if let Some(name) = names.find(|name| name != "lost+found" && name != ".leasehold") {
             return Err(CliError::usage(format!(
                 "{path:?} is not a store, and contains other files, such as {name:?}; use another directory, or run \
                  `leasehold init` to make its files values"
@@ -78,6 +81,11 @@ pub(crate) fn refuse_other_files(stack: &Stack) -> Result<(), CliError> {
         }
     }
     Ok(())
+}
+
+/// Returns `true` if `directory` is a store.
+pub(crate) fn is_store(directory: &Path) -> bool {
+    directory.join(".leasehold/format").exists()
 }
 
 /// Creates the directory or the bucket of a store that does not exist.
@@ -91,6 +99,18 @@ pub(crate) async fn create(stack: &Stack) -> Result<Store, CliError> {
             Err(CliError::new(EXIT_FAILED, message))
         }
         created => Ok(opened_stores::add(created?).store),
+    }
+}
+
+/// Refuses a member of a combined store, for a command whose result is about the whole store.
+pub(crate) async fn refuse_member(stack: &Stack) -> Result<(), CliError> {
+    // A handle of its own, because one that has read the record does not guard the store any more.
+    let store = stack.clone().without_writes().open_as_member().await?.store;
+    match is_member(&store).await? {
+        false => Ok(()),
+        true => Err(CliError::usage(format!(
+            "{store} is only a member of a combined store; use the stack file of that store"
+        ))),
     }
 }
 

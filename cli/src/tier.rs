@@ -17,6 +17,7 @@ use tokio::time;
 use crate::{
     exit::{CliError, EXIT_FAILED},
     opened_stores, output,
+    pass_report::{PassReport, print_problems},
     store::require_url,
 };
 use change::{ChangeOptions, MoveArgs, RecoverArgs};
@@ -31,7 +32,7 @@ The stack file combines a hot and a cold store:
 
   store = { hot = \"fs:/srv/fast\", cold = \"s3://archive\", min-idle = \"7d\" }
 
-Run `tier run` regularly, for example every hour. Several runs at the same time are safe, but they \
+Run `leasehold maintain` or `tier run` every hour. Several runs at the same time are safe, but they \
 repeat each other's work.")]
 pub(crate) struct TierArgs {
     #[command(subcommand)]
@@ -84,7 +85,10 @@ pub(crate) async fn run(arguments: TierArgs, url: Option<String>) -> Result<u8, 
     match arguments.command {
         TierCommand::Run(arguments) => {
             for tiered in open(&arguments.options, url).await? {
-                code = code.max(run_pass(&tiered, &arguments).await?);
+                let mut report = run_pass(&tiered, arguments.dry_run, arguments.sweep_unowned).await?;
+                // The JSON has the numbers of the notes.
+                report.notes.retain(|_| !arguments.options.json);
+                code = code.max(report.print(arguments.options.json)?);
             }
         }
         TierCommand::Status(options) => {
@@ -108,36 +112,35 @@ async fn open(options: &TierOptions, url: Option<String>) -> Result<Vec<TieredSt
     Ok(opened.tiered)
 }
 
-/// Moves the values of one pair of stores. Returns the exit code.
-async fn run_pass(tiered: &TieredStore, arguments: &RunArgs) -> Result<u8, CliError> {
-    let options =
-        TierPassOptions::default().dry_run(arguments.dry_run).sweep_unowned(arguments.sweep_unowned);
+/// Moves the values of one pair of stores.
+pub(crate) async fn run_pass(
+    tiered: &TieredStore,
+    is_dry_run: bool,
+    sweeps_unowned: bool,
+) -> Result<PassReport, CliError> {
+    let options = TierPassOptions::default().dry_run(is_dry_run).sweep_unowned(sweeps_unowned);
     let describe = |stats: TieringStats| {
         let (moved, size) = (output::values(stats.moved), HumanBytes(stats.moved_bytes));
         let deleted = output::count(stats.swept, "old one", "old ones");
-        match arguments.dry_run {
+        match is_dry_run {
             true => format!("would move {moved} ({size}), and delete {deleted}"),
             false => format!("moved {moved} ({size}), deleted {deleted}"),
         }
     };
     let pass = with_progress(tiered.run_with(options), || describe(tiered.progress())).await?;
     let stats = pass.stats;
-    if arguments.options.json {
-        let mut report = pass_json(&pass);
-        report["dry_run"] = arguments.dry_run.into();
-        output::print_json(&report)?;
-    } else {
-        output::print_line(&describe(stats))?;
-        if stats.kept > 0 {
-            let kept = output::count(stats.kept, "old value stays", "old values stay");
-            output::print_note(&format!("{kept} in the cold store until the grace period ends"));
-        }
-        if stats.unowned > 0 {
-            let unowned = output::count(stats.unowned, "unused value has", "unused values have");
-            output::print_note(&format!("{unowned} no owner; see leasehold tier run --help"));
-        }
+    let mut report =
+        PassReport { problems: problems(&pass), ..PassReport::new(describe(stats), pass_json(&pass)) };
+    report.json["dry_run"] = is_dry_run.into();
+    if stats.kept > 0 {
+        let kept = output::count(stats.kept, "old value stays", "old values stay");
+        report.notes.push(format!("{kept} in the cold store until the grace period ends"));
     }
-    Ok(print_problems(&pass))
+    if stats.unowned > 0 {
+        let unowned = output::count(stats.unowned, "unused value has", "unused values have");
+        report.notes.push(format!("{unowned} no owner; see leasehold tier run --help"));
+    }
+    Ok(report)
 }
 
 /// Prints the values in each store and the last pass. Returns the exit code.
@@ -174,7 +177,7 @@ async fn print_status(tiered: &TieredStore, json: bool) -> Result<u8, CliError> 
         let damaged = output::count(usage.damaged, "mark has lost its", "marks have lost their");
         return Err(CliError::new(EXIT_FAILED, format!("{damaged} attributes; run leasehold tier repair")));
     }
-    Ok(last_pass.as_ref().map_or(0, print_problems))
+    Ok(last_pass.as_ref().map_or(0, |pass| print_problems(&problems(pass))))
 }
 
 fn pass_json(pass: &TierPass) -> serde_json::Value {
@@ -194,18 +197,18 @@ fn pass_json(pass: &TierPass) -> serde_json::Value {
     })
 }
 
-/// Prints what a pass has missed. Returns the exit code.
-fn print_problems(pass: &TierPass) -> u8 {
-    pass.problems.iter().for_each(|problem| output::print_error(problem));
+/// Returns the messages about what a pass has missed.
+fn problems(pass: &TierPass) -> Vec<String> {
+    let mut problems = pass.problems.clone();
     let unreadable = pass.stats.damaged + pass.stats.missing;
     if unreadable > 0 {
-        output::print_error(&format!("{} cannot be read", output::values(unreadable)));
+        problems.push(format!("{} cannot be read", output::values(unreadable)));
     }
     if pass.stats.failed > unreadable {
         let failed = output::count(pass.stats.failed - unreadable, "value was", "values were");
-        output::print_error(&format!("{failed} not moved or deleted; run leasehold tier run again"));
+        problems.push(format!("{failed} not moved or deleted; run leasehold tier run again"));
     }
-    if pass.is_complete() { 0 } else { EXIT_FAILED }
+    problems
 }
 
 /// Runs `work`, and shows the text of `describe` on a terminal meanwhile.

@@ -1,15 +1,11 @@
 //! The command `ui`: serves a status page that only reads the store.
 
 mod access;
-pub(crate) mod html;
-mod no_writes;
 mod page;
 mod parts;
 mod reader;
 mod renewals;
-mod section;
 mod server;
-mod survey;
 
 use std::time::Duration;
 
@@ -78,9 +74,9 @@ pub(crate) struct UiArgs {
 pub(crate) async fn run(arguments: UiArgs, url: String) -> Result<u8, CliError> {
     let mut signals = Signals::receive()?;
     let sources = Sources {
-        stack: store::shared(&url)?,
+        stack: store::shared(&url)?.without_writes(),
         file: Stack::is_stack_file(&url).then_some(url),
-        snapshots: arguments.snapshots.as_deref().map(store::shared).transpose()?,
+        snapshots: arguments.snapshots.as_deref().map(store::shared).transpose()?.map(Stack::without_writes),
         #[cfg(feature = "raft")]
         group: arguments.node.as_deref().map(crate::node::connect).transpose()?,
         max_age: arguments.max_age,

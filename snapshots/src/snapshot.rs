@@ -93,6 +93,17 @@ impl Snapshot {
         let id = crate::origin::read_id(store).await?;
         Ok(id.zip(self.source_id()).is_some_and(|(id, saved)| id != saved))
     }
+
+    /// Returns `true` if `store` has the identity of the source of this snapshot.
+    ///
+    /// Returns `false` if one of them has none, or if the layers of `store` cannot read it.
+    ///
+    /// # Errors
+    /// The errors of [`Store::get`].
+    pub async fn is_of(&self, store: &Store) -> Result<bool> {
+        let id = crate::origin::read_id(store).await?;
+        Ok(id.is_some() && id.as_deref() == self.source_id())
+    }
 }
 
 /// The values that a snapshot lacks. As text, it is a phrase such as `2 unreadable values`.

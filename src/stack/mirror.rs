@@ -208,6 +208,13 @@ impl CopiedSource {
         matches!(&self.kind, Kind::Geo { anywhere, .. } if !anywhere.is_empty())
     }
 
+    /// Removes the setting `failover-reads`.
+    pub(super) fn disable_failover(&mut self) {
+        if let Kind::Mirror { failover_reads, .. } = &mut self.kind {
+            *failover_reads = false;
+        }
+    }
+
     /// Returns the name of the level.
     pub(super) fn name(&self) -> &'static str {
         match self.kind {

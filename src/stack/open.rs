@@ -84,7 +84,7 @@ async fn open_source(
     let stores: Vec<_> = members.iter().map(|(_, member)| member.store.clone()).collect();
     let parts = parts(&stack.source, &members);
     let opened = match &stack.source {
-        Source::Url(url) => OpenStack::single(crate::url::open_url(url, if_missing).await?),
+        Source::Url(url) => OpenStack::single(stack.restrict(crate::url::open_url(url, if_missing).await?)),
         Source::Route(entries) => {
             let mut route = Route::new(stores.last().expect("a list has at least two stores").clone());
             for (entry, store) in entries.iter().zip(&stores) {

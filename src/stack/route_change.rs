@@ -5,7 +5,6 @@ use leasehold_core::{Error, ErrorKind, Result, Store};
 use leasehold_memory::Memory;
 
 use super::{Stack, source::Source};
-use crate::url::{IfMissing, open_url};
 
 impl Stack {
     /// Plans the change from the route of this stack to that of `new`.
@@ -57,7 +56,7 @@ impl Stack {
             Source::Route(_) => Err(different_layers()),
             // The whole stack is a store of the other route.
             _ if others.is_empty() => Ok(Route::new(open(self).await?)),
-            Source::Url(url) if own == others => Ok(Route::new(open_url(url, IfMissing::Fail).await?)),
+            _ if own == others => Ok(Route::new(open(&Self { layers: Vec::new(), ..self.clone() }).await?)),
             _ => Err(different_layers()),
         }
     }

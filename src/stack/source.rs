@@ -46,6 +46,17 @@ impl Source {
             Self::Copied(source) => source.members.iter().map(|(_, stack)| stack).collect(),
         }
     }
+
+    pub(super) fn members_mut(&mut self) -> Vec<&mut Stack> {
+        match self {
+            Self::Url(_) => Vec::new(),
+            Self::Route(entries) => entries.iter_mut().map(|entry| &mut entry.stack).collect(),
+            Self::Tiered(tiered) => vec![&mut tiered.hot, &mut tiered.cold],
+            Self::Migration(stores) => stores.iter_mut().collect(),
+            Self::Partitioned(source) => source.stacks.iter_mut().collect(),
+            Self::Copied(source) => source.members.iter_mut().map(|(_, stack)| stack).collect(),
+        }
+    }
 }
 
 #[derive(Clone, Debug)]

@@ -6,7 +6,7 @@ use super::{
     findings::{Findings, NOT_TESTED, answer, is_safe, result, sentence},
     timeline,
 };
-use crate::ui::html::Html;
+use crate::html::Html;
 
 const START: &str = concat!(
     "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\">",

@@ -17,6 +17,8 @@ use crate::{
 
 /// The largest number of keys in memory.
 const MAX_BATCH: usize = 1000;
+/// The end of the key that each member of a combined store has.
+const MEMBER_RECORD: &str = "/_leasehold/composite";
 
 /// An argument: a key, the keys below it, or both.
 struct Target {
@@ -30,7 +32,8 @@ struct Target {
 Exits with 0 if a key does not exist, and with 1 if --if-match prevents the deletion. After an \
 error, the remaining keys are not deleted.
 
-Without --force, --recursive leaves the internal records of a namespace, and exits with 2.
+Without --force, --recursive leaves the internal records of a namespace, and exits with 2. It \
+deletes nothing if a member of a combined store is below KEY.
 
 Examples:
   leasehold del users/42 users/43
@@ -62,6 +65,9 @@ impl DelArgs {
         }
         let targets = self.keys.iter().map(|key| self.parse(key)).collect::<Result<Vec<_>, _>>()?;
         let store = store::open_existing(url).await?;
+        for target in targets.iter().filter(|target| target.has_keys_below) {
+            self.refuse_members(&store, &target.key).await?;
+        }
         let deleted = self.delete(&store, targets).await;
         // A layer can delay the deletions before an error.
         let flushed = store.flush().await;
@@ -75,6 +81,23 @@ impl DelArgs {
             self.force.check(&format!("{key}/"))?;
         }
         Ok(Target { key, has_key: folder.is_none(), has_keys_below: self.recursive })
+    }
+
+    /// Refuses a folder with a member of a combined store, whose values belong to that store.
+    async fn refuse_members(&self, store: &Store, folder: &Key) -> Result<(), CliError> {
+        if self.force.is_set() {
+            return Ok(());
+        }
+        let mut entries = store.list(format!("{folder}/")).stream();
+        while let Some(entry) = entries.try_next().await? {
+            if let Some(member) = entry.key.strip_suffix(MEMBER_RECORD) {
+                return Err(CliError::usage(format!(
+                    "{member:?} is a member of a combined store, such as its cold store, so nothing was deleted; \
+                     use the stack file of that store, or --force if it is never used again"
+                )));
+            }
+        }
+        Ok(())
     }
 
     async fn delete(&self, store: &Store, targets: Vec<Target>) -> Result<(), CliError> {

@@ -1,6 +1,6 @@
 //! The command `import`.
 
-use std::path::Path;
+use std::{iter, path::Path};
 
 use clap::Args;
 use futures_util::{StreamExt, stream};
@@ -12,7 +12,10 @@ use super::{
     internal_keys::ForceArg,
     transfer::{TransferArgs, Transferred, is_equal},
 };
-use crate::{exit::CliError, input::Input};
+use crate::{exit::CliError, input::Input, store::is_store};
+
+/// The reason why the files of a store are not its values: they can be marks, frames and locks.
+const IS_STORE: &str = "is a store; copy its values with leasehold export or leasehold snapshot";
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -20,7 +23,7 @@ The path of each file below DIR becomes its key. Permissions, times and empty di
 copied. If the command is interrupted, run it again.
 
 Exits with 1 if anything is skipped: a key that has another value, a symbolic link, a special or \
-unreadable file, or a name that is not a valid key. All other files are copied.
+unreadable file, a store, or a name that is not a valid key. All other files are copied.
 
 Examples:
   leasehold import ./photos --prefix photos/
@@ -40,11 +43,12 @@ impl ImportArgs {
         }
         self.force.check(Prefix::new(prefix.as_str())?.as_str())?;
         self.transfer.check_apart(&Stack::from_url(url)?)?;
+        if is_store(directory) {
+            return Err(CliError::usage(format!("{directory:?} {IS_STORE}")));
+        }
         // This can create a store, so everything else is checked first.
         let store = destination::open(url, *dry_run).await?;
-        let is_directory = |entry: &DirEntry| entry.file_type().is_dir();
-        let entries = WalkDir::new(directory).min_depth(1).into_iter();
-        let files = entries.filter(|entry| !entry.as_ref().is_ok_and(is_directory));
+        let files = files_and_stores(directory);
         let copied = self.transfer.copy_all(stream::iter(files).map(|file| self.import(&store, file))).await;
         // A layer can delay the writes before an error.
         let flushed = store.flush().await;
@@ -66,6 +70,9 @@ impl ImportArgs {
             }
         };
         let path = file.path();
+        if file.file_type().is_dir() {
+            return Ok(Transferred::skipped(path, format!("it {IS_STORE}")));
+        }
         if !file.file_type().is_file() {
             return Ok(Transferred::skipped(path, "it is a symbolic link or a special file"));
         }
@@ -109,4 +116,21 @@ impl ImportArgs {
         }
         Ok(Transferred::Copied { name: key.to_string(), bytes, is_replaced })
     }
+}
+
+/// Returns all entries below `directory` that are not directories. A store is one entry.
+fn files_and_stores(directory: &Path) -> impl Iterator<Item = Result<DirEntry, walkdir::Error>> {
+    let mut entries = WalkDir::new(directory).min_depth(1).into_iter();
+    iter::from_fn(move || {
+        loop {
+            match entries.next()? {
+                Ok(entry) if entry.file_type().is_dir() && !is_store(entry.path()) => {}
+                Ok(store) if store.file_type().is_dir() => {
+                    entries.skip_current_dir();
+                    return Some(Ok(store));
+                }
+                other => return Some(other),
+            }
+        }
+    })
 }

@@ -30,6 +30,11 @@ pub(super) struct ForceArg {
 }
 
 impl ForceArg {
+    /// Returns `true` if `--force` is given.
+    pub(super) fn is_set(&self) -> bool {
+        self.force
+    }
+
     /// Parses a key that a command changes.
     ///
     /// # Errors

@@ -8,9 +8,18 @@ use crate::exit::CliError;
 
 /// Returns the opener for the block stores of logs. It never creates a store.
 pub(crate) fn opener() -> Opener {
-    Opener::new(|address| async move {
+    opener_with(|stack| stack)
+}
+
+/// Works like [`opener`], but the stores refuse writes.
+pub(crate) fn opener_without_writes() -> Opener {
+    opener_with(Stack::without_writes)
+}
+
+fn opener_with(change: fn(Stack) -> Stack) -> Opener {
+    Opener::new(move |address| async move {
         check(&address)?;
-        Ok(Stack::from_url(&address)?.open_existing().await?.store)
+        Ok(change(Stack::from_url(&address)?).open_existing().await?.store)
     })
 }
 

@@ -62,6 +62,13 @@ pub(super) async fn require_healthy(log: &Log) -> Result<(), CliError> {
 
 /// Prints the problems of the blocks of the log `name` to stderr. Returns `true` if it has any.
 pub(super) fn report_problems(name: &str, status: &BlockStatus) -> bool {
+    let problems = block_problems(status);
+    problems.iter().for_each(|problem| output::print_error(&format!("log {name:?}: {problem}")));
+    !problems.is_empty()
+}
+
+/// Returns the messages about the block stores that fail, and the copies that are missing.
+pub(crate) fn block_problems(status: &BlockStatus) -> Vec<String> {
     let errors = status.stores.iter().filter_map(|store| store.problem.clone());
     let mut problems = Vec::from_iter(errors.map(|error| CliError::from(error).message));
     problems.dedup();
@@ -74,8 +81,7 @@ pub(super) fn report_problems(name: &str, status: &BlockStatus) -> bool {
         let count = output::count(status.missing(), "copy is", "copies are");
         problems.push(format!("{count} missing; run leasehold log repair when all block stores work"));
     }
-    problems.iter().for_each(|problem| output::print_error(&format!("log {name:?}: {problem}")));
-    !problems.is_empty()
+    problems
 }
 
 pub(super) fn to_text(status: &BlockStatus) -> String {

@@ -5,13 +5,14 @@ use std::time::Duration;
 use bytesize::ByteSize;
 use clap::Args;
 use leasehold::log::{Log, Retention};
+use serde_json::json;
 
 use super::{
     blocks::{self, BlockArgs},
     messages, open, opener,
     show::describe_retention,
 };
-use crate::{exit::CliError, output, store};
+use crate::{exit::CliError, output, pass_report::PassReport, store};
 
 #[derive(Args, Debug)]
 struct Limits {
@@ -153,14 +154,20 @@ pub(super) struct CompactArgs {
 impl CompactArgs {
     pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
         let log = open(url, &self.name).await?;
-        let removed = async || {
-            let partitions = log.status().await?.partitions;
-            Ok::<u64, CliError>(partitions.iter().map(|partition| partition.first.offset).sum())
-        };
-        let before = removed().await?;
-        log.compact().await?;
-        let count = removed().await?.saturating_sub(before);
-        output::print_line(&format!("compacted; the retention removed {}", messages(count)))?;
+        compact(&log).await?.print(false)?;
         blocks::require_healthy(&log).await
     }
+}
+
+/// Compacts `log`, and applies its retention.
+pub(crate) async fn compact(log: &Log) -> Result<PassReport, CliError> {
+    let removed = async || {
+        let partitions = log.status().await?.partitions;
+        Ok::<u64, CliError>(partitions.iter().map(|partition| partition.first.offset).sum())
+    };
+    let before = removed().await?;
+    log.compact().await?;
+    let count = removed().await?.saturating_sub(before);
+    let line = format!("compacted; the retention removed {}", messages(count));
+    Ok(PassReport::new(line, json!({"removed": count})))
 }

@@ -67,7 +67,7 @@ impl ShowArgs {
 }
 
 /// Returns which messages a log keeps, such as "all messages".
-pub(super) fn describe_retention(retention: Retention) -> String {
+pub(crate) fn describe_retention(retention: Retention) -> String {
     let age = retention.max_age().map(|age| format!("messages for {}", humantime::format_duration(age)));
     let size = retention.max_bytes().map(|bytes| format!("{} in each partition", HumanBytes(bytes)));
     let limits = match (age, size) {

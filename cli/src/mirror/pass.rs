@@ -6,12 +6,8 @@ use clap::Args;
 use leasehold::layers::{MirrorOptions, MirrorStats, MirrorStore};
 use serde_json::json;
 
-use super::{ChangeArgs, StackArgs, keys, print_kept, print_omitted, with_progress};
-use crate::{
-    duration,
-    exit::{CliError, EXIT_FAILED},
-    output,
-};
+use super::{ChangeArgs, StackArgs, describe_kept, describe_omitted, keys, print_kept, with_progress};
+use crate::{duration, exit::CliError, output, pass_report::PassReport};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -53,31 +49,37 @@ pub(crate) async fn run_pass(
     is_dry_run: bool,
     json: bool,
 ) -> Result<u8, CliError> {
+    copy_keys(mirror, options, is_dry_run).await?.print(json)
+}
+
+/// Works like [`run_pass`], but returns the result instead of printing it.
+pub(crate) async fn copy_keys(
+    mirror: &MirrorStore,
+    options: MirrorOptions,
+    is_dry_run: bool,
+) -> Result<PassReport, CliError> {
     let pass = Box::pin(mirror.run_with(options));
     let result = with_progress(pass, || describe(mirror.progress(), is_dry_run)).await;
     let stats = result.inspect_err(|_| print_kept(mirror.progress().kept, is_dry_run))?;
-    if json {
-        output::print_json(&json!({
-            "compared": stats.compared,
-            "copied": stats.copied,
-            "failed": stats.failed,
-            "deleted": stats.deleted,
-            "kept": stats.kept,
-            "expired": stats.expired,
-            "omitted": stats.omitted,
-            "complete": stats.is_complete(),
-            "dry_run": is_dry_run,
-        }))?;
-    } else {
-        output::print_line(&describe(stats, is_dry_run))?;
-    }
-    print_kept(stats.kept, is_dry_run);
-    print_omitted(stats.omitted);
+    let json = json!({
+        "compared": stats.compared,
+        "copied": stats.copied,
+        "failed": stats.failed,
+        "deleted": stats.deleted,
+        "kept": stats.kept,
+        "expired": stats.expired,
+        "omitted": stats.omitted,
+        "complete": stats.is_complete(),
+        "dry_run": is_dry_run,
+    });
+    let mut report = PassReport::new(describe(stats, is_dry_run), json);
+    report.notes.extend(describe_kept(stats.kept, is_dry_run));
+    report.problems.extend(describe_omitted(stats.omitted));
     if stats.failed > 0 {
         let failed = output::count(stats.failed, "key was", "keys were");
-        output::print_error(&format!("{failed} not copied; see leasehold mirror verify"));
+        report.problems.push(format!("{failed} not copied; see leasehold mirror verify"));
     }
-    Ok(if stats.is_complete() { 0 } else { EXIT_FAILED })
+    Ok(report)
 }
 
 fn describe(stats: MirrorStats, is_dry_run: bool) -> String {

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use futures_util::stream::TryStreamExt;
-use leasehold::{layers::PartitionedStore, safety::KeptValues};
+use leasehold::{Stack, layers::PartitionedStore, safety::KeptValues};
 use serde_json::json;
 
 use super::PartitionsOptions;
@@ -25,7 +25,12 @@ pub(super) struct KeptArgs {
     get: Option<String>,
 }
 
-pub(super) async fn run(partitioned: &PartitionedStore, arguments: &KeptArgs) -> Result<(), CliError> {
+/// `layers` is the stack whose layers are directly above `partitioned`, if there is one.
+pub(super) async fn run(
+    partitioned: &PartitionedStore,
+    layers: Option<&Stack>,
+    arguments: &KeptArgs,
+) -> Result<(), CliError> {
     for (index, store) in partitioned.stores().iter().enumerate() {
         let values = KeptValues::open(store, "partitions").await?;
         let mut list = values.list();
@@ -34,7 +39,11 @@ pub(super) async fn run(partitioned: &PartitionedStore, arguments: &KeptArgs) ->
             match &arguments.get {
                 Some(wanted) if wanted == id => {
                     let Some(object) = values.get(&kept).await? else { continue };
-                    let mut chunks = object.body.into_stream();
+                    let body = match layers {
+                        Some(stack) => stack.decode(&kept.key, object.body).await?,
+                        None => object.body,
+                    };
+                    let mut chunks = body.into_stream();
                     while let Some(chunk) = chunks.try_next().await? {
                         output::require_printed(output::print_bytes(&chunk))?;
                     }

@@ -2,12 +2,12 @@
 
 use std::{cmp::Reverse, time::Duration};
 
-use super::{
+use super::reader::Status;
+use crate::{
+    health::{Finding, Health, Row, Section, verdict},
     html::Html,
-    reader::Status,
-    section::{Finding, Health, Row, Section},
+    output,
 };
-use crate::output;
 
 /// The largest number of findings at the top of the page.
 const MAX_FINDINGS: usize = 12;
@@ -48,19 +48,6 @@ pub(super) fn render(status: &Status, interval: Duration) -> Html {
     ])
 }
 
-/// Returns a text such as `2 problems, 1 warning`.
-fn verdict(findings: &[&Finding]) -> String {
-    let problems = findings.iter().filter(|finding| finding.health == Health::Problem).count() as u64;
-    let warnings = findings.len() as u64 - problems;
-    let texts =
-        [output::count(problems, "problem", "problems"), output::count(warnings, "warning", "warnings")];
-    match (problems, warnings, texts) {
-        (0, 0, _) => "No problems found".to_owned(),
-        (_, 0, [text, _]) | (0, _, [_, text]) => text,
-        (.., texts) => texts.join(", "),
-    }
-}
-
 fn summary(verdict: &str, findings: &[&Finding]) -> Html {
     let item = |finding: &&Finding| {
         let texts = [
@@ -68,7 +55,7 @@ fn summary(verdict: &str, findings: &[&Finding]) -> Html {
             Html::markup(" "),
             Html::element("span", &[], finding.detail.as_str()),
         ];
-        Html::element("li", &[("class", finding.health.class())], texts)
+        Html::element("li", &[("class", finding.health.name())], texts)
     };
     let items: Html = findings.iter().take(MAX_FINDINGS).map(item).collect();
     let health = findings.first().map_or(Health::Good, |finding| finding.health);
@@ -77,7 +64,7 @@ fn summary(verdict: &str, findings: &[&Finding]) -> Html {
         Html::element("ul", &[], items),
         omitted(findings.len(), MAX_FINDINGS),
     ];
-    Html::element("div", &[("id", "summary"), ("class", health.class())], content)
+    Html::element("div", &[("id", "summary"), ("class", health.name())], content)
 }
 
 fn section(section: &Section) -> Html {
@@ -95,7 +82,7 @@ fn table(Section { columns, rows, .. }: &Section) -> Html {
             let cell = row.cells.get(index).cloned().unwrap_or_default();
             Html::element("td", &[("data-column", column)], cell)
         });
-        Html::element("tr", &[("class", row.health.class())], cells.collect::<Html>())
+        Html::element("tr", &[("class", row.health.name())], cells.collect::<Html>())
     };
     let mut sorted: Vec<_> = rows.iter().collect();
     sorted.sort_by_key(|row| Reverse(row.health));

@@ -1,18 +1,15 @@
 //! The sections of the page. Each function reads records and decides what is wrong.
 
 pub(super) mod cluster;
-pub(super) mod composites;
 #[cfg(feature = "raft")]
 pub(super) mod group;
 pub(super) mod locks;
 pub(super) mod logs;
-pub(super) mod snapshots;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use leasehold::{BoxStream, ErrorKind, Result};
 
-use super::section::Section;
-use crate::exit::CliError;
+use crate::{exit::CliError, health::Section};
 
 /// The largest number of locks, and of elections, that one update reads.
 const MAX_NAMES: usize = 1_000;

@@ -3,22 +3,25 @@
 use std::time::{Duration, SystemTime};
 
 use futures_util::{FutureExt, future::join_all};
-use leasehold::{Clock, Middleware, OpenStack, Stack, Store, SystemClock, coordination::membership::Members};
-use tokio::{sync::OnceCell, time};
+use leasehold::{
+    Clock, OpenStack, Stack, Store, SystemClock, coordination::membership::Members,
+    snapshots::SnapshotRepository,
+};
+use tokio::sync::OnceCell;
 
 use super::{
-    no_writes::NoWrites,
-    parts::{cluster, composites, locks, snapshots},
+    parts::{cluster, locks},
     renewals::Renewals,
-    section::Section,
-    survey::Survey,
 };
-use crate::exit::{CliError, EXIT_FAILED, EXIT_USAGE};
+use crate::{
+    exit::{CliError, EXIT_FAILED, EXIT_USAGE},
+    health::{Section, Survey, composites, snapshots, within},
+};
 
 /// The time limit for each step of an update.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The sources of the page, as the command line names them.
+/// The sources of the page, as the command line names them. The stacks refuse writes.
 pub(super) struct Sources {
     pub(super) stack: Stack,
     /// The path of the stack file, if there is one.
@@ -66,7 +69,8 @@ impl StatusReader {
 
     pub(super) async fn read(&mut self) -> Status {
         let time = SystemClock.wall();
-        let Survey { stores, migrations, open_may_write } = Survey::of(&self.sources.stack).await;
+        let Survey { stores, migrations, open_may_write, .. } =
+            Survey::of(&self.sources.stack, READ_TIMEOUT).await;
         let opened = match self.opened.take().filter(|_| !open_may_write) {
             Some(opened) => Ok(opened),
             None => open(&self.sources.stack, open_may_write).await,
@@ -135,7 +139,11 @@ impl StatusReader {
             reads.push(section("Group", super::parts::group::read(client)).boxed_local());
         }
         if let Some(stack) = &self.sources.snapshots {
-            let read = async { snapshots::read(open_store(stack).await?, self.sources.max_age).await };
+            let read = async {
+                let repository = SnapshotRepository::new(open_store(stack).await?)?;
+                let (finished, unfinished) = (repository.finished().await?, repository.unfinished().await?);
+                Ok(snapshots::section(&finished, &unfinished, self.sources.max_age))
+            };
             reads.push(section("Snapshots", read).boxed_local());
         }
         join_all(reads).await
@@ -143,13 +151,8 @@ impl StatusReader {
 }
 
 /// Runs `read` with a time limit.
-pub(super) fn in_time<T>(
-    read: impl Future<Output = Result<T, CliError>>,
-) -> impl Future<Output = Result<T, CliError>> {
-    time::timeout(READ_TIMEOUT, Box::pin(read)).map(|result| {
-        let message = || format!("no complete response within {} s", READ_TIMEOUT.as_secs());
-        result.unwrap_or_else(|_| Err(CliError::new(EXIT_FAILED, message())))
-    })
+fn in_time<T>(read: impl Future<Output = Result<T, CliError>>) -> impl Future<Output = Result<T, CliError>> {
+    within(READ_TIMEOUT, read)
 }
 
 fn section(
@@ -159,19 +162,17 @@ fn section(
     in_time(read).map(move |result| result.unwrap_or_else(|error| Section::failed(title, error)))
 }
 
-/// Returns the store of `stack`, which refuses writes.
+/// Returns the store of `stack`.
 pub(super) async fn open_store(stack: &Stack) -> Result<Store, CliError> {
-    Ok(open(stack, Survey::of(stack).await.open_may_write).await?.store)
+    Ok(open(stack, Survey::of(stack, READ_TIMEOUT).await.open_may_write).await?.store)
 }
 
-/// Opens `stack` with a store that refuses writes.
+/// Opens `stack`, unless that needs a write.
 async fn open(stack: &Stack, open_may_write: bool) -> Result<OpenStack, CliError> {
     if open_may_write {
         let message = "opening it would combine its stores, and this page writes nothing; it appears when \
                        another process has used the stack file";
         return Err(CliError::new(EXIT_FAILED, message));
     }
-    let mut opened = in_time(async { Ok(stack.open_existing().await?) }).await?;
-    opened.store = opened.store.layer(NoWrites.into_layer());
-    Ok(opened)
+    in_time(async { Ok(stack.open_existing().await?) }).await
 }

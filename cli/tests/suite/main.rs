@@ -6,6 +6,7 @@
 mod access;
 mod adopt;
 mod cert;
+mod check;
 #[cfg(all(feature = "azure", feature = "gcs"))]
 mod cloud_credentials;
 mod cluster;
@@ -34,6 +35,7 @@ mod log_faults;
 #[cfg(target_os = "linux")]
 mod log_worker_faults;
 mod log_workers;
+mod maintain;
 #[cfg(all(feature = "raft", target_os = "linux"))]
 mod memory_cap;
 mod migrate;
@@ -77,3 +79,4 @@ mod transfer;
 mod ui;
 mod update;
 mod upgrade;
+mod workspace;

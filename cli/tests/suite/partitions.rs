@@ -2,10 +2,17 @@
 
 use std::{fs, path::PathBuf, process::Stdio, time::Duration};
 
-use leasehold::{Store, layers::Partitioned};
+use leasehold::{
+    DeleteOptions, Key, Stack, Store,
+    layers::Partitioned,
+    safety::{Evidence, Gate, GateOptions},
+};
 use tempfile::TempDir;
 
-use crate::support::{leasehold, run};
+use crate::{
+    support::{leasehold, run},
+    workspace::Workspace,
+};
 
 const KEYS: usize = 60;
 const INCREMENTS: usize = 10;
@@ -53,6 +60,21 @@ fn status_and_plan_print_partitions() {
     move_to("3").expect_error(2, "there are 2 stores");
     run(&mut leasehold(["partitions", "status", &first]))
         .expect_error(2, "does not have one partitioned store");
+}
+
+#[tokio::test]
+async fn kept_value_is_printed_through_the_layers() {
+    let workspace = Workspace::new(
+        r#"printf 'store = { partitions = ["fs:1"] }\nlayer = [{ verify = {} }]' > stack.toml; $LH put a precious"#,
+    );
+    // A move deletes through this gate.
+    let stack = Stack::from_url(workspace.path("1").to_str().unwrap()).unwrap();
+    let store = stack.open_as_member().await.unwrap().store;
+    let gate = Gate::open(&store, &store, "partitions", GateOptions::default()).await.unwrap();
+    gate.delete(&Key::new("a").unwrap(), DeleteOptions::default(), Evidence::Unproven).await.unwrap();
+    let kept = workspace.run("$LH partitions kept --json").expect(0).json();
+    let printed = workspace.run(&format!("$LH partitions kept --get {}", kept["id"])).expect(0);
+    assert_eq!(printed.stdout, "precious");
 }
 
 #[tokio::test]

@@ -2,7 +2,10 @@
 
 use std::fs;
 
-use crate::support::{leasehold, run};
+use crate::{
+    support::{leasehold, run},
+    workspace::Workspace,
+};
 
 #[test]
 fn change_divides_a_store_and_joins_it_again() {
@@ -30,4 +33,19 @@ fn change_divides_a_store_and_joins_it_again() {
             assert_eq!(command(&format!("--store {new} get {key}")).expect(0).stdout, key);
         }
     }
+}
+
+#[test]
+fn change_from_a_combined_store_with_layers_moves_values() {
+    let workspace = Workspace::new(
+        r#"
+        echo 'store = { partitions = ["fs:1", "fs:2"] }' > inner.toml
+        echo 'store = [{ keys = "a/**", url = "fs:fast" }, { url = "inner.toml" }]' > new.toml
+        cp inner.toml stack.toml
+        echo 'layer = [{ verify = {} }]' | tee -a new.toml >> stack.toml
+        $LH put a/1 first; $LH put b/1 second"#,
+    );
+    assert_eq!(workspace.run("$LH routes change stack.toml new.toml --json").expect(0).json()["deleted"], 1);
+    let values = workspace.run("$LH --store new.toml get a/1; $LH --store new.toml get b/1").expect(0).stdout;
+    assert_eq!(values, "firstsecond");
 }

@@ -2,7 +2,10 @@
 
 use std::fs;
 
-use crate::support::{Running, TestStore, leasehold, run};
+use crate::{
+    support::{Running, TestStore, leasehold, run},
+    workspace::Workspace,
+};
 
 /// Commands that must not create a store, because its path may be mistyped.
 const COMMANDS: [&[&str]; 23] = [
@@ -184,4 +187,13 @@ fn missing_bucket_is_refused_and_created_by_init() {
     assert_eq!(on_bucket(&["init", "--json"]).expect(0).json()["created"], false);
     on_bucket(&["put", "k", "v"]).expect(0);
     assert_eq!(store.run(["get", "photos/2026/k"]).expect(0).stdout, "v");
+}
+
+#[test]
+fn put_after_an_interrupted_creation_creates_the_store() {
+    let workspace = Workspace::new("$LH init data; rm data/.leasehold/format");
+    assert_eq!(
+        workspace.run("$LH --store data put a 1 > /dev/null; $LH --store data get a").expect(0).stdout,
+        "1"
+    );
 }

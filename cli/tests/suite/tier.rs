@@ -12,7 +12,10 @@ use std::{
 use leasehold::{Store, Version};
 use tempfile::TempDir;
 
-use crate::support::{Outcome, leasehold, run};
+use crate::{
+    support::{Outcome, leasehold, run},
+    workspace::Workspace,
+};
 
 /// The number of times that both processes are started and killed.
 const KILLS: usize = 40;
@@ -212,4 +215,16 @@ async fn check_all(store: &Store, expected: &BTreeMap<String, (Version, String)>
         assert_eq!(found.as_ref(), expected.get(&key), "{key}");
     }
     assert_eq!(store.list("").await.unwrap().len(), expected.len());
+}
+
+#[test]
+fn recursive_del_above_a_cold_store_deletes_nothing() {
+    let workspace = Workspace::new(
+        r#"
+        printf 'store = "fs:bucket"\nlayer = [{ namespace = { name = "archive/cold" } }]' > cold.toml
+        echo 'store = { hot = "fs:hot", cold = "cold.toml", min-idle = "0s", min-bytes = "1B" }' > stack.toml
+        $LH put a precious; $LH tier run"#,
+    );
+    workspace.run("$LH --store bucket del -r archive").expect_error(2, "nothing was deleted");
+    assert_eq!(workspace.run("$LH get a").expect(0).stdout, "precious");
 }

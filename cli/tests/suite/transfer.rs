@@ -2,7 +2,7 @@
 
 use std::{fs, os::unix::fs::symlink};
 
-use crate::support::TestStore;
+use crate::{support::TestStore, workspace::Workspace};
 
 #[test]
 fn imported_tree_is_exported_unchanged() {
@@ -79,4 +79,12 @@ fn export_writes_nothing_outside_of_the_directory() {
     let outcome = store.run(["export", inside.to_str().unwrap(), "--replace", "--json"]).expect(1);
     assert_eq!((&outcome.json()["copied"], outcome.stderr.lines().count()), (&2.into(), skipped.len()));
     assert_eq!((fs::read_dir(outside).unwrap().count(), fs::read_dir(root.path()).unwrap().count()), (0, 2));
+}
+
+#[test]
+fn import_of_a_store_is_refused_or_skipped() {
+    let workspace = Workspace::new("mkdir files; $LH --store files/old put a 1; echo 2 > files/b");
+    workspace.run("$LH --store new import files/old").expect_error(2, "is a store");
+    assert!(workspace.run("$LH --store new import files").expect(1).stderr.contains("is a store"));
+    assert_eq!(workspace.run("$LH --store new ls").expect(0).stdout, "b\n");
 }

@@ -15,12 +15,10 @@ use leasehold::{
 use super::read_each;
 use crate::{
     exit::CliError,
+    health::{Health, Section, ago, rounded},
+    html::Html,
     node_name, output,
-    ui::{
-        html::Html,
-        renewals::Renewals,
-        section::{Health, Section, ago, rounded},
-    },
+    ui::renewals::Renewals,
 };
 
 /// The largest number of squares for the shards of one node.

@@ -4,8 +4,8 @@ use leasehold::raft::NodeClient;
 
 use crate::{
     exit::CliError,
+    health::{Health, Section},
     output,
-    ui::section::{Health, Section},
 };
 
 /// The lag from which a member gives a warning, in milliseconds.

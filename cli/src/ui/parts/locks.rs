@@ -8,12 +8,10 @@ use leasehold::{
 use super::read_each;
 use crate::{
     exit::CliError,
+    health::{Health, Section, rounded, since},
     lock::{LockInfo, LockReader},
     node_name,
-    ui::{
-        renewals::Renewals,
-        section::{Health, Section, rounded, since},
-    },
+    ui::renewals::Renewals,
 };
 
 pub(in crate::ui) async fn read(store: &Store, renewals: &Renewals) -> Result<Section, CliError> {

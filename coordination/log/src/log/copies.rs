@@ -21,6 +21,14 @@ impl Log {
         self.survey(Depth::List).await
     }
 
+    /// Works like [`block_status`](Self::block_status), and also counts damaged copies as missing.
+    ///
+    /// # Cost
+    /// Reads all copies of all blocks.
+    pub async fn verify_blocks(&self) -> Result<Option<BlockStatus>> {
+        self.survey(Depth::Read).await
+    }
+
     /// Checks that the block stores allow [`trim`](Self::trim) and
     /// [`delete_with`](Self::delete_with), which start with the same check. This does not write.
     ///

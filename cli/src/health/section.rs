@@ -1,23 +1,22 @@
-//! [`Section`]: one part of the page, with the problems that it has found.
+//! [`Section`]: one part of the status page or of a check, with the problems that it has found.
 
 use std::time::{Duration, SystemTime};
 
 use leasehold::{Clock, SystemClock};
 
-use super::html::Html;
-use crate::exit::CliError;
+use crate::{exit::CliError, html::Html, output};
 
 /// The state of a row or of a section, from the best to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Health {
+pub(crate) enum Health {
     Good,
     Warning,
     Problem,
 }
 
 impl Health {
-    /// Returns the class in the style sheet.
-    pub(super) fn class(self) -> &'static str {
+    /// Returns the name in reports, which is also the class in the style sheet.
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Good => "good",
             Self::Warning => "warning",
@@ -26,61 +25,74 @@ impl Health {
     }
 }
 
-/// A problem or a warning for the top of the page.
-pub(super) struct Finding {
-    pub(super) health: Health,
-    pub(super) fact: String,
+/// A problem or a warning.
+pub(crate) struct Finding {
+    pub(crate) health: Health,
+    pub(crate) fact: String,
     /// The next step, or the cause. Can be empty.
-    pub(super) detail: String,
+    pub(crate) detail: String,
 }
 
 /// A table row. Its second cell is the state.
-pub(super) struct Row {
-    pub(super) health: Health,
-    pub(super) cells: Vec<Html>,
+pub(crate) struct Row {
+    pub(crate) health: Health,
+    pub(crate) cells: Vec<Html>,
 }
 
 /// A table about one topic.
-pub(super) struct Section {
-    pub(super) title: &'static str,
-    pub(super) columns: &'static [&'static str],
-    pub(super) rows: Vec<Row>,
-    pub(super) findings: Vec<Finding>,
+pub(crate) struct Section {
+    pub(crate) title: &'static str,
+    pub(crate) columns: &'static [&'static str],
+    pub(crate) rows: Vec<Row>,
+    pub(crate) findings: Vec<Finding>,
     /// The reason why the section could not be read.
-    pub(super) failure: Option<String>,
+    pub(crate) failure: Option<String>,
 }
 
 impl Section {
-    pub(super) fn new(title: &'static str, columns: &'static [&'static str]) -> Self {
+    pub(crate) fn new(title: &'static str, columns: &'static [&'static str]) -> Self {
         Self { title, columns, rows: Vec::new(), findings: Vec::new(), failure: None }
     }
 
     /// Returns a section that could not be read.
-    pub(super) fn failed(title: &'static str, error: CliError) -> Self {
+    pub(crate) fn failed(title: &'static str, error: CliError) -> Self {
         let mut section = Self::new(title, &[]);
         section.problem(format!("{title} cannot be read"), "");
         Self { failure: Some(error.message), ..section }
     }
 
-    pub(super) fn row<const N: usize>(&mut self, health: Health, cells: [impl Into<Html>; N]) {
+    pub(crate) fn row<const N: usize>(&mut self, health: Health, cells: [impl Into<Html>; N]) {
         self.rows.push(Row { health, cells: cells.map(Into::into).into() });
     }
 
     /// Reports something that does not work. Returns the health for its row.
-    pub(super) fn problem(&mut self, fact: String, detail: impl Into<String>) -> Health {
+    pub(crate) fn problem(&mut self, fact: String, detail: impl Into<String>) -> Health {
         self.findings.push(Finding { health: Health::Problem, fact, detail: detail.into() });
         Health::Problem
     }
 
     /// Reports something that needs attention later. Returns the health for its row.
-    pub(super) fn warning(&mut self, fact: String, detail: impl Into<String>) -> Health {
+    pub(crate) fn warning(&mut self, fact: String, detail: impl Into<String>) -> Health {
         self.findings.push(Finding { health: Health::Warning, fact, detail: detail.into() });
         Health::Warning
     }
 }
 
+/// Returns a text such as `2 problems, 1 warning`.
+pub(crate) fn verdict(findings: &[&Finding]) -> String {
+    let problems = findings.iter().filter(|finding| finding.health == Health::Problem).count() as u64;
+    let warnings = findings.len() as u64 - problems;
+    let texts =
+        [output::count(problems, "problem", "problems"), output::count(warnings, "warning", "warnings")];
+    match (problems, warnings, texts) {
+        (0, 0, _) => "No problems found".to_owned(),
+        (_, 0, [text, _]) | (0, _, [_, text]) => text,
+        (.., texts) => texts.join(", "),
+    }
+}
+
 /// Formats a duration with one unit, such as `3 min`.
-pub(super) fn rounded(duration: Duration) -> String {
+pub(crate) fn rounded(duration: Duration) -> String {
     match duration.as_secs() {
         seconds @ ..120 => format!("{seconds} s"),
         seconds @ ..7200 => format!("{} min", seconds / 60),
@@ -90,11 +102,11 @@ pub(super) fn rounded(duration: Duration) -> String {
 }
 
 /// Formats the age of an event, such as `3 min ago`.
-pub(super) fn ago(age: Duration) -> String {
+pub(crate) fn ago(age: Duration) -> String {
     format!("{} ago", rounded(age))
 }
 
 /// Returns the time since `time`, or zero if it is in the future.
-pub(super) fn since(time: SystemTime) -> Duration {
+pub(crate) fn since(time: SystemTime) -> Duration {
     SystemClock.wall().duration_since(time).unwrap_or_default()
 }

@@ -3,19 +3,18 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use indicatif::HumanBytes;
-use leasehold::{Store, snapshots::SnapshotRepository};
+use leasehold::snapshots::{Snapshot, UnfinishedSnapshot};
 
-use crate::{
-    exit::CliError,
-    ui::section::{Health, Section, ago, since},
-};
+use super::{Health, Section, ago, since};
 
 const NEXT_STEP: &str = "run leasehold snapshot create";
 
-pub(in crate::ui) async fn read(repository: Store, max_age: Duration) -> Result<Section, CliError> {
+pub(crate) fn section(
+    finished: &[Snapshot],
+    unfinished: &[UnfinishedSnapshot],
+    max_age: Duration,
+) -> Section {
     let mut section = Section::new("Snapshots", &["Store", "State", "Started", "Values", "Size", "Snapshot"]);
-    let repository = SnapshotRepository::new(repository)?;
-    let (finished, unfinished) = (repository.finished().await?, repository.unfinished().await?);
     if finished.is_empty() {
         section.warning("The repository lists no snapshot".to_owned(), "see leasehold snapshot list");
     }
@@ -38,7 +37,7 @@ pub(in crate::ui) async fn read(repository: Store, max_age: Duration) -> Result<
         let (values, size) = (snapshot.values.to_string(), HumanBytes(snapshot.bytes).to_string());
         section.row(health, [source, state, &ago(age), &values, &size, &snapshot.id]);
     }
-    for snapshot in &unfinished {
+    for snapshot in unfinished {
         let (source, age) = (snapshot.source.as_str(), since(snapshot.started));
         let health = match age > max_age {
             true => section
@@ -47,5 +46,5 @@ pub(in crate::ui) async fn read(repository: Store, max_age: Duration) -> Result<
         };
         section.row(health, [source, "unfinished", &ago(age), "", "", &snapshot.id]);
     }
-    Ok(section)
+    section
 }

@@ -6,14 +6,11 @@ use futures_util::future::join_all;
 use indicatif::HumanBytes;
 use leasehold::layers::{CopyStatus, MirrorStore, PartitionedStore, TieredStore};
 
-use crate::{
-    exit::CliError,
-    output,
-    ui::section::{Health, Section, ago, since},
-};
+use super::{Health, Section, ago, since};
+use crate::{exit::CliError, output};
 
-pub(in crate::ui) async fn mirrors(mirrors: &[MirrorStore], max_age: Duration) -> Result<Section, CliError> {
-    const NEXT_STEP: &str = "run leasehold mirror run";
+pub(crate) async fn mirrors(mirrors: &[MirrorStore], max_age: Duration) -> Result<Section, CliError> {
+    const NEXT_STEP: &str = "run leasehold maintain";
     let mut section = Section::new("Mirrors", &["Copy", "State", "Home", "Last complete"]);
     for status in join_all(mirrors.iter().map(MirrorStore::status)).await.into_iter().flatten() {
         let CopyStatus { home, copy, last_pass, error, missed, .. } = status;
@@ -39,8 +36,8 @@ pub(in crate::ui) async fn mirrors(mirrors: &[MirrorStore], max_age: Duration) -
 }
 
 /// Reads the last pass of each tiered store. Its usage would need a list of all values.
-pub(in crate::ui) async fn tiers(tiers: &[TieredStore], max_age: Duration) -> Result<Section, CliError> {
-    const NEXT_STEP: &str = "run leasehold tier run";
+pub(crate) async fn tiers(tiers: &[TieredStore], max_age: Duration) -> Result<Section, CliError> {
+    const NEXT_STEP: &str = "run leasehold maintain";
     let mut section = Section::new("Tiers", &["Store", "State", "Last run", "Moved"]);
     for tiered in tiers {
         let name = tiered.store().to_string();
@@ -67,7 +64,7 @@ pub(in crate::ui) async fn tiers(tiers: &[TieredStore], max_age: Duration) -> Re
     Ok(section)
 }
 
-pub(in crate::ui) async fn partitions(all: &[PartitionedStore]) -> Result<Section, CliError> {
+pub(crate) async fn partitions(all: &[PartitionedStore]) -> Result<Section, CliError> {
     const NEXT_STEP: &str = "leasehold partitions move continues it";
     let mut section = Section::new("Partitions", &["Partitions", "State", "Store", "Moving from"]);
     for partitioned in all {

@@ -1,7 +1,7 @@
 //! Checks each store of a stack on its own, and whether the stack can be opened without a write.
 //!
 //! The first process that opens a combined store writes records into its members. For a migration,
-//! that makes the old store refuse writes. The page must never be that process.
+//! that makes the old store refuse writes. A check must never be that process.
 
 use std::time::Duration;
 
@@ -11,18 +11,17 @@ use leasehold::{
     layers::{Release, is_member},
 };
 
-use super::{
-    reader::in_time,
-    section::{Health, Section},
-};
+use super::{Health, Section, within};
 use crate::exit::CliError;
 
 /// The state of the stores that a stack combines.
-pub(super) struct Survey {
-    pub(super) stores: Section,
-    pub(super) migrations: Section,
+pub(crate) struct Survey {
+    pub(crate) stores: Section,
+    pub(crate) migrations: Section,
     /// Whether opening the stack could write to a store.
-    pub(super) open_may_write: bool,
+    pub(crate) open_may_write: bool,
+    /// The time limit for each store.
+    timeout: Duration,
 }
 
 /// The response of one member.
@@ -33,11 +32,12 @@ struct Probe {
 }
 
 impl Survey {
-    pub(super) async fn of(stack: &Stack) -> Self {
+    pub(crate) async fn of(stack: &Stack, timeout: Duration) -> Self {
         let mut survey = Self {
             stores: Section::new("Stores", &["Role", "State", "Store", "Response"]),
             migrations: Section::new("Migrations", &["Old store", "State"]),
             open_may_write: false,
+            timeout,
         };
         survey.add_members(stack, "").await;
         survey
@@ -52,7 +52,7 @@ impl Survey {
         if self.open_may_write {
             return;
         }
-        let probes = join_all(members.iter().map(|(_, member)| in_time(probe(member)))).await;
+        let probes = join_all(members.iter().map(|(_, member)| within(self.timeout, probe(member)))).await;
         let has_ended = match (&*members, probes.first()) {
             ([(old, _), (new, _)], Some(Ok(probe))) if old == "old" && new == "new" => {
                 self.add_migration(&probe.store).await
@@ -89,7 +89,8 @@ impl Survey {
     /// Adds the migration from `old`. Returns `true` if it has ended.
     async fn add_migration(&mut self, old: &Store) -> bool {
         let name = old.to_string();
-        let (health, state) = match in_time(async { Ok(Release::plan(old, false).await) }).await {
+        let (health, state) = match within(self.timeout, async { Ok(Release::plan(old, false).await) }).await
+        {
             // The old store cannot be released while processes use the migration.
             Ok(Err(error)) if error.kind() == ErrorKind::InvalidInput => (Health::Good, "running"),
             Ok(Ok(Some(release))) if !release.cancels() => {

@@ -1,0 +1,136 @@
+//! Checks that a repository has a snapshot from which a store can be restored.
+
+use std::time::{Duration, SystemTime};
+
+use futures_util::TryStreamExt;
+use indicatif::HumanBytes;
+use leasehold::{
+    ByteRange, Entry, Stack, Store,
+    safety::InternalFolder,
+    snapshots::{Snapshot, SnapshotProgress, SnapshotRepository},
+};
+
+use super::Part;
+use crate::{exit::CliError, health, output, progress::Progress};
+
+const MAX_CONCURRENT_READS: usize = 16;
+/// The largest expected difference between the clocks of a store and of a host.
+const MAX_CLOCK_DIFFERENCE: Duration = Duration::from_secs(10 * 60);
+
+/// The snapshots of one store in a repository.
+pub(super) struct Backup {
+    store: Store,
+    repository: SnapshotRepository,
+    is_encrypted: bool,
+    /// The finished snapshots of the store, the oldest first.
+    snapshots: Vec<Snapshot>,
+    /// The number of all other ones.
+    others: u64,
+}
+
+impl Backup {
+    /// Finds the snapshots with the identity of `source`. Those without one must have `name`.
+    pub(super) async fn find(stack: &Stack, source: &Store, name: Option<&str>) -> Result<Self, CliError> {
+        let store = stack.open_existing().await?.store;
+        let repository = SnapshotRepository::new(store.clone())?;
+        let (mut snapshots, mut others) = (Vec::new(), 0);
+        for history in repository.by_source().await? {
+            let mut is_own = false;
+            // The newest snapshot lacks the identity if the store was read-only at that time.
+            if let Some(snapshot) = history.iter().rfind(|snapshot| snapshot.source_id().is_some()) {
+                is_own = snapshot.is_of(source).await?;
+            } else if let Some(snapshot) = history.last() {
+                is_own = name == Some(snapshot.source.as_str());
+            }
+            match is_own {
+                true => snapshots.extend(history),
+                false => others += history.len() as u64,
+            }
+        }
+        snapshots.sort_by_key(|snapshot| snapshot.started);
+        Ok(Self { store, repository, is_encrypted: stack.encrypts(), snapshots, others })
+    }
+
+    /// Returns the time before which all writes must be in the snapshot that a restore would use.
+    pub(super) fn saved_before(&self) -> Option<SystemTime> {
+        self.newest_complete()?.started.checked_sub(MAX_CLOCK_DIFFERENCE)
+    }
+
+    /// Checks the newest snapshot. The store has `older` values for which [`must_contain`] holds.
+    pub(super) async fn check(
+        &self,
+        part: &mut Part,
+        max_age: Duration,
+        reads_all: bool,
+        older: u64,
+    ) -> Result<(), CliError> {
+        let Some(newest) = self.snapshots.last_chunk::<1>() else {
+            let detail = match self.others {
+                0 => "it is empty; check its URL, and run leasehold snapshot create".to_owned(),
+                others => format!(
+                    "it has {} of other stores, or without an identity, or created with other layers or keys; \
+                     see leasehold snapshot list",
+                    output::count(others, "snapshot", "snapshots")
+                ),
+            };
+            part.problem("The repository has no snapshot of this store".to_owned(), detail);
+            return Ok(());
+        };
+        part.add(health::snapshots::section(newest, &[], max_age));
+        let Some(snapshot @ Snapshot { id, values, bytes, .. }) = self.newest_complete() else {
+            return Ok(());
+        };
+        if older > *values {
+            let fact = format!(
+                "Snapshot {id} has {}, but {older} in the store are older than it",
+                output::values(*values)
+            );
+            part.problem(fact, "check that leasehold snapshot create uses this stack file");
+        }
+        // Only the index shows whether this snapshot needs an object that has another key.
+        let reads_all = reads_all || self.is_encrypted && !self.can_decrypt_all().await;
+        let progress = SnapshotProgress::default();
+        let verify = Box::pin(async {
+            match reads_all {
+                true => self.repository.verify_checksums(snapshot, &progress).await,
+                false => self.repository.verify(snapshot).await,
+            }
+        });
+        let damaged = Progress::new(Some(*bytes)).follow(verify, || progress.bytes()).await?;
+        let (how, size) = (if reads_all { "read" } else { "found" }, HumanBytes(*bytes));
+        part.checked(format!(
+            "{how} {} ({size}) of {id}",
+            output::values(*values - damaged.count().min(*values))
+        ));
+        if damaged.count() > 0 {
+            let (count, keys) = (damaged.count(), output::first_keys(damaged.first(), damaged.count()));
+            let fact = format!("Snapshot {id} cannot restore {}: {keys}", output::values(count));
+            part.problem(
+                fact,
+                "the data is lost, damaged or has another key; run leasehold snapshot create --full",
+            );
+        }
+        Ok(())
+    }
+
+    fn newest_complete(&self) -> Option<&Snapshot> {
+        self.snapshots.iter().rfind(|snapshot| snapshot.is_complete())
+    }
+
+    /// Returns `true` if the first byte of each object in the repository can be read.
+    async fn can_decrypt_all(&self) -> bool {
+        let read = |entry: Entry| async move {
+            match self.store.get(&entry.key).range(ByteRange::Bounded(0, 1)).await? {
+                Some(object) => object.bytes().await.map(drop),
+                None => Ok(()),
+            }
+        };
+        let entries = self.store.list(format!("{}/", InternalFolder::Snapshots.name())).stream();
+        entries.try_for_each_concurrent(MAX_CONCURRENT_READS, read).await.is_ok()
+    }
+}
+
+/// Returns `true` if `entry` is a value of a user that was last written before `time`.
+pub(super) fn must_contain(entry: &Entry, time: SystemTime) -> bool {
+    InternalFolder::of(&entry.key).is_none() && entry.metadata.modified.is_some_and(|written| written < time)
+}

@@ -1,0 +1,126 @@
+//! Compares the members of tiered, mirrored and partitioned stores.
+
+use std::{collections::BTreeMap, slice, time::Duration};
+
+use leasehold::{
+    Key, Version,
+    layers::{MirrorCheck, MirrorStore, MoveOptions, PartitionedStore, TierPassOptions, TieredStore},
+};
+use tokio::time;
+
+use super::Part;
+use crate::{exit::CliError, health::composites, output, progress::Progress};
+
+/// The time in which a running program has copied its write.
+const COPY_DELAY: Duration = Duration::from_secs(2);
+
+/// Checks that each mark has its cold value, and that the hot store is not an old copy.
+pub(super) async fn tiers(part: &mut Part, tiered: &TieredStore, max_age: Duration) -> Result<(), CliError> {
+    part.add(composites::tiers(slice::from_ref(tiered), max_age).await?);
+    let pass = tiered.run_with(TierPassOptions::default().dry_run(true)).await?;
+    if let Some(first) = pass.problems.first() {
+        let fact = match pass.stats.damaged + pass.stats.missing {
+            0 => "Some cold values could not be checked".to_owned(),
+            lost => format!("{} missing", output::count(lost, "cold value is", "cold values are")),
+        };
+        part.problem(fact, first.as_str());
+    }
+    let usage = tiered.usage().await?;
+    part.checked(output::count(usage.cold_values + usage.damaged, "cold value", "cold values"));
+    Ok(())
+}
+
+/// Checks that each copy has the current value of each key.
+pub(super) async fn mirror(
+    part: &mut Part,
+    mirror: &MirrorStore,
+    max_age: Duration,
+    reads_all: bool,
+) -> Result<(), CliError> {
+    part.add(composites::mirrors(slice::from_ref(mirror), max_age).await?);
+    let MirrorCheck { compared, different, mut keys, omitted, .. } = compare(mirror, reads_all).await?;
+    let what = if reads_all { "contents" } else { "versions" };
+    part.checked(format!("compared the {what} of {}", output::count(compared, "copied key", "copied keys")));
+    if omitted > 0 {
+        let fact =
+            format!("{} no valid key, and so no copy", output::count(omitted, "name has", "names have"));
+        part.problem(fact, "see leasehold mirror verify");
+    }
+    let mut count = different;
+    // The result names only the first keys. So many differences are not caused by recent writes.
+    if different > 0 && different == keys.len() as u64 {
+        let written;
+        (keys, written) = lasting_differences(mirror, keys, reads_all).await?;
+        count = keys.len() as u64;
+        if written > 0 {
+            part.skip(format!(
+                "the copies of {} written during the check",
+                output::count(written, "key", "keys")
+            ));
+        }
+    }
+    if count > 0 {
+        let fact = format!(
+            "A copy differs in {}: {}",
+            output::count(count, "key", "keys"),
+            output::first_keys(&keys, count)
+        );
+        let next_step = match reads_all {
+            true => "run leasehold maintain; if it remains, see leasehold mirror verify --help",
+            false => "run leasehold maintain",
+        };
+        part.problem(fact, next_step);
+    }
+    Ok(())
+}
+
+async fn compare(mirror: &MirrorStore, reads_all: bool) -> leasehold::Result<MirrorCheck> {
+    let check =
+        Box::pin(async { if reads_all { mirror.verify_contents().await } else { mirror.verify().await } });
+    Progress::of_keys("keys compared").follow(check, || mirror.check_progress().compared).await
+}
+
+/// Compares again, because copies follow a moment later.
+///
+/// Returns those of `keys` that still differ although they were not written. Also returns the
+/// number of keys that differ because they were.
+async fn lasting_differences(
+    mirror: &MirrorStore,
+    keys: Vec<Key>,
+    reads_all: bool,
+) -> leasehold::Result<(Vec<Key>, u64)> {
+    let mut versions = BTreeMap::new();
+    for key in keys {
+        let version = version(mirror, &key).await;
+        versions.insert(key, version);
+    }
+    time::sleep(COPY_DELAY).await;
+    let second = compare(mirror, reads_all).await?;
+    let names_all = second.different == second.keys.len() as u64;
+    let (mut lasting, mut written) = (Vec::new(), 0);
+    for (key, before) in versions.into_iter().filter(|(key, _)| !names_all || second.keys.contains(key)) {
+        match version(mirror, &key).await == before {
+            true => lasting.push(key),
+            false => written += 1,
+        }
+    }
+    Ok((lasting, written))
+}
+
+/// Returns the version of `key`, or `None` if it has none. An error is no evidence of a write.
+async fn version(mirror: &MirrorStore, key: &Key) -> Option<Version> {
+    mirror.store().head(key).await.ok().flatten().map(|metadata| metadata.version)
+}
+
+/// Checks that all stores can be listed, and accept the table of the partitions.
+pub(super) async fn partitions(part: &mut Part, partitioned: &PartitionedStore) -> Result<(), CliError> {
+    part.add(composites::partitions(slice::from_ref(partitioned)).await?);
+    // With `accept_table`, the run looks for hidden keys. Without it, it refuses an old table.
+    for accepts_table in [false, true] {
+        Box::pin(partitioned.run_moves(MoveOptions::default().dry_run(true).accept_table(accepts_table)))
+            .await?;
+    }
+    let stores = output::count(partitioned.stores().len() as u64, "store", "stores");
+    part.checked(format!("the table, and the place of each key in {stores}"));
+    Ok(())
+}

@@ -1,0 +1,90 @@
+//! Lists all keys of a store, and reads their values.
+
+use std::{cell::Cell, future::ready, pin::pin};
+
+use futures_util::TryStreamExt;
+use indicatif::HumanBytes;
+use leasehold::{Entry, Key, OmittedNames, Result, Store, safety::InternalFolder};
+
+use super::Part;
+use crate::{exit::CliError, output, progress::Progress};
+
+const MAX_CONCURRENT_READS: usize = 16;
+/// The number of failures after which no more values are read. Each can take as long as a timeout.
+const MAX_FAILURES: usize = 100;
+
+/// Passes each key to `visit`, and reads its value if `reads_all`.
+pub(super) async fn check(
+    part: &mut Part,
+    store: &Store,
+    reads_all: bool,
+    mut visit: impl FnMut(&Entry),
+) -> Result<(), CliError> {
+    let (omitted, listed, reads) = (OmittedNames::default(), Cell::new(0), Cell::new(reads_all));
+    let (mut values, mut bytes, mut unreadable, mut first_error) = (0, 0, Vec::new(), None);
+    let walk = async {
+        let entries = store.list("").count_omitted(&omitted).stream();
+        let entries = entries.try_filter(|entry| ready(!is_below_layers(&entry.key))).map_ok(|entry| {
+            visit(&entry);
+            listed.set(listed.get() + 1);
+            let is_read = reads.get();
+            async move {
+                let size = if is_read { read(store, &entry.key).await } else { Ok(None) };
+                Ok::<_, leasehold::Error>((entry.key, size))
+            }
+        });
+        let mut entries = pin!(entries.try_buffered(MAX_CONCURRENT_READS));
+        while let Some((key, size)) = entries.try_next().await? {
+            match size {
+                Ok(None) => {}
+                Ok(Some(size)) => (values, bytes) = (values + 1, bytes + size),
+                Err(error) => {
+                    first_error.get_or_insert(error);
+                    unreadable.push(key);
+                    reads.set(unreadable.len() < MAX_FAILURES);
+                }
+            }
+        }
+        Ok::<_, CliError>(())
+    };
+    let result = Progress::of_keys("keys checked").follow(walk, || listed.get()).await;
+    part.checked(format!("listed {}", output::count(listed.get(), "key", "keys")));
+    match (reads_all, reads.get()) {
+        (false, _) => part.skip("the contents of values, copies, logs and snapshots; add --read"),
+        (true, has_read_all) => {
+            part.checked(format!("read {} ({})", output::values(values), HumanBytes(bytes)));
+            if !has_read_all {
+                part.skip("the contents of the remaining values, because too many reads have failed");
+            }
+        }
+    }
+    if let Some(error) = first_error {
+        let count = unreadable.len() as u64;
+        let fact =
+            format!("{} cannot be read: {}", output::values(count), output::first_keys(&unreadable, count));
+        part.problem(fact, CliError::from(error).message);
+    }
+    if omitted.count() > 0 {
+        part.skip(format!(
+            "{} without a valid key",
+            output::count(omitted.count(), "file or object", "files or objects")
+        ));
+    }
+    result
+}
+
+/// Returns `true` for the keys that other layers than those of the store can have written.
+fn is_below_layers(key: &Key) -> bool {
+    use InternalFolder::{Conformance, Leasehold, ObjectStore};
+    matches!(InternalFolder::at_root(key), Some(Conformance | Leasehold | ObjectStore))
+}
+
+/// Reads a value to its end. Returns its size, or `None` if it was deleted since the list.
+async fn read(store: &Store, key: &Key) -> Result<Option<u64>> {
+    let Some(object) = store.get(key).await? else { return Ok(None) };
+    let (mut chunks, mut size) = (object.body.into_stream(), 0);
+    while let Some(chunk) = chunks.try_next().await? {
+        size += chunk.len() as u64;
+    }
+    Ok(Some(size))
+}

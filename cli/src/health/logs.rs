@@ -1,0 +1,33 @@
+//! The findings about the groups of a log.
+
+use leasehold::log::LogStatus;
+
+use super::{Health, Section};
+
+/// Returns a section without logs.
+pub(crate) fn section() -> Section {
+    Section::new("Logs", &["Log", "State", "Messages", "Group", "Lag"])
+}
+
+/// Adds the log `name`, with a row for each of its groups.
+pub(crate) fn add(section: &mut Section, name: &str, status: &LogStatus) {
+    let messages = status.messages().to_string();
+    if status.groups.is_empty() {
+        section.row(Health::Good, [name, "no group", &messages, "", ""]);
+    }
+    for group in &status.groups {
+        let (health, state) = match (group.missed, group.lag) {
+            _ if group.ahead > 0 => {
+                let fact = format!("“{name}” has lost messages that group “{}” has committed", group.name);
+                (section.problem(fact, "see leasehold log repair --help"), "stopped")
+            }
+            (0, 0) => (Health::Good, "up to date"),
+            (0, _) => (Health::Good, "behind"),
+            (missed, _) => {
+                let fact = format!("Group “{}” has missed {missed} messages of “{name}”", group.name);
+                (section.problem(fact, "they were removed; see leasehold log consume --help"), "stopped")
+            }
+        };
+        section.row(health, [name, state, &messages, &group.name, &group.lag.to_string()]);
+    }
+}

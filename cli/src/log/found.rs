@@ -1,0 +1,59 @@
+//! [`FoundLogs`]: the logs in all namespaces of a store, as a list of its keys shows them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use leasehold::{
+    Result, Store,
+    log::{
+        Log, Opener,
+        backup::{self, LogKey},
+    },
+};
+
+/// The folder of the logs in a namespace.
+const LOGS: &str = "_cluster/logs/";
+/// The folder of the workers in the namespace of a group.
+const WORKERS: &str = "/_cluster/members/nodes/";
+
+#[derive(Debug, Default)]
+pub(crate) struct FoundLogs {
+    /// The names of the logs, by the start of the keys of their namespace.
+    names: BTreeMap<String, BTreeSet<String>>,
+    /// The namespaces of the groups that have records of workers.
+    pub(crate) groups: BTreeSet<String>,
+}
+
+impl FoundLogs {
+    /// Remembers the log that `key` belongs to, if there is one.
+    pub(crate) fn add(&mut self, key: &str) {
+        // An interrupted creation leaves only roots.
+        let Some((folder, _)) = LogKey::parse(key).filter(|_| !key.ends_with("/root")) else { return };
+        if let Some((namespace, name)) = folder.rsplit_once(LOGS) {
+            self.names.entry(namespace.to_owned()).or_default().insert(name.trim_end_matches('/').to_owned());
+        }
+        self.groups.extend(key.rsplit_once(WORKERS).map(|(group, _)| group.to_owned()));
+    }
+
+    /// Opens the logs that are not deleted. Returns each with its namespace and name.
+    pub(crate) async fn open(&self, store: &Store, opener: &Opener) -> Vec<(String, Result<Log>)> {
+        let mut logs = Vec::new();
+        for (start, names) in &self.names {
+            let namespace = start.strip_suffix('/').map_or(Ok(store.clone()), |name| store.namespace(name));
+            // One damaged log fails the list, and must not hide the others.
+            let listed = async { Log::list(&namespace.clone()?).await }.await.ok();
+            for name in names {
+                let open = async {
+                    // The list also lacks a log that has lost its settings.
+                    backup::check_settings(store, &format!("{start}{LOGS}{name}/")).await?;
+                    match listed.as_ref().is_none_or(|listed| listed.contains(name)) {
+                        true => Log::try_open(&namespace.clone()?, name).await,
+                        false => Ok(None),
+                    }
+                };
+                let log = open.await.transpose().map(|log| log.map(|log| log.with_opener(opener)));
+                logs.extend(log.map(|log| (format!("{start}{name}"), log)));
+            }
+        }
+        logs
+    }
+}

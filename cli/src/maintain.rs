@@ -1,0 +1,136 @@
+//! The command `maintain`: all work that a store needs from a timer.
+
+mod lease;
+mod logs;
+mod printer;
+
+use std::time::Duration;
+
+use clap::Args;
+use leasehold::{
+    OpenStack, Stack, Store,
+    layers::{MirrorOptions, MoveOptions},
+};
+
+use self::{lease::Turn, printer::Printer};
+use crate::{
+    duration,
+    exit::{CliError, EXIT_LOST, EXIT_NOT_ACQUIRED, shutdown_with_timeout},
+    mirror, opened_stores, output, partitions,
+    signals::Signals,
+    store::{self, require_url},
+    tier,
+};
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Run it once an hour, on one host or on all. It does what the store needs:
+
+  log         compacts each log, and applies its retention
+  blocks      writes the missing copies in the block stores of a log
+  workers     removes the records of long dead workers of a log
+  partitions  finishes moves, and deletes what they have left; starts none
+  tier        moves unused values to the cold store, and deletes old ones there
+  mirror      brings the copies and the regions up to date
+
+A part that fails does not stop the others. Exits with 4 if one has failed, with 75 if another \
+process maintains the store, and with 70 if one has taken over. It creates no snapshot.
+
+Examples:
+  leasehold maintain stack.toml
+  leasehold --store ./data maintain --dry-run")]
+pub(crate) struct MaintainArgs {
+    /// The stack file or the store, instead of --config or --store
+    #[arg(value_name = "STACK")]
+    file: Option<String>,
+    /// Print what would change, and write nothing
+    #[arg(short = 'n', long)]
+    dry_run: bool,
+    /// Delete the values that the copies of a mirror keep when they are this old [default: 7d]
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    grace: Option<Duration>,
+    /// Print one line of JSON for each part
+    #[arg(long)]
+    json: bool,
+}
+
+pub(crate) async fn run(arguments: MaintainArgs, url: Option<String>) -> Result<u8, CliError> {
+    let stack = store::shared(&require_url(arguments.file.clone().or(url))?)?;
+    let stack = if arguments.dry_run { stack.without_writes() } else { stack.without_caches() };
+    let opened = opened_stores::add(stack.open_existing().await?);
+    store::refuse_member(&stack).await?;
+    let mut printer = Printer::new(arguments.json, arguments.dry_run);
+    match arguments.dry_run {
+        true => Box::pin(arguments.run_parts(&opened, &mut printer)).await?,
+        false => Box::pin(arguments.run_alone(&stack, &opened, &mut printer)).await?,
+    }
+    printer.finish()
+}
+
+impl MaintainArgs {
+    /// Runs all parts, unless another process does.
+    async fn run_alone(
+        &self,
+        stack: &Stack,
+        opened: &OpenStack,
+        printer: &mut Printer,
+    ) -> Result<(), CliError> {
+        // The parts are safe without the lease, which only avoids repeated work. And a full hot
+        // store accepts no lease until a pass has freed space.
+        let lease = match Box::pin(lease::acquire(stack, &opened.store)).await {
+            Ok(Turn::Own(lease)) => lease,
+            Ok(Turn::Taken(_)) if output::is_quiet() => return Err(CliError::silent(EXIT_NOT_ACQUIRED)),
+            Ok(Turn::Taken(holder)) => {
+                let message = format!("{holder} maintains the store already; nothing was done");
+                return Err(CliError::new(EXIT_NOT_ACQUIRED, message));
+            }
+            Ok(Turn::Unsupported) => {
+                output::print_note("the store has no leases, so other hosts may repeat this work");
+                return Box::pin(self.run_parts(opened, printer)).await;
+            }
+            Err(error) => {
+                printer.part("lease", None, Err(error.into()))?;
+                return Box::pin(self.run_parts(opened, printer)).await;
+            }
+        };
+        let work = async {
+            tokio::select! {
+                result = Box::pin(self.run_parts(opened, printer)) => result,
+                _ = lease.ended() => Err(CliError::new(EXIT_LOST, "the lease has ended; the next run continues")),
+            }
+        };
+        let result = Signals::receive()?.run_until_terminated(work).await;
+        // The lease also ends by itself.
+        let _ = shutdown_with_timeout(lease.release()).await;
+        result
+    }
+
+    /// Runs all parts. Fails only if their results cannot be printed.
+    async fn run_parts(&self, opened: &OpenStack, printer: &mut Printer) -> Result<(), CliError> {
+        for error in &opened.failed_members {
+            printer.part("store", None, Err(error.clone().into()))?;
+        }
+        Box::pin(logs::run(&opened.store, self.dry_run, printer)).await?;
+        for partitioned in &opened.partitioned {
+            let result = partitions::run_moves(partitioned, MoveOptions::default(), self.dry_run).await;
+            printer.part("partitions", name(partitioned.store(), &opened.partitioned).as_deref(), result)?;
+        }
+        for tiered in &opened.tiered {
+            let result = Box::pin(tier::run_pass(tiered, self.dry_run, false)).await;
+            printer.part("tier", name(tiered.store(), &opened.tiered).as_deref(), result)?;
+        }
+        // The mirrors come last, so that the copies receive the changes of the other parts.
+        let options = self.grace.map_or_else(MirrorOptions::default, |it| MirrorOptions::default().grace(it));
+        let options = if self.dry_run { options.dry_run() } else { options };
+        for mirror in &opened.mirrors {
+            let result = mirror::copy_keys(mirror, options, self.dry_run).await;
+            printer.part("mirror", name(mirror.store(), &opened.mirrors).as_deref(), result)?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the name of `store` if there are several of its kind. Such names are long.
+fn name<T>(store: &Store, all: &[T]) -> Option<String> {
+    (all.len() > 1).then(|| store.to_string())
+}

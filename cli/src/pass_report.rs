@@ -1,0 +1,43 @@
+//! [`PassReport`]: the result of work that has a command of its own, and is a part of `maintain`.
+
+use serde_json::Value;
+
+use crate::{
+    exit::{CliError, EXIT_FAILED},
+    output,
+};
+
+/// What a pass has done and missed.
+#[derive(Debug, Default)]
+pub(crate) struct PassReport {
+    /// The result as text.
+    pub(crate) lines: Vec<String>,
+    /// The result for `--json`.
+    pub(crate) json: Value,
+    /// The messages that are not errors.
+    pub(crate) notes: Vec<String>,
+    /// The errors. A pass without any is complete.
+    pub(crate) problems: Vec<String>,
+}
+
+impl PassReport {
+    pub(crate) fn new(line: String, json: Value) -> Self {
+        Self { lines: vec![line], json, ..Self::default() }
+    }
+
+    /// Prints the report. Returns the exit code.
+    pub(crate) fn print(&self, json: bool) -> Result<u8, CliError> {
+        match json {
+            true => output::print_json(&self.json)?,
+            false => output::print_line(&self.lines.join("\n"))?,
+        };
+        self.notes.iter().for_each(|note| output::print_note(note));
+        Ok(print_problems(&self.problems))
+    }
+}
+
+/// Prints the problems of a pass. Returns the exit code.
+pub(crate) fn print_problems(problems: &[String]) -> u8 {
+    problems.iter().for_each(|problem| output::print_error(problem));
+    if problems.is_empty() { 0 } else { EXIT_FAILED }
+}

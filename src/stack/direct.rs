@@ -1,0 +1,81 @@
+//! Variants of a stack for programs that check or maintain its stores.
+
+use leasehold_core::{
+    Body, DeleteOptions, Error, ErrorKind, Key, Middleware, Operation, Outcome, PutOptions, Result,
+    StorageAdapter, Store, Version, async_trait,
+};
+
+use super::{Stack, settings::LayerSettings, source::Source};
+
+impl Stack {
+    /// Removes the layers `cache` and the setting `failover-reads`, also from all members.
+    ///
+    /// Reads then return what the stores contain, or fail.
+    #[must_use]
+    pub fn without_caches(mut self) -> Self {
+        self.change_all(|stack| {
+            stack.layers.retain(|(_, layer)| !matches!(layer, LayerSettings::Cache(_)));
+            if let Source::Copied(source) = &mut stack.source {
+                source.disable_failover();
+            }
+        });
+        self
+    }
+
+    /// Works like [`without_caches`](Self::without_caches), and makes each store refuse writes.
+    ///
+    /// The layer `read-only` refuses only the writes of callers. This also refuses those of the
+    /// layers, such as the records of a combined store. A write fails with
+    /// [`PermissionDenied`](ErrorKind::PermissionDenied), and the capabilities remain. Cold values
+    /// are not promoted.
+    ///
+    /// Open the result with [`open_existing`](Self::open_existing), which creates no store.
+    #[must_use]
+    pub fn without_writes(mut self) -> Self {
+        self.change_all(|stack| {
+            stack.refuses_writes = true;
+            // That layer removes capabilities which the readers of locks and snapshots require.
+            stack.layers.retain(|(_, layer)| !matches!(layer, LayerSettings::ReadOnly(_)));
+            if let Source::Tiered(source) = &mut stack.source {
+                source.promote = None;
+            }
+        });
+        self.without_caches()
+    }
+
+    /// Makes `store` refuse writes if this stack does.
+    pub(super) fn restrict(&self, store: Store) -> Store {
+        if self.refuses_writes { store.layer(NoWrites.into_layer()) } else { store }
+    }
+
+    fn change_all(&mut self, change: fn(&mut Self)) {
+        change(self);
+        for member in self.source.members_mut() {
+            member.change_all(change);
+        }
+    }
+}
+
+/// A layer that refuses writes, as a store does for a client that may only read.
+struct NoWrites;
+
+#[async_trait]
+impl Middleware for NoWrites {
+    const ATOMIC_BATCHES: bool = true;
+
+    async fn put(&self, _: &dyn StorageAdapter, _: &Key, _: Body, _: PutOptions) -> Result<Version> {
+        Err(refusal())
+    }
+
+    async fn delete(&self, _: &dyn StorageAdapter, _: &Key, _: DeleteOptions) -> Result<()> {
+        Err(refusal())
+    }
+
+    async fn atomic_batch(&self, _: &dyn StorageAdapter, operations: Vec<Operation>) -> Vec<Result<Outcome>> {
+        operations.iter().map(|_| Err(refusal())).collect()
+    }
+}
+
+fn refusal() -> Error {
+    Error::new(ErrorKind::PermissionDenied, "this handle only reads, and the call needs a write")
+}
