@@ -33,4 +33,5 @@ pub use client::Members;
 pub use failure_detector::FailureDetector;
 pub use member::{Join, LeaveReason, Member};
 pub use metadata::{NodeMetadata, Role};
+pub(crate) use record::read_heartbeat;
 pub use view::{MemberState, MemberView, Membership, MembershipView};

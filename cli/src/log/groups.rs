@@ -1,6 +1,12 @@
 //! The commands `log move-group` and `log delete-group`.
 
+use std::time::SystemTime;
+
 use clap::Args;
+use leasehold::{
+    Clock, SystemClock,
+    log::{GroupStatus, LogStatus},
+};
 
 use super::{
     messages, open,
@@ -33,11 +39,16 @@ impl MoveGroupArgs {
     pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
         let Self { name, group, to } = self;
         let log = open(url, &name).await?;
-        let read =
-            async || Ok::<_, CliError>(log.status().await?.groups.into_iter().find(|it| it.name == group));
-        let old = read().await?;
+        let old = log.status().await?.groups.into_iter().find(|it| it.name == group);
         log.move_group(&group, to.to_start(&log).await?).await?;
-        let lag = messages(read().await?.map_or(0, |new| new.lag));
+        let status = log.status().await?;
+        let new = status.groups.iter().find(|it| it.name == group);
+        if let (Place::Time(time), Some(new)) = (to, new)
+            && let Some(note) = describe_outside(time, &status, new)
+        {
+            output::print_note(&format!("{to} {note}"));
+        }
+        let lag = messages(new.map_or(0, |new| new.lag));
         let report = match old {
             // With these positions, a mistake can be undone.
             Some(old) => {
@@ -48,6 +59,21 @@ impl MoveGroupArgs {
         };
         output::print_line(&format!("{report}; its lag is {lag}")).map(drop)
     }
+}
+
+/// Returns a note if `time`, to which `group` has moved, is outside of the messages of the log.
+fn describe_outside(time: SystemTime, status: &LogStatus, group: &GroupStatus) -> Option<String> {
+    if time > SystemClock.wall() {
+        return Some("is in the future; the group receives all new messages, also before then".to_owned());
+    }
+    let mut firsts = status.partitions.iter().map(|partition| partition.first);
+    if let Some(first) = firsts.find(|first| first.offset > 0 && group.positions.contains(first)) {
+        return Some(format!(
+            "is before all that remains of a partition; messages before {first} were removed"
+        ));
+    }
+    (group.lag > 0 && group.lag == status.messages())
+        .then(|| "is before the oldest message of the log; the group starts there".to_owned())
 }
 
 #[derive(Args, Debug)]

@@ -179,6 +179,18 @@ fn group_starts_at_a_place_and_is_moved() {
 }
 
 #[test]
+fn move_to_a_time_outside_of_the_log_prints_a_note() {
+    let store = TestStore::new();
+    append(&store, "a\nb\n");
+    let note = |place: &str| log(&store, &format!("move-group jobs g --to {place}")).stderr;
+    assert!(note("2999-01-01T00:00:00Z").contains("is in the future"));
+    assert!(note("1h").contains("is before the oldest message"));
+    log(&store, "trim jobs --before 1 --force");
+    assert!(note("1h").contains("messages before 0/0/1 were removed"));
+    assert_eq!(note("start") + &note("0s"), "");
+}
+
+#[test]
 fn show_names_the_owner_and_the_age_of_the_oldest_message() {
     let store = TestStore::new();
     append(&store, "a\n");

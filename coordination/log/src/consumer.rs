@@ -39,7 +39,8 @@ use membership::{Ending, Membership};
 /// # Cost
 /// That of a lease and a [`Reader`](crate::Reader) for each partition, and of a member of a
 /// [`LeaseCoordinator`](leasehold_coordination::shards::LeaseCoordinator). One put a second for
-/// each partition with commits.
+/// each partition with commits. A partition needs no lease after a [time to live](Join::ttl)
+/// without messages.
 pub struct Consumer {
     context: Arc<Context>,
     claims: Arc<Claims>,

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, future::join_all, stream};
 use leasehold_core::{Error, Prefix, Result, Store, WatchScope, async_trait};
 use parking_lot::Mutex;
 use tracing::{debug, warn};
@@ -15,13 +15,13 @@ use tracing::{debug, warn};
 use super::{
     member::Join,
     metadata::{NodeMetadata, Role},
-    record::{PREFIX, delete_member, heartbeat_key, member_record},
+    record::{PREFIX, delete_member, member_record, read_heartbeat},
     roster::{ListedMember, Listing, MemberChange, Roster},
-    view::{MemberState, Membership, MembershipView},
+    view::{MemberState, MemberView, Membership, MembershipView},
 };
 use crate::{
     Node, NodeName, Wait,
-    call::{CALL_WITHIN, listed, read_with_timeout, retry_transient},
+    call::{listed, retry_transient},
     cas_record::Transition,
     node::check_node,
     outdated, preflight,
@@ -30,6 +30,9 @@ use crate::{
 
 /// Maximum number of nodes in a cluster. [`Members::list`] fails if there are more.
 const MAX_NODES: usize = 10_000;
+
+/// The number of reads that cost as much as one list request on S3.
+const READS_PER_LIST: usize = 12;
 
 pub(super) const MAX_CONCURRENT_READS: usize = 16;
 
@@ -250,6 +253,29 @@ impl Members {
         &self.store
     }
 
+    /// Returns the members of the last list, if their heartbeats show that they are still alive.
+    ///
+    /// It finds no new member and no changed record. `own` is the running node, which needs no
+    /// read. Returns `None` if a list is necessary, or cheaper.
+    pub(crate) async fn confirm(&self, own: &Node) -> Option<MembershipView> {
+        let clock = &self.store.environment().clock;
+        let known = self.roster.lock().members(clock.monotonic());
+        if known.len() > READS_PER_LIST {
+            return None;
+        }
+        let others: Vec<_> = known.iter().filter(|it| it.node != *own).map(|it| it.node.name()).collect();
+        let reads: Vec<_> = others.iter().map(|name| read_heartbeat(&self.store, name)).collect();
+        let heartbeats = join_all(reads).await;
+        let (mut roster, now) = (self.roster.lock(), clock.monotonic());
+        roster.record_heartbeat(own.name(), None, now);
+        for (name, heartbeat) in others.into_iter().zip(heartbeats) {
+            roster.record_heartbeat(name, Some(heartbeat.ok()??.version), now);
+        }
+        let members = roster.members(now);
+        let is_alive = |it: &MemberView| it.state != MemberState::Dead && it.silent < it.ttl.takeover_delay();
+        members.iter().all(is_alive).then_some(MembershipView { generation: roster.generation, members })
+    }
+
     /// Returns a waiter for changes of the records. Heartbeats do not wake it.
     pub(crate) fn change_waiter(&self) -> ChangeWaiter {
         let records = Prefix::new(format!("{PREFIX}/nodes/")).expect("the prefix is a valid constant");
@@ -269,11 +295,9 @@ impl Members {
             return BTreeMap::new();
         }
         let new: Vec<_> = nodes.filter(|name| !self.roster.lock().contains(name)).cloned().collect();
-        let clock = &*self.store.environment().clock;
         let read = |name: String| async move {
-            let heartbeat = Box::pin(self.store.head(heartbeat_key(&name).ok()?).into_future());
             // Without the age, the time until the next heartbeat is measured.
-            let heartbeat = read_with_timeout(clock, CALL_WITHIN, heartbeat).await.ok()??;
+            let heartbeat = read_heartbeat(&self.store, &name).await.ok()??;
             Some((name, heartbeat.age?))
         };
         stream::iter(new)

@@ -118,7 +118,7 @@ impl IntoFuture for Join {
                     Ok(Transition::Write(()))
                 })
                 .await?;
-            let status = watch::Sender::new(MemberStatus { draining: false, left: None });
+            let status = watch::Sender::new(MemberStatus { draining: false, is_idle: false, left: None });
             let inner = Arc::new(MemberInner { node, ttl, record, members, status, renewal_thread });
             retry_transient(store.environment(), || inner.send_heartbeat()).await?;
             let heartbeats = run_heartbeats(Arc::downgrade(&inner), inner.status.subscribe());
@@ -189,6 +189,15 @@ impl Member {
         let mut status = self.inner.status.subscribe();
         // It cannot fail: `self` keeps the sender.
         let _ = status.wait_for(|status| status.draining).await;
+    }
+
+    /// Sets whether the node sends only four heartbeats in three times to live.
+    ///
+    /// A short delay can then make it seem dead. That suits a node which has no work to lose.
+    pub(crate) fn set_idle(&self, is_idle: bool) {
+        self.inner
+            .status
+            .send_if_modified(|status| std::mem::replace(&mut status.is_idle, is_idle) != is_idle);
     }
 
     /// Returns whether the node no longer takes part. Logs the reason if it did not leave itself.
@@ -278,6 +287,7 @@ struct MemberInner {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct MemberStatus {
     draining: bool,
+    is_idle: bool,
     /// `None` while the node takes part.
     left: Option<LeaveReason>,
 }
@@ -319,11 +329,23 @@ impl MemberInner {
     }
 
     /// Sends a heartbeat and reads the record, to learn whether the node was drained or replaced.
-    async fn heartbeat(&self) {
+    ///
+    /// Returns the time until the next heartbeat.
+    async fn heartbeat(&self) -> Duration {
         // Errors need no handling: the next heartbeat follows, and other nodes notice missing ones.
-        if self.status.borrow().left.is_some() || self.send_heartbeat().await.is_err() {
-            return;
+        let is_sent = self.status.borrow().left.is_none() && self.send_heartbeat().await.is_ok();
+        if is_sent {
+            self.read_status().await;
         }
+        let environment = self.members.store().environment();
+        match (self.status.borrow().is_idle, is_sent) {
+            (true, true) => self.ttl.get() * 3 / 4,
+            (true, false) => environment.jitter(self.ttl.poll()),
+            (false, _) => environment.jitter(self.ttl.renewal()),
+        }
+    }
+
+    async fn read_status(&self) {
         let Ok(record) = self.record.read().await else { return };
         if record.incarnation != self.node.incarnation() {
             return self.set_left(leave_reason(&record));
@@ -341,13 +363,14 @@ fn leave_reason(found: &MemberRecord) -> LeaveReason {
     if found.exists() { LeaveReason::Replaced } else { LeaveReason::Removed }
 }
 
-/// Sends at least three heartbeats in a time to live, until the member leaves or is dropped.
+/// Sends heartbeats until the member leaves or is dropped.
 async fn run_heartbeats(member: Weak<MemberInner>, mut status: watch::Receiver<MemberStatus>) {
+    let mut pause = None;
     loop {
         let sleep = {
             let Some(member) = member.upgrade() else { return };
             let environment = member.members.store().environment();
-            environment.clock.sleep(environment.jitter(member.ttl.renewal()))
+            environment.clock.sleep(pause.unwrap_or_else(|| environment.jitter(member.ttl.renewal())))
         };
         tokio::select! {
             biased;
@@ -358,6 +381,6 @@ async fn run_heartbeats(member: Weak<MemberInner>, mut status: watch::Receiver<M
             () = sleep => {}
         }
         let Some(member) = member.upgrade() else { return };
-        member.heartbeat().await;
+        pause = Some(member.heartbeat().await);
     }
 }

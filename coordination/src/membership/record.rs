@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Key, Result, Store};
+use leasehold_core::{Key, Metadata, Result, Store};
 use serde::{Deserialize, Serialize};
 
 use super::metadata::{NodeMetadata, Role};
@@ -56,6 +56,12 @@ pub(super) fn member_record(store: &Store, node: &str) -> Result<CasRecord<Membe
 
 pub(super) fn heartbeat_key(node: &str) -> Result<Key> {
     Key::new(format!("{PREFIX}/heartbeats/{node}"))
+}
+
+/// Returns the version and the age of the last heartbeat of a node, or `None` if it has none.
+pub(crate) async fn read_heartbeat(store: &Store, node: &str) -> Result<Option<Metadata>> {
+    let head = Box::pin(store.head(heartbeat_key(node)?).into_future());
+    call::read_with_timeout(&*store.environment().clock, call::CALL_WITHIN, head).await
 }
 
 /// Deletes the record and the heartbeat of a node.

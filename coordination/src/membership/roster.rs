@@ -143,6 +143,17 @@ impl Roster {
         changes
     }
 
+    /// Records a heartbeat between two listings, if its `version` is new. `None` is always new.
+    pub(super) fn record_heartbeat(&mut self, name: &str, version: Option<Version>, now: Duration) {
+        if let Some(member) = self.members.get_mut(name)
+            && (version.is_none() || version != member.listed.heartbeat)
+        {
+            member.listed.heartbeat = version;
+            member.set_heartbeat(now);
+            member.failure_detector.record_heartbeat(now);
+        }
+    }
+
     /// Records whether a call to a node succeeded.
     pub(super) fn record_call(&mut self, name: &str, answered: bool, now: Duration) {
         if let Some(member) = self.members.get_mut(name) {

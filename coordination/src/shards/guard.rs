@@ -2,7 +2,7 @@
 
 use std::{fmt, future::Future, sync::Arc, time::Duration};
 
-use leasehold_core::{Error, Result, Store, async_trait};
+use leasehold_core::{BoxFuture, Error, Result, Store, async_trait};
 use tokio::sync::watch;
 
 use super::shard::ShardId;
@@ -13,6 +13,11 @@ use crate::{EndReason, FencedStore, Token, lease::validity::Validity};
 pub(super) trait ReleaseHandle: Send + Sync {
     /// Releases the shard, and waits until the release is stored.
     async fn release(self: Box<Self>) -> Result<()>;
+
+    /// Releases the shard, and assigns it to this node again after `work`, if it can be parked.
+    async fn park(self: Box<Self>, _work: BoxFuture<'_, ()>) -> Result<()> {
+        self.release().await
+    }
 
     /// Records whether a release would have to wait for running work.
     fn set_busy(&self, _is_busy: bool) {}
@@ -134,6 +139,25 @@ impl ShardGuard {
             Some(handle) => handle.release().await,
             None => Ok(()),
         }
+    }
+
+    /// Releases a shard that has no work, and keeps it in the share of this node until it has some.
+    ///
+    /// When `work` completes, the coordinator assigns the shard again, with a greater token. The
+    /// call returns earlier if another node has acquired the shard, or this one leaves. Without
+    /// [`parking`](super::JoinLeaseCoordinator::parking), it only releases the shard.
+    ///
+    /// # Errors
+    /// Those of [`release`](Self::release).
+    ///
+    /// # Cancel safety
+    /// If it is cancelled, the shard is released.
+    ///
+    /// # Cost
+    /// One put at the start and one at the end, and two reads in each time to live.
+    pub async fn park_until(mut self, work: impl Future<Output = ()> + Send) -> Result<()> {
+        let Some(handle) = self.release.take() else { return Ok(()) };
+        handle.park(Box::pin(work)).await
     }
 }
 

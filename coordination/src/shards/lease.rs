@@ -1,6 +1,7 @@
 //! A shard coordinator without a leader: each shard is a lease, and each node acquires its share.
 
 mod balancer;
+mod parking;
 
 use std::{fmt, future::IntoFuture, sync::Arc, time::Duration};
 
@@ -20,8 +21,8 @@ use super::{
 use crate::{
     LeaseState, Leases, Node, Token, Ttl, Wait,
     call::listed,
-    lease::driver::Driver,
-    membership::{Members, NodeMetadata, Role},
+    lease::{driver::Driver, record::Record},
+    membership::{Members, NodeMetadata, Role, read_heartbeat},
     watch::DeadlineWaiter,
 };
 
@@ -39,6 +40,7 @@ pub struct JoinLeaseCoordinator {
     metadata: NodeMetadata,
     takes_share: bool,
     removes_dead: bool,
+    parks: bool,
 }
 
 impl JoinLeaseCoordinator {
@@ -74,6 +76,20 @@ impl JoinLeaseCoordinator {
         self.removes_dead = true;
         self
     }
+
+    /// Lets this node [park](ShardGuard::park_until) shards without work, which need no renewals.
+    ///
+    /// It leaves the parked shards of other live nodes alone, unless they exceed their share. Nodes
+    /// without this option acquire them like free ones, which is safe.
+    ///
+    /// # Cost
+    /// A node that holds no lease sends four heartbeats in three times to live. If it knows at most
+    /// 12 nodes, it reads their heartbeats instead of most lists. A node that lacks shards reads
+    /// all leases before it tries to acquire them.
+    pub fn parking(mut self) -> Self {
+        self.parks = true;
+        self
+    }
 }
 
 impl IntoFuture for JoinLeaseCoordinator {
@@ -82,7 +98,7 @@ impl IntoFuture for JoinLeaseCoordinator {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let Self { store, node, count, ttl, metadata, takes_share, removes_dead } = self;
+            let Self { store, node, count, ttl, metadata, takes_share, removes_dead, parks } = self;
             check_count(count)?;
             let leases = Leases::connect(store.clone(), node.clone()).await?;
             crate::outdated::check_cluster(&store, "_locks/shard-0").await?;
@@ -94,7 +110,7 @@ impl IntoFuture for JoinLeaseCoordinator {
             let members = if removes_dead { members.removing_dead() } else { members };
             let member = settings.join_with(members, join.renewal_thread(leases.renewal_thread())).await?;
             remove_map(&store).await?;
-            let balancer = Arc::new(Balancer::new(leases, count, ttl, member));
+            let balancer = Arc::new(Balancer::new(leases, count, ttl, member, parks && takes_share));
             if takes_share {
                 let task = balancer::run(Arc::downgrade(&balancer));
                 balancer.leases.in_background(Box::pin(task))?;
@@ -148,21 +164,43 @@ impl LeaseCoordinator {
     pub fn join(store: Store, node: Node, count: u32) -> JoinLeaseCoordinator {
         let ttl = Ttl::new(Duration::from_secs(30)).unwrap_or_default();
         let metadata = NodeMetadata::default();
-        JoinLeaseCoordinator { store, node, count, ttl, metadata, takes_share: true, removes_dead: false }
+        JoinLeaseCoordinator {
+            store,
+            node,
+            count,
+            ttl,
+            metadata,
+            takes_share: true,
+            removes_dead: false,
+            parks: false,
+        }
     }
 
     /// Returns the owners of the shards in `store`, without joining. This does not write.
     ///
     /// Unlike [`owners`](super::owners), it leaves out expired leases, if the store reports the
-    /// [age](leasehold_core::Metadata::age) of its values. Use the result only for display.
+    /// [age](leasehold_core::Metadata::age) of its values. A released shard may be
+    /// [parked](ShardGuard::park_until), so it counts for its last owner while that node sends
+    /// heartbeats. Use the result only for display.
     ///
     /// # Errors
     /// Those of `owners`.
     ///
     /// # Cost
-    /// One list request, and one read for each shard.
+    /// One list request, one read for each shard, and one more for each that is released.
     pub async fn live_owners(store: &Store) -> Result<Assignments> {
-        read_owners(store, |ttl, age| age < ttl.takeover_delay()).await
+        let owner = |shard, Record { holder, token, state, ttl, .. }, age: Option<Duration>| async move {
+            let (state, age) = match state {
+                LeaseState::Released => match read_heartbeat(store, holder.name()).await? {
+                    Some(heartbeat) => (LeaseState::Held, heartbeat.age),
+                    None => return Ok(None),
+                },
+                state => (state, age),
+            };
+            let is_live = age.unwrap_or_default() < ttl.takeover_delay();
+            Ok(shard_owner(shard, holder.name(), token, state).filter(|_| is_live))
+        };
+        read_owners(store, owner).await
     }
 
     /// Returns a client that lists the members of the cluster.
@@ -254,11 +292,17 @@ impl fmt::Debug for LeaseCoordinator {
 
 /// Reads the owners of all shards in `store` from their leases, without joining the cluster.
 pub(super) async fn read_assignments(store: &Store) -> Result<Assignments> {
-    read_owners(store, |_, _| true).await
+    let owner = |shard, Record { holder, token, state, .. }, _| async move {
+        Ok(shard_owner(shard, holder.name(), token, state))
+    };
+    read_owners(store, owner).await
 }
 
-/// Reads the owners of the leases whose time to live and age pass `counts`.
-async fn read_owners(store: &Store, counts: fn(Ttl, Duration) -> bool) -> Result<Assignments> {
+/// Reads all leases. `owner` receives the record of each, and its age.
+async fn read_owners<F: Future<Output = Result<Option<ShardOwner>>>>(
+    store: &Store,
+    owner: impl Fn(ShardId, Record, Option<Duration>) -> F + Copy,
+) -> Result<Assignments> {
     let prefix = lease_prefix();
     let mut shards: Vec<_> = listed(store, &prefix)
         .try_filter_map(|entry| {
@@ -266,10 +310,10 @@ async fn read_owners(store: &Store, counts: fn(Ttl, Duration) -> bool) -> Result
             async move { Ok(number.map(|number| (ShardId::new(number), entry.key))) }
         })
         .map_ok(|(shard, key)| async move {
-            let record = Driver::new(store.clone(), key).record().await?;
-            Ok(record
-                .filter(|(record, age)| counts(record.ttl, age.unwrap_or_default()))
-                .and_then(|(record, _)| shard_owner(shard, record.holder.name(), record.token, record.state)))
+            let Some((record, age)) = Driver::new(store.clone(), key).record().await? else {
+                return Ok(None);
+            };
+            owner(shard, record, age).await
         })
         .try_buffered(MAX_CONCURRENT_READS)
         .try_filter_map(|owner| async move { Ok(owner) })

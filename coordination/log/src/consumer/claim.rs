@@ -19,7 +19,7 @@ pub(super) struct Claim {
 
 #[derive(Debug, Default)]
 pub(super) struct State {
-    /// The lease, or `None` after the end. A batch has a clone, so its partition does not move.
+    /// The lease, until it ends or is parked. A batch has a clone, so its partition does not move.
     pub(super) guard: Option<Arc<ShardGuard>>,
     /// The reason why nothing more is stored. It is set when the worker ends.
     pub(super) end: Option<Error>,
@@ -206,6 +206,11 @@ impl Claim {
 impl State {
     pub(super) fn is_saved(&self) -> bool {
         self.stored_revision == self.revision
+    }
+
+    /// Returns whether the claim has no message and no batch.
+    pub(super) fn is_empty(&self) -> bool {
+        self.is_loaded && self.messages.is_empty() && self.turn == Turn::Waiting
     }
 
     /// Returns whether the claim has a worker or a batch.

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use leasehold_core::Result;
 use parking_lot::Mutex;
 
-use super::claim::{Claim, Offer, State, Stop, Turn};
+use super::claim::{Claim, Offer, State, Stop};
 
 #[derive(Debug, Default)]
 pub(super) struct Claims(Mutex<VecDeque<Arc<Claim>>>);
@@ -53,10 +53,8 @@ impl Claims {
 
     /// Returns `true` if no partition has work. If `must_be_closed`, none may get more either.
     pub(super) fn are_idle(&self, must_be_closed: bool) -> bool {
-        let is_idle = |state: &State| {
-            let is_empty = state.is_loaded && state.messages.is_empty() && state.turn == Turn::Waiting;
-            state.end.is_some() || (is_empty && (state.is_at_end || !must_be_closed))
-        };
+        let is_idle =
+            |state: &State| state.end.is_some() || (state.is_empty() && (state.is_at_end || !must_be_closed));
         self.0.lock().iter().all(|claim| is_idle(&claim.state.borrow()))
     }
 

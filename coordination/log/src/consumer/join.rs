@@ -68,7 +68,8 @@ impl Join {
 
     /// Sets how long the partitions of a dead member stay assigned to it. The default is 10 s.
     ///
-    /// Most requests of an idle member are renewals, so twice the time nearly halves their cost.
+    /// A partition without a message for this time is parked: the member releases its lease until
+    /// the next one. Most other requests depend on it, so twice the time nearly halves their cost.
     pub fn ttl(mut self, ttl: Ttl) -> Self {
         self.ttl = ttl;
         self

@@ -1,4 +1,4 @@
-//! The task of one claim: reads its messages, stores its progress, and releases its lease.
+//! The task of one claim: reads its messages, stores its progress, and releases or parks it.
 
 use std::{convert::Infallible, future::pending, sync::Arc, time::Duration};
 
@@ -59,9 +59,13 @@ impl Worker {
             biased;
             reason = lost => Err(self.ended(reason)),
             never = stops => match never {},
-            result = Box::pin(self.write()) => result,
+            result = Box::pin(self.write()) => result.map(|()| None),
             fenced = Box::pin(self.read()) => Err(fenced),
+            offset = Box::pin(self.idle()) => Ok(Some(offset)),
         };
+        if let Ok(Some(offset)) = result {
+            return Box::pin(self.park(offset)).await;
+        }
         let has_failed = result.is_err();
         let guard = self.end(result.err());
         if has_failed && guard.as_ref().is_some_and(|guard| guard.is_valid()) {
@@ -73,6 +77,48 @@ impl Worker {
             && let Err(error) = guard.release().await
         {
             tracing::debug!(partition = %self.claim.partition, %error, "the lease has ended, or expires by itself");
+        }
+    }
+
+    /// Waits until the partition has had no message for a time to live. Returns its end.
+    async fn idle(&self) -> u64 {
+        let claim = &self.claim;
+        let idle_at = |state: &State| (state.is_empty() && state.is_saved()).then_some(state.progress.offset);
+        loop {
+            let offset = claim.wait_for(idle_at).await;
+            let end = async {
+                self.context.sleep(self.context.options.ttl.get()).await;
+                Tail::at_end(&claim.partition).await.map(|tail| tail.cursor.offset)
+            };
+            tokio::select! {
+                biased;
+                () = claim.wait_for(|state| (idle_at(state) != Some(offset)).then_some(())) => {}
+                // A read that takes longer than the time to live would otherwise never finish.
+                end = end => if end.is_ok_and(|end| end == offset) {
+                    return offset;
+                },
+            }
+        }
+    }
+
+    /// Polls the partition without its lease. The coordinator then assigns it as a new claim.
+    async fn park(&self, offset: u64) {
+        let (claim, max_poll_interval) = (&self.claim, self.context.options.max_poll_interval);
+        let work = async {
+            let mut feed = feed::follow(claim.partition.clone(), offset, max_poll_interval);
+            // Another member may have moved the offset, so only the new claim can judge an error.
+            while let Some(messages) = feed.next().await {
+                if !messages.is_ok_and(|messages| messages.is_empty()) {
+                    return;
+                }
+            }
+            claim.update(|state| state.is_at_end = true);
+            pending().await
+        };
+        if let Some(guard) = claim.update(|state| state.guard.take()).and_then(Arc::into_inner)
+            && let Err(error) = guard.park_until(work).await
+        {
+            tracing::debug!(partition = %claim.partition, %error, "the lease has ended, or expires by itself");
         }
     }
 

@@ -101,8 +101,8 @@ impl Log {
     ///
     /// # Cost
     /// Two lists and five gets for each partition, and one list for each generation. Each group
-    /// adds one list, one get for each offset and lease, and about five gets for each partition
-    /// with a lag.
+    /// adds one list, one get for each offset, up to two for each lease, and about five for each
+    /// partition with a lag.
     pub async fn status(&self) -> Result<LogStatus> {
         let settings = self.settings().await?;
         // The groups come first, so that none is ahead of the end of a partition.

@@ -2,6 +2,7 @@
 
 mod bucket;
 mod callers;
+mod idle;
 mod jobs;
 mod members;
 mod simulation;

@@ -120,7 +120,7 @@ impl Hooks for Bucket {
     }
 }
 
-/// The time to live that the guide recommends for a bucket.
+/// A time to live that needs few renewals, and so little CPU time.
 pub(super) const TTL: Duration = Duration::from_secs(30);
 
 /// Returns a request to join with the default options.

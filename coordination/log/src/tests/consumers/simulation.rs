@@ -116,6 +116,8 @@ async fn simulate(seed: u64) {
             }
             5 | 6 => workers[index].0.cut_off(true),
             7..=9 => workers[index].0.cut_off(false),
+            // The members park their partitions.
+            10 | 11 => seconds(random.u64(5..20)).await,
             _ => {}
         }
         seconds(1).await;
