@@ -132,7 +132,7 @@ async fn describe(arguments: &MigrateArgs, new: &str) -> Result<Migration, CliEr
         false => open_or_create(new).await?,
         true => match new_stack.open_existing().await {
             // The command would create an empty store.
-            Err(error) if error.kind() == ErrorKind::StoreNotFound => Store::new(Memory::new()),
+            Err(error) if error.kind() == ErrorKind::StoreNotFound => Store::new(Memory::stand_in()),
             result => result?.store,
         },
     };

@@ -23,7 +23,7 @@ impl Stack {
         let old = self.route(new, async |stack| Ok(stack.open_as_member().await?.store)).await?;
         let open_new = async |stack: &Self| match stack.open_used().await {
             Err(error) if error.kind() != ErrorKind::StoreNotFound => Err(error),
-            Err(_) if is_dry_run => Ok(Store::new(Memory::new())),
+            Err(_) if is_dry_run => Ok(Store::new(Memory::stand_in())),
             Err(_) => Ok(stack.create_as_member().await?.store),
             opened => opened,
         };

@@ -46,6 +46,7 @@ pub struct Memory {
     watches: Arc<WatchRegistry>,
     clock: Arc<dyn Clock>,
     limits: Limits,
+    is_volatile: bool,
 }
 
 impl Memory {
@@ -57,7 +58,14 @@ impl Memory {
             watches: Arc::default(),
             clock: Arc::new(SystemClock),
             limits: Limits { max_value_bytes: 64 << 20, ..Limits::default() },
+            is_volatile: true,
         }
+    }
+
+    /// Creates an empty store for a dry run, in place of a lasting one that does not exist yet.
+    #[doc(hidden)]
+    pub fn stand_in() -> Self {
+        Self { is_volatile: false, ..Self::new() }
     }
 
     /// Replaces the limits for a single call.
@@ -105,9 +113,9 @@ impl fmt::Display for Memory {
 #[async_trait]
 impl StorageAdapter for Memory {
     fn capabilities(&self) -> Capabilities {
-        Capabilities::none(self.limits)
-            .volatile()
-            .with(Capability::Linearizable)
+        let none = Capabilities::none(self.limits);
+        let base = if self.is_volatile { none.volatile() } else { none };
+        base.with(Capability::Linearizable)
             .with(Capability::ExactListSizes)
             .with(Capability::ConditionalPut)
             .with(Capability::ConditionalDelete)

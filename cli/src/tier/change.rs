@@ -1,12 +1,10 @@
 //! The commands `tier repair`, `tier recover` and `tier move`.
 
-use std::future::ready;
-
 use clap::Args;
 use indicatif::HumanBytes;
 use leasehold::{
-    Capability, ErrorKind, OpenStack, Stack, Store,
-    layers::{Deferred, TierChange, TierChangeReport, Tiered, is_member},
+    ErrorKind, OpenStack, Stack, Store,
+    layers::{TierChange, TierChangeReport, Tiered, is_member},
     memory::Memory,
     safety::Identity,
     store_url::StoreUrl,
@@ -178,8 +176,9 @@ impl<'a> Pair<'a> {
 
     /// Returns the tiered store, with empty stores in place of the missing ones.
     fn tiered(&self) -> Tiered {
-        let [hot, cold] = [&self.hot.1, &self.cold.1]
-            .map(|opened| opened.as_ref().map_or_else(placeholder, |opened| opened.store.clone()));
+        let [hot, cold] = [&self.hot.1, &self.cold.1].map(|opened| {
+            opened.as_ref().map_or_else(|| Store::new(Memory::stand_in()), |opened| opened.store.clone())
+        });
         Tiered::new(hot, cold).hot_parts(self.hot.1.iter().flat_map(|hot| hot.parts.clone()))
     }
 
@@ -213,14 +212,6 @@ impl<'a> Pair<'a> {
         let applied = change(self.tiered());
         Ok(with_progress(Box::pin(applied.apply()), || steps(&applied.progress()).join(", ")).await?)
     }
-}
-
-/// Returns an empty store for a plan, in place of one that is not created yet.
-fn placeholder() -> Store {
-    let empty = Store::new(Memory::new());
-    // The real store outlasts this process, so the plan must not refuse it as volatile.
-    let capabilities = empty.capabilities().with(Capability::Durable).without(Capability::Durable);
-    Store::new(Deferred::new("a new store", capabilities, move || ready(Ok(empty.clone()))))
 }
 
 /// Fails if the hot store that the cold store accepts is another one, and can be opened.
