@@ -11,6 +11,7 @@
 //! another build, which shows whether the matrix finds the faults of that build.
 
 mod mistake;
+mod operator;
 mod scenarios;
 mod search;
 mod world;

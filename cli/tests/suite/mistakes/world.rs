@@ -267,6 +267,11 @@ impl World {
         wait_for("the next second", || (second() > start).then_some(()));
     }
 
+    /// Returns the latest acknowledged values.
+    pub(super) fn latest(&self) -> &Values {
+        &self.latest
+    }
+
     /// Returns the latest acknowledged values that a store has.
     pub(super) fn surviving(&self) -> Values {
         // A wrong key removes nothing, but encrypted values cannot be found in files.
