@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use leasehold::{ErrorKind, Stack, Store, layers::is_member};
+use leasehold::{ErrorKind, Stack, Store, safety::Membership};
 
 use crate::{
     exit::{CliError, EXIT_FAILED},
@@ -104,14 +104,15 @@ pub(crate) async fn create(stack: &Stack) -> Result<Store, CliError> {
 
 /// Refuses a member of a combined store, for a command whose result is about the whole store.
 pub(crate) async fn refuse_member(stack: &Stack) -> Result<(), CliError> {
-    // A handle of its own, because one that has read the record does not guard the store any more.
     let store = stack.clone().without_writes().open_as_member().await?.store;
-    match is_member(&store).await? {
-        false => Ok(()),
-        true => Err(CliError::usage(format!(
-            "{store} is only a member of a combined store; use the stack file of that store"
-        ))),
-    }
+    let problem = match Membership::read(&store).await? {
+        Some(member) if member.is_current() => {
+            "only a member of a combined store; use the stack file of that store"
+        }
+        Some(member) if member.is_replaced() => "the old store of a migration; use the new store",
+        _ => return Ok(()),
+    };
+    Err(CliError::usage(format!("{store} is {problem}")))
 }
 
 /// Returns the stack at `url`.

@@ -142,10 +142,7 @@ impl Origin {
         advanced.await?;
         source.flush().await?;
         if is_copy {
-            // The record stays as it is for an adoption. Only its version is the copy's own.
-            let stamp = |record: Metadata| format!("{} {:?}", record.version, record.modified);
-            let stamp = source.head(SOURCE).await?.map(stamp).zip(read_id(source).await?);
-            origin.id = stamp.map(|(stamp, id)| format!("{}-copy", Checksum::of((stamp + &id).as_bytes())));
+            origin.id = read_id_of_copy(source).await?;
         }
         Ok(origin)
     }
@@ -159,6 +156,21 @@ impl Origin {
             let _ = source.flush().await;
         }
     }
+}
+
+/// Returns the identity that the snapshots of `source` have. A copy has its own.
+pub(crate) async fn read_own_id(source: &Store) -> Result<Option<String>> {
+    match if_readable(Identity::read(source).await)?.is_some_and(|identity| identity.is_copy()) {
+        true => read_id_of_copy(source).await,
+        false => read_id(source).await,
+    }
+}
+
+/// The record of a copy stays as it is, for an adoption. Only its version is the copy's own.
+async fn read_id_of_copy(source: &Store) -> Result<Option<String>> {
+    let stamp = |record: Metadata| format!("{} {:?}", record.version, record.modified);
+    let stamp = source.head(SOURCE).await?.map(stamp).zip(read_id(source).await?);
+    Ok(stamp.map(|(stamp, id)| format!("{}-copy", Checksum::of((stamp + &id).as_bytes()))))
 }
 
 /// Returns the identity of `source`, or `None` if it has none that these layers can read.

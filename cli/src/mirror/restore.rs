@@ -139,8 +139,8 @@ impl RestoreArgs {
         Ok(has_whole_logs)
     }
 
-    /// Opens the stores, and also returns the first member. `first` is the new home if the arguments
-    /// have copies.
+    /// Opens the stores, and also returns the first member. `first` is the new home if the
+    /// arguments have copies.
     async fn open(&self, first: &Stack) -> Result<(CopiedStores, Store), CliError> {
         if self.copies.is_empty() {
             let roles: Vec<_> = first.members().into_iter().map(|(role, _)| role).collect();

@@ -139,6 +139,19 @@ fn check_needs_a_snapshot_of_this_store() {
 }
 
 #[test]
+fn check_of_a_clone_needs_its_own_snapshot() {
+    let workspace = Workspace::new(&format!("{SINGLE}; $LH snapshot create backup; cp -a data clone"));
+    assert_problem(&workspace, "clone --repository backup", "no snapshot of this store");
+    workspace.run("$LH --store clone snapshot create backup; $LH check clone --repository backup").expect(0);
+}
+
+#[test]
+fn check_of_the_old_store_of_a_migration_is_refused() {
+    let workspace = Workspace::new(&format!("{SINGLE}; $LH migrate fs:data fs:moved --offline"));
+    workspace.run("$LH check").expect_error(2, "use the new store");
+}
+
+#[test]
 fn check_finds_a_read_only_store_by_its_name() {
     let save = "echo 'layer = [{ read-only = {} }]' >> stack.toml; $LH snapshot create backup --name archive";
     let workspace = Workspace::new(&format!("{SINGLE}; {save}"));

@@ -123,7 +123,7 @@ impl Record {
 
     /// Checks that `copy`, which has this record, has not joined other stores than `home`.
     pub(super) fn check_follows(&self, copy: &Store, home: &Self) -> Result<()> {
-        // A lower generation means that home has removed the copy, so the caller's list is outdated.
+        // With a lower generation, home has removed the copy, so the caller's list is outdated.
         if self.origin() == home.origin() && self.generation() <= home.generation() {
             return Ok(());
         }

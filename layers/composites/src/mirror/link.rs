@@ -69,8 +69,8 @@ impl Link {
     /// Opens the gate for a pass or a repair, and makes a checkpoint.
     ///
     /// # Errors
-    /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the copy has the values of another home
-    /// store, if home has gone back in time, or if it is a clone.
+    /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the copy has the values
+    /// of another home store, if home has gone back in time, or if it is a clone.
     pub(super) async fn open_gate(&self, options: MirrorOptions) -> Result<Gate> {
         let (is_tied, name) = (self.check_home().await?, self.gate_name());
         let gate = match is_tied && options.accepts_older_home {

@@ -11,7 +11,7 @@ use leasehold_memory::Memory;
 use super::{Mirror, MirrorStore, copied, memory, open, text};
 use crate::{KeptCopy, MirrorOptions};
 
-/// Copies all keys of a store as `cp -r` does, and adopts it. The values get new versions and times.
+/// Copies all keys of a store with new versions and times, as `cp -r` does, and adopts it.
 async fn duplicate(store: &Store) -> Store {
     let duplicate = memory();
     for entry in store.list("").await.unwrap() {
