@@ -1,10 +1,10 @@
 //! The commands `adopt` and `detach`: make a copy of a store the original, or independent.
 
 use clap::Args;
-use futures_util::stream::TryStreamExt;
+use futures_util::{future::join_all, stream::TryStreamExt};
 use indicatif::HumanBytes;
 use leasehold::{
-    Stack, Store,
+    Error, Stack, Store,
     layers::{TierChange, Tiered, check_detach, detach, is_member},
     safety::{Identity, Origin, Refusal},
 };
@@ -41,10 +41,10 @@ Example:
 pub(crate) struct AdoptArgs {
     #[command(flatten)]
     copy: CopyArgs,
-    /// Adopt a hot store although another copy of it has made a later pass
+    /// Adopt a copy that lacks later writes of the original, and skip their ids
     ///
-    /// The cold values of that copy are deleted after the grace period. To receive them instead,
-    /// run `leasehold tier recover`.
+    /// The values of later passes are deleted after the grace period. To receive them instead, run
+    /// `leasehold tier recover` or `leasehold mirror restore`.
     #[arg(long)]
     accept_older: bool,
     #[command(flatten)]
@@ -71,12 +71,11 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
     let AdoptArgs { copy: CopyArgs { url: own_url, dry_run, json }, accept_older, skip_ids } = arguments;
     let stack = Stack::from_url(&require_url(own_url.or(url))?)?;
     let opened = opened_stores::add_complete(stack.open_as_member().await?)?;
-    let mut is_older = false;
-    for tiered in &opened.tiered {
-        match tiered.check_age().await {
-            Err(error) if Refusal::of(&error) == Some(Refusal::OldCopy) && accept_older => is_older = true,
-            result => result?,
-        }
+    let mut ages = join_all(opened.tiered.iter().map(|tiered| tiered.check_age())).await;
+    ages.extend(join_all(opened.mirrors.iter().map(|mirror| mirror.check_age())).await);
+    let is_accepted = |error: &Error| accept_older && Refusal::of(error) == Some(Refusal::OldCopy);
+    if let Some(error) = ages.iter().filter_map(|age| age.as_ref().err()).find(|error| !is_accepted(error)) {
+        return Err(error.clone().into());
     }
     let mut copies = Vec::new();
     for store in own_stores(&stack).await? {
@@ -98,19 +97,35 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
         for tiered in &opened.tiered {
             tiered.adopt(accept_older).await?;
         }
-        if is_older {
+        for mirror in &opened.mirrors {
+            mirror.adopt(accept_older).await?;
+        }
+        for partitioned in &opened.partitioned {
+            match partitioned.checkpoint().await {
+                // The table of old partitions needs `partitions move --accept-table`, which needs this adoption.
+                Err(error) if is_accepted(&error) => {}
+                result => result?,
+            }
+        }
+        // Writes after the last pass leave no trace, so only the operator can rule them out.
+        if accept_older {
             skip_ids.raise_all(&stack).await?;
         }
     }
     if json {
-        output::print_json(&json!({"copies": copies, "is_older": is_older, "dry_run": dry_run}))?;
+        output::print_json(&json!({"copies": copies, "is_older": accept_older, "dry_run": dry_run}))?;
         return Ok(0);
     }
     for copy in &copies {
         output::print_line(&format!("plan: make the copy {copy} the original"))?;
     }
-    if is_older {
-        output::print_line("plan: delete the cold values of the later passes after the grace period")?;
+    if ages.iter().any(Result::is_err) {
+        output::print_line("plan: delete the values of the later passes after the grace period")?;
+    } else if !accept_older && !copies.is_empty() {
+        output::print_note(
+            "if the original was used after this copy was made, its later ids would be allocated again; add \
+             --accept-older to skip them",
+        );
     }
     let result = format!("done: {} is the original", opened.store);
     output::print_line(if dry_run { "nothing was changed" } else { &result })?;
@@ -129,7 +144,7 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
         ["home", ..] => (members[0].1, None),
         _ => {
             return Err(CliError::usage(
-                "no single member of this store has all its values; copy them with `leasehold migrate`",
+                "no single member of this store has all its values; copy them with `leasehold export` and `import`",
             ));
         }
     };

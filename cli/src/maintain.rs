@@ -10,6 +10,7 @@ use clap::Args;
 use leasehold::{
     OpenStack, Stack, Store,
     layers::{MirrorOptions, MoveOptions},
+    safety::Identity,
 };
 
 use self::{lease::Turn, printer::Printer};
@@ -59,6 +60,13 @@ pub(crate) async fn run(arguments: MaintainArgs, url: Option<String>) -> Result<
     let stack = if arguments.dry_run { stack.without_writes() } else { stack.without_caches() };
     let opened = opened_stores::add(stack.open_existing().await?);
     store::refuse_member(&stack).await?;
+    if stack.divides_keys() && !arguments.dry_run {
+        // The members of an earlier release have no origin yet. The parts report a failed member.
+        for (_, member) in stack.members() {
+            let Ok(member) = member.open_as_member().await else { continue };
+            _ = Identity::record(&member.store).await;
+        }
+    }
     let mut printer = Printer::new(arguments.json, arguments.dry_run);
     match arguments.dry_run {
         true => Box::pin(arguments.run_parts(&opened, &mut printer)).await?,

@@ -14,7 +14,7 @@ use crate::{
     exit::{CliError, EXIT_FAILED, EXIT_NEGATIVE},
     output,
     progress::Progress,
-    store::{open_existing, open_or_create},
+    store::{open_existing, open_or_create, refuse_partial_copy},
 };
 use report::Report;
 
@@ -128,6 +128,7 @@ async fn describe(arguments: &MigrateArgs, new: &str) -> Result<Migration, CliEr
         );
     }
     let old = open_existing(&arguments.old).await?;
+    refuse_partial_copy(&old_stack).await?;
     let new = match arguments.dry_run {
         false => open_or_create(new).await?,
         true => match new_stack.open_existing().await {

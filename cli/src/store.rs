@@ -115,6 +115,20 @@ pub(crate) async fn refuse_member(stack: &Stack) -> Result<(), CliError> {
     Err(CliError::usage(format!("{store} is {problem}")))
 }
 
+/// Refuses a stack with a copied member whose records may be in a store of the original.
+///
+/// A hot store and a home have all records themselves. Routes, partitions and regions divide them.
+/// If a member cannot be read, the command itself reports that.
+pub(crate) async fn refuse_partial_copy(stack: &Stack) -> Result<(), CliError> {
+    if !stack.divides_keys() || !stack.has_copy().await.unwrap_or(false) {
+        return Ok(());
+    }
+    Err(CliError::usage(
+        "a member of the store is a copy, and the original may use the other members, so nothing was written; \
+         run `leasehold adopt` if the original is never used again, or read the values with `leasehold export`",
+    ))
+}
+
 /// Returns the stack at `url`.
 ///
 /// # Errors

@@ -25,6 +25,17 @@ impl Stack {
         self.source.members().into_iter().enumerate().map(|(index, stack)| (role(index), stack)).collect()
     }
 
+    /// Returns `true` if this stack, or one of its members, has no single store with all keys.
+    #[doc(hidden)]
+    pub fn divides_keys(&self) -> bool {
+        let divides = match &self.source {
+            Source::Route(_) | Source::Partitioned(_) => true,
+            Source::Copied(source) => source.has_regions(),
+            _ => false,
+        };
+        divides || self.source.members().into_iter().any(Self::divides_keys)
+    }
+
     /// Returns this stack with `member` in place of its combined store, below the same layers.
     #[must_use]
     pub fn with_member_alone(&self, member: &Self) -> Self {

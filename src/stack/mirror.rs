@@ -203,6 +203,11 @@ impl CopiedSource {
         !matches!(self.kind, Kind::Mirror { failover_reads: false, .. })
     }
 
+    /// Returns `true` for regions, and `false` for a mirror.
+    pub(super) fn has_regions(&self) -> bool {
+        matches!(self.kind, Kind::Geo { .. })
+    }
+
     /// Returns `true` if the regions have write-anywhere keys.
     pub(super) fn writes_anywhere(&self) -> bool {
         matches!(&self.kind, Kind::Geo { anywhere, .. } if !anywhere.is_empty())

@@ -63,6 +63,7 @@ impl CreateArgs {
         let stack = Stack::from_url(url)?;
         let OpenStack { store: source, mirrors, levels, .. } =
             opened_stores::add(stack.open_existing().await?);
+        store::refuse_partial_copy(&stack).await?;
         let repository_stack = store::shared(&self.repository)?;
         check_not_inside(&stack, &repository_stack)?;
         let repository = store::open_existing(&self.repository).await?;

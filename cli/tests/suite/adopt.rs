@@ -183,3 +183,73 @@ fn copy_of_a_log_deletes_blocks_after_adopt() {
     machine.run("adopt moved").expect(0);
     machine.run("--store moved log delete jobs --force").expect(0);
 }
+
+#[test]
+fn adopted_home_locks_the_timer_of_the_old_disk_out() {
+    let machine = Machine(tempfile::tempdir().unwrap());
+    for name in ["old", "moved"] {
+        machine.write(name, &format!("store = {{ home = 'fs:{name}', copies = ['fs:copy'] }}"));
+    }
+    machine.run("--store old.toml put a 1").expect(0);
+    machine.run("maintain old.toml").expect(0);
+    machine.shell("cp -a old moved");
+    machine.run("adopt moved.toml").expect(0);
+    machine.run("--store moved.toml put b 2").expect(0);
+
+    machine.run("maintain old.toml").expect(4);
+    machine.run("adopt old.toml").expect_error(2, "old copy");
+    assert_eq!(machine.get("fs:copy", "b"), "2");
+    machine.run("maintain moved.toml").expect(0);
+}
+
+#[test]
+fn copy_of_one_member_of_a_route_cannot_change_the_route() {
+    // The last store of a route has its records.
+    for stores in [["fs:shared", "fs:OWN"], ["fs:OWN", "fs:shared"]] {
+        let machine = Machine(tempfile::tempdir().unwrap());
+        let route =
+            format!("store = [{{ keys = 'big/*', url = '{}' }}, {{ url = '{}' }}]", stores[0], stores[1]);
+        for name in ["prod", "staging"] {
+            machine.write(name, &route.replace("OWN", name));
+        }
+        machine.run("--store prod.toml put big/a 1").expect(0);
+        machine.shell("cp -a prod staging");
+        for line in [
+            "routes change staging.toml fs:staging",
+            "migrate staging.toml fs:other --offline",
+            "--store staging.toml snapshot create fs:backup",
+        ] {
+            machine.run(line).expect_error(2, "leasehold adopt");
+        }
+        machine.run("--store prod.toml put b 2").expect(0);
+        assert_eq!(machine.get("prod.toml", "big/a"), "1");
+    }
+}
+
+#[test]
+fn adopted_older_single_store_repeats_no_id() {
+    let machine = Machine(tempfile::tempdir().unwrap());
+    machine.run("init fs:data").expect(0);
+    machine.run("init fs:backup").expect(0);
+    machine.first_id("fs:data");
+    machine.run("--store fs:data snapshot create fs:backup").expect(0);
+    machine.shell("cp -a data week");
+    let lost = machine.first_id("fs:data");
+
+    assert!(machine.run("adopt fs:week --dry-run").expect(0).stderr.contains("--accept-older"));
+    machine.run("adopt fs:week --accept-older").expect(0);
+    assert!(machine.first_id("fs:week") >= lost + 10);
+}
+
+#[test]
+fn migration_without_the_layer_of_the_old_store_is_refused() {
+    let machine = Machine(tempfile::tempdir().unwrap());
+    for name in ["old", "other"] {
+        machine.write(name, &format!("store = 'fs:{name}'\n[[layer]]\nverify = {{}}"));
+    }
+    machine.run("--store old.toml put a 1").expect(0);
+    machine.run("init other.toml").expect(0);
+    machine.run("migrate fs:old other.toml --offline").expect_error(2, "a second time");
+    machine.run("migrate old.toml other.toml --offline").expect(0);
+    assert_eq!(machine.get("other.toml", "a"), "1");
+}

@@ -205,8 +205,8 @@ impl UntypedRecord {
 
 pub(super) fn corrupt(kind: &str) -> Error {
     let message = format!(
-        "the stored value is not the record of a {kind} and was not changed; find the program that \
-         wrote it, and move it away when no process uses it"
+        "the stored value is not the record of a {kind} and was not changed; check that all programs \
+         use the same layers, such as encrypt, and find the one that wrote it"
     );
     Error::new(ErrorKind::Corrupt, message)
 }

@@ -10,7 +10,7 @@ use leasehold_core::{
 };
 
 use super::{
-    creation::Creation,
+    creation::{Creation, record_origins},
     overlap::same_store,
     record::{Member, Record, find, update},
 };
@@ -115,6 +115,7 @@ impl MemberChange {
             let message = "another command has changed the members at the same time; run this one again";
             return Err(Error::conflict(message).with_store(&self.anchor));
         };
+        record_origins(members).await?;
         for member in members {
             member.store.flush().await?;
         }

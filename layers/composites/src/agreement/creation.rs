@@ -40,10 +40,7 @@ impl<'a> Creation<'a> {
         }
         self.refuse_overlap(members, &first.id).await?;
         if first.phase == Phase::New {
-            // The first pass can be days away, and only later copies can be recognised.
-            if matches!(members[0].role, Role::Hot | Role::Home) {
-                Identity::ensure(members[0].store).await?;
-            }
+            record_origins(members).await?;
             let mut exists = false;
             let activate = |stored: Option<Record>| {
                 let mut record = stored.filter(|record| record.id == first.id);
@@ -112,4 +109,18 @@ async fn restore(store: &Store, record: Option<Record>) -> Result<()> {
         Some(record) => store.put(key, Json(record)).await.map(drop),
         None => store.delete(key).await,
     }
+}
+
+/// Makes later copies of the members that decide keys recognisable. A pass may never follow.
+pub(super) async fn record_origins(members: &[Member<'_>]) -> Result<()> {
+    for Member { role, store, .. } in members {
+        match role {
+            Role::Hot | Role::Home => _ = Identity::ensure(store).await?,
+            Role::Store(_) | Role::Region(_) if !store.capabilities().is_volatile() => {
+                Identity::record(store).await?;
+            }
+            _ => {}
+        }
+    }
+    Ok(())
 }

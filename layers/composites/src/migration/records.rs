@@ -2,10 +2,12 @@
 //!
 //! The role in the record of the old store also shows whether programs may write to it.
 
+use std::future::ready;
+
 use futures_util::stream::{StreamExt, TryStreamExt};
 use leasehold_core::{
-    Error, Key, ListOptions, Result, Store,
-    safety::{Phase, Role, StoreId},
+    Entry, Error, Key, ListOptions, Result, Store,
+    safety::{Encoding, Frame, Phase, Role, StoreId},
 };
 
 use crate::{
@@ -13,6 +15,9 @@ use crate::{
     phase_record::PhaseRecord,
     reserved_keys::{FOLDER, ReservedKeys},
 };
+
+/// The number of values in which a new migration looks for a layer that the old store lacks.
+const SAMPLED_VALUES: usize = 100;
 
 /// The number of values of which one must be readable before a migration starts.
 const SAMPLES: usize = 3;
@@ -97,12 +102,36 @@ impl Records {
 
 /// Removes the obstacles to a new migration that [`Records::read`] has allowed.
 pub(super) async fn prepare(old: &Store, new: &Store) -> Result<()> {
+    refuse_second_encoding(old, new).await?;
     // If the new store refuses this write, the old one remains unchanged.
     StoreId::ensure(new).await?;
     match PhaseRecord::open(old).await? {
         Some(abandoned) if abandoned.role == Role::OldOffline => abandoned.delete().await,
         _ => Ok(()),
     }
+}
+
+/// Fails if the first values of `old` have the stored form of a layer that only `new` has.
+async fn refuse_second_encoding(old: &Store, new: &Store) -> Result<()> {
+    let (in_old, in_new) = (Encoding::of(old), Encoding::of(new));
+    if in_new.without_keys() == in_old.without_keys() {
+        return Ok(());
+    }
+    let entries = old.adapter().list(ListOptions::default());
+    let mut entries = entries.try_filter(|entry| ready(!entry.key.starts_with(FOLDER))).take(SAMPLED_VALUES);
+    while let Some(Entry { key, .. }) = entries.try_next().await? {
+        // The copy reports the values that cannot be read.
+        let Ok(Some(start)) = old.get(&key).range(0..Frame::START_BYTES).await else { continue };
+        let frame = Frame::of(&start.bytes().await.unwrap_or_default());
+        if let Some(frame) = frame.filter(|frame| in_new.exceeds(in_old, *frame)) {
+            let message = format!(
+                "{key:?} was written through the layer {frame}, which the new store would apply a second time; \
+                 open the old store with that layer, too"
+            );
+            return Err(Error::invalid_input(message).with_store(old));
+        }
+    }
+    Ok(())
 }
 
 /// Creates or checks the records. Also returns the old store, which is checked at its first use if
@@ -118,7 +147,7 @@ pub(super) async fn join(old: &Store, new: &Store) -> Result<(ReservedKeys, Stor
 /// key cannot read.
 async fn check_readable(store: &Store) -> Result<()> {
     let entries = store.adapter().list(ListOptions::default());
-    let values = entries.try_filter(|entry| std::future::ready(!entry.key.starts_with(FOLDER)));
+    let values = entries.try_filter(|entry| ready(!entry.key.starts_with(FOLDER)));
     let keys: Vec<Key> = values.map_ok(|entry| entry.key).take(SAMPLES).try_collect().await?;
     let mut result = Ok(());
     for key in keys {

@@ -93,7 +93,13 @@ impl Link {
         self.open_gate(MirrorOptions::default().dry_run()).await
     }
 
-    /// Makes the copy follow a home store that was restored from it.
+    /// Checks that home has not gone back in time. Accepts a clone, and writes nothing.
+    pub(super) async fn check_age(&self) -> Result<()> {
+        self.check_home().await?;
+        Gate::check_age(&self.home, &self.copy, &self.gate_name()).await.map(drop)
+    }
+
+    /// Makes the copy follow a home store that was restored from it, or adopted.
     pub(super) async fn replace_home(&self) -> Result<()> {
         Gate::replace_decider(&self.home, &self.copy, &self.gate_name(), GateOptions::default()).await?;
         let home = self.ensure_home_id().await?;

@@ -3,10 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::{
-    future::join_all,
+    future::{join_all, try_join_all},
     stream::{self, StreamExt},
 };
-use leasehold_core::{BoxStream, Error, Key, Prefix, Result, Store};
+use leasehold_core::{
+    BoxStream, Error, Key, Prefix, Result, Store,
+    safety::{Identity, Refusal},
+};
 use parking_lot::Mutex;
 
 use super::{
@@ -128,6 +131,35 @@ impl MirrorStore {
     /// About ten reads for each copy. The call waits at most 2 s for home.
     pub async fn status(&self) -> Vec<CopyStatus> {
         join_all(self.copies.iter().map(|copy| copy.status())).await
+    }
+
+    /// Checks that home has not gone back in time. Writes nothing.
+    ///
+    /// # Errors
+    /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if a copy has seen a later
+    /// pass than home, or another home.
+    pub async fn check_age(&self) -> Result<()> {
+        try_join_all(self.copies.iter().map(|copy| copy.link.check_age())).await.map(drop)
+    }
+
+    /// Makes a clone of home the original, as after a move to another disk.
+    ///
+    /// The copies refuse the previous home afterwards. With `accepts_older`, home can be old.
+    ///
+    /// # Errors
+    /// The errors of [`check_age`](Self::check_age), and those of all stores.
+    pub async fn adopt(&self, accepts_older: bool) -> Result<()> {
+        for MirrorCopy { link, .. } in self.copies.iter().map(|copy| &**copy) {
+            match link.check_age().await {
+                Err(error) if accepts_older && Refusal::of(&error) == Some(Refusal::OldCopy) => {}
+                checked => checked?,
+            }
+            if Identity::read(&link.home).await?.is_copy() {
+                Identity::adopt(&link.home).await?;
+            }
+            link.replace_home().await?;
+        }
+        Ok(())
     }
 
     /// Lists the values that the copies keep, copy by copy and the oldest first.

@@ -136,6 +136,17 @@ impl PartitionedStore {
         Ok(())
     }
 
+    /// Makes all copies of the stores that exist recognisable as old, as each run does.
+    ///
+    /// # Errors
+    /// Those of [`check_age`](Self::check_age), also for a copy that was not adopted.
+    pub async fn checkpoint(&self) -> Result<()> {
+        for (decider, target, name) in self.pairs().await? {
+            Gate::open(decider, target, &name, GateOptions::default()).await.map_err(explain_refusal)?;
+        }
+        Ok(())
+    }
+
     /// Returns the progress of the last run of moves that was started, or its result.
     pub fn progress(&self) -> MoveStats {
         *self.progress.last().lock()
