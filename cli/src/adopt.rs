@@ -123,8 +123,8 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
         output::print_line("plan: delete the values of the later passes after the grace period")?;
     } else if !accept_older && !copies.is_empty() {
         output::print_note(
-            "if the original was used after this copy was made, its later ids would be allocated again; add \
-             --accept-older to skip them",
+            "if the original was used after this copy was made, its later ids would be allocated again; to skip \
+             them, run this command with --accept-older before you start programs",
         );
     }
     let result = format!("done: {} is the original", opened.store);

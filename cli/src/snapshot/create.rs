@@ -2,7 +2,7 @@
 
 use std::{
     fs, io,
-    path::{self, PathBuf},
+    path::{self, Path, PathBuf},
 };
 
 use clap::Args;
@@ -148,11 +148,22 @@ fn is_on_this_machine(url: &str) -> bool {
     !url.contains("://") || StoreUrl(url).hosts().split(',').next().is_some_and(is_loopback)
 }
 
-/// Refuses a repository in a directory of the source.
+/// Refuses a repository in a directory, or below a prefix, of a store of the source.
 ///
 /// The library refuses a repository whose keys are in the source. Another directory below that of a
 /// store has no keys there, but would be lost together with the store.
 fn check_not_inside(source: &Stack, repository: &Stack) -> Result<(), CliError> {
+    // The source hides the keys of a copy or of a cold store, so the library cannot find these.
+    let is_below = |url: &&str| source.stores().into_iter().any(|member| is_below_prefix(url, member));
+    if let Some(url) = repository.stores().into_iter().find(is_below).filter(|_| !source.members().is_empty())
+    {
+        let url = StoreUrl(url);
+        return Err(CliError::usage(format!(
+            "\"{}/{}\" is inside of the store; use another bucket or prefix for its snapshots",
+            url.hosts(),
+            url.path().trim_matches('/')
+        )));
+    }
     let sources = directories(source);
     let is_inside = |repository: &PathBuf| sources.iter().any(|source| repository.starts_with(source));
     match directories(repository).into_iter().find(is_inside) {
@@ -161,6 +172,16 @@ fn check_not_inside(source: &Stack, repository: &Stack) -> Result<(), CliError> 
             "{repository:?} is inside of the store; use another directory for its snapshots"
         ))),
     }
+}
+
+/// Returns `true` if `inner` has the service and the bucket of `outer`, and starts with its prefix.
+fn is_below_prefix(inner: &str, outer: &str) -> bool {
+    let [inner, outer] = [inner, outer].map(|url| {
+        let url = StoreUrl(url);
+        let endpoint = url.parameters().find(|(name, _)| *name == "endpoint");
+        ((url.scheme(), url.hosts(), endpoint), Path::new(url.path().trim_matches('/')))
+    });
+    matches!(inner.0.0, Some("s3" | "r2" | "gs" | "az")) && inner.0 == outer.0 && inner.1.starts_with(outer.1)
 }
 
 /// Returns the directories of a store, which may not exist yet.
@@ -198,6 +219,22 @@ mod tests {
             ["s3://bucket/a?endpoint=http://localhost", "etcd://a.example:1,localhost", "leasehold://a"]
         {
             assert!(!is_on_this_machine(url), "{url}");
+        }
+    }
+
+    #[test]
+    fn repository_below_the_prefix_of_a_member_is_refused() {
+        let source =
+            Stack::parse("store = { home = 'fs:data', copies = ['s3://b/app?endpoint=http://a'] }").unwrap();
+        for (repository, is_inside) in [
+            ("s3://b/app?endpoint=http://a", true),
+            ("s3://b/app/backup?region=x&endpoint=http://a", true),
+            ("s3://b/app-backup?endpoint=http://a", false),
+            ("s3://c/app?endpoint=http://a", false),
+            ("s3://b/app?endpoint=http://other", false),
+        ] {
+            let checked = check_not_inside(&source, &Stack::from_url(repository).unwrap());
+            assert_eq!(checked.is_err(), is_inside, "{repository}");
         }
     }
 }

@@ -253,3 +253,42 @@ fn migration_without_the_layer_of_the_old_store_is_refused() {
     machine.run("migrate old.toml other.toml --offline").expect(0);
     assert_eq!(machine.get("other.toml", "a"), "1");
 }
+
+#[test]
+fn detach_refuses_a_truncated_cold_value() {
+    let machine = Machine::tiered("");
+    machine.shell("truncate -s 1 cold/report%/*");
+    machine.run("detach prod.toml").expect_error(2, "damaged");
+    machine.run("--store prod.toml get report").expect(4);
+}
+
+#[test]
+fn recovery_without_the_compression_of_the_cold_store_fails() {
+    let machine = Machine(tempfile::tempdir().unwrap());
+    machine.write("cold", "store = 'fs:cold'\n[[layer]]\ncompress = { codec = 'lz4' }");
+    for (name, cold) in [("prod", "cold.toml"), ("forgetful", "fs:cold")] {
+        let settings = format!("hot = 'fs:hot', cold = '{cold}', min-idle = '0s', min-bytes = '1'");
+        machine.write(name, &format!("store = {{ {settings} }}"));
+    }
+    let value = "a".repeat(8000);
+    machine.run(&format!("--store prod.toml put report {value}")).expect(0);
+    machine.run("tier run prod.toml").expect(0);
+    machine.shell("rm -r hot");
+
+    for line in ["tier recover forgetful.toml", "tier recover fs:trial fs:cold"] {
+        assert!(machine.run(line).expect(2).stderr.contains("layer compress"), "{line}");
+    }
+    machine.run("tier recover prod.toml").expect(0);
+    assert_eq!(machine.get("prod.toml", "report"), value);
+}
+
+#[test]
+fn stack_file_of_a_replaced_route_is_refused() {
+    let machine = Machine(tempfile::tempdir().unwrap());
+    machine.write("route", "store = [{ keys = 'wal/*', url = 'fs:wal' }, { url = 'fs:rest' }]");
+    machine.run("--store route.toml put a 1").expect(0);
+    machine.run("routes change route.toml fs:one").expect(0);
+    machine.run("--store route.toml put late 2").expect_error(2, "was replaced");
+    machine.run("routes change fs:one route.toml").expect(0);
+    assert_eq!(machine.get("route.toml", "a"), "1");
+}

@@ -14,7 +14,7 @@ mod tests;
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
     Error, ErrorKind, Key, ListOptions, Result, Store,
-    safety::{Membership, Phase, Role},
+    safety::{Kind, Membership, Phase, Role},
 };
 
 use crate::{
@@ -106,16 +106,26 @@ struct Found {
     /// `None` for a member that has failed, has no record, or has one that has ended.
     records: Vec<Option<Record>>,
     failures: Vec<Option<Error>>,
+    /// The records of the members whose composite has ended.
+    ended: Vec<Record>,
 }
 
 impl Found {
     async fn read(members: &[Member<'_>]) -> Result<Self> {
-        let mut found = Self { reserved: ReservedKeys::default(), records: Vec::new(), failures: Vec::new() };
+        let mut found = Self {
+            reserved: ReservedKeys::default(),
+            records: Vec::new(),
+            failures: Vec::new(),
+            ended: Vec::new(),
+        };
         for member in members {
             let (key, record) = locate(member.store).await;
             found.reserved.include(&key);
             let (record, failure) = match record {
-                Ok(record) => (record.filter(|record| record.phase != Phase::Ended), None),
+                Ok(mut record) => {
+                    found.ended.extend(record.take_if(|record| record.phase == Phase::Ended));
+                    (record, None)
+                }
                 Err(error) if Deferred::is_outage(&error) => (None, Some(error)),
                 Err(error) => return Err(error),
             };
@@ -139,6 +149,7 @@ impl Found {
         settings: &str,
         is_hidden: Option<IsHidden<'_>>,
     ) -> Result<(ReservedKeys, Vec<Store>)> {
+        self.refuse_replaced_route(members, settings)?;
         self.fail_foreign_copies(members);
         let known = self.check(members, settings)?;
         let is_new = known.as_ref().is_none_or(|known| known.phase == Phase::New);
@@ -166,6 +177,20 @@ impl Found {
         });
         let stores = stores.collect();
         Ok((self.reserved, stores))
+    }
+
+    /// Refuses a route whose values a change has moved away. It would open as a new, empty store.
+    fn refuse_replaced_route(&self, members: &[Member<'_>], settings: &str) -> Result<()> {
+        let was_member = |member: &Member<'_>| {
+            self.ended.iter().any(|record| record.role == member.role && record.settings() == settings)
+        };
+        if Kind::of_settings(settings) != Some(Kind::Route) || !members.iter().all(was_member) {
+            return Ok(());
+        }
+        Err(Error::invalid_input(
+            "this route was replaced, and its values have moved; use the new store or stack file, or return to \
+             this one with `leasehold routes change`",
+        ))
     }
 
     fn fail_foreign_copies(&mut self, members: &[Member<'_>]) {

@@ -1,9 +1,13 @@
 //! The record `_leasehold/composite`, which each member of a composite has.
 
+use std::ops::Not;
+
 use futures_util::future::join;
 use leasehold_core::{
     Change, Error, ErrorKind, Json, Key, Object, Result, Store,
-    safety::{Announcement, Kind, MAX_DEPTH, MEMBER_RECORD, Phase, Refusal, Role, find_record},
+    safety::{
+        Announcement, Encoding, Frame, Kind, MAX_DEPTH, MEMBER_RECORD, Phase, Refusal, Role, find_record,
+    },
 };
 use serde::{Deserialize, Serialize};
 
@@ -41,6 +45,9 @@ pub(crate) struct Record {
     /// The depth of the records and attributes, if a former member has made it greater.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     depth: Option<usize>,
+    /// The store is a cold one with the layer `Compress`. Other layers make this record unreadable.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub(crate) is_compressed: bool,
 }
 
 impl Record {
@@ -53,6 +60,7 @@ impl Record {
             phase,
             changing: None,
             depth: None,
+            is_compressed: false,
         }
     }
 
@@ -195,7 +203,12 @@ pub(super) async fn update(
     mut change: impl FnMut(Option<Record>) -> Option<Record> + Send,
 ) -> Result<()> {
     let (key, _) = find(store).await?;
-    store.update_json(key, |stored| change(stored).map_or(Change::Keep, Change::Put)).await?;
+    let is_compressed = Encoding::of(store).exceeds(Encoding::PLAIN, Frame::Compress);
+    let with_layers = |mut record: Record| {
+        record.is_compressed |= is_compressed && record.role == Role::Cold;
+        Change::Put(record)
+    };
+    store.update_json(key, |stored| change(stored).map_or(Change::Keep, with_layers)).await?;
     store.flush().await
 }
 

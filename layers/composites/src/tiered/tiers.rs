@@ -188,10 +188,10 @@ impl Tiers {
         Ok((!is_mark_content(&content)).then_some(object))
     }
 
-    /// Returns `true` if `key` has a mark whose value is not in the cold store.
+    /// Returns `true` if `key` has a mark whose value is not in the cold store, or has another size.
     pub(super) async fn is_missing(&self, key: &Key) -> Result<bool> {
         let Slot::Mark(mark, _) = self.slot(key).await? else { return Ok(false) };
-        if self.cold.head(&mark.name.cold_key(key)?).await?.is_some() {
+        if self.cold.head(&mark.name.cold_key(key)?).await?.is_some_and(|cold| cold.size == mark.size) {
             return Ok(false);
         }
         // A sweep may have deleted the value after a write of the key.

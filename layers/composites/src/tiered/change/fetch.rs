@@ -71,6 +71,7 @@ impl Run<'_> {
     async fn replace_mark(&self, key: &Key) -> Result<bool> {
         let (name, attributes, stored) = match self.tiers.slot(key).await? {
             Slot::Empty | Slot::Value(_) => return Ok(true),
+            Slot::Mark(..) if self.tiers.is_missing(key).await? => return Ok(false),
             Slot::Mark(mark, mut stored) => {
                 self.tiers.attributes.remove_from(&mut stored.attributes);
                 (mark.name, Some(stored.attributes), stored.version)
@@ -87,8 +88,8 @@ impl Run<'_> {
         let report = self.report.lock();
         let Some(key) = report.missing_keys.first() else { return Ok(()) };
         let message = format!(
-            "values are missing in the cold store: {}, such as {key:?}; check its URL, or write or delete these \
-             keys",
+            "values are missing in the cold store, or damaged: {}, such as {key:?}; check its URL and its \
+             layers, or write or delete these keys",
             report.missing
         );
         refuse(&self.tiers.cold_store, &message)

@@ -3,7 +3,7 @@
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
     ListOptions, Result, Store,
-    safety::{Phase, Role},
+    safety::{Encoding, Frame, Phase, Role},
 };
 
 use super::refuse;
@@ -181,6 +181,15 @@ async fn record(store: &Store, role: &Role) -> Result<Option<Record>> {
             store,
             &format!("the store is {} of {}, not {role}; check the URLs", record.role, record.settings()),
         ),
+        // Without marks, nothing else shows that the values are not those of the callers.
+        Some(record)
+            if record.is_compressed && !Encoding::of(store).exceeds(Encoding::PLAIN, Frame::Compress) =>
+        {
+            refuse(
+                store,
+                "the values were written through the layer compress; name the stack file of this store",
+            )
+        }
         record => Ok(record),
     }
 }
