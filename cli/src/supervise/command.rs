@@ -2,8 +2,9 @@
 
 use std::{
     ffi::OsString,
+    fs::File,
     os::unix::process::ExitStatusExt,
-    process::{self, ExitStatus, Stdio},
+    process::{self, ExitStatus},
 };
 
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, setsid, waitid};
@@ -32,11 +33,14 @@ impl RunningCommand {
     /// It stays in the process group and session of the watchdog, as with `flock`. So it can read
     /// from the terminal, and receives Ctrl-C and Ctrl-Z directly. This process leaves the session,
     /// and continues to renew the lock while the others are stopped.
+    ///
+    /// A job has an `input`, and a process group of its own. Otherwise its `kill 0` would stop the
+    /// worker, which uses no attempt, and the message would never become a dead letter.
     pub(super) fn start(
         command: &[OsString],
         variables: Vec<(&'static str, String)>,
         is_contained: bool,
-        stdin: Stdio,
+        input: Option<File>,
     ) -> Result<Self, CliError> {
         let cannot_start = |error| CliError::system("the command cannot be started", error);
         let mut launcher = Command::new(this_program().map_err(cannot_start)?);
@@ -44,7 +48,10 @@ impl RunningCommand {
         if is_contained {
             launcher.args(containment::wrapper());
         }
-        launcher.args(command).envs(variables).stdin(stdin).kill_on_drop(true);
+        launcher.args(command).envs(variables).kill_on_drop(true);
+        if let Some(input) = input {
+            launcher.stdin(input).process_group(0);
+        }
         let own_children = children();
         let child = launcher.spawn().map_err(cannot_start)?;
         // This fails only if this process leads a process group already.

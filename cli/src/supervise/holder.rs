@@ -1,6 +1,6 @@
 //! Runs the command of `lock`, `semaphore` or `elect`, and then releases what it has held.
 
-use std::{process::Stdio, time::Duration};
+use std::time::Duration;
 
 use leasehold::ErrorKind;
 use tokio::time;
@@ -32,8 +32,7 @@ pub(crate) async fn run(
     mut signals: Signals,
 ) -> Result<u8, CliError> {
     let name = resource.name();
-    let start =
-        || RunningCommand::start(&options.command, resource.variables(), options.contain, Stdio::inherit());
+    let start = || RunningCommand::start(&options.command, resource.variables(), options.contain, None);
     let Ended { status, reason, is_interrupted, has_ended } =
         match supervise(&resource, Margins::new(options.ttl), None, start, &mut signals).await {
             Ok(ended) => ended,

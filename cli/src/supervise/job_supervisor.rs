@@ -120,7 +120,7 @@ impl JobArgs {
             // The supervisor notices the death of the worker by itself.
             std::future::pending().await
         };
-        let start = || RunningCommand::start(&self.command, Vec::new(), false, input.into());
+        let start = || RunningCommand::start(&self.command, Vec::new(), false, Some(input));
         let Ended { status, reason, has_ended, .. } = tokio::select! {
             biased;
             never = follow => never,

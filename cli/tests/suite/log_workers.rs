@@ -1,6 +1,9 @@
 //! The command `log consume`: the processes of a job, attempts, stops, and the start of a group.
 
-use std::{fs, os::unix::fs::PermissionsExt};
+use std::{
+    fs,
+    os::unix::{fs::PermissionsExt, process::CommandExt},
+};
 
 use serde_json::{Value, json};
 
@@ -97,6 +100,18 @@ fn grace_period_ends_by_its_time_or_a_second_signal() {
         signals.iter().for_each(|signal| worker.signal(signal));
         assert!([129, 143].contains(&worker.wait().code));
     }
+}
+
+#[test]
+fn job_that_signals_its_process_group_uses_an_attempt() {
+    let store = TestStore::new();
+    append(&store, "a\n");
+    let line = format!("log consume jobs --group g --until-empty {ONE_ATTEMPT} -- sh -c");
+    let mut worker = store.command(line.split(' ').chain(["kill 0"]));
+    // Otherwise a fault would send the signal to the tests.
+    worker.process_group(0);
+    Running::start(worker).wait().expect(0);
+    assert_eq!(log(&store, "read dead").stdout, "a\n");
 }
 
 #[test]
