@@ -102,7 +102,7 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
         }
         for partitioned in &opened.partitioned {
             match partitioned.checkpoint().await {
-                // The table of old partitions needs `partitions move --accept-table`, which needs this adoption.
+                // Old partitions need `partitions move --accept-table` after this adoption.
                 Err(error) if is_accepted(&error) => {}
                 result => result?,
             }

@@ -96,8 +96,8 @@ impl Snapshot {
 
     /// Returns `true` if `store` has the identity of the source of this snapshot.
     ///
-    /// Returns `false` if one of them has none, or if the layers of `store` cannot read it. A copy of
-    /// the source is another store until it is adopted.
+    /// Returns `false` if one of them has none, or if the layers of `store` cannot read it. A copy
+    /// of the source is another store until it is adopted.
     ///
     /// # Errors
     /// The errors of [`Store::get`].

@@ -184,7 +184,7 @@ impl EncryptedLevel<'_> {
         let below = self.below().open_as_member().await?.store;
         let encrypted = below.clone().layer(self.settings.build()?);
         let current = KeyId::new(&self.settings.keys[0].id).expect("the layer has accepted the id");
-        // Other programs can use the keys outside of a namespace, with encryption keys of their own.
+        // Other programs can use the keys outside of a namespace, with other encryption keys.
         let prefix = Stack { layers: self.stack.layers[self.position..].to_vec(), ..self.stack.clone() }
             .namespace_prefix();
         Ok(Rewriter { below, encrypted, current, prefix, is_dry_run, checked })

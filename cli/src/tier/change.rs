@@ -218,7 +218,7 @@ impl<'a> Pair<'a> {
 async fn refuse_live_hot_store(pair: &Pair<'_>) -> Result<(), CliError> {
     let Some(cold) = &pair.cold.1 else { return Ok(()) };
     let Some(name) = TierChange::recover(pair.tiered()).previous_hot().await? else { return Ok(()) };
-    // The name comes from a shared store, so it must not cause requests with the user's credentials.
+    // The name comes from a shared store, so it must not cause requests with credentials.
     if !matches!(StoreUrl(&name).scheme(), Some("fs" | "sqlite")) || Stack::is_stack_file(&name) {
         return Ok(());
     }

@@ -1,6 +1,6 @@
-//! An operator who chains correct commands and mistakes on a store in production.
+//! Chains of correct commands and mistakes on a store in production.
 //!
-//! Two promises hold after each step, whatever the exit codes of a mistake were:
+//! Two promises hold after each step, also if a mistake has exited with 0:
 //!
 //! 1. Production keeps working. It has exactly the acknowledged values, and accepts writes.
 //! 2. The last backup that production reported as complete restores, with the current keys.

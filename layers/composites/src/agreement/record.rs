@@ -88,7 +88,7 @@ impl Record {
         }
     }
 
-    /// Returns the least depth of the composite, whatever its members are.
+    /// Returns the least depth of the composite, which holds for any members.
     pub(crate) fn depth(&self) -> usize {
         self.depth.unwrap_or(1).min(MAX_DEPTH)
     }

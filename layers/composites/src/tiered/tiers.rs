@@ -188,7 +188,7 @@ impl Tiers {
         Ok((!is_mark_content(&content)).then_some(object))
     }
 
-    /// Returns `true` if `key` has a mark whose value is not in the cold store, or has another size.
+    /// Returns `true` if `key` has a mark whose cold value is missing or has another size.
     pub(super) async fn is_missing(&self, key: &Key) -> Result<bool> {
         let Slot::Mark(mark, _) = self.slot(key).await? else { return Ok(false) };
         if self.cold.head(&mark.name.cold_key(key)?).await?.is_some_and(|cold| cold.size == mark.size) {
