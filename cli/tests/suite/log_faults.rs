@@ -245,6 +245,14 @@ async fn directory_keeps_each_message_once() {
     check(&leasehold::open(&directory.url()).await.unwrap()).await;
 }
 
+#[cfg(feature = "sqlite")]
+#[tokio::test]
+async fn sqlite_keeps_each_message_once() {
+    let directory = tempfile::tempdir().unwrap();
+    let url = format!("sqlite:{}/log.db?durable=false", directory.path().display());
+    check(&leasehold::open(&url).await.unwrap()).await;
+}
+
 #[tokio::test]
 #[ignore = "slow"]
 async fn etcd_keeps_each_message_once() {

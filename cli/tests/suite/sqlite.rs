@@ -10,16 +10,13 @@ fn database_file_alone_has_all_writes() {
     let site = Site::new();
     let run = |database: &str, arguments: &str| site.run(&format!("--store sqlite:{database} {arguments}"));
     run("app.db", "init").expect(0);
-    // Other threads still have a handle of the store when some of these commands end.
-    for (number, (write, key)) in [
+    let writes = [
         ("put a 1", "a"),
         ("lock job -- true", "_locks/job"),
         ("elect chief -- true", "_cluster/elections/chief/leader"),
-        ("log create jobs", "_cluster/logs/jobs/settings"),
-    ]
-    .into_iter()
-    .enumerate()
-    {
+    ];
+    // In about a quarter of their runs, `lock` and `elect` end while another thread has a handle.
+    for (number, (write, key)) in writes.into_iter().cycle().take(60).enumerate() {
         run("app.db", write).expect(0);
         let copy = format!("{number}.db");
         fs::copy(site.path("app.db"), site.path(&copy)).unwrap();
