@@ -1,6 +1,5 @@
 mod crash_points;
 mod mistakes;
-mod model;
 mod random_calls;
 
 use std::time::Duration;

@@ -3,11 +3,9 @@ mod cost;
 mod crash_points;
 mod failover;
 mod mistakes;
-mod model;
 mod random_faults;
 mod recovery;
 mod restore;
-mod rollback_model;
 mod takeover;
 
 use std::time::Duration;

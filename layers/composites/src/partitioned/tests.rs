@@ -1,7 +1,6 @@
 mod crash_points;
 mod late_writes;
 mod mistakes;
-mod model;
 
 use std::{pin::pin, sync::Arc, time::Duration};
 

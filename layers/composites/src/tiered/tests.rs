@@ -1,8 +1,6 @@
 mod changes;
 mod crash_points;
 mod mistakes;
-mod mistakes_model;
-mod model;
 mod promotion;
 
 use std::time::Duration;

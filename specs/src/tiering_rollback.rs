@@ -1,7 +1,7 @@
 //! A model of one key whose hot store an operator replaces with a copy, which `stateright`
 //! explores.
 //!
-//! The other model has the races between processes. Here each call is one step.
+//! The model in `tiering.rs` has the races between processes. Here each call is one step.
 
 use std::collections::BTreeMap;
 
