@@ -75,7 +75,7 @@ pub(crate) struct MigrateArgs {
     #[arg(long, requires = "release", conflicts_with = "new")]
     new_store_lost: bool,
     /// Print what would be copied and deleted, and change nothing
-    #[arg(long)]
+    #[arg(short = 'n', long)]
     dry_run: bool,
     /// Print one line of JSON
     #[arg(long)]

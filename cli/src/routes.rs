@@ -48,7 +48,7 @@ struct ChangeArgs {
     #[arg(value_name = "NEW")]
     new: String,
     /// Print the plan, and change nothing
-    #[arg(long)]
+    #[arg(short = 'n', long)]
     dry_run: bool,
     /// Print one line of JSON
     #[arg(long)]
