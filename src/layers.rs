@@ -4,12 +4,7 @@
 pub use leasehold_atomic::Atomic;
 #[cfg(feature = "composites")]
 pub use leasehold_composites::{
-    CopiesPlan, CopyStats, CopyStatus, Deferred, Geo, GeoConflict, GeoPatternChange, GeoValue, KeptCopy,
-    MigratingStore, Migration, MigrationPlan, Mirror, MirrorCheck, MirrorOptions, MirrorStats, MirrorStore,
-    MoveOptions, MoveStats, PartitionRange, Partitioned, PartitionedStore, PlannedMove, Release,
-    RemainingValues, RestorePlan, RestoreStats, Route, RouteChange, RoutePlan, RouteStats, TierChange,
-    TierChangeReport, TierPass, TierPassOptions, TierUsage, Tiered, TieredStore, TieringStats, Verification,
-    check_detach, detach, is_member,
+    Deferred, Geo, Migration, Mirror, Partitioned, Route, Tiered, check_detach, detach, is_member,
 };
 #[cfg(feature = "verify")]
 pub use leasehold_layers::Verify;
@@ -21,6 +16,60 @@ pub use leasehold_layers::{
 pub use leasehold_layers::{Codec, Compress};
 #[cfg(feature = "encrypt")]
 pub use leasehold_layers::{Encrypt, KeyRing};
+
+/// Types for [`Geo`]: siblings of multi-primary keys, and changes of their patterns.
+#[cfg(feature = "composites")]
+pub mod geo {
+    pub use leasehold_composites::{GeoConflict, GeoPatternChange, GeoValue};
+}
+
+/// Types for [`Migration`]: its store, plans and results.
+#[cfg(feature = "composites")]
+pub mod migration {
+    pub use leasehold_composites::{
+        CopyStats, MigratingStore, MigrationPlan, Release, RemainingValues, Verification,
+    };
+}
+
+/// Types for [`Mirror`]: its store, the state of replicas, and restores.
+#[cfg(feature = "composites")]
+pub mod mirror {
+    pub use leasehold_composites::{
+        CopiesPlan, CopyStatus, KeptCopy, MirrorCheck, MirrorOptions, MirrorStats, MirrorStore, RestorePlan,
+        RestoreStats,
+    };
+}
+
+/// Types for [`Partitioned`]: its store, and moves of partitions.
+#[cfg(feature = "composites")]
+pub mod partitioned {
+    pub use leasehold_composites::{MoveOptions, MoveStats, PartitionRange, PartitionedStore, PlannedMove};
+}
+
+/// Types for [`Route`]: changes of routes.
+#[cfg(feature = "composites")]
+pub mod route {
+    pub use leasehold_composites::{RouteChange, RoutePlan, RouteStats};
+}
+
+/// Types for [`Tiered`]: its store, runs, and changes of its stores.
+#[cfg(feature = "composites")]
+pub mod tiered {
+    pub use leasehold_composites::{
+        TierChange, TierChangeReport, TierPass, TierPassOptions, TierUsage, TieredStore, TieringStats,
+    };
+}
+
+// Released programs use these types without their modules.
+#[cfg(feature = "composites")]
+#[doc(hidden)]
+pub use leasehold_composites::{
+    CopiesPlan, CopyStats, CopyStatus, GeoConflict, GeoPatternChange, GeoValue, KeptCopy, MigratingStore,
+    MigrationPlan, MirrorCheck, MirrorOptions, MirrorStats, MirrorStore, MoveOptions, MoveStats,
+    PartitionRange, PartitionedStore, PlannedMove, Release, RemainingValues, RestorePlan, RestoreStats,
+    RouteChange, RoutePlan, RouteStats, TierChange, TierChangeReport, TierPass, TierPassOptions, TierUsage,
+    TieredStore, TieringStats, Verification,
+};
 
 // A released program may enable a feature only on `leasehold-layers`, which `cfg` cannot detect.
 #[cfg(not(all(feature = "compress", feature = "encrypt", feature = "verify")))]
