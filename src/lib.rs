@@ -1,5 +1,5 @@
-//! Leasehold turns a directory or a bucket into a key-value store with compare-and-swap, for
-//! programs that share data and coordinate without a database server.
+//! Leasehold turns a directory, a bucket or a database into a key-value store with
+//! compare-and-swap, for programs that share data and coordinate with each other.
 //!
 //! Leases, locks and leader election are built on top of it. They need nothing except the store.
 //!
@@ -39,11 +39,12 @@
 //! | run something on one machine at a time | [`coordination::Leases`], [`coordination::Locks`] |
 //! | elect a leader | [`coordination::Elections`] |
 //! | divide work between machines | [`coordination::shards`] |
+//! | queue jobs, or keep an audit trail | the module `log` |
 //! | allocate unique ids | [`coordination::IdAllocator`] |
 //! | add caching, retries, compression, encryption or metrics | the module `layers` |
 //! | store some keys in another store | the type `layers::Route` |
 //! | back up and restore a store | the module `snapshots` |
-//! | keep copies of a store | the type `layers::Mirror` |
+//! | keep replicas of a store | the type `layers::Mirror` |
 //! | describe a store and its layers in a file | the type `Stack` |
 //! | handle an error | [`ErrorKind`], [`Error::is_indeterminate`] |
 //! | know what a store guarantees | [`Capability`], [`StorageAdapter`] |
@@ -61,7 +62,7 @@
 //! | `r2` | Cloudflare R2: `r2://` URLs and the module `r2` |
 //! | `sqlite` | SQLite databases: `sqlite:` URLs and the module `sqlite` (not on Windows) |
 //! | `etcd` | etcd clusters: `etcd://` URLs and the module `etcd` |
-//! | `raft` | stores that several hosts replicate by consensus: the module `raft` |
+//! | `raft` | Raft clusters: the module `raft` |
 //! | `remote` | stores on other hosts: `leasehold://` URLs and the module `remote` |
 //! | `postgres` | PostgreSQL databases: `postgres://` URLs and the module `postgres` |
 //! | `gcs` | Google Cloud Storage: `gs://` URLs |
@@ -88,6 +89,8 @@
 //! - `README.md` introduces the command-line tool.
 //! - `docs/README.md` lists the pages of the manual, such as those on layers and on writing an
 //!   adapter.
+
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 pub mod adapter;
 #[cfg(feature = "layers")]
@@ -156,7 +159,7 @@ pub use leasehold_postgres as postgres;
 /// Stores in a bucket on Cloudflare R2.
 #[cfg(feature = "r2")]
 pub use leasehold_r2 as r2;
-/// Stores that several hosts replicate by consensus.
+/// Stores that a Raft cluster replicates.
 #[cfg(all(feature = "raft", unix))]
 pub use leasehold_raft as raft;
 /// Serves a store to other hosts, and uses a store that another host serves.

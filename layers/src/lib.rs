@@ -17,6 +17,8 @@
 //! - [`Timeout`] ends calls that take too long.
 //! - [`Trace`] creates a `tracing` span for every call.
 
+#![cfg_attr(docsrs, feature(doc_cfg))]
+
 mod batch;
 mod cache;
 mod cached_read;

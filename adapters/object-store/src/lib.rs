@@ -8,6 +8,8 @@
 //! Two optional features open buckets directly: `gcp` adds `Google` for Google Cloud Storage, and
 //! `azure` adds `Azure` for Azure Blob Storage.
 
+#![cfg_attr(docsrs, feature(doc_cfg))]
+
 // An object store as a Leasehold store.
 mod adapter;
 mod error;

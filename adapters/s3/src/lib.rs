@@ -13,6 +13,8 @@
 //! # Ok(()) }
 //! ```
 
+#![cfg_attr(docsrs, feature(doc_cfg))]
+
 // The adapter: how a bucket is opened, and how its calls start.
 mod active_profile;
 mod adapter;
