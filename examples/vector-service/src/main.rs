@@ -1,4 +1,4 @@
-//! A replicated service for vector search. `docs/vector-service.md` explains it.
+//! A replicated service for vector search. Its `README.md` explains it.
 
 mod collections;
 mod owner;
