@@ -8,6 +8,7 @@ use crate::{
     error::{WriteError, from_publish_errno},
     locks::LockWait,
     parent_dir::ParentDir,
+    records::is_session,
     store::Inner,
     version::{FileVersion, check_precondition},
 };
@@ -49,7 +50,7 @@ impl Inner {
         }
         // The directory is synced even if there was no value. Another process may have deleted it a
         // moment ago and not have synced the directory yet.
-        let may_be_empty = current.is_some();
+        let may_be_empty = current.is_some() && !is_session(key);
         Ok(PendingDirSync { directory, path: path.parent().to_owned(), may_be_empty, obsolete })
     }
 }

@@ -6,8 +6,8 @@
 
 use std::{
     collections::{HashMap, HashSet},
-    os::fd::{AsFd, BorrowedFd, OwnedFd},
-    sync::Arc,
+    os::fd::{BorrowedFd, OwnedFd},
+    sync::{Arc, OnceLock},
 };
 
 use leasehold_core::{Error, Result};
@@ -20,6 +20,7 @@ use crate::{
     parent_dir::ParentDir,
     path::{KeyPath, parent},
     root::{Root, sync},
+    sync_mark::SyncMarks,
 };
 
 pub(crate) use crate::system::dir_id;
@@ -61,11 +62,19 @@ pub(crate) struct DirSyncer {
     running: Mutex<HashMap<DirId, Arc<SharedSync>>>,
     /// Directories whose own entry and all entries above it are durable.
     durable_parents: Mutex<HashSet<DirId>>,
+    /// Created by the first sync.
+    marks: OnceLock<Option<SyncMarks>>,
 }
 
 impl DirSyncer {
     pub(crate) fn new(root: Arc<Root>, durable: bool) -> Self {
-        Self { root, durable, running: Mutex::default(), durable_parents: Mutex::default() }
+        Self {
+            root,
+            durable,
+            running: Mutex::default(),
+            durable_parents: Mutex::default(),
+            marks: OnceLock::new(),
+        }
     }
 
     /// Waits until the last change in a directory is durable. Then removes the directory if it is
@@ -130,43 +139,76 @@ impl DirSyncer {
         }
         drop(running);
         synced?;
-        self.sync_parents(id, path)
+        self.sync_parents(directory, id, path)
     }
 
-    /// Syncs all directories above `path`, once for each directory.
+    /// Syncs the directories above `directory`, which is at `path`, unless that is known to have
+    /// happened.
     ///
     /// Another process may have created them and not have synced them yet.
-    fn sync_parents(&self, id: DirId, mut path: &str) -> Result<(), Errno> {
-        if self.durable_parents.lock().contains(&id) {
+    fn sync_parents(&self, directory: BorrowedFd<'_>, id: DirId, mut path: &str) -> Result<(), Errno> {
+        if self.has_durable_parents(directory, id) {
             return Ok(());
         }
         let (mut ids, mut all_synced) = (vec![id], true);
-        while !path.is_empty() {
-            path = parent(path);
+        loop {
             if path.is_empty() {
-                sync(self.root.fd())?;
+                self.root.sync_entry()?;
                 break;
             }
-            match self.root.open_beneath(path, OPEN_DIR) {
-                Ok(directory) => {
-                    ids.push(dir_id(directory.as_fd())?);
-                    sync(directory)?;
-                }
-                // Another process deleted the value and then removed the empty directory. Only the
-                // directories above it are left to sync.
-                Err(Errno::NOENT) => all_synced = false,
-                Err(errno) => return Err(errno),
+            path = parent(path);
+            let above = match path {
+                "" => ParentDir::Root,
+                _ => match self.root.open_beneath(path, OPEN_DIR) {
+                    Ok(above) => ParentDir::Below(above),
+                    // Another process deleted the value and then removed the empty directory. Only
+                    // the directories above it are left to sync.
+                    Err(Errno::NOENT) => {
+                        all_synced = false;
+                        continue;
+                    }
+                    Err(errno) => return Err(errno),
+                },
+            };
+            let above = above.fd(&self.root);
+            let above_id = dir_id(above)?;
+            sync(above)?;
+            if self.has_durable_parents(above, above_id) {
+                break;
             }
+            ids.push(above_id);
         }
-        self.root.sync_entry()?;
         if all_synced {
-            let mut durable_parents = self.durable_parents.lock();
-            if durable_parents.len() >= MAX_REMEMBERED_DIRS {
-                durable_parents.clear();
+            self.remember(&ids);
+            if let Some(marks) = self.marks() {
+                marks.set(directory, id);
             }
-            durable_parents.extend(ids);
         }
         Ok(())
+    }
+
+    /// Returns whether this process or another one has synced all directories above `directory`.
+    fn has_durable_parents(&self, directory: BorrowedFd<'_>, id: DirId) -> bool {
+        if self.durable_parents.lock().contains(&id) {
+            return true;
+        }
+        let is_marked = self.marks().is_some_and(|marks| marks.is_set(directory, id));
+        if is_marked {
+            self.remember(&[id]);
+        }
+        is_marked
+    }
+
+    fn remember(&self, ids: &[DirId]) {
+        let mut durable_parents = self.durable_parents.lock();
+        if durable_parents.len() >= MAX_REMEMBERED_DIRS {
+            durable_parents.clear();
+        }
+        durable_parents.extend(ids);
+    }
+
+    fn marks(&self) -> Option<SyncMarks> {
+        *self.marks.get_or_init(|| SyncMarks::of(&self.root))
     }
 }
 

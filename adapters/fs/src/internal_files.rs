@@ -30,6 +30,9 @@ pub(crate) const STAGE_DIR: &str = "stage";
 ///
 /// Only users that may write in the root directory have access to it.
 pub(crate) fn open_internal_dir(root: &Root, name: &str) -> Result<OwnedFd> {
+    if let Ok(directory) = root.open_beneath(&format!("{INTERNAL_DIR}/{name}"), OPEN_DIR) {
+        return Ok(directory);
+    }
     let parent = root.create_dir_all(INTERNAL_DIR)?;
     let open = || match open_subdir(&parent, name) {
         Err(Errno::NOENT) => Permissions::of(root.fd())?.only_for_writers().create_dir(&parent, name),

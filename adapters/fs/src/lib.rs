@@ -48,6 +48,8 @@
 //! - Every write, also a delete of a missing key, syncs the directory with `statx`, `fsync` and
 //!   `fremovexattr` after it releases the lock. Writes that do this at the same time share one
 //!   `fsync`.
+//! - The first write to a directory also syncs the directories above it. It then sets the extended
+//!   attribute `user.leasehold.synced`, so that other processes need only one `fgetxattr`.
 //! - A put checks its precondition again before it syncs, so a lost race costs no sync. A put if
 //!   absent always does this.
 //!
@@ -150,6 +152,7 @@ mod prepare;
 mod process_registry;
 mod publish;
 mod staging;
+mod sync_mark;
 
 // Files and directories.
 mod attributes;

@@ -113,6 +113,14 @@ impl Permissions {
         (user.is_root() || user.as_raw() == stat.st_uid) && mode(stat) & ALL != self.mode
     }
 
+    /// Returns whether the directory with the metadata `stat` has the owner, the group and the mode
+    /// that this process would give a new one.
+    pub(crate) fn matches(self, stat: &Stat) -> bool {
+        stat.st_uid == self.owner.unwrap_or_else(geteuid).as_raw()
+            && self.group.is_none_or(|group| group.as_raw() == stat.st_gid)
+            && mode(stat) & ALL == self.mode
+    }
+
     /// Changes the mode, the owner and the group of a file or directory.
     ///
     /// Errors are ignored, because a filesystem without permissions needs none.

@@ -114,7 +114,7 @@ impl Inner {
         if let Some(existing) = &*staging_dir {
             return Ok(existing.clone());
         }
-        let created = StagingDir::create(&self.root, &self.environment)?;
+        let created = StagingDir::reuse_or_create(&self.root, &self.environment)?;
         Ok(staging_dir.insert(created).clone())
     }
 }

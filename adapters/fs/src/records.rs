@@ -32,6 +32,16 @@ pub(crate) fn is_record(key: &Key) -> bool {
     segments.any(|segment| matches!(segment, "_locks" | "_cluster"))
 }
 
+/// Returns whether `key` is the session of a process that uses locks.
+///
+/// Their directory stays if it is empty. Otherwise each short process would create, sync and remove
+/// it.
+pub(crate) fn is_session(key: &Key) -> bool {
+    let mut segments = key.segments();
+    segments.next_back();
+    segments.next_back() == Some(".sessions") && segments.next_back() == Some("_locks")
+}
+
 /// Returns whether a write failed because the filesystem is full. Nothing was changed then.
 pub(crate) fn is_full<T>(result: &Result<T, WriteError>) -> bool {
     matches!(result, Err(WriteError::Failed(error))
@@ -87,8 +97,10 @@ impl Reserve {
         }
         let directory = open_internal_dir(root, RESERVE_DIR)?;
         for number in 0..RESERVED_FILES {
-            let file = open_internal_file(&directory, &number.to_string())?;
-            if (fs::fstat(&file).map_err(from_errno)?.st_size as u64) < RESERVED_BYTES {
+            let name = number.to_string();
+            let stat = fs::statat(&directory, &name, AtFlags::SYMLINK_NOFOLLOW);
+            if !stat.is_ok_and(|stat| stat.st_size as u64 >= RESERVED_BYTES) {
+                let file = open_internal_file(&directory, &name)?;
                 fs::fallocate(&file, FallocateFlags::empty(), 0, RESERVED_BYTES).map_err(from_errno)?;
             }
         }

@@ -1,8 +1,8 @@
 //! Staging: a value is written completely to a temporary file before a rename publishes it.
 //!
 //! Every open store has its own directory below `.leasehold/stage`. Beside it is a lock file, which
-//! the store keeps locked. When a process dies, the kernel releases the lock, and another store
-//! [removes](cleanup) the directory.
+//! the store keeps locked. When a process ends, the kernel releases the lock, and another store
+//! reuses or [removes](cleanup) the directory.
 
 mod cleanup;
 
@@ -23,11 +23,12 @@ use rustix::{
 };
 
 pub(crate) use self::cleanup::has_running_writer;
-use self::cleanup::{lock_name, remove, remove_abandoned};
+use self::cleanup::{clear, lock_name, remove, remove_abandoned};
 use crate::{
     attributes,
     error::{from_errno, store_removed},
     internal_files::{STAGE_DIR, open_internal_dir, open_internal_file},
+    open_flags::open_subdir,
     permissions::Permissions,
     root::{Root, sync},
     version::{FileVersion, mtime_only},
@@ -39,7 +40,13 @@ use crate::{
 /// for an old one.
 const MAX_NAMES: usize = 100;
 
-/// The staging directory of one open store. Dropping it removes the directory.
+/// The maximum number of staging directories that stay for later processes.
+///
+/// To create and remove a directory takes as long as a durable write.
+const MAX_REUSABLE: usize = 8;
+
+/// The staging directory of one open store. Dropping it removes the directory, unless it is
+/// reusable.
 #[derive(Debug)]
 pub(crate) struct StagingDir {
     /// The directory that contains all staging directories and their lock files.
@@ -48,26 +55,56 @@ pub(crate) struct StagingDir {
     directory: OwnedFd,
     /// Locked as long as this value exists.
     _lock: OwnedFd,
+    is_reusable: bool,
     next_file: AtomicU64,
     /// The permissions of the store's root, for the values.
     permissions: Permissions,
 }
 
 impl StagingDir {
-    /// Creates a staging directory and removes those of dead processes.
+    /// Creates a staging directory for one use, and removes those of ended processes.
     ///
     /// # Errors
     /// [`Unsupported`](ErrorKind::Unsupported) if the filesystem cannot store a version.
     pub(crate) fn create(root: &Root, environment: &Environment) -> Result<Arc<Self>> {
+        Self::open(root, environment, false)
+    }
+
+    /// Works like [`create`](Self::create), but prefers the directory of an ended process, and
+    /// leaves its own for a later one.
+    pub(crate) fn reuse_or_create(root: &Root, environment: &Environment) -> Result<Arc<Self>> {
+        Self::open(root, environment, true)
+    }
+
+    fn open(root: &Root, environment: &Environment, reuses: bool) -> Result<Arc<Self>> {
         let parent = open_internal_dir(root, STAGE_DIR)?;
-        remove_abandoned(&parent, environment);
-        let (name, lock) = create_lock(&parent, environment)?;
         let permissions = Permissions::of(root.fd()).map_err(from_errno)?;
-        let directory = permissions.only_for_writers().create_dir(&parent, &name).map_err(from_errno)?;
+        let mut reused = None;
+        let others = remove_abandoned(&parent, environment, |name, lock| {
+            if reuses
+                && reused.is_none()
+                && let Some(directory) = prepare_reuse(&parent, name, &lock, permissions)
+            {
+                reused = Some((name.to_owned(), lock, directory));
+                return None;
+            }
+            Some(lock)
+        });
+        let (name, lock, directory) = match reused {
+            Some(reused) => reused,
+            None => {
+                let (name, lock) = create_lock(&parent, environment)?;
+                let directory =
+                    permissions.only_for_writers().create_dir(&parent, &name).map_err(from_errno)?;
+                (name, lock, directory)
+            }
+        };
         let next_file = AtomicU64::new(0);
-        let created = Arc::new(Self { parent, name, directory, _lock: lock, next_file, permissions });
-        created.check_mtime_precision()?;
-        Ok(created)
+        let mut opened =
+            Self { parent, name, directory, _lock: lock, is_reusable: false, next_file, permissions };
+        opened.check_mtime_precision()?;
+        opened.is_reusable = reuses && others < MAX_REUSABLE;
+        Ok(Arc::new(opened))
     }
 
     /// Returns whether another program removed the directory.
@@ -93,10 +130,10 @@ impl StagingDir {
 
     /// Returns an error if the filesystem rounds modification times, because versions need every
     /// nanosecond.
-    fn check_mtime_precision(self: &Arc<Self>) -> Result<()> {
+    fn check_mtime_precision(&self) -> Result<()> {
         const ODD_MTIME: u64 = 1_700_000_000_123_456_789;
-        let file = StagedFile::create(self, &Attributes::new())?;
-        if file.set_mtime(ODD_MTIME)?.mtime == ODD_MTIME {
+        fs::futimens(&self.directory, &mtime_only(ODD_MTIME)).map_err(from_errno)?;
+        if FileVersion::from_stat(&fs::fstat(&self.directory).map_err(from_errno)?).mtime == ODD_MTIME {
             return Ok(());
         }
         Err(Error::unsupported(Capability::UniqueVersions).with_source(
@@ -107,7 +144,9 @@ impl StagingDir {
 
 impl Drop for StagingDir {
     fn drop(&mut self) {
-        remove(&self.parent, &self.name);
+        if !self.is_reusable {
+            remove(&self.parent, &self.name);
+        }
     }
 }
 
@@ -231,6 +270,17 @@ impl Drop for StagedFile {
             let _ = fs::unlinkat(&self.staging_dir.directory, self.name.as_str(), AtFlags::empty());
         }
     }
+}
+
+/// Opens and empties the staging directory `name` of an ended process. The caller has locked `lock`.
+///
+/// Returns `None` if it differs from a new one.
+fn prepare_reuse(parent: &OwnedFd, name: &str, lock: &OwnedFd, permissions: Permissions) -> Option<OwnedFd> {
+    // Before it was locked, another process may have removed it.
+    fs::fstat(lock).ok().filter(|stat| stat.st_nlink > 0)?;
+    let directory = open_subdir(parent, name).ok()?;
+    let stat = fs::fstat(&directory).ok()?;
+    (permissions.only_for_writers().matches(&stat) && clear(&directory)).then_some(directory)
 }
 
 /// Creates and locks the lock file of a new staging directory. Returns the directory's name and the

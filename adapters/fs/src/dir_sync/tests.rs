@@ -32,8 +32,40 @@ fn sync_of_a_directory_covers_the_entries_above_it_only() {
     fs::create_dir_all(store.path().join("a/b/c")).unwrap();
     let syncer = DirSyncer::new(Arc::new(Root::open(store.path(), false).unwrap()), true);
     syncer.sync_dir(open("a/b").as_fd(), "a/b").unwrap();
-    let ids = ["a", "a/b"].map(|path| dir_id(open(path).as_fd()).unwrap());
+    let ids = ["", "a", "a/b"].map(|path| dir_id(open(path).as_fd()).unwrap());
     assert_eq!(*syncer.durable_parents.lock(), HashSet::from(ids));
+}
+
+#[test]
+#[cfg(all(target_os = "linux", not(leasehold_portable)))]
+fn later_process_trusts_only_the_mark_of_the_same_place() {
+    use crate::system::{get_xattr, set_xattr};
+
+    let disk = tempfile::tempdir().unwrap();
+    let has_birth_time = fs::metadata(disk.path()).unwrap().created().is_ok();
+    if !has_birth_time || !Root::open(disk.path(), false).unwrap().supports_attributes {
+        return leasehold_testkit::skip("attributes", "set TMPDIR to a directory on ext4");
+    }
+    let open = |path: &str| File::open(disk.path().join(path)).unwrap();
+    let process =
+        |store: &str| DirSyncer::new(Arc::new(Root::open(&disk.path().join(store), false).unwrap()), true);
+    let is_trusted = |store: &str, path: &str| {
+        let directory = open(&format!("{store}/{path}"));
+        process(store).has_durable_parents(directory.as_fd(), dir_id(directory.as_fd()).unwrap())
+    };
+    fs::create_dir_all(disk.path().join("store/a")).unwrap();
+    fs::create_dir_all(disk.path().join("other")).unwrap();
+    assert!(!is_trusted("store", "a"), "it only exists");
+    process("store").sync_dir(open("store/a").as_fd(), "a").unwrap();
+    assert!(is_trusted("store", "a"));
+
+    let mark = get_xattr(open("store/a").as_fd(), "user.leasehold.synced", 64).unwrap();
+    fs::create_dir(disk.path().join("store/copy")).unwrap();
+    set_xattr(open("store/copy").as_fd(), "user.leasehold.synced", &mark).unwrap();
+    assert!(!is_trusted("store", "copy"));
+
+    fs::rename(disk.path().join("store"), disk.path().join("other/moved")).unwrap();
+    assert!(!is_trusted("other/moved", "a"));
 }
 
 #[test]

@@ -45,12 +45,19 @@ pub(crate) fn has_running_writer(root: &Root) -> Result<bool> {
     Ok(false)
 }
 
-/// Removes staging directories whose process is dead. Returns the number of lock files that it has
-/// checked.
+/// Removes staging directories whose process is dead. Returns the number of those in use that it
+/// has found.
+///
+/// `claim` first receives the name and the locked file of each. It returns the file, or keeps the
+/// file and the directory.
 ///
 /// The search starts at a random directory and ends after [`MAX_KEPT`] that are in use. Errors are
 /// ignored: the next store tries again.
-pub(super) fn remove_abandoned(parent: &OwnedFd, environment: &Environment) -> usize {
+pub(super) fn remove_abandoned(
+    parent: &OwnedFd,
+    environment: &Environment,
+    mut claim: impl FnMut(&str, OwnedFd) -> Option<OwnedFd>,
+) -> usize {
     let Ok(entries) = fs::Dir::read_from(parent) else { return 0 };
     let name = |entry: fs::DirEntry| Some(entry.file_name().to_str().ok()?.strip_suffix(".lock")?.to_owned());
     let mut names: Vec<String> = entries.flatten().filter_map(name).collect();
@@ -58,15 +65,16 @@ pub(super) fn remove_abandoned(parent: &OwnedFd, environment: &Environment) -> u
         let first = environment.random.next_u64() % names.len() as u64;
         names.rotate_left(first as usize);
     }
-    let (mut removed, mut kept) = (0, 0);
+    let mut kept = 0;
     for name in &names {
         let flags = OFlags::RDWR | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         if let Ok(lock) = fs::openat(parent, lock_name(name), flags, Mode::empty())
             && fs::flock(&lock, FlockOperation::NonBlockingLockExclusive).is_ok()
         {
-            tracing::debug!(name, "removing the staging directory of a process that ended");
-            remove(parent, name);
-            removed += 1;
+            if let Some(_lock) = claim(name, lock) {
+                tracing::debug!(name, "removing the staging directory of a process that ended");
+                remove(parent, name);
+            }
         } else {
             kept += 1;
         }
@@ -74,7 +82,20 @@ pub(super) fn remove_abandoned(parent: &OwnedFd, environment: &Environment) -> u
             break;
         }
     }
-    removed + kept
+    kept
+}
+
+/// Removes the files in a staging directory. Returns whether it is empty.
+pub(super) fn clear(directory: &OwnedFd) -> bool {
+    let Ok(entries) = fs::Dir::read_from(directory) else { return false };
+    let mut is_empty = true;
+    for entry in entries {
+        is_empty &= entry.is_ok_and(|entry| {
+            [c".", c".."].contains(&entry.file_name())
+                || fs::unlinkat(directory, entry.file_name(), AtFlags::empty()).is_ok()
+        });
+    }
+    is_empty
 }
 
 /// Removes the staging directory `name`, and then its lock file.
@@ -82,12 +103,8 @@ pub(super) fn remove_abandoned(parent: &OwnedFd, environment: &Environment) -> u
 /// The lock file stays if the directory could not be removed. Without it no other process would try
 /// again.
 pub(super) fn remove(parent: &OwnedFd, name: &str) {
-    if let Ok(directory) = open_subdir(parent, name)
-        && let Ok(entries) = fs::Dir::read_from(&directory)
-    {
-        for entry in entries.flatten() {
-            let _ = fs::unlinkat(&directory, entry.file_name(), AtFlags::empty());
-        }
+    if let Ok(directory) = open_subdir(parent, name) {
+        clear(&directory);
     }
     match fs::unlinkat(parent, name, AtFlags::REMOVEDIR) {
         Ok(()) | Err(Errno::NOENT) => {
@@ -130,14 +147,14 @@ mod tests {
         running.iter().for_each(|file| file.lock().unwrap());
         let parent = File::open(directory.path()).unwrap().into();
         let environment = Environment::default();
-        assert_eq!(remove_abandoned(&parent, &environment), MAX_KEPT);
+        assert_eq!(remove_abandoned(&parent, &environment, |_, lock| Some(lock)), MAX_KEPT);
 
         // A search finds each of them with a probability of a quarter.
         for number in 0..20 {
             lock_file(&format!("dead-{number}"));
         }
         for _ in 0..200 {
-            remove_abandoned(&parent, &environment);
+            remove_abandoned(&parent, &environment, |_, lock| Some(lock));
         }
         assert_eq!(directory.path().read_dir().unwrap().count(), running.len());
     }

@@ -4,7 +4,7 @@
 
 use std::{
     fs,
-    os::unix::fs::symlink,
+    os::unix::fs::{PermissionsExt, symlink},
     path::Path,
     sync::{Arc, Mutex},
     time::{Duration, SystemTime},
@@ -335,27 +335,64 @@ async fn concurrent_durable_writes_succeed_at_any_depth() {
 }
 
 #[tokio::test]
-async fn dropped_store_removes_its_staging_directory() {
+async fn next_store_reuses_one_of_few_staging_directories() {
     let root = directory();
-    let store = open(root.path()).await;
-    store.put("a", "1").await.unwrap();
-    assert_eq!(fs::read_dir(root.path().join(".leasehold/stage")).unwrap().count(), 2);
-    drop(store);
-    assert_eq!(fs::read_dir(root.path().join(".leasehold/stage")).unwrap().count(), 0);
+    let stage = root.path().join(".leasehold/stage");
+    let write = async || {
+        let store = open(root.path()).await;
+        store.put("a", "1").await.unwrap();
+        store
+    };
+    drop(write().await);
+    let first = file_names(&stage);
+    assert_eq!(first.len(), 2, "a directory and its lock file");
+    drop(write().await);
+    assert_eq!(file_names(&stage), first);
+
+    let mut stores = Vec::new();
+    for _ in 0..12 {
+        stores.push(write().await);
+    }
+    assert_eq!(file_names(&stage).len(), 2 * 12);
+    drop(stores);
+    assert_eq!(file_names(&stage).len(), 2 * 8);
+    drop(write().await);
+    assert_eq!(file_names(&stage).len(), 2);
 }
 
 #[tokio::test]
-async fn staging_directory_of_killed_writer_is_removed() {
+async fn staged_files_of_killed_writer_are_removed() {
+    // A directory to which other users have access is not reused.
+    for (mode, is_reused) in [(0o700, true), (0o777, false)] {
+        let root = directory();
+        drop(open(root.path()).await);
+        let stage = root.path().join(".leasehold/stage");
+        fs::create_dir(stage.join("dead")).unwrap();
+        fs::set_permissions(root.path(), fs::Permissions::from_mode(0o700)).unwrap();
+        fs::set_permissions(stage.join("dead"), fs::Permissions::from_mode(mode)).unwrap();
+        fs::write(stage.join("dead/0"), "half a val").unwrap();
+        fs::write(stage.join("dead/1"), "half a val").unwrap();
+        fs::write(stage.join("dead.lock"), "").unwrap();
+        let store = open(root.path()).await;
+        assert!(store.list("").await.unwrap().is_empty());
+        store.put("a", "1").await.unwrap();
+        assert_eq!(text(&store, "a").await.as_deref(), Some("1"));
+        assert!(!stage.join("dead/0").exists() && !stage.join("dead/1").exists());
+        assert_eq!([stage.join("dead").exists(), stage.join("dead.lock").exists()], [is_reused; 2]);
+    }
+}
+
+#[tokio::test]
+async fn empty_directory_of_sessions_stays_and_is_not_listed() {
     let root = directory();
-    drop(open(root.path()).await);
-    let stage = root.path().join(".leasehold/stage");
-    fs::create_dir(stage.join("dead")).unwrap();
-    fs::write(stage.join("dead/0"), "half a val").unwrap();
-    fs::write(stage.join("dead.lock"), "").unwrap();
     let store = open(root.path()).await;
+    for key in ["_locks/.sessions/a", "_locks/other/a"] {
+        store.put(key, "1").await.unwrap();
+        store.delete(key).await.unwrap();
+    }
+    assert_eq!(file_names(&root.path().join("_locks%")), ["%2Esessions%"]);
     assert!(store.list("").await.unwrap().is_empty());
-    store.put("a", "1").await.unwrap();
-    assert!(!stage.join("dead").exists() && !stage.join("dead.lock").exists());
+    assert!(store.list("").delimiter('/').await.unwrap().is_empty());
 }
 
 #[tokio::test]
