@@ -35,6 +35,7 @@ mod output;
 mod partitions;
 mod pass_report;
 mod progress;
+mod quick_parser;
 #[cfg(test)]
 #[cfg(all(feature = "gossip", feature = "raft"))]
 mod reference_pages;
@@ -169,8 +170,6 @@ enum Command {
     Man(manual::ManArgs),
     #[command(name = demo::NODE_COMMAND, hide = true)]
     DemoNode,
-    #[command(name = supervise::LAUNCHER_COMMAND, hide = true)]
-    Launcher(supervise::LauncherArgs),
     #[command(name = supervise::JOB_COMMAND, hide = true)]
     Job(supervise::JobArgs),
 }
@@ -192,21 +191,22 @@ impl Command {
     }
 
     /// Returns the options of a command that runs another one.
-    fn supervise_args(&self) -> Option<&SuperviseArgs> {
+    fn supervise_args(&mut self) -> Option<&mut SuperviseArgs> {
         match self {
-            Self::Lock(arguments) => Some(&arguments.options),
-            Self::Semaphore(arguments) => Some(&arguments.options),
-            Self::Elect(arguments) => Some(&arguments.options),
+            Self::Lock(arguments) => Some(&mut arguments.options),
+            Self::Semaphore(arguments) => Some(&mut arguments.options),
+            Self::Elect(arguments) => Some(&mut arguments.options),
             _ => None,
         }
     }
 }
 
 fn main() -> ExitCode {
-    let cli = match supervise::parse_quickly(env::args_os()).map_or_else(Cli::try_parse, Ok) {
-        Ok(cli) => cli,
-        Err(error) => return explain(&error),
-    };
+    let mut cli =
+        match quick_parser::parse(&env::args_os().collect::<Vec<_>>()).map_or_else(Cli::try_parse, Ok) {
+            Ok(cli) => cli,
+            Err(error) => return explain(&error),
+        };
     if cli.quiet {
         output::set_quiet();
     }
@@ -215,12 +215,10 @@ fn main() -> ExitCode {
     } else if cli.verbose || !cli.quiet && !cli.command.hides_warnings() {
         output::print_events(cli.verbose);
     }
-    if let Command::Launcher(arguments) = cli.command {
-        // This process becomes another program, so it must not have threads of a runtime.
-        return exit_code(supervise::run_launcher(arguments));
-    }
-    if let Some(options) = cli.command.supervise_args().filter(|options| !options.is_supervisor()) {
-        return exit_code(supervise::run_watchdog(options));
+    if let Some(options) = cli.command.supervise_args()
+        && let Some(result) = supervise::run_watchdog(options).transpose()
+    {
+        return exit_code(result);
     }
     // A child receives its parent-death signal when the *thread* that started it ends. On a runtime
     // with one thread that is the main thread, which ends with the process. `serve` and
@@ -248,7 +246,7 @@ fn main() -> ExitCode {
 fn explain(error: &clap::Error) -> ExitCode {
     let arguments: Vec<OsString> = env::args_os().collect();
     let runs_command = |arguments: &[OsString]| {
-        Cli::try_parse_from(arguments).is_ok_and(|cli| cli.command.supervise_args().is_some())
+        Cli::try_parse_from(arguments).is_ok_and(|mut cli| cli.command.supervise_args().is_some())
     };
     if error.use_stderr()
         && let Some(missing) = supervise::missing_separator(&arguments, runs_command)
@@ -258,7 +256,7 @@ fn explain(error: &clap::Error) -> ExitCode {
     error.exit()
 }
 
-async fn run(cli: Cli) -> Result<u8, CliError> {
+async fn run(mut cli: Cli) -> Result<u8, CliError> {
     let url = match cli.config {
         Some(file) if Stack::is_stack_file(&file) => Some(file),
         Some(file) => {
@@ -309,7 +307,6 @@ async fn run(cli: Cli) -> Result<u8, CliError> {
         Command::Completions(arguments) => manual::run_completions(arguments, Cli::command()),
         Command::Man(arguments) => manual::run_man(arguments, Cli::command()),
         Command::DemoNode => demo::run_node(url).await,
-        Command::Launcher(arguments) => supervise::run_launcher(arguments),
         Command::Job(arguments) => arguments.run().await,
     }
 }

@@ -2,7 +2,10 @@
 
 use std::{
     future,
-    sync::atomic::{AtomicBool, Ordering},
+    sync::{
+        LazyLock,
+        atomic::{AtomicBool, Ordering},
+    },
     task::Poll,
     time::Duration,
 };
@@ -188,9 +191,16 @@ fn parent_death_signal() -> Option<unix::Signal> {
 /// A handler would replace this setting, and the command would not inherit it any more. Only Linux
 /// reports the ignored signals to a program without `unsafe` code. Elsewhere none is known.
 pub(crate) fn signals_to_receive() -> Vec<(Signal, SignalKind)> {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    // Bit N − 1 is set for signal N.
-    let ignored = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0);
-    RECEIVED.into_iter().filter(|(signal, _)| ignored >> (signal.as_raw() - 1) & 1 == 0).collect()
+    /// Bit N − 1 is set for signal N. This process never changes the bits of [`RECEIVED`].
+    static IGNORED: LazyLock<u64> = LazyLock::new(|| {
+        process_status("SigIgn").and_then(|mask| u64::from_str_radix(&mask, 16).ok()).unwrap_or(0)
+    });
+    RECEIVED.into_iter().filter(|(signal, _)| *IGNORED >> (signal.as_raw() - 1) & 1 == 0).collect()
+}
+
+/// Returns a field of `/proc/self/status`, or `None` if the system does not report it.
+pub(crate) fn process_status(field: &str) -> Option<String> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let value = status.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'))?;
+    Some(value.trim().to_owned())
 }

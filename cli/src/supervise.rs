@@ -1,8 +1,8 @@
 //! Runs a command while this process holds a lock or a leadership, and ends the command in time.
 //!
-//! Three processes take part. The user starts the [`watchdog`]. It starts this program again as the
-//! [`supervisor`], which acquires and renews the lock or the leadership. The supervisor starts the
-//! [`launcher`], which becomes the command.
+//! Three processes take part. The user starts the [`watchdog`]. It starts the [`supervisor`], which
+//! acquires and renews the lock or the leadership. The supervisor starts the [`launcher`], which
+//! becomes the command. Each is a copy of its parent (`fork.rs`), so the program is loaded once.
 //!
 //! The watchdog and the supervisor adopt orphans. So if one of them dies, the other one finds and
 //! ends all processes of the command (`descendants.rs`).
@@ -14,6 +14,7 @@ mod command;
 mod containment;
 mod dead_holder;
 mod descendants;
+mod fork;
 mod held_resource;
 mod holder;
 mod job;
@@ -21,7 +22,6 @@ mod job_supervisor;
 mod kill_timer;
 mod launcher;
 mod own_processes;
-mod quick_parser;
 mod separator;
 mod supervisor;
 mod wait_message;
@@ -40,8 +40,6 @@ pub(crate) use self::{
     holder::run,
     job::Job,
     job_supervisor::{JOB_COMMAND, JobArgs, Outcome},
-    launcher::{LAUNCHER_COMMAND, LauncherArgs, run_launcher},
-    quick_parser::parse_quickly,
     separator::missing_separator,
     wait_message::with_wait_message,
     watchdog::run_watchdog,
@@ -59,7 +57,7 @@ use crate::{
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Returns the path of this program, to start it as a supervisor or a launcher.
+/// Returns the path of this program, to start it as a supervisor.
 ///
 /// The program may have been replaced by an upgrade since this process started. The same version is
 /// then still available as `/proc/self/exe`.
@@ -136,11 +134,6 @@ pub(crate) struct SuperviseArgs {
 }
 
 impl SuperviseArgs {
-    /// Returns whether this process is the supervisor, and not the watchdog that the user started.
-    pub(crate) fn is_supervisor(&self) -> bool {
-        self.watchdog.is_some()
-    }
-
     /// Starts to receive signals. `KILL` means that the watchdog was killed.
     pub(crate) fn receive_signals(&self) -> Result<Signals, CliError> {
         Ok(Signals::receive()?.with_parent(self.watchdog.and_then(|id| Pid::from_raw(id as i32))))

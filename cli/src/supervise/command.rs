@@ -3,26 +3,27 @@
 use std::{
     ffi::OsString,
     fs::File,
-    os::unix::process::ExitStatusExt,
-    process::{self, ExitStatus},
+    os::unix::process::{CommandExt, ExitStatusExt},
+    process::{Command, ExitStatus},
 };
 
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, setsid, waitid};
-use tokio::process::{Child, Command};
+use tokio::signal::unix::{self, SignalKind};
 
 use super::{
     containment,
     descendants::{children, reap_children, signal_descendants},
-    launcher::LAUNCHER_COMMAND,
-    own_processes, this_program,
+    fork::try_wait,
+    launcher::Launcher,
+    own_processes,
 };
 use crate::exit::CliError;
 
-/// A command that was started.
+/// A command that was started. Dropping it kills the command.
 #[derive(Debug)]
 pub(super) struct RunningCommand {
-    child: Child,
-    id: Pid,
+    launcher: Launcher,
+    child_signals: unix::Signal,
     is_contained: bool,
     status: Option<ExitStatus>,
 }
@@ -43,28 +44,32 @@ impl RunningCommand {
         input: Option<File>,
     ) -> Result<Self, CliError> {
         let cannot_start = |error| CliError::system("the command cannot be started", error);
-        let mut launcher = Command::new(this_program().map_err(cannot_start)?);
-        launcher.args([LAUNCHER_COMMAND, "--parent", &process::id().to_string(), "--"]);
-        if is_contained {
-            launcher.args(containment::wrapper());
-        }
-        launcher.args(command).envs(variables).kill_on_drop(true);
+        let wrapper = if is_contained { containment::wrapper() } else { Vec::new() };
+        let mut words = wrapper.iter().chain(command);
+        let program =
+            words.next().ok_or_else(|| CliError::usage("no command is given; write it after --"))?;
+        let mut command = Command::new(program);
+        command.args(words).envs(variables);
         if let Some(input) = input {
-            launcher.stdin(input).process_group(0);
+            command.stdin(input).process_group(0);
         }
         let own_children = children();
-        let child = launcher.spawn().map_err(cannot_start)?;
+        let child_signals = unix::signal(SignalKind::child()).map_err(cannot_start)?;
+        let launcher = Launcher::start(command).map_err(cannot_start)?;
         // This fails only if this process leads a process group already.
         if setsid().is_ok() {
             own_processes::recognize(own_children);
         }
-        let id = child.id().and_then(|id| Pid::from_raw(id as i32));
-        let id = id.ok_or_else(|| CliError::system("the command cannot be started", "it has no id"))?;
-        Ok(Self { child, id, is_contained, status: None })
+        Ok(Self { launcher, child_signals, is_contained, status: None })
     }
 
     pub(super) fn id(&self) -> Pid {
-        self.id
+        self.launcher.id
+    }
+
+    /// Returns an error if the command has ended because it cannot be executed.
+    pub(super) fn check_executed(&mut self) -> Result<(), CliError> {
+        self.launcher.check()
     }
 
     /// Waits until the command itself has ended. Processes that it started may still run.
@@ -72,7 +77,13 @@ impl RunningCommand {
     /// # Cancel safety
     /// The future can be dropped and called again.
     pub(super) async fn wait(&mut self) {
-        self.status = self.child.wait().await.ok();
+        while let Ok(status) = try_wait(self.id()) {
+            self.status = status;
+            if status.is_some() {
+                return;
+            }
+            self.child_signals.recv().await;
+        }
     }
 
     /// Returns the exit status of the command, or `None` if it has not been observed yet.
@@ -83,7 +94,7 @@ impl RunningCommand {
     /// Returns whether the command is stopped, for example by Ctrl-Z.
     pub(super) fn is_stopped(&self) -> bool {
         let options = WaitIdOptions::STOPPED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
-        matches!(waitid(WaitId::Pid(self.id), options), Ok(Some(_)))
+        matches!(waitid(WaitId::Pid(self.id()), options), Ok(Some(_)))
     }
 
     /// Sends a signal to the command, and resumes it if it is stopped.
@@ -98,7 +109,7 @@ impl RunningCommand {
             signal_descendants(signal);
             Ok(())
         } else {
-            kill_process(self.id, signal)
+            kill_process(self.id(), signal)
         };
         // A stopped process receives the signal only after it is resumed.
         signal_descendants(Signal::CONT);
@@ -108,13 +119,22 @@ impl RunningCommand {
     /// Returns whether the command and all processes that it started have ended.
     pub(super) fn has_ended(&mut self) -> bool {
         if self.status.is_none() {
-            match self.child.try_wait() {
+            match try_wait(self.id()) {
                 Ok(Some(status)) => self.status = Some(status),
                 // `reap_children` would discard the exit code of the command.
                 Ok(None) | Err(_) => return false,
             }
         }
         !reap_children()
+    }
+}
+
+impl Drop for RunningCommand {
+    fn drop(&mut self) {
+        // After its status was collected, the id can belong to another process.
+        if self.status.is_none() && matches!(try_wait(self.id()), Ok(None)) {
+            let _ = kill_process(self.id(), Signal::KILL);
+        }
     }
 }
 

@@ -10,10 +10,6 @@ use std::{
     fs::File,
     io::{self, Seek, Write},
     os::{fd::AsFd, unix::process::ExitStatusExt},
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
     time::Duration,
 };
 
@@ -27,8 +23,7 @@ use tokio::{
 };
 
 use super::{
-    command::{RunningCommand, exit_code},
-    launcher::NOT_STARTED,
+    command::RunningCommand,
     supervisor::{Ended, Margins, Reason, Resource, supervise},
 };
 use crate::{
@@ -72,7 +67,7 @@ pub(crate) enum Outcome {
     NotStarted,
     /// The supervisor was killed, and the command with it.
     Killed,
-    /// The worker must end with this exit code. The message is empty if it is printed already.
+    /// The worker must end with this exit code.
     Error { code: u8, message: String },
 }
 
@@ -108,8 +103,6 @@ impl JobArgs {
 
     async fn supervise(&self, worker: &mut BufReader<UnixStream>) -> Result<Outcome, CliError> {
         let mut signals = Signals::receive()?.with_parent(Pid::from_raw(self.parent));
-        let is_not_started = Arc::new(AtomicBool::new(false));
-        signal_hook::flag::register(NOT_STARTED.as_raw(), is_not_started.clone()).map_err(cannot_start)?;
         let (Order { resource, ttl, timeout, .. }, input) = receive(worker).await.map_err(cannot_start)?;
         let expires = Cell::new(worker.read_u64().await.map_err(cannot_start)?);
         let partition = Partition { name: resource, expires };
@@ -131,9 +124,6 @@ impl JobArgs {
                 EXIT_LOST,
                 "some processes of the command cannot be ended; end them before you start the worker again",
             )),
-            (_, Some(status)) if is_not_started.load(Ordering::Relaxed) => {
-                Err(CliError::silent(exit_code(status)))
-            }
             (Reason::CommandEnded, Some(status)) => Ok(Outcome::Exited(status.into_raw())),
             (Reason::TimedOut, _) => Ok(Outcome::TimedOut),
             (Reason::ResourceExpires | Reason::WatchdogDied, _) => Ok(Outcome::Expired),

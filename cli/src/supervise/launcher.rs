@@ -1,60 +1,90 @@
-//! The launcher: a process that asks the kernel to kill it when the supervisor dies, and then
-//! becomes the command.
+//! The launcher: a copy of the supervisor that asks the kernel to kill it when the supervisor dies,
+//! and then becomes the command.
 //!
 //! So the command ends even if the supervisor and the watchdog are killed at the same time.
 
-use std::{ffi::OsString, io, os::unix::process::CommandExt, process::Command};
+use std::{
+    io::{self, Read, Write},
+    os::unix::{net::UnixStream, process::CommandExt},
+    process::Command,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
-use clap::Args;
-use rustix::process::{Pid, Signal, getppid, kill_process};
+use rustix::{
+    io::Errno,
+    process::{Pid, getpid, getppid},
+};
+use signal_hook::{flag, low_level};
 
-use crate::exit::{CliError, EXIT_NOT_EXECUTABLE, EXIT_PROGRAM_NOT_FOUND};
+use super::fork::BlockedSignals;
+use crate::{
+    exit::{CliError, EXIT_NOT_EXECUTABLE, EXIT_PROGRAM_NOT_FOUND},
+    signals::signals_to_receive,
+};
 
-/// The hidden subcommand that runs the launcher.
-pub(crate) const LAUNCHER_COMMAND: &str = "lock-launcher";
-
-/// The signal that the supervisor receives if the command cannot be executed. The exit code does
-/// not show that, because a command can exit with the same. A process ignores it by default.
-pub(super) const NOT_STARTED: Signal = Signal::URG;
-
-/// The arguments of the hidden launcher command.
-#[derive(Args, Debug)]
-pub(crate) struct LauncherArgs {
-    /// The id of the process that started the launcher
-    #[arg(long)]
-    parent: i32,
-    #[arg(last = true, required = true)]
-    command: Vec<OsString>,
+/// A launcher that was started.
+#[derive(Debug)]
+pub(super) struct Launcher {
+    pub(super) id: Pid,
+    program: String,
+    /// Receives the error number if the command cannot be executed. The exit code does not show
+    /// that, because a command can exit with the same.
+    errors: UnixStream,
 }
 
-/// Replaces this process with the command.
-///
-/// # Errors
-/// This function returns only if the command cannot be executed.
-pub(crate) fn run_launcher(arguments: LauncherArgs) -> Result<u8, CliError> {
-    let Some((program, rest)) = arguments.command.split_first() else {
-        return Err(CliError::usage("no command is given; write it after --"));
-    };
-    // The setting survives `exec`. Only Linux has it.
-    #[cfg(target_os = "linux")]
-    let _ = rustix::process::set_parent_process_death_signal(Some(Signal::KILL));
-    // The parent may have died before the request.
-    if getppid().map(|parent| parent.as_raw_nonzero().get()) != Some(arguments.parent) {
-        return Err(CliError::silent(EXIT_NOT_EXECUTABLE));
-    }
-    let error = Command::new(program).args(rest).exec();
-    let _ = Pid::from_raw(arguments.parent).map(|parent| kill_process(parent, NOT_STARTED));
-    Err(exec_error(&program.to_string_lossy(), &error))
-}
-
-fn exec_error(program: &str, error: &io::Error) -> CliError {
-    match error.kind() {
-        io::ErrorKind::NotFound => CliError::new(
-            EXIT_PROGRAM_NOT_FOUND,
-            format!("the command {program:?} was not found; check its name and the PATH"),
-        ),
-        _ => {
-            CliError::new(EXIT_NOT_EXECUTABLE, format!("the command {program:?} cannot be executed: {error}"))
+impl Launcher {
+    /// Starts a process that becomes `command`.
+    ///
+    /// This does not wait until the program is loaded. A slow disk must not delay the renewals.
+    pub(super) fn start(mut command: Command) -> io::Result<Self> {
+        let (errors, mut report) = UnixStream::pair()?;
+        errors.set_nonblocking(true)?;
+        // The launcher inherits the handlers of this process, which would discard these signals.
+        let is_launcher = Arc::new(AtomicBool::new(false));
+        for (signal, _) in signals_to_receive() {
+            flag::register_conditional_default(signal.as_raw(), is_launcher.clone())?;
         }
+        let supervisor = getpid();
+        let mut blocked = BlockedSignals::new()?;
+        if let Some(id) = blocked.fork()? {
+            return Ok(Self { id, program: command.get_program().to_string_lossy().into_owned(), errors });
+        }
+
+        // Other threads may have held locks during the fork, so the launcher must not print, log or
+        // return. `exec` needs only the allocator, which the C library prepares for a fork, and a
+        // read lock of the environment, which this program never changes.
+        is_launcher.store(true, Ordering::SeqCst);
+        drop(blocked);
+        // The setting survives `exec`. Only Linux has it.
+        #[cfg(target_os = "linux")]
+        let _ = rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL));
+        // The supervisor may have died before the request.
+        if getppid() == Some(supervisor) {
+            let number = command.exec().raw_os_error().unwrap_or(Errno::INVAL.raw_os_error());
+            let _ = report.write_all(&number.to_ne_bytes());
+        }
+        low_level::exit(EXIT_NOT_EXECUTABLE.into())
+    }
+
+    /// Returns an error if the launcher has reported that the command cannot be executed.
+    pub(super) fn check(&mut self) -> Result<(), CliError> {
+        let mut number = [0; size_of::<i32>()];
+        if self.errors.read_exact(&mut number).is_err() {
+            return Ok(());
+        }
+        let (program, error) = (&self.program, io::Error::from_raw_os_error(i32::from_ne_bytes(number)));
+        Err(match error.kind() {
+            io::ErrorKind::NotFound => CliError::new(
+                EXIT_PROGRAM_NOT_FOUND,
+                format!("the command {program:?} was not found; check its name and the PATH"),
+            ),
+            _ => CliError::new(
+                EXIT_NOT_EXECUTABLE,
+                format!("the command {program:?} cannot be executed: {error}"),
+            ),
+        })
     }
 }

@@ -94,6 +94,9 @@ pub(super) struct Ended {
 
 /// Runs the command that `start` returns. Ends all its processes when it has ended, before
 /// `resource` expires, or after `timeout`.
+///
+/// # Errors
+/// The command cannot be started or executed.
 pub(super) async fn supervise(
     resource: &dyn Resource,
     margins: Margins,
@@ -112,6 +115,7 @@ pub(super) async fn supervise(
     let waited = time::timeout(timeout.unwrap_or(Duration::MAX), supervisor.wait(signals)).await;
     let reason = waited.unwrap_or(Reason::TimedOut);
     let has_ended = supervisor.end_descendants(reason).await;
+    supervisor.command.check_executed()?;
     Ok(Ended {
         status: supervisor.command.status(),
         reason,

@@ -13,6 +13,7 @@ use std::{
     io,
     os::unix::process::ExitStatusExt,
     process::{self, Command, ExitStatus},
+    sync::Arc,
     thread,
 };
 
@@ -21,30 +22,40 @@ use nix::unistd::{getpid, getsid};
 use rustix::process::{Pid, Signal, kill_process};
 use signal_hook::{
     consts::SIGCHLD,
+    flag,
     iterator::{SignalsInfo, exfiltrator::WithOrigin},
 };
 
 use super::{
     KILL_TIMEOUT, POLL_INTERVAL, SuperviseArgs, containment,
     descendants::{adopt_orphans, reap_children, reap_children_except, signal_descendants},
+    fork::{BlockedSignals, try_wait},
     this_program,
 };
 use crate::{
     exit::{CliError, EXIT_LOST},
-    signals::{end_by, signals_to_receive},
+    signals::{end_by, process_status, signals_to_receive},
 };
 
-/// Runs this command line again in a supervisor, and waits for its end.
+/// Starts the supervisor, and waits for its end. Returns the exit code of the watchdog.
+///
+/// Returns `None` in the supervisor, which continues with the command line. Call this function
+/// before any thread is started.
 ///
 /// # Errors
 /// [`EXIT_LOST`] if the supervisor was killed.
-pub(crate) fn run_watchdog(options: &SuperviseArgs) -> Result<u8, CliError> {
+pub(crate) fn run_watchdog(options: &mut SuperviseArgs) -> Result<Option<u8>, CliError> {
+    if options.watchdog.is_some() {
+        return Ok(None);
+    }
     if options.contain {
         containment::check()?;
     }
     adopt_orphans();
-    let (status, received) =
-        run_supervisor().map_err(|error| CliError::system("cannot supervise the command", error))?;
+    options.watchdog = Some(process::id());
+    let cannot_supervise = |error| CliError::system("cannot supervise the command", error);
+    let Some((supervisor, signals)) = start_supervisor().map_err(cannot_supervise)? else { return Ok(None) };
+    let (status, received) = watch(supervisor, signals).map_err(cannot_supervise)?;
     kill_descendants();
     let code = match (status.code(), status.signal()) {
         (Some(code), _) => code as u8,
@@ -58,15 +69,28 @@ pub(crate) fn run_watchdog(options: &SuperviseArgs) -> Result<u8, CliError> {
     if let Some(signal) = received.into_iter().find(|signal| 128 + signal.as_raw() as u8 == code) {
         end_by(signal);
     }
-    Ok(code)
+    Ok(Some(code))
 }
 
-/// Returns the exit status of the supervisor, and the signals that this process has received.
-fn run_supervisor() -> io::Result<(ExitStatus, Vec<Signal>)> {
+/// Returns the id of the supervisor, and the signals for it. Returns `None` in the supervisor.
+fn start_supervisor() -> io::Result<Option<(Pid, SignalsInfo<WithOrigin>)>> {
     let received = signals_to_receive().into_iter().map(|(signal, _)| signal.as_raw());
-    let mut signals = SignalsInfo::<WithOrigin>::new(received.chain([SIGCHLD]))?;
-    let mut supervisor = Command::new(this_program()?).args(supervisor_arguments()).spawn()?;
-    let id = Pid::from_child(&supervisor);
+    let receive = || SignalsInfo::new(received.chain([SIGCHLD]));
+    // A copy cannot continue without the threads of a preloaded library. On macOS, which has no
+    // such status, it could not use the system's libraries for certificates and host names.
+    if process_status("Threads").as_deref() != Some("1") {
+        let signals = receive()?;
+        let supervisor = Command::new(this_program()?).args(supervisor_arguments()).spawn()?;
+        return Ok(Some((Pid::from_child(&supervisor), signals)));
+    }
+    // If the caller has ignored this signal, the kernel would discard the status of the supervisor.
+    flag::register(SIGCHLD, Arc::default())?;
+    let mut blocked = BlockedSignals::new()?;
+    blocked.fork()?.map(|supervisor| Ok((supervisor, receive()?))).transpose()
+}
+
+/// Returns the exit status of the supervisor `id`, and the signals that this process has received.
+fn watch(id: Pid, mut signals: SignalsInfo<WithOrigin>) -> io::Result<(ExitStatus, Vec<Signal>)> {
     let mut received = Vec::new();
     loop {
         for origin in signals.wait() {
@@ -85,7 +109,7 @@ fn run_supervisor() -> io::Result<(ExitStatus, Vec<Signal>)> {
         }
         // The first process of a container adopts all orphans.
         reap_children_except(id);
-        if let Some(status) = supervisor.try_wait()? {
+        if let Some(status) = try_wait(id)? {
             return Ok((status, received));
         }
     }

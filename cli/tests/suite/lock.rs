@@ -71,6 +71,53 @@ fn lock_is_released_if_command_cannot_start() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn free_lock_loads_program_once_and_creates_no_directory() {
+    let store = TestStore::new();
+    let traced = || {
+        let mut command = store.program("sh");
+        let calls = "execve,mkdirat,unlinkat";
+        command.args(["-c", &format!("exec strace -f -z -e trace={calls} \"$LH\" lock l -- true")]);
+        run(&mut command)
+    };
+    if traced().code != 0 {
+        return leasehold_testkit::skip("strace", "install it, and allow it to attach to processes");
+    }
+    let calls = traced().expect(0).stderr;
+    assert_eq!(calls.matches("execve(").count(), 2, "{calls}");
+    assert!(!calls.contains("mkdirat(") && !calls.contains("AT_REMOVEDIR"), "{calls}");
+}
+
+/// This is how macOS starts the supervisor.
+#[test]
+#[cfg(target_os = "linux")]
+fn supervisor_is_loaded_if_threads_are_unknown() {
+    let store = TestStore::new();
+    if !geteuid().is_root() || !can_create_namespaces(&store) {
+        return;
+    }
+    let script = "mount --bind /dev/null /proc/$$/status && \
+                  exec \"$LH\" lock l -- sh -c 'cat /proc/$PPID/cmdline; exit 7'";
+    let outcome = run(store.program("unshare").args(["--mount", "sh", "-c", script])).expect(7);
+    assert!(outcome.stdout.contains("--watchdog="), "{outcome:?}");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn command_inherits_the_signal_settings_of_the_caller() {
+    let store = TestStore::new();
+    let settings = |prefix: &str| {
+        let script = format!("trap '' HUP; exec {prefix} grep -E '^Sig(Blk|Ign)' /proc/self/status");
+        let masks = run(store.program("sh").args(["-c", &script])).expect(0).stdout;
+        // The C library uses some higher signals itself.
+        masks.lines().map(|mask| mask[mask.len() - 7..].to_owned()).collect::<Vec<_>>()
+    };
+    assert_eq!(settings("\"$LH\" lock l --"), settings(""));
+    let ignoring = "trap '' CHLD; exec \"$LH\" lock l -- sh -c 'exit 7'";
+    run(store.program("bash").args(["-c", ignoring])).expect(7);
+}
+
+#[test]
 fn signals_are_forwarded_to_command() {
     let store = TestStore::new();
     let script = "trap 'echo one' USR1; trap 'echo two' USR2; trap 'echo bye; exit 9' TERM; echo ready; \

@@ -128,7 +128,7 @@ fn completions_and_manual_contain_all_commands() {
     for shell in ["bash", "zsh", "fish"] {
         let script = run(&mut leasehold(["completions", shell])).expect(0).stdout;
         assert!(script.contains("semaphore") && script.contains("start-after"), "{shell}");
-        assert!(!script.contains("demo-node") && !script.contains("lock-launcher"), "{shell}");
+        assert!(!script.contains("demo-node") && !script.contains("log-job"), "{shell}");
     }
     let directory = tempfile::tempdir().unwrap();
     let pages = directory.path().join("man/man1");
