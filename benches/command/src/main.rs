@@ -1,18 +1,21 @@
 //! Compares the installed command `leasehold` with `etcdctl lock` and with MinIO.
 //!
 //! ```console
-//! cargo run --manifest-path benches/command/Cargo.toml [lock|waiters|s3]
+//! cargo run --manifest-path benches/command/Cargo.toml [lock|waiters|bucket|idle|s3]
 //! ```
 //!
-//! The variable `LEASEHOLD` selects the program, by default the one in `PATH`. `etcd`, `etcdctl`
-//! and `minio` must be in `PATH`. `DISK_DIR` selects the directory in which all store their data,
-//! by default the current directory.
+//! The variable `LEASEHOLD` selects the program, by default the one in `PATH`. The part `lock`
+//! needs `etcd`, `etcdctl` and `flock` in `PATH`, and `s3` needs `minio`. `DISK_DIR` selects the
+//! directory in which all store their data, by default the current directory.
 
 #![expect(clippy::unwrap_used, reason = "a benchmark fails by panicking")]
 #![expect(clippy::disallowed_methods, reason = "a benchmark measures real time")]
 
+mod bucket;
+mod idle;
 mod lock;
 mod programs;
+mod proxy;
 mod s3;
 mod s3_client;
 mod waiters;
@@ -30,6 +33,12 @@ fn main() {
     if is_selected("waiters") {
         waiters::in_a_directory(directory);
         waiters::in_a_bucket(directory);
+    }
+    if is_selected("bucket") {
+        bucket::compare(directory);
+    }
+    if is_selected("idle") {
+        idle::count_requests(directory);
     }
     if is_selected("s3") {
         all_goals_met &= s3::compare(directory);

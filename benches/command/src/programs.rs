@@ -2,6 +2,7 @@
 
 use std::{
     fs::File,
+    io::Read,
     net::TcpListener,
     path::Path,
     process::{Child, Command, Stdio},
@@ -33,6 +34,15 @@ pub(crate) fn create_store(path: &Path) -> String {
 /// Starts `command`.
 pub(crate) fn start(command: &mut Command) -> Child {
     command.spawn().unwrap_or_else(|error| panic!("cannot start {:?}: {error}", command.get_program()))
+}
+
+/// Starts `leasehold lock` or `elect` with a job that runs until its input ends. Returns when the job
+/// runs.
+pub(crate) fn start_holder(command: &mut Command) -> Child {
+    command.args(["--", "sh", "-c", "echo; cat"]).stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut holder = start(command);
+    holder.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+    holder
 }
 
 /// Runs `command` without output, and returns whether it has succeeded.

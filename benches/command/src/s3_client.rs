@@ -22,6 +22,16 @@ pub(crate) struct Request(Vec<u8>);
 impl Request {
     /// Signs a request. `path` must have no characters that need to be encoded.
     pub(crate) fn new(host: &str, method: &str, path: &str, body: &[u8]) -> Self {
+        Self::with_headers(host, method, path, "", body)
+    }
+
+    /// Signs a put that fails if the object exists.
+    pub(crate) fn put_if_absent(host: &str, path: &str, body: &[u8]) -> Self {
+        Self::with_headers(host, "PUT", path, "if-none-match:*\n", body)
+    }
+
+    /// Signs a request that also has the header lines `unsigned`.
+    fn with_headers(host: &str, method: &str, path: &str, unsigned: &str, body: &[u8]) -> Self {
         let time = humantime::format_rfc3339_seconds(SystemTime::now()).to_string().replace(['-', ':'], "");
         let scope = format!("{}/{REGION}/s3/aws4_request", &time[..8]);
         let names = "host;x-amz-content-sha256;x-amz-date";
@@ -31,7 +41,7 @@ impl Request {
         let key =
             scope.split('/').fold(format!("AWS4{SECRET_KEY}").into_bytes(), |key, part| hmac(&key, part));
         let head = format!(
-            "{method} /{path} HTTP/1.1\n{headers}content-length:{}\nauthorization:AWS4-HMAC-SHA256 \
+            "{method} /{path} HTTP/1.1\n{headers}{unsigned}content-length:{}\nauthorization:AWS4-HMAC-SHA256 \
              Credential={ACCESS_KEY}/{scope}, SignedHeaders={names}, Signature={}\n\n",
             body.len(),
             hex(&hmac(&key, &text)),
@@ -53,12 +63,12 @@ impl Connection {
     /// Sends `request`, discards the body of the response, and returns its size.
     ///
     /// # Errors
-    /// Returns an error if the connection fails, or if the status is not 200.
+    /// Returns an error if the connection fails, or if the status is not a success.
     pub(crate) fn send(&mut self, request: &Request) -> io::Result<u64> {
         self.0.get_mut().write_all(&request.0)?;
         let mut lines = (&mut self.0).lines();
         let status = lines.next().ok_or(io::ErrorKind::UnexpectedEof)??;
-        if !status.starts_with("HTTP/1.1 200") {
+        if !status.starts_with("HTTP/1.1 2") {
             return Err(io::Error::other(status));
         }
         let mut size = 0;

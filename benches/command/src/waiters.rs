@@ -2,7 +2,6 @@
 
 use std::{
     fs::{self, File},
-    io::Read,
     path::Path,
     process::{Child, Stdio},
     thread,
@@ -61,10 +60,7 @@ struct Waiters {
 impl Waiters {
     /// Returns when `count` processes wait.
     fn start(url: &str, count: usize, ttl: &str) -> Self {
-        let mut holder = leasehold(url);
-        holder.args(["lock", "--ttl", ttl, "n", "--", "sh", "-c", "echo; cat"]);
-        let mut holder = programs::start(holder.stdin(Stdio::piped()).stdout(Stdio::piped()));
-        holder.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+        let holder = programs::start_holder(leasehold(url).args(["lock", "--ttl", ttl, "n"]));
         let mut waiter = leasehold(url);
         waiter.args(["lock", "--ttl", ttl, "--wait", "90s", "n", "--", "true"]).stdin(Stdio::null());
         let waiters = (0..count).map(|_| programs::start(&mut waiter)).collect();
