@@ -37,7 +37,7 @@
 //! L4 prevents wasted work. It does not protect data: a process can be paused between checking its
 //! lease and writing. L5 protects data, so write through a [`FencedStore`].
 
-mod age_check;
+mod age;
 mod call;
 mod cas_record;
 mod conditional_write;

@@ -1,8 +1,9 @@
-//! Finds a dead holder for `--no-wait` on a store whose ages are missing or wrong.
+//! Finds a dead holder for `--no-wait` on a store whose ages are missing or not confirmed.
 
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
-use leasehold::{Clock, Metadata, Store, SystemClock, coordination::Ttl};
+use leasehold::{Clock, Metadata, ProcessStatus, Store, SystemClock, coordination::Ttl};
+use serde_json::Value;
 use tokio::time;
 
 /// The number of reads of each record in its time to live.
@@ -19,8 +20,10 @@ const AGE_MARGIN: Duration = Duration::from_secs(5);
 pub(crate) async fn has_dead_holder(store: &Store, records: Vec<(String, Ttl)>) -> leasehold::Result<bool> {
     let mut unchanged = Vec::new();
     for (key, ttl) in records {
-        if let Some(record) = store.head(&key).await?.filter(|record| needs_observation(store, record, ttl)) {
-            unchanged.push((key, ttl, record.version));
+        let Some(record) = store.get(&key).await? else { continue };
+        let Metadata { version, age, .. } = record.metadata.clone();
+        if needs_observation(store, &record.json().await?, age, ttl).await {
+            unchanged.push((key, ttl, version));
         }
     }
     let start = SystemClock.monotonic();
@@ -40,8 +43,17 @@ pub(crate) async fn has_dead_holder(store: &Store, records: Vec<(String, Ttl)>) 
 }
 
 /// Returns whether the first request could not find out if the holder of `record` is dead.
-fn needs_observation(store: &Store, record: &Metadata, ttl: Ttl) -> bool {
-    // The request has refused an old record because of its holder's process, or of a wrong age.
-    let knows_processes = store.adapter().process_registry().is_some();
-    record.age.is_none_or(|age| !knows_processes && age > ttl.takeover_delay() + AGE_MARGIN)
+async fn needs_observation(store: &Store, record: &Value, age: Option<Duration>, ttl: Ttl) -> bool {
+    let Some(by_store) = age else { return true };
+    let now = SystemClock.wall().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let by_machines =
+        record["written_ms"].as_u64().map(|time| now.saturating_sub(Duration::from_millis(time)));
+    if by_store.max(by_machines.unwrap_or_default()) <= ttl.takeover_delay() + AGE_MARGIN {
+        return false;
+    }
+    // The request has refused an old record because its holder runs, or its age is not confirmed.
+    match store.adapter().process_registry().zip(record["holder"]["process"].as_str()) {
+        Some((registry, process)) => registry.status(process).await != ProcessStatus::Running,
+        None => true,
+    }
 }

@@ -86,6 +86,10 @@ fn maintain_removes_only_long_dead_workers() {
             workspace.shell(&format!("exec $LH --store {store} cluster join --node {node} --ttl 10m --json"));
         join.stdin(Stdio::piped());
         Running::start(join).next_line();
+        // Without the time of the node in it, the age of the file decides.
+        workspace
+            .run(&format!("$LH --store {store} put _cluster/members/heartbeats/{node} x --force"))
+            .expect(0);
         if node == "node" {
             workspace.age("data/_cluster%");
         }

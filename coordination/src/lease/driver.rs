@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use leasehold_core::{
-    Body, Bytes, Capability, Clock, Error, GetOptions, GetResult, Key, Metadata, Precondition, ProcessStatus,
-    Result, Store, Version, WatchScope,
+    Body, Bytes, Capability, Clock, Error, GetOptions, GetResult, Key, Precondition, ProcessStatus, Result,
+    Store, Version, WatchScope,
 };
 
 use super::{
@@ -13,7 +13,7 @@ use super::{
     record::{MAX_RECORD_BYTES, Record},
 };
 use crate::{
-    age_check::AgeCheck,
+    age::confirmed_age,
     call::{CALL_WITHIN, read_with_timeout, write_with_timeout},
     watch::ChangeWaiter,
 };
@@ -23,12 +23,11 @@ use crate::{
 pub(crate) struct Driver {
     store: Store,
     key: Key,
-    ages: AgeCheck,
 }
 
 impl Driver {
-    pub(crate) fn new(store: Store, key: Key, ages: AgeCheck) -> Self {
-        Self { store, key, ages }
+    pub(crate) fn new(store: Store, key: Key) -> Self {
+        Self { store, key }
     }
 
     pub(crate) fn clock(&self) -> &dyn Clock {
@@ -70,17 +69,11 @@ impl Driver {
                 let status = read_with_timeout(self.clock(), CALL_WITHIN, Box::pin(status)).await;
                 return Ok(status.unwrap_or(Event::Process(ProcessStatus::Unknown)));
             }
-            Command::CheckAges(age) => Box::pin(async move {
-                // A single response can have a wrong date.
-                let is_as_old = |record: Metadata| record.age >= Some(age);
-                let is_right = self.ages.passes(&self.store).await
-                    && self.head(CALL_WITHIN).await.ok().flatten().is_some_and(is_as_old);
-                Ok(Event::AgesChecked(is_right))
-            }),
             Command::Read { if_none_match, within } => {
                 let mut options = GetOptions::default();
                 options.if_none_match = if_none_match;
-                Box::pin(read_with_timeout(self.clock(), within, Box::pin(self.read(options))))
+                let read = async move { self.read(options).await.map(|(event, _)| event) };
+                Box::pin(read_with_timeout(self.clock(), within, Box::pin(read)))
             }
             Command::Write { bytes, precondition, within } => {
                 Box::pin(write_with_timeout(self.clock(), within, Box::pin(self.write(bytes, precondition))))
@@ -90,17 +83,14 @@ impl Driver {
     }
 
     /// Reads the record, and its age by the clock of the store. Returns `None` if there is none.
+    ///
+    /// The age is not confirmed, so it is only for display.
     pub(crate) async fn record(&self) -> Result<Option<(Record, Option<Duration>)>> {
         let read = read_with_timeout(self.clock(), CALL_WITHIN, Box::pin(self.read(GetOptions::default())));
         match read.await.map_err(|error| self.with_context(error))? {
-            Event::Found(record, _, age) => Ok(Some((*record, age))),
+            (Event::Found(record, ..), age) => Ok(Some((*record, age))),
             _ => Ok(None),
         }
-    }
-
-    /// Reads the metadata of the record. Returns `None` if there is none.
-    pub(crate) async fn head(&self, within: Duration) -> Result<Option<Metadata>> {
-        read_with_timeout(self.clock(), within, self.store.adapter().head(&self.key)).await
     }
 
     /// Deletes the record if it has `version`. Returns `Unsupported` if the store cannot check
@@ -118,21 +108,24 @@ impl Driver {
         error.with_context("lease", &self.key).with_store(&self.store)
     }
 
-    async fn read(&self, options: GetOptions) -> Result<Event> {
+    /// Reads the record. Also returns the age that the store reports, even if it is not confirmed.
+    async fn read(&self, options: GetOptions) -> Result<(Event, Option<Duration>)> {
+        // A pause of this process after the response must not add to the age.
+        let now = self.clock().wall();
         match self.store.adapter().get(&self.key, options).await? {
-            GetResult::NotFound => Ok(Event::Absent),
-            GetResult::NotModified => Ok(Event::Unchanged),
+            GetResult::NotFound => Ok((Event::Absent, None)),
+            GetResult::NotModified => Ok((Event::Unchanged, None)),
             GetResult::Found(object) => {
-                let (version, age) = (object.version().clone(), object.metadata.age);
+                let stored = object.metadata;
                 // A larger value is not a lease record. Empty bytes fail to decode with that error.
-                let bytes = if object.metadata.size > MAX_RECORD_BYTES {
+                let bytes = if stored.size > MAX_RECORD_BYTES {
                     Bytes::new()
                 } else {
                     object.body.collect(MAX_RECORD_BYTES).await?
                 };
                 let record = Record::decode(&bytes)?;
-                let age = age.filter(|_| !record.has_wrong_age);
-                Ok(Event::Found(Box::new(record), version, age))
+                let age = record.written_ms.and_then(|written| confirmed_age(&stored, written, now));
+                Ok((Event::Found(Box::new(record), stored.version, age), stored.age))
             }
         }
     }

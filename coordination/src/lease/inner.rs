@@ -5,12 +5,11 @@ use std::{fmt, sync::Arc};
 use leasehold_core::{Key, Store};
 
 use super::{cache::RecordCache, driver::Driver, holder_process::HolderProcess, renewal::RenewalThread};
-use crate::{Node, age_check::AgeCheck, preflight::StoreCheck};
+use crate::{Node, preflight::StoreCheck};
 
 pub(crate) struct LeasesInner {
     pub(crate) store: Store,
     pub(super) check: StoreCheck,
-    pub(super) ages: AgeCheck,
     /// The key prefix of the records.
     pub(super) prefix: &'static str,
     pub(crate) node: Node,
@@ -21,7 +20,7 @@ pub(crate) struct LeasesInner {
 
 impl LeasesInner {
     pub(crate) fn driver(&self, key: &Key) -> Driver {
-        Driver::new(self.store.clone(), key.clone(), self.ages.clone())
+        Driver::new(self.store.clone(), key.clone())
     }
 }
 

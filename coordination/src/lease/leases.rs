@@ -78,9 +78,9 @@ impl Leases {
     /// Connects to the leases whose records are under `prefix`.
     pub(crate) async fn connect_under(store: Store, node: Node, prefix: &'static str) -> Result<Self> {
         let check = preflight::StoreCheck::for_reads(&store).await?;
-        let (ages, process, cache) = Default::default();
+        let (process, cache) = Default::default();
         let renewal_thread = RenewalThread::new(&store);
-        let inner = LeasesInner { store, check, ages, prefix, node, process, cache, renewal_thread };
+        let inner = LeasesInner { store, check, prefix, node, process, cache, renewal_thread };
         Ok(Self { inner: Arc::new(inner) })
     }
 
@@ -117,11 +117,11 @@ impl Leases {
 
     /// Returns the leases under another prefix, for the same node and renewal thread.
     pub(crate) fn under(&self, prefix: &'static str) -> Self {
-        let LeasesInner { store, check, ages, node, process, renewal_thread, .. } = &*self.inner;
-        let (store, check, ages, node) = (store.clone(), check.clone(), ages.clone(), node.clone());
+        let LeasesInner { store, check, node, process, renewal_thread, .. } = &*self.inner;
+        let (store, check, node) = (store.clone(), check.clone(), node.clone());
         let (process, renewal_thread) = (process.clone(), renewal_thread.clone());
         let inner =
-            LeasesInner { store, check, ages, prefix, node, process, cache: Arc::default(), renewal_thread };
+            LeasesInner { store, check, prefix, node, process, cache: Arc::default(), renewal_thread };
         Self { inner: Arc::new(inner) }
     }
 

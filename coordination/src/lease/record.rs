@@ -62,8 +62,9 @@ pub(crate) struct Record {
     pub(crate) operation: String,
     /// The IDs of the writes before it, newest first.
     pub(crate) recent: Vec<String>,
-    /// `true` if the store has reported a wrong age of this record to its holder.
-    pub(crate) has_wrong_age: bool,
+    /// The time of day at which the holder has sent this write, in milliseconds since 1970. Preview
+    /// 3 and earlier releases ignore it, and omit it from their writes.
+    pub(crate) written_ms: Option<u64>,
 }
 
 #[derive(Deserialize)]
@@ -76,7 +77,7 @@ struct StoredLease {
     op_id: String,
     recent: Vec<String>,
     #[serde(default)]
-    wrong_age: bool,
+    written_ms: Option<u64>,
 }
 
 #[derive(Deserialize)]
@@ -107,13 +108,13 @@ impl Record {
             Some(id) => format!(r#","process":{}"#, text(id)),
             None => String::new(),
         };
-        let wrong_age = if self.has_wrong_age { r#","wrong_age":true"# } else { "" };
+        let written = self.written_ms.map_or_else(String::new, |time| format!(r#","written_ms":{time}"#));
         let recent: Value = self.recent.iter().map(|operation| text(operation)).collect();
         format!(
             concat!(
                 r#"{{"format":{format},"kind":"lease","token":{token},"state":{state},"#,
                 r#""holder":{{"node":{node},"incarnation":{incarnation}{process}}},"#,
-                r#""sequence":{sequence},"ttl_ms":{ttl},"op_id":{operation},"recent":{recent}{wrong_age}}}"#
+                r#""sequence":{sequence},"ttl_ms":{ttl},"op_id":{operation},"recent":{recent}{written}}}"#
             ),
             format = FORMAT,
             token = self.token,
@@ -125,7 +126,7 @@ impl Record {
             ttl = self.ttl.get().as_millis(),
             operation = text(&self.operation),
             recent = recent,
-            wrong_age = wrong_age,
+            written = written,
         )
         .into()
     }
@@ -162,7 +163,7 @@ impl Record {
             ttl,
             operation: stored.op_id,
             recent: stored.recent,
-            has_wrong_age: stored.wrong_age,
+            written_ms: stored.written_ms,
         })
     }
 }
@@ -189,7 +190,7 @@ mod tests {
             ttl: Ttl::default(),
             operation: "b".into(),
             recent: vec!["a".into()],
-            has_wrong_age: false,
+            written_ms: None,
         }
     }
 
@@ -214,7 +215,7 @@ mod tests {
         assert_eq!(Record::decode(sample.as_bytes()).unwrap(), record);
 
         let (record, sample) =
-            (Record { has_wrong_age: true, ..record }, sample.replace("]}", r#"],"wrong_age":true}"#));
+            (Record { written_ms: Some(5), ..record }, sample.replace("]}", r#"],"written_ms":5}"#));
         assert_eq!(record.encode(), sample);
         assert_eq!(Record::decode(sample.as_bytes()).unwrap(), record);
     }

@@ -1,6 +1,5 @@
 //! Renews one lease until it ends, and releases it.
 
-mod own_age;
 mod thread;
 
 use std::{sync::Arc, time::Duration};
@@ -11,7 +10,6 @@ pub use thread::spawn_background;
 use tokio::sync::oneshot;
 use tracing::{debug, warn};
 
-use self::own_age::OwnAge;
 use super::{
     cache::RecordCache,
     driver::Driver,
@@ -61,7 +59,6 @@ impl RenewalTask {
         let mut releasing = false;
         let mut prefers_delete = false;
         let mut event = Event::Woke;
-        let mut own_age = OwnAge::new(&machine);
         loop {
             if !releasing && let Some(request) = try_receive(&mut self.release) {
                 releasing = true;
@@ -78,16 +75,7 @@ impl RenewalTask {
                 // may have acted on it.
                 return self.finish(End::Expired, reply);
             }
-            let result = if let (&Command::Sleep(pause), false) = (&command, releasing) {
-                // The check takes the place of a sleep, so that it delays no renewal and no
-                // release.
-                let idle = async {
-                    if !own_age.is_due(&machine) || machine.settled_version(&self.driver.now()).is_none() {
-                        return self.driver.perform(command).await;
-                    }
-                    own_age.check(&self.driver, &mut machine, pause).await;
-                    Ok(Event::Woke)
-                };
+            let result = if matches!(command, Command::Sleep(_)) && !releasing {
                 tokio::select! {
                     biased;
                     request = &mut self.release => {
@@ -95,7 +83,7 @@ impl RenewalTask {
                         (reply, prefers_delete) = begin_release(&mut machine, request.ok());
                         Ok(Event::Woke)
                     }
-                    result = idle => result,
+                    result = self.driver.perform(command) => result,
                 }
             } else {
                 self.driver.perform(command).await

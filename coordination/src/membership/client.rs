@@ -18,13 +18,12 @@ use tracing::{debug, warn};
 use super::{
     member::Join,
     metadata::{NodeMetadata, Role},
-    record::{MemberRecord, PREFIX, delete_member, member_record, read_heartbeat},
+    record::{MemberRecord, PREFIX, delete_member, member_record, read_confirmed_silence, read_heartbeat},
     roster::{ListedMember, Listing, MemberChange, Roster},
     view::{MemberState, MemberView, Membership, MembershipView},
 };
 use crate::{
     Node, NodeName, Wait,
-    age_check::AgeCheck,
     call::{listed, retry_transient},
     cas_record::Transition,
     node::check_node,
@@ -65,8 +64,8 @@ pub struct Members {
     /// Whether the clock of the store shows when a node has sent its last heartbeat before the
     /// first list. That clock can be set, so nodes that assign work use it only on request.
     uses_store_clock: bool,
-    /// The test that the store must pass before its ages are used, if this client requires that.
-    age_check: Option<AgeCheck>,
+    /// Whether the time in a heartbeat must confirm its age.
+    verifies_ages: bool,
     /// Whether `roster` contains ages that the store has reported.
     has_used_ages: Arc<AtomicBool>,
     /// Whether this client removes dead nodes. It then lists only the first ones of too many.
@@ -106,29 +105,25 @@ impl Members {
             store,
             check,
             uses_store_clock: false,
-            age_check: None,
+            verifies_ages: false,
             has_used_ages,
             removes_dead: false,
             roster,
         }
     }
 
-    /// Returns a client that uses the ages of heartbeats only if the store passes a test of them.
+    /// Returns a client that uses the age of a heartbeat only if the time in it confirms that age.
     ///
     /// Use it before you act on dead nodes. On a server that keeps the time of the first write of a
     /// key, the first [`list`](Self::list) of other observers shows live nodes as dead.
-    ///
-    /// # Cost
-    /// The test needs about three requests, one of which is a write. It runs only if a list finds a
-    /// new node that has missed a heartbeat.
     #[must_use]
     pub fn verify_ages(self) -> Self {
-        if self.age_check.is_some() {
+        if self.verifies_ages {
             return self;
         }
         // Earlier lists of this client may have used wrong ages.
         let roster = if self.has_used_ages.load(Ordering::Relaxed) { Arc::default() } else { self.roster };
-        Self { age_check: Some(AgeCheck::default()), has_used_ages: Arc::default(), roster, ..self }
+        Self { verifies_ages: true, has_used_ages: Arc::default(), roster, ..self }
     }
 
     /// Returns a client that finds and removes dead nodes, also if they exceed the limit.
@@ -336,8 +331,11 @@ impl Members {
         let new: Vec<_> = records.keys().filter(|name| !self.roster.lock().contains(name)).cloned().collect();
         let read = |name: String| async move {
             // Without the age, the time until the next heartbeat is measured.
-            let heartbeat = read_heartbeat(&self.store, &name).await.ok()??;
-            Some((name, heartbeat.age?))
+            let age = match self.verifies_ages {
+                true => read_confirmed_silence(&self.store, &name).await.ok()?,
+                false => read_heartbeat(&self.store, &name).await.ok()??.age,
+            };
+            Some((name, age?))
         };
         let silences: BTreeMap<String, Duration> = stream::iter(new)
             .map(read)
@@ -345,13 +343,6 @@ impl Members {
             .filter_map(std::future::ready)
             .collect()
             .await;
-        // A wrong age below the time to live can still make a node dead before its next heartbeat.
-        let is_late = |(name, silence): (&String, &Duration)| *silence > records[name].ttl().get() / 2;
-        if let Some(check) = self.age_check.as_ref().filter(|_| silences.iter().any(is_late))
-            && !check.passes(&self.store).await
-        {
-            return BTreeMap::new();
-        }
         self.has_used_ages.fetch_or(!silences.is_empty(), Ordering::Relaxed);
         silences
     }

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use super::{
     client::Members,
     metadata::{NodeMetadata, Role},
-    record::{MemberRecord, delete_member, heartbeat_key, member_record},
+    record::{MemberRecord, delete_member, heartbeat_key, member_record, new_heartbeat},
 };
 use crate::{
     Node, Ttl,
@@ -295,11 +295,11 @@ struct MemberStatus {
 impl MemberInner {
     async fn send_heartbeat(&self) -> Result<()> {
         let store = self.members.store();
-        let nonce = store.environment().random_id();
+        let heartbeat = new_heartbeat(store.environment());
         // The put is unconditional: a late heartbeat does no harm, and a lost one is followed by
         // the next.
         let timeout = CALL_WITHIN.min(self.ttl.renewal());
-        let put = store.put(heartbeat_key(self.node.name())?, nonce).into_future();
+        let put = store.put(heartbeat_key(self.node.name())?, heartbeat).into_future();
         write_with_timeout(&*store.environment().clock, timeout, put).await.map(drop)
     }
 

@@ -2,17 +2,22 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Key, Metadata, Result, Store};
+use leasehold_core::{Environment, Key, Metadata, Result, Store};
 use serde::{Deserialize, Serialize};
 
 use super::metadata::{NodeMetadata, Role};
 use crate::{
-    Ttl, call,
+    Ttl,
+    age::{confirmed_age, unix_millis},
+    call,
     cas_record::{CasRecord, State},
 };
 
 /// The prefix of all membership keys.
 pub(super) const PREFIX: &str = "_cluster/members";
+
+/// The maximum size of a heartbeat in bytes.
+const MAX_HEARTBEAT_BYTES: u64 = 1024;
 
 /// The published data of a node. The default value means that there is no record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -62,6 +67,28 @@ pub(super) fn heartbeat_key(node: &str) -> Result<Key> {
 pub(crate) async fn read_heartbeat(store: &Store, node: &str) -> Result<Option<Metadata>> {
     let head = Box::pin(store.head(heartbeat_key(node)?).into_future());
     call::read_with_timeout(&*store.environment().clock, call::CALL_WITHIN, head).await
+}
+
+/// Returns the content of a heartbeat: a random text, a space, and the milliseconds since 1970.
+pub(super) fn new_heartbeat(environment: &Environment) -> String {
+    format!("{} {}", environment.random_id(), unix_millis(environment.clock.wall()))
+}
+
+/// Returns the age of the last heartbeat of a node, or `None` if its time does not confirm one.
+///
+/// The heartbeats of preview 3 and earlier have no time. The store alone decides their age, because
+/// their records could otherwise never be removed.
+pub(super) async fn read_confirmed_silence(store: &Store, node: &str) -> Result<Option<Duration>> {
+    let clock = &*store.environment().clock;
+    let read = async {
+        let now = clock.wall();
+        let Some(heartbeat) = store.get(heartbeat_key(node)?).await? else { return Ok(None) };
+        let content = heartbeat.body.collect(MAX_HEARTBEAT_BYTES).await?;
+        let written = String::from_utf8_lossy(&content).split(' ').nth(1).and_then(|time| time.parse().ok());
+        let stored = heartbeat.metadata;
+        Ok(written.map_or(stored.age, |written| confirmed_age(&stored, written, now)))
+    };
+    call::read_with_timeout(clock, call::CALL_WITHIN, Box::pin(read)).await
 }
 
 /// Deletes the record and the heartbeat of a node.

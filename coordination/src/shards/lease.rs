@@ -20,7 +20,6 @@ use super::{
 };
 use crate::{
     LeaseState, Leases, Node, Token, Ttl, Wait,
-    age_check::AgeCheck,
     call::listed,
     lease::{driver::Driver, record::Record},
     membership::{Members, NodeMetadata, Role, read_heartbeat},
@@ -311,8 +310,7 @@ async fn read_owners<F: Future<Output = Result<Option<ShardOwner>>>>(
             async move { Ok(number.map(|number| (ShardId::new(number), entry.key))) }
         })
         .map_ok(|(shard, key)| async move {
-            let Some((record, age)) = Driver::new(store.clone(), key, AgeCheck::default()).record().await?
-            else {
+            let Some((record, age)) = Driver::new(store.clone(), key).record().await? else {
                 return Ok(None);
             };
             owner(shard, record, age).await

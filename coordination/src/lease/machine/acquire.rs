@@ -5,9 +5,9 @@
 //!
 //! - The record has not changed for its whole time to live.
 //! - The store reports that the process of the holder has ended.
-//! - The record is older than its time to live by the clock of the store, and the store passes a
-//!   test of its ages. This is not used if the process of the holder is running: the clock may have
-//!   been set forward since the last renewal.
+//! - The record is older than its time to live, both by the clock of the store and by the time that
+//!   the holder has written into it. This is not used if the process of the holder is running: the
+//!   clock may have been set forward since the last renewal.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     LeaseState, Node, Token, Ttl,
-    age_check::MAX_AGE_ERROR,
+    age::MAX_AGE_ERROR,
     call::{CALL_WITHIN, RETRY_FOR, is_transient},
     lease::record::Record,
     outage::is_outage,
@@ -82,7 +82,6 @@ enum AcquirePhase {
     Start,
     Reading(Option<Attempt>),
     CheckingProcess,
-    CheckingAges,
     Sleeping(Option<Attempt>),
     Writing(Attempt),
 }
@@ -135,7 +134,7 @@ impl AcquireMachine {
             AcquirePhase::Reading(pending) | AcquirePhase::Sleeping(pending) => {
                 pending.as_ref().is_some_and(|attempt| attempt.unknown)
             }
-            AcquirePhase::Start | AcquirePhase::CheckingProcess | AcquirePhase::CheckingAges => false,
+            AcquirePhase::Start | AcquirePhase::CheckingProcess => false,
         }
     }
 
@@ -157,11 +156,6 @@ impl AcquireMachine {
                 self.claim_if_expired_or_wait(now, status)
             }
             (AcquirePhase::CheckingProcess, _) => self.read(None),
-            (AcquirePhase::CheckingAges, Event::AgesChecked(true)) => self.claim_observed(now),
-            (AcquirePhase::CheckingAges, _) => {
-                self.observed.iter_mut().for_each(|observed| observed.age = Duration::ZERO);
-                self.claim_or_wait(now)
-            }
             (AcquirePhase::Writing(attempt), event) => self.after_write(now, attempt, event),
         }
     }
@@ -204,11 +198,7 @@ impl AcquireMachine {
             }
             Event::Failed(error) if is_transient(&error) => self.retry(now, pending, error),
             Event::Failed(error) => Self::fail(pending.as_ref(), error),
-            Event::Unchanged
-            | Event::Woke
-            | Event::Written(_)
-            | Event::Process(_)
-            | Event::AgesChecked(_) => {
+            Event::Unchanged | Event::Woke | Event::Written(_) | Event::Process(_) => {
                 self.reset_failures();
                 self.claim_or_wait(now)
             }
@@ -265,12 +255,8 @@ impl AcquireMachine {
     fn claim_if_expired_or_wait(&mut self, now: &Now, holder: ProcessStatus) -> Command<AcquireResult> {
         let Some(observed) = &self.observed else { return self.read(None) };
         let (ttl, remaining) = (observed.record.ttl, observed.remaining(now, holder));
-        if observed.has_expired_without_age(now) {
-            return self.claim_observed(now);
-        }
         if remaining.is_zero() {
-            self.phase = AcquirePhase::CheckingAges;
-            return Command::CheckAges(observed.age);
+            return self.claim_observed(now);
         }
         if holder == ProcessStatus::Ended {
             let pause = TAKEOVER_PAUSE.min(ttl.poll());
@@ -310,7 +296,6 @@ impl AcquireMachine {
             process: self.process.clone(),
             state: LeaseState::Held,
             ttl: self.ttl,
-            has_wrong_age: false,
             ..record
         };
         self.send(now, Attempt::new(record, base, now))
@@ -326,7 +311,7 @@ impl AcquireMachine {
             ttl: self.ttl,
             operation,
             recent: Vec::new(),
-            has_wrong_age: false,
+            written_ms: None,
         }
     }
 
@@ -353,12 +338,9 @@ impl AcquireMachine {
                     Self::fail(Some(&attempt), error)
                 }
             }
-            Event::Woke
-            | Event::Absent
-            | Event::Unchanged
-            | Event::Found(..)
-            | Event::Process(_)
-            | Event::AgesChecked(_) => self.send(now, attempt),
+            Event::Woke | Event::Absent | Event::Unchanged | Event::Found(..) | Event::Process(_) => {
+                self.send(now, attempt)
+            }
         }
     }
 

@@ -2,21 +2,20 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Bytes, Error, Precondition, Version};
+use leasehold_core::{Error, Precondition, Version};
 
 use super::step::{Command, Now};
-use crate::lease::record::Record;
+use crate::{age::unix_millis, lease::record::Record};
 
 /// A conditional write that may have been sent several times.
 ///
-/// Each repetition has the same bytes and the same precondition, so the write is applied at most
-/// once. If an earlier copy is applied first, the repetition conflicts, and the next read finds the
-/// operation ID in the record. If the repetition is applied first, the earlier copy can never be
-/// applied, because the version it expects does not return.
+/// Each repetition has the same operation ID and the same precondition, so the write is applied at
+/// most once. If an earlier copy is applied first, the repetition conflicts, and the next read
+/// finds the operation ID in the record. If the repetition is applied first, the earlier copy can
+/// never be applied, because the version it expects does not return.
 #[derive(Clone, Debug)]
 pub(crate) struct Attempt {
     pub(crate) record: Record,
-    bytes: Bytes,
     base: Precondition,
     /// The boot time before the first copy was sent.
     pub(crate) first_sent: Duration,
@@ -39,14 +38,16 @@ pub(crate) enum Resolution {
 
 impl Attempt {
     pub(crate) fn new(record: Record, base: Precondition, now: &Now) -> Self {
-        let (bytes, sent) = (record.encode(), now.boottime);
-        Self { record, bytes, base, first_sent: sent, last_sent: sent, unknown: false }
+        let sent = now.boottime;
+        Self { record, base, first_sent: sent, last_sent: sent, unknown: false }
     }
 
     /// Returns the command that sends the write now.
     pub(crate) fn send<T>(&mut self, now: &Now, within: Duration) -> Command<T> {
         self.last_sent = now.boottime;
-        Command::Write { bytes: self.bytes.clone(), precondition: self.base.clone(), within }
+        // If this copy is acknowledged, the lease is valid from this time on.
+        self.record.written_ms = Some(unix_millis(now.wall));
+        Command::Write { bytes: self.record.encode(), precondition: self.base.clone(), within }
     }
 
     /// Records a failure. Returns `true` if it proves that the write was not applied.

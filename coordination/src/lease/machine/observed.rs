@@ -5,7 +5,7 @@ use std::time::Duration;
 use leasehold_core::{ProcessStatus, Version};
 
 use super::step::Now;
-use crate::{age_check::MAX_AGE_ERROR, lease::record::Record};
+use crate::{age::MAX_AGE_ERROR, lease::record::Record};
 
 /// The last record that was read, and when it was read first.
 #[derive(Clone, Debug)]
@@ -14,20 +14,15 @@ pub(crate) struct ObservedRecord {
     pub(crate) version: Version,
     /// The monotonic time after the first read that returned this version.
     pub(crate) since: Duration,
-    /// The time for which the record had not changed before, by the clock of the store.
+    /// The time for which the record had not changed before, according to its confirmed age.
     pub(crate) age: Duration,
 }
 
 impl ObservedRecord {
-    /// Returns the result of a read, for which the store has reported `age`.
+    /// Returns the result of a read, at which the record had the confirmed `age`.
     pub(super) fn new(now: &Now, record: Record, version: Version, age: Option<Duration>) -> Self {
         let age = age.unwrap_or_default().saturating_sub(MAX_AGE_ERROR);
         Self { record, version, since: now.monotonic, age }
-    }
-
-    /// Returns whether this process has itself seen the record unchanged until it expired.
-    pub(super) fn has_expired_without_age(&self, now: &Now) -> bool {
-        now.monotonic.saturating_sub(self.since) >= self.record.ttl.takeover_delay()
     }
 
     /// Returns the time after which the lease may be taken over, unless it is renewed.

@@ -77,21 +77,6 @@ impl RenewMachine {
         self.valid_until
     }
 
-    pub(crate) fn ttl(&self) -> Ttl {
-        self.ttl
-    }
-
-    /// Returns the boot time before the last successful write was sent.
-    pub(crate) fn last_sent(&self) -> Duration {
-        self.valid_until.saturating_sub(self.ttl.validity())
-    }
-
-    /// Renews the lease at the next step, with a note that the age of the record must not be used.
-    pub(crate) fn note_wrong_age(&mut self) {
-        self.record.has_wrong_age = true;
-        self.renew_at = Duration::ZERO;
-    }
-
     /// Returns the version of the record, unless a write is unresolved or the lease has expired.
     pub(crate) fn settled_version(&self, now: &Now) -> Option<&Version> {
         (matches!(self.phase, RenewPhase::Idle) && now.boottime < self.valid_until).then_some(&self.version)
@@ -159,12 +144,9 @@ impl RenewMachine {
                 }
                 self.retry(now, attempt, error)
             }
-            Event::Woke
-            | Event::Absent
-            | Event::Unchanged
-            | Event::Found(..)
-            | Event::Process(_)
-            | Event::AgesChecked(_) => self.send(now, attempt),
+            Event::Woke | Event::Absent | Event::Unchanged | Event::Found(..) | Event::Process(_) => {
+                self.send(now, attempt)
+            }
         }
     }
 
@@ -189,11 +171,7 @@ impl RenewMachine {
             },
             Event::Absent => Command::Done(End::Removed),
             Event::Failed(error) => self.retry(now, attempt, error),
-            Event::Woke
-            | Event::Unchanged
-            | Event::Written(_)
-            | Event::Process(_)
-            | Event::AgesChecked(_) => self.send(now, attempt),
+            Event::Woke | Event::Unchanged | Event::Written(_) | Event::Process(_) => self.send(now, attempt),
         }
     }
 

@@ -386,10 +386,6 @@ impl LeaseSimulation {
                 let status = if is_running { ProcessStatus::Running } else { ProcessStatus::Ended };
                 self.after(100, SimulatedTask::Step(node, epoch, Event::Process(status)));
             }
-            Command::CheckAges(_) => {
-                let event = Event::AgesChecked(outcome >= 5);
-                self.after(arrival + reply, SimulatedTask::Step(node, epoch, event));
-            }
             Command::Sleep(duration) | Command::Watch(duration) => {
                 self.nodes[node].sleeping = true;
                 let late = self.random.u64(..2_000);

@@ -13,7 +13,7 @@ pub(crate) struct Now {
     pub(crate) monotonic: Duration,
     /// Counts the time that the machine is suspended.
     pub(crate) boottime: Duration,
-    /// The time of day, for new tokens.
+    /// The time of day, for new tokens and for the time in a record.
     pub(crate) wall: SystemTime,
     pub(crate) nonce: u128,
 }
@@ -45,12 +45,10 @@ pub(crate) enum Event {
     Absent,
     /// A conditional read found the version that it named.
     Unchanged,
-    /// A read returned a record, and its age by the clock of the store if that is known.
+    /// A read returned a record, and its age if the store and the record confirm it.
     Found(Box<Record>, Version, Option<Duration>),
     /// The state of the holder's process.
     Process(ProcessStatus),
-    /// The result of the test of the store's ages: `true` if they are right.
-    AgesChecked(bool),
     /// A write was acknowledged.
     Written(Version),
     /// A read or a write failed or timed out.
@@ -66,9 +64,6 @@ pub(crate) enum Command<T> {
     Write { bytes: Bytes, precondition: Precondition, within: Duration },
     /// Find out whether the process with this ID is running.
     CheckProcess(String),
-    /// Find out whether the ages that the store reports are right, and whether a second read
-    /// shows at least this age for the record.
-    CheckAges(Duration),
     /// Sleep for this time.
     Sleep(Duration),
     /// Sleep for this time, or until the record may have changed.

@@ -32,7 +32,7 @@ fn record(token: u64, state: LeaseState, operation: &str) -> Box<Record> {
         ttl: Ttl::new(TTL).unwrap(),
         operation: operation.into(),
         recent: Vec::new(),
-        has_wrong_age: false,
+        written_ms: None,
     })
 }
 
@@ -261,7 +261,6 @@ fn acquire_on_a_too_slow_store_fails() {
             }
             Command::Sleep(_) | Command::Watch(_) | Command::CheckProcess(_) => {}
             Command::Done(Ok(None) | Err(_)) => return,
-            Command::CheckAges(_) => panic!("this store reports no ages"),
             Command::Done(Ok(Some(grant))) => panic!("granted after its expiry: {grant:?}"),
         }
     }
@@ -313,10 +312,6 @@ fn old_record_is_taken_over_by_the_first_request() {
                 machine.step(&at(0.2, 5), Event::Unchanged);
                 command = machine.step(&at(0.2, 6), Event::Process(status));
             }
-        }
-        if is_taken_over && process != Some(ProcessStatus::Ended) {
-            assert!(matches!(command, Command::CheckAges(_)), "{command:?}");
-            command = machine.step(&at(0.2, 7), Event::AgesChecked(true));
         }
         if is_taken_over {
             let (claim, base) = written(command);

@@ -268,7 +268,6 @@ impl LeaseModel {
             }
             Command::CheckProcess(id) => MachineRequest::CheckProcess(id),
             Command::Sleep(pause) | Command::Watch(pause) => MachineRequest::Sleep(clock + pause),
-            Command::CheckAges(_) => unreachable!("the store of the model reports no ages"),
             Command::Done(_) => return,
         };
     }

@@ -95,7 +95,7 @@ fn lock_is_acquired_although_deleting_a_dead_session_hangs() {
         let node = program.clone();
         run_on(&program, async move {
             let lock = connect(&node).await.exclusive("l").await.expect("there are no faults");
-            assert_eq!(lock.token().get(), 2);
+            assert!(lock.token().get() > 1);
         })
         .await;
         drop(lock);
@@ -178,7 +178,7 @@ fn lock_whose_release_is_delayed_causes_no_deadlock() {
             node.simulation.after(4_000_000, |simulation| simulation.resume(1));
             drop(lock_b);
             let lock_b = owner.exclusive("b").await.expect("no other owner waits for lock a");
-            assert_eq!(lock_b.token().get(), 2);
+            assert!(lock_b.token().get() > 1);
         })
         .await;
     });

@@ -54,7 +54,8 @@ impl Clock for MachineEnvironment {
     }
 
     fn wall(&self) -> SystemTime {
-        SystemTime::UNIX_EPOCH
+        // Without a time of day that advances, no age would be confirmed.
+        SystemTime::UNIX_EPOCH + Duration::from_micros(self.simulation.0.state.lock().now)
     }
 
     fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
