@@ -75,7 +75,8 @@ pub(crate) struct PeriodicRun {
 /// Starts a run while the lock `name` is held. Returns `None` if one that succeeded started less
 /// than 90 % of `period` ago. So a job that starts a little earlier than the day before still runs.
 ///
-/// The clock of the store decides. The clocks of the machines are used only if it has none.
+/// The clock of the store and those of the machines must both show that the time has passed. Some
+/// servers keep the time of the first write of a key, and a machine can have a wrong clock.
 pub(super) async fn start(
     store: &Store,
     name: &str,
@@ -89,9 +90,14 @@ pub(super) async fn start(
             value.json().await.map_err(|error| error.with_context("get", &key).with_store(store))?;
         let by_hosts = last.age_by_hosts(SystemClock.wall(), period);
         let age = match age_by_store(store, &key, &metadata).await? {
-            // The age is only a lower bound: in a group, it restarts with each member. So a greater
-            // one counts if the times of day of both the store and the hosts show it.
-            Some(age) => Some(age).max(by_hosts.min(time_until_lock(store, name, &metadata).await?)),
+            Some(age) => match by_hosts {
+                // The age is only a lower bound: in a group, it restarts with each member.
+                Some(by_hosts) => {
+                    let until_lock = time_until_lock(store, name, &metadata).await?.unwrap_or_default();
+                    Some(age.max(until_lock).min(by_hosts))
+                }
+                None => Some(age),
+            },
             None => by_hosts,
         };
         if let Some(age) = age

@@ -183,6 +183,12 @@ fn periodic_job_runs_again_after_its_period() {
     };
     const DAY: Duration = Duration::from_secs(24 * 60 * 60);
     change_time(|modified| modified - DAY);
+    assert_eq!(run(), "", "the time in the record does not confirm the age");
+    let mut last_run = store.run(["get", "_locks/.runs/nightly"]).expect(0).json();
+    last_run["ended"] = (last_run["ended"].as_u64().unwrap() - DAY.as_secs()).into();
+    store.run(["put", "_locks/.runs/nightly", &last_run.to_string(), "--force"]).expect(0);
+    assert_eq!(run(), "", "the age does not confirm the time in the record");
+    change_time(|modified| modified - DAY);
     assert_eq!([run(), run()], ["ran\n", ""]);
 
     // The clock was far ahead during the last run.

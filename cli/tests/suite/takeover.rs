@@ -1,6 +1,6 @@
 //! Locks and elections whose holder was killed.
 
-use std::process::Stdio;
+use std::{fs::File, process::Stdio, time::Duration};
 
 use leasehold_fault_proxy::Bug;
 use serde_json::json;
@@ -112,4 +112,31 @@ fn periodic_job_succeeds_once_in_its_period() {
     assert_eq!(run("1d", "echo ran").expect(0).stdout, "");
     assert_eq!(run("1ms", "echo ran").expect(0).stdout, "ran\n");
     store.run(["lock", "a", "b", "--once-per", "1d", "--", "true"]).expect_error(2, "one name");
+}
+
+#[test]
+fn periodic_job_with_wrong_ages_runs_once() {
+    let bucket = Bucket::start();
+    bucket.proxy.plant(Bug::BackdatesValue, 1);
+    let job =
+        || run(&mut bucket.command(&["lock", "job", "--once-per", "1d", "--", "echo", "ran"])).expect(0);
+    assert_eq!([job().stdout, job().stdout], ["ran\n", ""]);
+}
+
+#[test]
+fn dead_holder_whose_age_is_not_confirmed_is_replaced() {
+    // Either only the file is old, or only the time in it. The directory does not know the process.
+    for (written_ms, file_age) in [(None, 3600), (Some(1), 0)] {
+        let (store, key) = (TestStore::new(), "_cluster/elections/job/leader");
+        let record = json!({
+            "format": 1, "kind": "lease", "token": 7, "state": "held", "sequence": 3, "ttl_ms": 1000,
+            "holder": {"node": "a", "incarnation": "0a", "process": "0b"}, "op_id": "b", "recent": [],
+            "written_ms": written_ms,
+        });
+        store.run(["put", key, &record.to_string(), "--force"]).expect(0);
+        let file = File::open(store.path().join("_cluster%/elections%/job%/leader")).unwrap();
+        file.set_modified(file.metadata().unwrap().modified().unwrap() - Duration::from_secs(file_age))
+            .unwrap();
+        store.run(["elect", "job", "--no-wait", "--", "true"]).expect(0);
+    }
 }
