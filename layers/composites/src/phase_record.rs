@@ -1,6 +1,6 @@
 //! Reads and advances the phase of a composite.
 
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use leasehold_core::{
     Change, Error, ErrorKind, GetResult, Key, Result, Store, Version,
@@ -64,10 +64,16 @@ impl PhaseRecord {
     }
 
     /// Advances the composite to `phase`. Has no effect if it is further already.
+    ///
+    /// The phase `Copied` starts again if its time is missing or in the future.
     pub(crate) async fn advance(&self, phase: Phase) -> Result<()> {
+        let now = self.now().as_secs();
+        let lacks_time = |record: &Record| {
+            record.phase == Phase::Copied && record.copied.is_none_or(|copied| copied > now)
+        };
         let advance = |record: Option<Record>| match record {
-            Some(mut record) if record.phase < phase => {
-                record.phase = phase;
+            Some(mut record) if record.phase < phase || record.phase == phase && lacks_time(&record) => {
+                (record.phase, record.copied) = (phase, (phase == Phase::Copied).then_some(now));
                 Change::Put(record)
             }
             _ => Change::Keep,
@@ -94,11 +100,67 @@ impl PhaseRecord {
         self.store.flush().await
     }
 
-    /// Returns the time since the last change of the phase. If the store does not know it, this
-    /// compares the time of the store with that of this machine.
+    /// Returns the time since the start of the phase `Copied`, or `None` if it is not known.
+    ///
+    /// It is the smaller of the record's ages by the store and by the time in the record. Some
+    /// servers keep the time of the first write of a key, and a machine can have a wrong clock.
     pub(crate) async fn age(&self) -> Result<Option<Duration>> {
-        let Some(metadata) = self.store.head(&self.key).await? else { return Ok(None) };
-        let now = self.store.environment().clock.wall();
-        Ok(metadata.age.or_else(|| now.duration_since(metadata.modified?).ok()))
+        let Some(object) = self.store.get(&self.key).await? else { return Ok(None) };
+        let (stored, now) = (&object.metadata, self.now());
+        let by_store =
+            stored.age.or_else(|| now.checked_sub(stored.modified?.duration_since(UNIX_EPOCH).ok()?));
+        let copied = object.json::<Record>().await?.copied;
+        Ok(by_store.min(copied.map(|copied| now.saturating_sub(Duration::from_secs(copied)))))
+    }
+
+    /// Returns the time since 1970 on the clock of this machine.
+    fn now(&self) -> Duration {
+        self.store.environment().clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use leasehold_core::{Clock, GetOptions, StorageAdapter, SystemClock, async_trait};
+    use leasehold_memory::Memory;
+    use leasehold_testkit::{Hooked, Hooks, with_wall_time};
+
+    use super::*;
+    use crate::Migration;
+
+    const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+
+    /// A store that reports this age for all values.
+    struct FixedAge(Memory, Duration);
+
+    #[async_trait]
+    impl Hooks for FixedAge {
+        fn inner(&self) -> &dyn StorageAdapter {
+            &self.0
+        }
+
+        async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
+            let mut result = self.0.get(key, options).await?;
+            if let GetResult::Found(object) = &mut result {
+                object.metadata.age = Some(self.1);
+            }
+            Ok(result)
+        }
+    }
+
+    #[tokio::test]
+    async fn migration_ends_only_if_both_ages_exceed_the_wait() {
+        let (old, new) = (Store::new(Memory::new()), Memory::new());
+        let finish = async |days_by_store: u32, days_by_machine: u32| {
+            let clock = with_wall_time(move || SystemClock.wall() + DAY * days_by_machine);
+            let new = Store::new(Hooked(FixedAge(new.clone(), DAY * days_by_store))).with_environment(clock);
+            let migration = Migration::new(old.clone(), new).open().await.unwrap();
+            migration.finish().await.map(drop).map_err(|error| error.kind())
+        };
+        // The first time in the record is far in the future, so the second attempt replaces it.
+        for (by_store, by_machine) in [(2, 700), (2, 0), (2, 0), (0, 2)] {
+            assert_eq!(finish(by_store, by_machine).await, Err(ErrorKind::Unavailable));
+        }
+        assert_eq!(finish(2, 2).await, Ok(()));
     }
 }

@@ -39,6 +39,9 @@ pub(crate) struct Record {
     pub(crate) role: Role,
     settings: String,
     pub(crate) phase: Phase,
+    /// The end of a migration's copy on the clock of its process, in seconds since 1970.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) copied: Option<u64>,
     /// The command that has begun to change the members, and has not ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) changing: Option<String>,
@@ -58,6 +61,7 @@ impl Record {
             role: role.clone(),
             settings: settings.to_owned(),
             phase,
+            copied: None,
             changing: None,
             depth: None,
             is_compressed: false,
