@@ -45,6 +45,9 @@ use crate::{
 /// A case runs fewer rounds after this part of its time limit. That is 2 s by default.
 const BUDGETS_PER_TIMEOUT: u32 = 30;
 
+/// The least time for which a run with full effort checks the ages of one key.
+const MIN_AGE_WATCH: Duration = Duration::from_secs(15);
+
 #[derive(Args, Debug)]
 #[command(after_help = "\
 The suite writes below _conformance/ in the store and deletes its values afterwards. Other values \
@@ -135,12 +138,12 @@ fn parse_skip(text: &str) -> Result<(String, String), String> {
 
 impl ConformanceArgs {
     fn options(&self) -> Result<Options, CliError> {
-        let effort = match self.effort {
-            EffortArg::Full => Effort::Full,
-            EffortArg::Light => Effort::Light,
+        let (effort, min_age_watch) = match self.effort {
+            EffortArg::Full => (Effort::Full, MIN_AGE_WATCH),
+            EffortArg::Light => (Effort::Light, Duration::ZERO),
         };
         let options = Options::default().effort(effort).timeout(self.timeout).allow_refused_keys();
-        let options = options.until_decided().request_ids(request_ids);
+        let options = options.until_decided().watch_ages(min_age_watch).request_ids(request_ids);
         let options = options.time_budget(self.timeout / BUDGETS_PER_TIMEOUT);
         let options = options.clients(self.clients.into()).jobs(self.jobs.into());
         let options = options.filter(self.filter.as_deref().unwrap_or_default());

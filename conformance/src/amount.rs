@@ -16,12 +16,23 @@ pub enum Measure {
     CheckedWrites,
     /// Lists that were read to their end.
     Lists,
+    /// Reads whose age was compared with the time since the write.
+    CheckedAges,
+    /// The longest time for which one key was overwritten while its age was checked, in seconds.
+    RenewalSeconds,
 }
 
 impl Measure {
     /// All measures, in the order of reports.
-    pub const ALL: &[Self] =
-        &[Self::RacingCreates, Self::RacingUpdates, Self::RacingDeletes, Self::CheckedWrites, Self::Lists];
+    pub const ALL: &[Self] = &[
+        Self::RacingCreates,
+        Self::RacingUpdates,
+        Self::RacingDeletes,
+        Self::CheckedWrites,
+        Self::Lists,
+        Self::CheckedAges,
+        Self::RenewalSeconds,
+    ];
 
     /// Returns the name for machine-readable output, such as `racing_creates`.
     pub const fn name(self) -> &'static str {
@@ -31,6 +42,8 @@ impl Measure {
             Self::RacingDeletes => "racing_deletes",
             Self::CheckedWrites => "checked_writes",
             Self::Lists => "lists",
+            Self::CheckedAges => "checked_ages",
+            Self::RenewalSeconds => "seconds_of_renewals",
         }
     }
 
@@ -40,6 +53,7 @@ impl Measure {
     pub const fn minimum(self) -> u64 {
         match self {
             Self::Lists => 100,
+            Self::RenewalSeconds => 0,
             _ => 1000,
         }
     }
@@ -76,7 +90,9 @@ impl Tally {
     }
 
     pub(crate) fn add(&mut self, measure: Measure, count: u64) {
-        self.0[measure as usize] += count;
+        let total = &mut self.0[measure as usize];
+        // Two keys that were each renewed for a second show nothing about one that is older.
+        *total = if measure == Measure::RenewalSeconds { count.max(*total) } else { *total + count };
     }
 
     pub(crate) fn add_all(&mut self, other: &Self) {

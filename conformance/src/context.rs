@@ -173,6 +173,10 @@ impl CaseContext {
         self.0.options.clients
     }
 
+    pub(crate) fn options(&self) -> &Options {
+        &self.0.options
+    }
+
     pub(crate) fn races_large_values(&self) -> bool {
         self.0.options.races_large_values
     }
@@ -272,7 +276,22 @@ macro_rules! ensure_eq {
     };
 }
 
-pub(crate) use {ensure, ensure_eq};
+/// Works like `ensure_eq!` for a result of increments or updates. A difference is a
+/// [`LostUpdate`](crate::Violation::LostUpdate).
+macro_rules! ensure_sum {
+    ($actual:expr, $expected:expr, $($subject:tt)+) => {
+        match (&$actual, &$expected) {
+            (actual, expected) => {
+                if actual != expected {
+                    $crate::journal::Journal::note_lost_update();
+                    return Err($crate::context::mismatch(&format!($($subject)+), expected, actual));
+                }
+            }
+        }
+    };
+}
+
+pub(crate) use {ensure, ensure_eq, ensure_sum};
 
 /// Returns the error of `ensure_eq!`.
 ///
@@ -326,11 +345,7 @@ pub(crate) async fn read_value(store: &Store, key: &str) -> CaseResult<Option<By
 pub(crate) async fn expect_number(store: &Store, key: &str, expected: i64) -> CaseResult {
     let bytes = read_value(store, key).await?.unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
-    ensure!(
-        text.trim_ascii_end() == expected.to_string(),
-        "the number stored for {key:?}: expected {expected}, got {:?}",
-        text.trim_ascii_end()
-    );
+    ensure_sum!(text.trim_ascii_end(), expected.to_string(), "the number stored for {key:?}");
     expect_value(store, key, Some(&bytes)).await
 }
 

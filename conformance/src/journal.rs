@@ -44,6 +44,8 @@ struct State {
     doubt: Option<String>,
     /// A broken promise that no such event can explain.
     proof: Option<(String, Option<Violation>)>,
+    /// Whether the case has found a wrong result of increments or updates.
+    has_lost_update: bool,
     /// The first failure of a list after which the case has continued, and the ID of that list.
     wrong_list: Option<(String, Option<u64>)>,
     /// The first key about which a list was wrong.
@@ -92,6 +94,10 @@ impl Journal {
         self.0.lock().is_closed = true;
     }
 
+    pub(crate) fn is_closed(&self) -> bool {
+        self.0.lock().is_closed
+    }
+
     /// Notes an error of the store, and returns it.
     pub(crate) fn note(&self, error: Error) -> Error {
         let is_decision = matches!(
@@ -126,6 +132,13 @@ impl Journal {
         let mut state = self.0.lock();
         (state.proof, state.history) = (Some((finding.clone(), violation)), history);
         CaseError::Failed(finding)
+    }
+
+    /// Notes that the running case has found a wrong result of increments or updates.
+    pub(crate) fn note_lost_update() {
+        if let Some(journal) = Self::current() {
+            journal.0.lock().has_lost_update = true;
+        }
     }
 
     pub(crate) fn note_refused_key(&self, key: &str) {
@@ -177,7 +190,10 @@ impl Journal {
             (Err(CaseError::Skipped(why)), ..) => return report.outcome = Outcome::Skipped(why),
             (Ok(()), _, Some((why, _))) => (Outcome::Failed(why.clone()), Some(Violation::WrongList)),
             (Err(_), Some((proof, violation)), _) => (Outcome::Failed(proof.clone()), *violation),
-            (Err(CaseError::Failed(why)), None, _) => (state.unproven(why), None),
+            (Err(CaseError::Failed(why)), None, _) => {
+                let is_lost = state.has_lost_update && state.doubt.is_none();
+                (state.unproven(why), is_lost.then_some(Violation::LostUpdate))
+            }
         };
         report.history.clone_from(&state.history);
         let Some(finding) = state.is_linearizable.then(|| audit::audit(&state.log)).flatten() else {

@@ -29,6 +29,7 @@
 //! ```
 
 mod advanced_clock;
+mod age_watch;
 mod amount;
 pub mod broken;
 mod call;

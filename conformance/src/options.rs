@@ -1,6 +1,9 @@
 //! The options of a run.
 
-use std::time::Duration;
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use leasehold_core::{Random, SystemRandom};
 
@@ -38,6 +41,9 @@ pub struct Options {
     pub(crate) races_large_values: bool,
     pub(crate) repeats_until_decided: bool,
     pub(crate) request_ids: Option<RequestIdSource>,
+    pub(crate) min_age_watch: Option<Duration>,
+    /// Only for the case that watches ages. It is set to the monotonic time at which that ends.
+    pub(crate) age_watch_end: Option<Arc<OnceLock<Duration>>>,
     /// The names of skipped cases with the reasons.
     skipped: Vec<(String, String)>,
 }
@@ -64,6 +70,8 @@ impl Default for Options {
             races_large_values: false,
             repeats_until_decided: false,
             request_ids: None,
+            min_age_watch: None,
+            age_watch_end: None,
             skipped: Vec::new(),
         }
     }
@@ -95,6 +103,15 @@ impl Options {
     #[must_use]
     pub fn until_decided(mut self) -> Self {
         self.repeats_until_decided = true;
+        self
+    }
+
+    /// Renews one key beside all cases and checks its ages, for at least `min_duration`.
+    ///
+    /// This finds a server whose times become wrong late. It has no effect on a store without ages.
+    #[must_use]
+    pub fn watch_ages(mut self, min_duration: Duration) -> Self {
+        self.min_age_watch = Some(min_duration);
         self
     }
 

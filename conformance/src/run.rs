@@ -11,6 +11,7 @@ use leasehold_core::{Clock, Result, SystemClock};
 
 use crate::{
     Case, CaseReport, Effort, Measure, Options, Outcome, Promise, Report, Subject, Use, Verdict, Violation,
+    age_watch::watch_ages_during,
     call::describe,
     cases,
     cleanup::Cleanup,
@@ -58,16 +59,27 @@ pub async fn run_until(
     let report = Report::new(subject.name(), capabilities, options.seed);
     let mut run = Run { subject, stop: Box::pin(stop).shared(), report };
     let mut selected: Vec<Case> = cases().into_iter().filter(|case| options.includes(case)).collect();
-    run.pass(&selected, options, &|| false, &mut on_start, &mut on_end).await;
     let order: Vec<&str> = selected.iter().map(|case| case.name).collect();
-    let is_over = || SystemClock.monotonic() >= end;
-    for pass in 1.. {
-        selected.retain(|case| run.case(case).is_some_and(is_worth_repeating));
-        if selected.is_empty() || is_over() || run.is_stopped() {
-            break;
+    let stop = run.stop.clone();
+    let passes = Box::pin(async {
+        run.pass(&selected, options, &|| false, &mut on_start, &mut on_end).await;
+        let is_over = || SystemClock.monotonic() >= end;
+        for pass in 1.. {
+            selected.retain(|case| run.case(case).is_some_and(is_worth_repeating));
+            if selected.is_empty() || is_over() || run.is_stopped() {
+                break;
+            }
+            let options = options.clone().seed(options.seed.wrapping_add(pass));
+            run.pass(&selected, &options, &is_over, &mut on_start, &mut on_end).await;
         }
-        let options = options.clone().seed(options.seed.wrapping_add(pass));
-        run.pass(&selected, &options, &is_over, &mut on_start, &mut on_end).await;
+        !run.is_stopped()
+    });
+    if let Some((report, cleanup)) = watch_ages_during(subject, options, stop, passes).await {
+        let needs_cleanup = report.unsettled_writes > 0 || report.cleanup_error.is_some();
+        run.add(report, &mut on_end);
+        run.clean_up(cleanup.filter(|_| needs_cleanup).as_slice(), options).await;
+        // An interruption can have ended the watch.
+        run.is_stopped();
     }
     if options.repeats_until_decided {
         run.repeat_until_decided(options, &mut on_start, &mut on_end).await;

@@ -119,12 +119,15 @@ impl Use {
     }
 
     fn measures(self) -> &'static [Measure] {
-        use Measure::{CheckedWrites, Lists, RacingCreates, RacingUpdates};
+        use Measure::{CheckedAges, CheckedWrites, Lists, RacingCreates, RacingUpdates, RenewalSeconds};
         match self {
             Self::Values => &[CheckedWrites],
-            Self::Counters | Self::Locks => &[RacingCreates, RacingUpdates, CheckedWrites],
+            Self::Counters => &[RacingCreates, RacingUpdates, CheckedWrites],
+            Self::Locks => &[RacingCreates, RacingUpdates, CheckedWrites, CheckedAges, RenewalSeconds],
             Self::Lists => &[Lists],
-            Self::Combined => &[RacingCreates, RacingUpdates, CheckedWrites, Lists],
+            Self::Combined => {
+                &[RacingCreates, RacingUpdates, CheckedWrites, Lists, CheckedAges, RenewalSeconds]
+            }
         }
     }
 
@@ -134,8 +137,10 @@ impl Use {
             (Self::Lists, _) => failure.has_wrong_list || is_about_lists(case),
             (Self::Combined, Some(_)) => true,
             (_, Some(Violation::WrongList)) => false,
-            (Self::Values, Some(Violation::SecondWinner)) | (_, None) => self.depends_on(case),
-            (_, Some(Violation::SecondWinner | Violation::MissedWrite | Violation::WrongValue)) => true,
+            (Self::Values, Some(Violation::SecondWinner | Violation::LostUpdate)) | (_, None) => {
+                self.depends_on(case)
+            }
+            (_, Some(_)) => true,
         }
     }
 }
@@ -253,8 +258,12 @@ impl Report {
     /// Returns the amounts on which the verdict for `purpose` rests.
     pub fn tested(&self, purpose: Use) -> Vec<Amount> {
         let has_races = self.capabilities.is_none_or(|all| all.supports(Capability::ConditionalPut));
-        let applies =
-            |measure: &Measure| has_races || matches!(measure, Measure::CheckedWrites | Measure::Lists);
+        let applies = |measure: &Measure| match measure {
+            Measure::CheckedWrites | Measure::Lists => true,
+            // A store need not report ages.
+            Measure::CheckedAges | Measure::RenewalSeconds => self.amount(Measure::CheckedAges).count > 0,
+            _ => has_races,
+        };
         purpose.measures().iter().copied().filter(applies).map(|measure| self.amount(measure)).collect()
     }
 }

@@ -8,6 +8,8 @@ pub enum Violation {
     SecondWinner,
     /// A read did not return an acknowledged write. The write was lost, or the read was stale.
     MissedWrite,
+    /// An increment or update was lost, or applied twice. On most stores it is a conditional put.
+    LostUpdate,
     /// A read returned other bytes than were written.
     WrongValue,
     /// A list was wrong, and all other checks of the case passed.

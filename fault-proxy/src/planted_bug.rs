@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use http::header::{ETAG, IF_MATCH, IF_NONE_MATCH, LAST_MODIFIED, RANGE};
+use http::header::{DATE, ETAG, IF_MATCH, IF_NONE_MATCH, LAST_MODIFIED, RANGE};
 use http::request::Parts;
 use http::{HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::BodyExt;
@@ -14,6 +14,9 @@ use crate::upstream::{NoResponse, ReusedConnection};
 
 /// The number of keys that a bug remembers. Beyond it, all are forgotten.
 const MAX_KEYS: usize = 1024;
+
+/// The number of different times of a key before a late freeze.
+const TIMES_BEFORE_FREEZE: usize = 3;
 
 /// A bug of a server, for [`FaultProxy::plant`](crate::FaultProxy::plant).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -34,6 +37,10 @@ pub enum Bug {
     KeepsLastModified,
     /// Responds to a read with a `Last-Modified` of 1970.
     BackdatesValue,
+    /// Responds to a read with a `Date` in the year 2100.
+    PostdatesResponse,
+    /// Advances the `Last-Modified` of a key twice, and then keeps it.
+    FreezesLastModifiedLate,
 }
 
 /// A bug with the number of its chances so far.
@@ -61,9 +68,10 @@ impl PlantedBug {
                 Bug::IgnoresIfNoneMatch => head.method == Method::PUT && has(IF_NONE_MATCH),
                 Bug::LosesWrite => head.method == Method::PUT && !has(IF_MATCH) && !has(IF_NONE_MATCH),
                 Bug::ReadsStaleValue | Bug::FlipsBit => head.method == Method::GET && !has(RANGE),
-                Bug::KeepsLastModified | Bug::BackdatesValue => {
-                    head.method == Method::GET || head.method == Method::HEAD
-                }
+                Bug::KeepsLastModified
+                | Bug::BackdatesValue
+                | Bug::PostdatesResponse
+                | Bug::FreezesLastModifiedLate => head.method == Method::GET || head.method == Method::HEAD,
             }
     }
 
@@ -108,6 +116,16 @@ impl PlantedBug {
                 let time = HeaderValue::from_static("Thu, 01 Jan 1970 00:00:00 GMT");
                 response.headers_mut().insert(LAST_MODIFIED, time);
             }
+            (Bug::PostdatesResponse, StatusCode::OK) if self.strikes() => {
+                response
+                    .headers_mut()
+                    .insert(DATE, HeaderValue::from_static("Fri, 01 Jan 2100 00:00:00 GMT"));
+            }
+            (Bug::FreezesLastModifiedLate, StatusCode::OK) => {
+                if let Some(time) = self.frozen_time(head.uri.path(), &response).filter(|_| self.strikes()) {
+                    response.headers_mut().insert(LAST_MODIFIED, time);
+                }
+            }
             _ => {}
         }
         Ok(response)
@@ -118,6 +136,20 @@ impl PlantedBug {
         let mut chances = self.chances.lock();
         *chances += 1;
         chances.is_multiple_of(self.one_in)
+    }
+
+    /// Remembers the first different times of a key, and returns the last one that it keeps.
+    fn frozen_time(&self, path: &str, response: &Response<Bytes>) -> Option<HeaderValue> {
+        let time = |response: &Response<Bytes>| response.headers().get(LAST_MODIFIED).cloned();
+        let mut seen = self.seen.lock();
+        if seen.len() >= MAX_KEYS && !seen.contains_key(path) {
+            return None;
+        }
+        let times = seen.entry(path.to_owned()).or_default();
+        if times.len() < TIMES_BEFORE_FREEZE && times.last().and_then(time) != time(response) {
+            times.push(response.clone());
+        }
+        times.last().and_then(time)
     }
 
     /// Remembers `response`, and returns the one for another version that the bug needs.

@@ -5,7 +5,7 @@ use leasehold_core::{Bytes, Change, Error, ErrorKind};
 use crate::{
     Case, CaseContext, CaseError, CaseResult,
     case::case,
-    context::{ensure_eq, expect_error, expect_value},
+    context::{ensure_eq, ensure_sum, expect_error, expect_number, expect_value},
     race::try_race,
 };
 
@@ -82,7 +82,7 @@ async fn concurrent_updates_are_all_applied(context: CaseContext) -> CaseResult 
         }
     }))
     .await?;
-    expect_value(&handles[1], "n", Some((8 * steps).to_string().as_bytes())).await
+    expect_number(&handles[1], "n", 8 * steps as i64).await
 }
 
 async fn update_can_create_replace_and_delete(context: CaseContext) -> CaseResult {
@@ -133,7 +133,7 @@ async fn concurrent_json_updates_are_all_applied(context: CaseContext) -> CaseRe
     let mut entries: Vec<String> = object.json().await?;
     entries.sort_unstable();
     entries.dedup();
-    ensure_eq!(entries.len(), 4 * steps, "the number of entries after concurrent updates");
+    ensure_sum!(entries.len(), 4 * steps, "the number of entries after concurrent updates");
     Ok(())
 }
 

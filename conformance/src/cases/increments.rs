@@ -5,7 +5,7 @@ use leasehold_core::{Bytes, ErrorKind};
 use crate::{
     Case, CaseContext, CaseError, CaseResult,
     case::case,
-    context::{ensure, ensure_eq, expect_error, expect_number, expect_value, read_value},
+    context::{ensure_eq, ensure_sum, expect_error, expect_number, expect_value, read_value},
     race::try_race,
 };
 
@@ -25,12 +25,12 @@ async fn increment_missing_key_starts_at_zero(context: CaseContext) -> CaseResul
         let mut sum = 0;
         for delta in deltas {
             sum += delta;
-            ensure_eq!(store.increment(key, delta).await?, sum, "the result of an increment by {delta}");
+            ensure_sum!(store.increment(key, delta).await?, sum, "the result of an increment by {delta}");
             expect_number(store, key, sum).await?;
         }
     }
     store.delete("up").await?;
-    ensure_eq!(store.increment("up", 2).await?, 2, "the result of an increment by 2 after a delete");
+    ensure_sum!(store.increment("up", 2).await?, 2, "the result of an increment by 2 after a delete");
     Ok(())
 }
 
@@ -40,7 +40,7 @@ async fn increment_after_put_adds_to_the_stored_number(context: CaseContext) -> 
         [("41", 1, 42), ("-7", 2, -5), ("0", -1, -1), ("9223372036854775806", 1, i64::MAX)]
     {
         store.put("n", text).await?;
-        ensure_eq!(
+        ensure_sum!(
             other.increment("n", delta).await?,
             sum,
             "the result of an increment of {text} by {delta}"
@@ -50,7 +50,7 @@ async fn increment_after_put_adds_to_the_stored_number(context: CaseContext) -> 
     store.put("n", "5").await?;
     other.increment("n", 1).await?;
     store.put("n", "10").await?;
-    ensure_eq!(other.increment("n", 1).await?, 11, "the result of an increment after a put");
+    ensure_sum!(other.increment("n", 1).await?, 11, "the result of an increment after a put");
     Ok(())
 }
 
@@ -83,14 +83,18 @@ async fn concurrent_increments_return_distinct_sums(context: CaseContext) -> Cas
             for _ in 0..steps {
                 sums.push(store.increment("ticket", 1).await?);
             }
-            ensure!(sums.is_sorted(), "the results of successive increments must grow, got {sums:?}");
+            ensure_sum!(
+                sums.is_sorted(),
+                true,
+                "whether the results of successive increments grow, {sums:?}"
+            );
             Ok(sums)
         }
     }))
     .await?;
     let mut sums = sums.concat();
     sums.sort_unstable();
-    ensure_eq!(
+    ensure_sum!(
         sums,
         Vec::from_iter(1..=8 * steps as i64),
         "the results of all concurrent increments, sorted"

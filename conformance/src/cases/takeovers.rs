@@ -1,10 +1,10 @@
 //! C15: nothing suggests that a lease holder has ended while it is running.
 
-use std::time::Duration;
+use std::{sync::OnceLock, time::Duration};
 
-use leasehold_core::{Capability, Clock, Metadata, Precondition, ProcessStatus, Store, SystemClock};
+use leasehold_core::{Capability, Clock, Metadata, Precondition, ProcessStatus, Result, Store, SystemClock};
 
-use crate::{Case, CaseContext, CaseError, CaseResult, case::case, context::ensure};
+use crate::{Case, CaseContext, CaseError, CaseResult, Measure, case::case, context::ensure};
 
 pub(super) const CASES: &[Case] = &[
     case!(C15, age_is_at_most_the_time_since_the_write),
@@ -19,12 +19,22 @@ const MAX_AGE_ERROR: Duration = Duration::from_secs(3);
 /// The first exceeds a resolution of one second. After the others, a time that stays is too old.
 const PAUSES: [Duration; 3] = [Duration::from_millis(1100), Duration::from_secs(4), Duration::from_secs(10)];
 
+/// The reads after each write on a store with ages.
+const READS: usize = 20;
+
+/// The pause between two writes, and the reads after each, while other cases run.
+const WATCH_PAUSE: Duration = Duration::from_millis(250);
+const WATCH_READS: usize = 8;
+
 async fn age_is_at_most_the_time_since_the_write(context: CaseContext) -> CaseResult {
-    let handles = context.handles(2).await?;
-    let first = write_and_check_ages(&context, &handles, None).await?;
-    let mut last = first.clone();
-    for _ in context.repeat(60) {
-        last = write_and_check_ages(&context, &handles, Some(&last)).await?;
+    let key = RenewedKey { handles: context.handles(2).await?, start: SystemClock.monotonic(), context };
+    if let Some(end) = &key.context.options().age_watch_end {
+        return key.watch(end).await;
+    }
+    let first = key.renew(None, 4).await??;
+    let (mut last, reads) = (first.clone(), if first.age.is_some() { READS } else { 4 });
+    for _ in key.context.repeat(50) {
+        last = key.renew(Some(&last), reads).await??;
     }
     // Some servers keep the time of the first write, so that a renewed lease looks abandoned.
     for pause in PAUSES {
@@ -32,7 +42,7 @@ async fn age_is_at_most_the_time_since_the_write(context: CaseContext) -> CaseRe
             break;
         }
         SystemClock.sleep(pause).await;
-        last = write_and_check_ages(&context, &handles, Some(&last)).await?;
+        last = key.renew(Some(&last), reads).await??;
         if last.modified.is_none() && last.age.is_some_and(|age| age + PAUSES[0] < pause) {
             break;
         }
@@ -40,31 +50,64 @@ async fn age_is_at_most_the_time_since_the_write(context: CaseContext) -> CaseRe
     Ok(())
 }
 
-/// Writes a new value over `previous` as a lease does, and checks its age through each handle.
-async fn write_and_check_ages(
-    context: &CaseContext,
-    handles: &[Store],
-    previous: Option<&Metadata>,
-) -> CaseResult<Metadata> {
-    let precondition = match previous.filter(|_| context.claims(Capability::ConditionalPut)) {
-        Some(previous) => Precondition::Matches(previous.version.clone()),
-        None => Precondition::None,
-    };
-    let before = SystemClock.monotonic();
-    handles[0].put("k", context.random().u64(..).to_string()).precondition(precondition).await?;
-    let mut own = None;
-    for reader in handles.iter().rev() {
-        let object = reader.get("k").await?;
-        own = reader.head("k").await?;
-        let elapsed = SystemClock.monotonic().saturating_sub(before);
-        let age = object.and_then(|object| object.metadata.age).max(own.as_ref().and_then(|head| head.age));
-        let age = age.unwrap_or_default();
-        ensure!(
-            age <= elapsed + MAX_AGE_ERROR,
-            "a value was written {elapsed:.1?} ago, but its age is {age:?}"
-        );
+/// A key that is overwritten as the record of a lease is.
+struct RenewedKey {
+    context: CaseContext,
+    handles: Vec<Store>,
+    /// The monotonic time before the first write.
+    start: Duration,
+}
+
+impl RenewedKey {
+    /// Renews the key until the monotonic time `end`. Errors of the store only skip a renewal.
+    async fn watch(&self, end: &OnceLock<Duration>) -> CaseResult {
+        let (mut last, mut has_ages) = (None, false);
+        while !self.context.journal().is_closed()
+            && end.get().is_none_or(|end| SystemClock.monotonic() < *end)
+        {
+            last = self.renew(last.as_ref(), WATCH_READS).await.ok().transpose()?;
+            has_ages |= last.as_ref().is_some_and(|last| last.age.is_some());
+            if last.is_some() && !has_ages {
+                break;
+            }
+            SystemClock.sleep(WATCH_PAUSE).await;
+        }
+        Ok(())
     }
-    own.ok_or_else(|| CaseError::failed("head returns nothing after a put"))
+
+    /// Writes a new value over `previous`, and checks its age in `reads` reads through all handles.
+    ///
+    /// Returns the last metadata or the finding, unless the store has returned an error.
+    async fn renew(&self, previous: Option<&Metadata>, reads: usize) -> Result<CaseResult<Metadata>> {
+        let (context, journal) = (&self.context, self.context.journal());
+        let precondition = match previous.filter(|_| context.claims(Capability::ConditionalPut)) {
+            Some(previous) => Precondition::Matches(previous.version.clone()),
+            None => Precondition::None,
+        };
+        let before = SystemClock.monotonic();
+        let put = self.handles[0].put("k", context.random().u64(..).to_string());
+        let version = put.precondition(precondition).await?;
+        let mut last = None;
+        // The last read is a head through the handle that has written.
+        for read in (0..reads).rev() {
+            let reader = &self.handles[read / 2 % self.handles.len()];
+            last = match read % 2 {
+                0 => reader.head("k").await?,
+                _ => reader.get("k").await?.map(|object| object.metadata),
+            };
+            let is_current =
+                |read: &&Metadata| read.version == version || context.claims(Capability::Linearizable);
+            let Some(age) = last.as_ref().filter(is_current).and_then(|read| read.age) else { continue };
+            let elapsed = SystemClock.monotonic().saturating_sub(before);
+            if age > elapsed + MAX_AGE_ERROR {
+                let finding = format!("a value was written {elapsed:.1?} ago, but its age is {age:?}");
+                return Ok(Err(journal.prove(finding, None, Vec::new())));
+            }
+            journal.count(Measure::CheckedAges, 1);
+            journal.count(Measure::RenewalSeconds, before.saturating_sub(self.start).as_secs() as usize);
+        }
+        Ok(last.ok_or_else(|| CaseError::failed("head returns nothing after a put")))
+    }
 }
 
 async fn registered_process_is_running_until_dropped(context: CaseContext) -> CaseResult {

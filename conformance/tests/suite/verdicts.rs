@@ -131,6 +131,7 @@ async fn violation_in_any_case_concerns_the_uses_of_its_operation() {
     for (defect, name, violation, values) in [
         (Defect::IgnoresIfMatch, "put_if_match_unknown_version", Violation::SecondWinner, None),
         (Defect::IgnoresIfAbsent, "conflict_error_names_the_key", Violation::SecondWinner, None),
+        (Defect::LosesIncrements, "concurrent_increments_are_all_applied", Violation::LostUpdate, None),
         (Defect::AcknowledgesEarly, "list_returns_keys_in_byte_order", Violation::MissedWrite, Some(false)),
     ] {
         let report = run(&defect.subject(), &options().effort(Effort::Full).filter(name)).await;

@@ -5,7 +5,9 @@
 
 use std::time::Duration;
 
-use leasehold_conformance::{Effort, Options, Report, Subject, Use, Verdict, Violation, run};
+use leasehold_conformance::{
+    Amount, Effort, Measure, Options, Report, Subject, Use, Verdict, Violation, run,
+};
 use leasehold_core::{BoxFuture, Store};
 use leasehold_fault_proxy::{Bug, FaultProxy};
 use leasehold_memory::Memory;
@@ -78,7 +80,9 @@ async fn rarely_flipped_bit_is_unsafe_for_locks_and_values() {
 
 #[tokio::test]
 async fn wrong_last_modified_is_unsafe_for_locks() {
-    for (bug, one_in) in [(Bug::KeepsLastModified, 1), (Bug::BackdatesValue, RARE)] {
+    for (bug, one_in) in
+        [(Bug::KeepsLastModified, 1), (Bug::BackdatesValue, RARE), (Bug::PostdatesResponse, 1000)]
+    {
         let report = report(bug, one_in, options().effort(Effort::Full).filter("C15")).await;
         let why = report.verdict(Use::Locks).why().unwrap();
         assert!(
@@ -89,8 +93,19 @@ async fn wrong_last_modified_is_unsafe_for_locks() {
 }
 
 #[tokio::test]
+async fn last_modified_that_freezes_late_is_unsafe_for_locks() {
+    // The watch ends at the first wrong age.
+    let options = options().effort(Effort::Light).filter("C15").watch_ages(Duration::from_secs(60));
+    let report = report(Bug::FreezesLastModifiedLate, 1, options).await;
+    assert!(matches!(report.verdict(Use::Locks), Verdict::Unsafe(_)), "{report}");
+    assert!(report.amount(Measure::RenewalSeconds).count >= 3, "{report}");
+}
+
+#[tokio::test]
 async fn server_whose_bug_never_strikes_is_safe_for_locks() {
     let report =
         report(Bug::IgnoresIfMatch, u64::MAX, options().effort(Effort::Light).only_for(Use::Locks)).await;
     assert!(matches!(report.verdict(Use::Locks), Verdict::Safe), "{report}");
+    let is_enough = |it: &Amount| it.measure == Measure::CheckedAges && it.count >= 1000;
+    assert!(report.tested(Use::Locks).iter().any(is_enough), "{report}");
 }
