@@ -9,16 +9,23 @@ mod store_check;
 mod systemd;
 
 use std::{
+    io,
     net::SocketAddr,
     sync::{Arc, OnceLock},
+    thread,
 };
 
 use clap::Args;
 use leasehold::Store;
-use tokio::{net::TcpListener, sync::watch, task::JoinSet};
+use tokio::{
+    net::TcpListener,
+    runtime::{Builder, Handle},
+    sync::watch,
+    task::JoinSet,
+};
 
 use self::{
-    endpoints::{Endpoints, Gauges, Phase},
+    endpoints::{Condition, Endpoints, Gauges, Phase},
     exporter::Exporter,
     log::LogFormat,
     log_metrics::LogMetrics,
@@ -48,6 +55,7 @@ pub(crate) struct MonitoringArgs {
 pub(crate) struct Admin {
     phase: watch::Sender<Phase>,
     gauges: Arc<OnceLock<Gauges>>,
+    condition: Arc<OnceLock<Condition>>,
     tasks: JoinSet<()>,
 }
 
@@ -88,6 +96,11 @@ impl Admin {
         self.gauges.get_or_init(|| Box::new(record));
     }
 
+    /// Adds a condition for the readiness of a server. Only the first call has an effect.
+    pub(crate) fn set_condition(&self, check: impl Fn() -> Result<(), &'static str> + Send + Sync + 'static) {
+        self.condition.get_or_init(|| Box::new(check));
+    }
+
     /// Reports that the server accepts connections. It is ready while `store` can be read, and
     /// while clients accept its certificate.
     pub(crate) fn set_serving(&self, store: Store, url: &str, is_accepted: watch::Receiver<bool>) {
@@ -104,7 +117,12 @@ impl Admin {
     }
 
     fn new(phase: Phase) -> Self {
-        Self { phase: watch::Sender::new(phase), gauges: Arc::default(), tasks: JoinSet::new() }
+        Self {
+            phase: watch::Sender::new(phase),
+            gauges: Arc::default(),
+            condition: Arc::default(),
+            tasks: JoinSet::new(),
+        }
     }
 
     fn listen_and_print(&mut self, arguments: &AdminArgs) -> Result<(), CliError> {
@@ -117,21 +135,26 @@ impl Admin {
     /// Serves the endpoints. Returns their address, or `None` if none is given.
     fn listen(&mut self, arguments: &AdminArgs) -> Result<Option<SocketAddr>, CliError> {
         let Some(address) = &arguments.admin_listen else { return Ok(None) };
+        // A stalled disk can block all threads of a server, and its metrics must show that.
+        let is_server = matches!(*self.phase.borrow(), Phase::Starting);
         let bind = || {
+            let runtime = if is_server { start_thread(self.phase.subscribe())? } else { Handle::current() };
             let listener = std::net::TcpListener::bind(address)?;
             listener.set_nonblocking(true)?;
-            Ok::<_, std::io::Error>((listener.local_addr()?, TcpListener::from_std(listener)?))
+            let _context = runtime.enter();
+            Ok::<_, io::Error>((listener.local_addr()?, TcpListener::from_std(listener)?, runtime.clone()))
         };
-        let (address, listener) = bind().map_err(|error| {
+        let (address, listener, runtime) = bind().map_err(|error| {
             let advice = "give --admin-listen a free address, such as 127.0.0.1:7401";
             CliError::usage(format!("cannot listen on {address}: {error}; {advice}"))
         })?;
         let endpoints = Endpoints {
             phase: self.phase.subscribe(),
             gauges: self.gauges.clone(),
+            condition: self.condition.clone(),
             exporter: Exporter::install(),
         };
-        self.tasks.spawn(endpoints.serve(listener));
+        self.tasks.spawn_on(endpoints.serve(listener), &runtime);
         Ok(Some(address))
     }
 }
@@ -140,4 +163,12 @@ impl Drop for Admin {
     fn drop(&mut self) {
         log::flush();
     }
+}
+
+/// Starts a runtime on a thread of its own. It ends when the sender of `phase` is dropped.
+fn start_thread(mut phase: watch::Receiver<Phase>) -> io::Result<Handle> {
+    let runtime = Builder::new_current_thread().enable_all().build()?;
+    let handle = runtime.handle().clone();
+    let run = move || runtime.block_on(async { while phase.changed().await.is_ok() {} });
+    thread::Builder::new().name("leasehold-admin".to_owned()).spawn(run).map(|_| handle)
 }

@@ -198,6 +198,10 @@ async fn run_member(file: &NodeFile, json: bool, monitoring: &MonitoringArgs) ->
         let monitor = monitor.clone();
         move || monitor.record_gauges()
     });
+    admin.set_condition({
+        let monitor = monitor.clone();
+        move || monitor.is_reached_by_leader().then_some(()).ok_or("no leader reaches this member")
+    });
     admin.set_serving(node.store(), url, reloader.is_accepted());
     // A closed stdout does not stop the member.
     if json {

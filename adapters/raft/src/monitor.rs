@@ -39,6 +39,14 @@ impl NodeMonitor {
         }
     }
 
+    /// Returns `true` if the leader has recently reported that this member responds to it.
+    ///
+    /// A member that only sends can still read, but only until the next write. The result is
+    /// `false` unless [`run`](Self::run) is running.
+    pub fn is_reached_by_leader(&self) -> bool {
+        self.contacts.lock().is_reached()
+    }
+
     /// Sets the gauges of the member in the current recorder of the crate `metrics`.
     ///
     /// Use a new [local recorder](metrics::with_local_recorder) for each export. Another one would
@@ -51,10 +59,8 @@ impl NodeMonitor {
         gauge!("leasehold_group_term").set(status.term as f64);
         gauge!("leasehold_group_applied_index").set(status.applied as f64);
         gauge!("leasehold_group_values").set(status.values as f64);
-        let replica = self.group.replica.current.read();
-        let (key_bytes, outcome_bytes) = (replica.usage.key_bytes, replica.sessions.bytes());
-        drop(replica);
-        gauge!("leasehold_group_state_bytes").set((status.value_bytes + key_bytes) as f64);
+        let outcome_bytes = self.group.replica.current.read().sessions.bytes();
+        gauge!("leasehold_group_state_bytes").set(status.state_bytes.unwrap_or_default() as f64);
         gauge!("leasehold_group_max_state_bytes").set(self.group.max_state_bytes as f64);
         gauge!("leasehold_group_log_bytes").set(status.log_bytes as f64);
         gauge!("leasehold_group_outcome_bytes").set(outcome_bytes as f64);

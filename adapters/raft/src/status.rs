@@ -10,6 +10,8 @@ use crate::{format, group::Group, messages::StatusRequest};
 pub struct NodeStatus {
     /// The name of this member.
     pub name: String,
+    /// The id of the group, as 16 hexadecimal digits. Preview 3 and earlier do not report it.
+    pub group_id: Option<String>,
     /// The name of the leader. `None` if there is none, or if no majority responds to it.
     pub leader: Option<String>,
     /// The number of elections so far.
@@ -27,6 +29,11 @@ pub struct NodeStatus {
     pub values: u64,
     /// The size of all values, in bytes.
     pub value_bytes: u64,
+    /// The size of all keys and values that the limit counts, in bytes. Preview 3 and earlier do
+    /// not report it.
+    pub state_bytes: Option<u64>,
+    /// The limit of that size on this member, in bytes. Preview 3 and earlier do not report it.
+    pub max_state_bytes: Option<u64>,
     /// The members of the group, ordered by name.
     pub members: Vec<MemberStatus>,
 }
@@ -106,6 +113,7 @@ impl Group {
         let replica = self.replica.current.read();
         NodeStatus {
             name: self.name.clone(),
+            group_id: Some(format!("{:016x}", self.id)),
             leader: leader.map(|leader| leader.name.clone()),
             term: view.term,
             applied: progress.applied,
@@ -114,6 +122,8 @@ impl Group {
             snapshot_bytes: None,
             values: replica.values.len() as u64,
             value_bytes: replica.values.bytes(),
+            state_bytes: Some(replica.values.bytes() + replica.usage.key_bytes),
+            max_state_bytes: Some(self.max_state_bytes),
             members: members_by_name,
         }
     }

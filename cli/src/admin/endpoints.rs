@@ -23,6 +23,9 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
 /// A function that sets gauges to their current values.
 pub(super) type Gauges = Box<dyn Fn() + Send + Sync>;
 
+/// A function that returns the reason if a server is not ready.
+pub(super) type Condition = Box<dyn Fn() -> Result<(), &'static str> + Send + Sync>;
+
 /// The phase of a command, which decides whether it is ready.
 #[derive(Clone)]
 pub(super) enum Phase {
@@ -42,6 +45,7 @@ pub(super) enum Phase {
 pub(super) struct Endpoints {
     pub(super) phase: watch::Receiver<Phase>,
     pub(super) gauges: Arc<OnceLock<Gauges>>,
+    pub(super) condition: Arc<OnceLock<Condition>>,
     pub(super) exporter: Exporter,
 }
 
@@ -93,7 +97,9 @@ impl Endpoints {
             Phase::Serving { is_accepted, .. } if !*is_accepted.borrow() => {
                 Err("clients refuse the certificate; the log shows the reason")
             }
-            Phase::Serving { store, .. } if store.is_readable().await => Ok(()),
+            Phase::Serving { store, .. } if store.is_readable().await => {
+                self.condition.get().map_or(Ok(()), |check| check())
+            }
             Phase::Serving { .. } => Err("the store cannot be read; the log shows the reason"),
             Phase::Stopping => Err("the server is stopping"),
             Phase::Holder if lease::remaining().is_zero() => Err("the lock or leadership is not held"),

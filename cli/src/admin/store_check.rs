@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::{Clock, ErrorKind, Store, SystemClock};
-use tokio::{sync::Mutex, time};
+use tokio::{runtime::Handle, sync::Mutex, task::JoinSet, time};
 
 /// The key that is read. It need not exist.
 const KEY: &str = "leasehold-readyz";
@@ -14,6 +14,8 @@ const MAX_AGE: Duration = Duration::from_secs(1);
 
 pub(super) struct StoreCheck {
     store: Store,
+    /// The runtime that serves the clients. If it is blocked, the server is not ready.
+    runtime: Handle,
     /// Callers wait for this lock during a read, so that all of them share it.
     last: Mutex<CheckResult>,
 }
@@ -26,7 +28,11 @@ struct CheckResult {
 
 impl StoreCheck {
     pub(super) fn new(store: Store) -> Self {
-        Self { store, last: Mutex::new(CheckResult { is_readable: true, expires: Duration::ZERO }) }
+        Self {
+            store,
+            runtime: Handle::current(),
+            last: Mutex::new(CheckResult { is_readable: true, expires: Duration::ZERO }),
+        }
     }
 
     /// Returns whether the store responds to a read. Logs each change of the result.
@@ -45,11 +51,13 @@ impl StoreCheck {
     }
 
     async fn read(&self) -> Result<(), String> {
-        match time::timeout(TIMEOUT, self.store.head(KEY)).await {
-            Err(_) => Err(format!("the store has not responded within {TIMEOUT:?}")),
+        let (store, mut task) = (self.store.clone(), JoinSet::new());
+        task.spawn_on(async move { store.head(KEY).await }, &self.runtime);
+        match time::timeout(TIMEOUT, task.join_next()).await.ok().flatten().and_then(Result::ok) {
+            None => Err(format!("the store has not responded within {TIMEOUT:?}")),
             // Routes need not have a store for this key.
-            Ok(Err(error)) if error.kind() != ErrorKind::InvalidInput => Err(error.to_string()),
-            Ok(_) => Ok(()),
+            Some(Err(error)) if error.kind() != ErrorKind::InvalidInput => Err(error.to_string()),
+            Some(_) => Ok(()),
         }
     }
 }

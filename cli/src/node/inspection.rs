@@ -21,7 +21,7 @@ const MAX_LAG_MS: u64 = 5_000;
 const MIN_VOTERS: usize = 3;
 /// The part of `max_state` from which a group counts as full, as in the documented alert.
 const FULL_PERCENT: u64 = 80;
-/// The size that a key with one letter adds to its value. A status lacks the lengths of the keys.
+/// The size that a key with one letter adds to its value, for releases that report no state size.
 const MIN_KEY_BYTES: u64 = 65;
 
 /// The status of one member, and the responses of all others.
@@ -77,6 +77,11 @@ impl Inspection {
         }
         if let Some(error) = &self.own_failure {
             section.problem("The member in the settings cannot be read".to_owned(), &error.message);
+        }
+        let NodeStatus { name, leader, members, .. } = &self.status;
+        if self.own_failure.is_none() && leader.is_some() && members.iter().all(|member| member.name != *name)
+        {
+            section.problem(format!("Member “{name}” was removed from the group"), "ask another member");
         }
         for (address, response) in &self.responses {
             if response.as_ref().is_ok_and(|other| is_another_group(&self.status, other)) {
@@ -143,11 +148,16 @@ impl Inspection {
         };
     }
 
+    /// Reports the fullest member. Each member has its own limit.
     fn add_capacity(&self, section: &mut Section) {
-        let Some(max_bytes) = self.max_state_bytes else { return };
-        let bytes = self.status.value_bytes.saturating_add(self.status.values.saturating_mul(MIN_KEY_BYTES));
-        let percent = bytes.saturating_mul(100) / max_bytes.max(1);
-        if percent >= FULL_PERCENT {
+        let others = self.responses.values().flatten().filter(|other| !is_another_group(&self.status, other));
+        let usage = |status: &NodeStatus| {
+            let estimate = status.value_bytes.saturating_add(status.values.saturating_mul(MIN_KEY_BYTES));
+            let max_bytes = status.max_state_bytes.or(self.max_state_bytes)?;
+            Some((status.state_bytes.unwrap_or(estimate).saturating_mul(100) / max_bytes.max(1), max_bytes))
+        };
+        let fullest = others.chain([&self.status]).filter_map(usage).max();
+        if let Some((percent, max_bytes)) = fullest.filter(|(percent, _)| *percent >= FULL_PERCENT) {
             section.problem(
                 format!("The group uses at least {percent} % of its {}", ByteSize(max_bytes)),
                 "a full group refuses new keys; increase `max_state` on all members",
@@ -164,8 +174,12 @@ async fn ask_all(file: &NodeFile, addresses: &[String]) -> BTreeMap<String, Resu
     addresses.iter().cloned().zip(join_all(addresses.iter().map(ask)).await).collect()
 }
 
-/// Returns `true` if two members do not know each other, or know no common address.
+/// Returns `true` if two members have different group ids. Without ids, returns `true` if they do
+/// not know each other, or know no common address.
 fn is_another_group(one: &NodeStatus, other: &NodeStatus) -> bool {
+    if let Some((one, other)) = one.group_id.as_ref().zip(other.group_id.as_ref()) {
+        return one != other;
+    }
     let knows = |status: &NodeStatus, name: &str| status.members.iter().any(|member| member.name == name);
     let is_shared = |member: &MemberStatus| other.members.iter().any(|its| its.address == member.address);
     // A member that has just joined knows no members yet.

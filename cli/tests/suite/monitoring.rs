@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use leasehold_fault_proxy::{ReservedPort, TcpRelay};
 use serde_json::{Value, json};
 
 use crate::{
@@ -328,4 +329,61 @@ fn metrics_and_rules_of_the_document_are_real() {
     }
     fs::write(site.path("rules.yml"), rules).unwrap();
     run(Command::new("promtool").args(["check", "rules", &site.path("rules.yml")])).expect(0);
+}
+
+#[test]
+fn status_with_a_certificate_of_another_authority_names_it() {
+    let site = Site::new();
+    site.create_certificates(".");
+    site.run("cert init --directory other").expect(0);
+    site.run("cert admin ops --directory other").expect(0);
+    site.write("a.toml", &format!("name = 'a'\ndirectory = 'a'\nlisten = '127.0.0.1:0'\n{}", tls("a")));
+    site.run("node init a.toml").expect(0);
+    let (_member, address) = site.start("node run a.toml");
+    site.write("ops.toml", &format!("address = '{address}'\n{}", tls("other/ops")));
+    // The error depends on whether the client has sent its call before the server closes.
+    for _ in 0..10 {
+        site.run("node status ops.toml").expect_error(4, "certificate");
+    }
+}
+
+#[test]
+fn check_uses_the_id_and_the_sizes_of_the_group() {
+    let site = Site::new();
+    // Only the limit of `b` is low, and the keys fill it.
+    let limit = |name: &str| if name == "b" { "max_state = '4KiB'".to_owned() } else { String::new() };
+    let group = site.start_group(limit);
+    let status = |name: &str| site.run(&format!("node status {name}.toml --json")).json();
+    assert!(status("a")["group_id"].is_string() && status("a")["group_id"] == status("b")["group_id"]);
+    for number in 0..8 {
+        let key = format!("{}{number}", "k".repeat(400));
+        site.run(&format!("put {key} v --store leasehold://{}", group.addresses[0])).expect(0);
+    }
+    assert_eq!(status("a")["state_bytes"], 8 * (401 + 64 + 1));
+    wait_for("b is almost full", || site.run("node status a.toml --check").stderr.find("of its 4.0 KiB"));
+
+    // The removed member still runs for a moment, and `a` has it as a peer.
+    let peers = format!("peers = {:?}", &group.addresses[1..]);
+    site.write("a.toml", &site.read("a.toml").replace("peers = []", &peers));
+    site.run("node remove a.toml c").expect(0);
+    let check = site.run("node status a.toml --check").expect(1);
+    assert!(!check.stderr.contains("another group"), "{check:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn member_that_the_leader_does_not_reach_is_not_ready() {
+    let (site, port) = (Site::new(), ReservedPort::new().unwrap());
+    site.write("a.toml", "name = 'a'\ndirectory = 'a'\nlisten = '127.0.0.1:0'");
+    site.run("node init a.toml").expect(0);
+    let (_a, leader) = site.start("node run a.toml");
+    let relay = TcpRelay::start(port.address());
+    let addresses = format!("listen = '{}'\naddress = '{}'", port.address(), relay.address());
+    site.write("b.toml", &format!("name = 'b'\ndirectory = 'b'\n{addresses}\npeers = ['{leader}']"));
+    let (b, _) = site.start(&format!("node run b.toml{OPTIONS}"));
+    Admin::of(&b).wait_for_status("/readyz", 200);
+
+    // The member still reaches the leader, and there is no write that it could miss.
+    drop(relay);
+    Admin::of(&b).wait_for("/readyz", 503, |reason| reason.contains("no leader reaches this member"));
+    wait_for("the reason is logged", || b.stderr().find("the leader does not reach this member"));
 }

@@ -34,7 +34,11 @@ impl ConnectionFailure {
         if find_source(status, hyper::Error::is_canceled).is_some()
             || find_source(status, is_refused).is_some()
         {
-            let message = format!("{server} has closed the connection without receiving the call");
+            // With TLS 1.3, a server refuses the certificate of a client after the handshake.
+            let message = format!(
+                "{server} has closed the connection without receiving the call; check that it runs, and that \
+                 it accepts the client certificate"
+            );
             return Self::NotSent(Error::new(ErrorKind::Unavailable, message));
         }
         let reason = status.source().map_or_else(|| status.message().to_owned(), innermost);

@@ -5,7 +5,10 @@ use std::{
     io::{self, Read, Write},
     ops::{Bound, RangeBounds},
     path::Path,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
@@ -38,11 +41,15 @@ pub(super) const FILE_BYTES: usize = 8 << 20;
 const CACHE_BYTES: usize = 64 << 20;
 /// The size of the entries that are sent to a follower at once.
 const MAX_APPEND_BYTES: usize = 4 << 20;
+/// The longest time for which a status waits for the log.
+const MAX_STATUS_WAIT: Duration = Duration::from_millis(100);
 
 /// The log of a member, which contains its vote as well.
 #[derive(Clone, Debug)]
 pub(crate) struct Log {
     records: Arc<RwLock<RaftLog<LogTypes>>>,
+    /// The last known size on disk, in bytes.
+    last_bytes: Arc<AtomicU64>,
     syncs: Syncs,
     directory: Arc<LogDirectory>,
 }
@@ -78,7 +85,8 @@ impl Log {
             ));
         }
         let directory = Arc::new(LogDirectory::open(directory).map_err(cannot_open)?);
-        Ok(Self { records: Arc::new(RwLock::new(log)), syncs: Syncs::new(), directory })
+        let last_bytes = Arc::new(AtomicU64::new(log.on_disk_size()));
+        Ok(Self { records: Arc::new(RwLock::new(log)), last_bytes, syncs: Syncs::new(), directory })
     }
 
     /// Logs warnings while and after a sync takes at least `time`.
@@ -145,12 +153,14 @@ fn cannot_lock(error: io::Error) -> Error {
 }
 
 /// The facts about a log that the status of a member contains.
+///
+/// No method waits for a stalled disk, on which a writer can keep the lock of the log.
 pub(crate) trait LogStatus: Debug + Send + Sync {
     /// Returns the size on disk, in bytes.
     fn bytes(&self) -> u64;
 
     /// Returns the time of the first command after the entry `index`, in milliseconds since 1970.
-    /// Returns `None` if the log has no such command.
+    /// Returns `None` if the log has no such command, or if the disk is too busy.
     fn time_after(&self, index: u64) -> Option<u64>;
 
     /// Returns the age of the oldest unfinished sync, or zero if there is none.
@@ -159,12 +169,19 @@ pub(crate) trait LogStatus: Debug + Send + Sync {
 
 impl LogStatus for Log {
     fn bytes(&self) -> u64 {
-        self.records.read().on_disk_size()
+        if let Some(log) = self.records.try_read() {
+            self.last_bytes.store(log.on_disk_size(), Ordering::Relaxed);
+        }
+        self.last_bytes.load(Ordering::Relaxed)
     }
 
     fn time_after(&self, index: u64) -> Option<u64> {
-        let command =
-            self.records.read().read(index + 1, u64::MAX).find_map(|entry| entry.ok()?.1.0.command)?;
+        // An old entry is read from the disk.
+        if self.stalled() > 10 * MAX_STATUS_WAIT {
+            return None;
+        }
+        let log = self.records.try_read_for(MAX_STATUS_WAIT)?;
+        let command = log.read(index + 1, u64::MAX).find_map(|entry| entry.ok()?.1.0.command)?;
         Some(CommandMessage::decode(command).ok()?.time)
     }
 
@@ -241,6 +258,7 @@ impl RaftLogStorage<Types> for Log {
             entries.into_iter().map(|entry| (Stored(entry.log_id.into()), Stored((&entry.payload).into())));
         let mut log = self.records.write();
         log.append(entries)?;
+        self.last_bytes.store(log.on_disk_size(), Ordering::Relaxed);
         log.flush(true, Some(Synced::Append(callback, timer, self.directory.clone())))
     }
 

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tracing::{info, warn};
 
 use crate::{
-    NodeStatus,
+    MemberStatus, NodeStatus,
     group::Group,
     messages::{Member, StatusRequest},
 };
@@ -22,6 +22,11 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// The time without a leader that causes a warning. An election takes less.
 const MAX_TIME_WITHOUT_LEADER: Duration = Duration::from_secs(5);
+/// The number of rounds for which a leader's report counts. A new one needs a moment for its first
+/// messages.
+const REPORT_ROUNDS: u8 = 2;
+/// The time without a response to the leader after which a member is not reached, in milliseconds.
+const MAX_SILENCE_MS: u64 = 2_000;
 
 /// The result of the last round.
 #[derive(Clone, Debug, Default)]
@@ -30,6 +35,14 @@ pub(super) struct Contacts {
     pub(super) responds: BTreeMap<String, bool>,
     /// Whether a member has responded that leads a majority.
     pub(super) has_leader: bool,
+    /// The rounds that remain of the last report that the leader reaches this member.
+    reached_rounds: u8,
+}
+
+impl Contacts {
+    pub(super) fn is_reached(&self) -> bool {
+        self.reached_rounds > 0
+    }
 }
 
 /// Asks all members for their status regularly. Updates `contacts`, and logs the changes.
@@ -40,6 +53,7 @@ pub(super) async fn report(group: &Group, contacts: &Mutex<Contacts>) -> Infalli
         let members = group.members();
         let responses = join_all(members.iter().map(|(id, member)| ask(group, *id, member))).await;
         let (old, mut new) = (contacts.lock().clone(), Contacts::default());
+        new.reached_rounds = old.reached_rounds.saturating_sub(1);
         for ((_, Member { name, address, .. }), response) in members.iter().zip(responses) {
             match (&response, old.responds.get(name)) {
                 (Ok(_), Some(false)) => info!(member = name, "a member responds again"),
@@ -49,7 +63,15 @@ pub(super) async fn report(group: &Group, contacts: &Mutex<Contacts>) -> Infalli
                 _ => {}
             }
             new.responds.insert(name.clone(), response.is_ok());
-            new.has_leader |= response.is_ok_and(|status| status.leader.as_ref() == Some(name));
+            if let Some(leader) = response.ok().filter(|status| status.leader.as_ref() == Some(name)) {
+                new.has_leader = true;
+                if leader.members.iter().any(|member| member.name == group.name && responds(member)) {
+                    new.reached_rounds = REPORT_ROUNDS;
+                }
+            }
+        }
+        if new.has_leader && old.is_reached() && !new.is_reached() {
+            warn!("the leader does not reach this member; check its address, firewall and certificate");
         }
         if new.has_leader {
             last_leader = clock.monotonic();
@@ -64,6 +86,11 @@ pub(super) async fn report(group: &Group, contacts: &Mutex<Contacts>) -> Infalli
         *contacts.lock() = new;
         clock.sleep(INTERVAL).await;
     }
+}
+
+/// Returns whether a member responds, according to the status of the leader.
+fn responds(member: &MemberStatus) -> bool {
+    member.lag.is_some() || member.last_response_ms.is_some_and(|millis| millis < MAX_SILENCE_MS)
 }
 
 /// Returns the status of a member, or the reason why it has sent none.

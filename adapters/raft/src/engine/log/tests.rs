@@ -52,3 +52,16 @@ async fn stalled_disk_is_reported_while_it_stalls() {
     drop(resume);
     wait_until("the stall has ended", || log.stalled().is_zero()).await;
 }
+
+#[test]
+fn status_does_not_wait_for_a_stalled_writer() {
+    let directory = tempfile::tempdir().unwrap();
+    let log = Log::open(directory.path(), 0).unwrap();
+    let bytes = log.bytes();
+    // A writer has the lock while it creates the next file.
+    let _writer = log.records.write();
+    let (sender, status) = mpsc::channel();
+    let reader = log.clone();
+    std::thread::spawn(move || sender.send((reader.bytes(), reader.time_after(0))));
+    assert_eq!(status.recv_timeout(Duration::from_secs(30)), Ok((bytes, None)));
+}
