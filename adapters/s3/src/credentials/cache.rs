@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use leasehold_core::{Environment, Error, ErrorKind, Result};
+use leasehold_core::{Backoff, Environment, Error, ErrorKind, Result};
 use parking_lot::{Mutex, RwLock};
 use tokio::{sync::watch, task::AbortHandle};
 
@@ -17,6 +17,12 @@ const MIN_RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The time limit for a provider.
 const PROVIDER_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The number of failures in a row after which the provider is called again without a pause.
+const MAX_QUICK_RETRIES: u32 = 2;
+
+/// The pauses after further failures. The longest one is shorter than a lease lasts by default.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(4));
 
 type Loaded = Result<Arc<SigningCredentials>>;
 
@@ -33,8 +39,26 @@ pub(crate) struct CachedCredentials {
 struct State {
     provider: CredentialProvider,
     cached: RwLock<Option<Arc<SigningCredentials>>>,
-    /// The kind of the last error, until the provider succeeds again.
-    failure: Mutex<Option<ErrorKind>>,
+    /// `None` after the provider has succeeded.
+    failure: Mutex<Option<Failures>>,
+}
+
+/// The failures of the provider since its last success.
+#[derive(Clone, Copy)]
+struct Failures {
+    count: u32,
+    last: ErrorKind,
+}
+
+impl Failures {
+    /// Returns the time from the start of the last call in which callers receive its error.
+    fn pause(self) -> Duration {
+        // The client repeats a request at once. Each attempt would wait for the whole time limit.
+        if self.last == ErrorKind::Timeout {
+            return PROVIDER_TIMEOUT + MIN_RENEWAL_INTERVAL;
+        }
+        self.count.checked_sub(MAX_QUICK_RETRIES + 1).map_or(Duration::ZERO, |pauses| BACKOFF.delay(pauses))
+    }
 }
 
 /// One call of the provider. Dropping it ends the call.
@@ -83,10 +107,7 @@ impl CachedCredentials {
     }
 
     async fn renew(&self) -> Loaded {
-        // The client repeats a request at once. Each attempt would wait for the whole time limit.
-        let has_timed_out = *self.state.failure.lock() == Some(ErrorKind::Timeout);
-        let min_interval =
-            if has_timed_out { PROVIDER_TIMEOUT + MIN_RENEWAL_INTERVAL } else { Duration::ZERO };
+        let min_interval = self.state.failure.lock().map_or(Duration::ZERO, Failures::pause);
         let mut result = self.start_renewal(min_interval);
         let loaded = result.wait_for(Option::is_some).await.ok().and_then(|loaded| loaded.clone());
         loaded.unwrap_or_else(|| {
@@ -129,7 +150,7 @@ impl State {
                 format!("the credentials provider did not respond within {PROVIDER_TIMEOUT:?}; check it");
             Err(Error::new(ErrorKind::Timeout, message))
         });
-        self.log_change(result.as_ref().err());
+        self.count_failure(result.as_ref().err());
         let credentials = result?;
         tracing::debug!(expires_at = ?credentials.expires_at, "credentials loaded");
         let credentials = Arc::new(credentials);
@@ -137,10 +158,11 @@ impl State {
         Ok(credentials)
     }
 
-    /// Logs the start and the end of a series of failures. A process that waits causes many.
-    fn log_change(&self, error: Option<&Error>) {
-        let kind = error.map(Error::kind);
-        let previous = std::mem::replace(&mut *self.failure.lock(), kind);
+    /// Counts a series of failures, and logs its start and its end. A waiting process causes many.
+    fn count_failure(&self, error: Option<&Error>) {
+        let previous = *self.failure.lock();
+        let count = previous.map_or(1, |failures| failures.count.saturating_add(1));
+        *self.failure.lock() = error.map(|error| Failures { count, last: error.kind() });
         match error {
             Some(error) if previous.is_none() => tracing::warn!(%error, "credentials cannot be loaded"),
             Some(error) => tracing::debug!(%error, "credentials still cannot be loaded"),

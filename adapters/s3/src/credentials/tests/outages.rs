@@ -1,8 +1,17 @@
 //! Tests of sources that fail for a while. A process that waits continues after a retryable error.
 
-use std::{fs, time::Duration};
+use std::{
+    fs,
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
+    time::Duration,
+};
 
-use aws_credential_types::provider::{ProvideCredentials, SharedCredentialsProvider, future};
+use aws_credential_types::provider::{
+    ProvideCredentials, SharedCredentialsProvider, error::CredentialsError, future,
+};
 use leasehold_conformance::AdvancedClock;
 use leasehold_core::{Environment, ErrorKind};
 use leasehold_testkit::CapturedLog;
@@ -31,8 +40,9 @@ async fn outage_of_any_service_is_retryable_and_logged_once() {
     let mut machine = Machine::new().await;
     for (variables, config) in sources() {
         machine.configure(variables, &config);
+        let clock = AdvancedClock::default();
         let cache =
-            CachedCredentials::new(CredentialProvider::Chain(machine.chain(None)), Environment::default());
+            CachedCredentials::new(CredentialProvider::Chain(machine.chain(None)), clock.environment());
         let log = CapturedLog::start(Level::WARN);
         for fault in [408, 429, 500, 503]
             .map(|status| Fault::Status(status, ""))
@@ -42,6 +52,7 @@ async fn outage_of_any_service_is_retryable_and_logged_once() {
             *machine.services.fault.lock() = Some(fault);
             let error = cache.get().await.unwrap_err();
             assert!(error.is_retryable(), "{variables} {config} {fault:?}: {error}");
+            clock.advance(Duration::from_secs(4));
         }
         *machine.services.fault.lock() = None;
         let credentials = cache.get().await.unwrap();
@@ -112,6 +123,35 @@ async fn missing_file_is_retryable_after_a_success() {
         clock.advance_wall(CENTURY);
         assert_eq!(cache.get().await.unwrap_err().kind(), ErrorKind::Unavailable);
         assert_eq!(new_cache().get().await.unwrap_err().kind(), ErrorKind::PermissionDenied);
+    }
+}
+
+/// A provider that fails, and counts its calls.
+#[derive(Debug)]
+struct FailingProvider(Arc<AtomicU32>);
+
+impl ProvideCredentials for FailingProvider {
+    fn provide_credentials<'a>(&'a self) -> future::ProvideCredentials<'a>
+    where
+        Self: 'a,
+    {
+        self.0.fetch_add(1, Ordering::Relaxed);
+        future::ProvideCredentials::ready(Err(CredentialsError::provider_error("it is down")))
+    }
+}
+
+#[tokio::test]
+async fn failing_provider_is_called_less_and_less_often() {
+    let (clock, calls) = (AdvancedClock::default(), Arc::new(AtomicU32::new(0)));
+    let provider = CredentialProvider::Sdk(SharedCredentialsProvider::new(FailingProvider(calls.clone())));
+    let cache = CachedCredentials::new(provider, clock.environment());
+    // Ten requests a second, for two periods of 15 s.
+    for expected in [9, 4] {
+        for _ in 0..150 {
+            cache.get().await.unwrap_err();
+            clock.advance(Duration::from_millis(100));
+        }
+        assert_eq!(calls.swap(0, Ordering::Relaxed), expected);
     }
 }
 
