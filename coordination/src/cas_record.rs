@@ -6,7 +6,14 @@
 
 mod untyped;
 
-use std::{marker::PhantomData, sync::Arc, time::SystemTime};
+use std::{
+    marker::PhantomData,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::SystemTime,
+};
 
 use leasehold_core::{Error, ErrorKind, Key, Result, Store};
 use parking_lot::Mutex;
@@ -44,8 +51,14 @@ pub(crate) struct CasRecord<S> {
 
 impl<S: State> CasRecord<S> {
     pub(crate) fn new(store: Store, key: Key) -> Self {
-        let record =
-            UntypedRecord { store, key, kind: S::KIND, decode: decode::<S>, cache: Mutex::new(None) };
+        let record = UntypedRecord {
+            store,
+            key,
+            kind: S::KIND,
+            decode: decode::<S>,
+            cache: Mutex::new(None),
+            was_absent: AtomicBool::new(false),
+        };
         Self { record, state: PhantomData }
     }
 
@@ -61,6 +74,14 @@ impl<S: State> CasRecord<S> {
     /// One read, without content if the record has not changed.
     pub(crate) async fn read(&self) -> Result<S> {
         Ok(state_of(self.record.read().await?.as_ref()))
+    }
+
+    /// Reads like [`read`](Self::read), for a change that follows. That change needs no read of its
+    /// own, also if there is no record.
+    pub(crate) async fn prefetch(&self) -> Result<S> {
+        let record = self.record.read().await?;
+        self.record.was_absent.store(record.is_none(), Ordering::Relaxed);
+        Ok(state_of(record.as_ref()))
     }
 
     /// Applies `transition` to the state and writes the result. Starts over if another process has

@@ -19,6 +19,7 @@ pub(crate) mod renewal;
 pub(crate) mod validity;
 
 pub use acquire::Acquire;
+pub(crate) use acquire_task::CountDeletion;
 pub use handle::Lease;
 pub use leases::{LeaseView, Leases};
 pub use record::LeaseState;

@@ -3,6 +3,7 @@
 //! - `client` is the entry point, `request` and `multi_request` are the requests, and `lock` is the
 //!   acquired [`Lock`].
 //! - `acquisition` waits for a lock, and `release` releases it. `break_lock` ends its holders.
+//! - `first_read` starts a request while the store is not checked yet.
 //! - `dropped_claims` withdraws the requests that a caller has dropped.
 //! - `pace` decides how often a waiting request reads.
 //! - `state` is the algorithm without input or output: the holders and the queue of one lock.
@@ -16,6 +17,7 @@ mod client;
 mod deadlock;
 mod deadlock_detection;
 mod dropped_claims;
+mod first_read;
 mod inner;
 mod lock;
 mod mode;

@@ -1,5 +1,7 @@
 //! Checks that a store implements conditional writes correctly, before anything depends on them.
 
+mod races;
+
 use std::{
     future::IntoFuture,
     sync::{
@@ -9,16 +11,13 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::{BoxFuture, join_all};
-use leasehold_core::{
-    Backoff, Capability, Error, ErrorKind, Json, Key, Precondition, Result, Store, Version,
-};
+use futures_util::future::{BoxFuture, join};
+use leasehold_core::{Capability, Error, ErrorKind, Json, Precondition, PutOptions, Result, Store, Version};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::call::{CALL_WITHIN, read_with_timeout, remove, retry_transient, write_with_timeout};
-
-/// The key prefix of the test records.
-const PREFIX: &str = "_locks/.preflight";
+use self::races::{put, put_once, violation};
+use crate::call::{CALL_WITHIN, read_with_timeout, retry_transient, write_with_timeout};
 
 /// The key of the saved result. Another test, or another format of the result, needs another name.
 const RESULT_KEY: &str = "_locks/.preflight/result-1";
@@ -28,12 +27,6 @@ const MARKER_KEY: &str = "_locks/.preflight/marker";
 
 /// The largest number of places in the saved result.
 const MAX_PLACES: usize = 16;
-
-/// The number of concurrent writers in a race.
-const WRITERS: usize = 8;
-
-/// The number of times that a put is repeated after its response was lost.
-const MAX_LOST_RESPONSES: u32 = 2;
 
 /// The time limit of one run of the test.
 const TEST_WITHIN: Duration = Duration::from_secs(60);
@@ -58,13 +51,34 @@ struct Place {
     marker: Option<Version>,
 }
 
+/// The test that the saved result leaves to do.
+#[derive(Debug)]
+enum RemainingTest {
+    /// The store has passed at this place. It must reject a put that expects this version.
+    OneWrite(Version),
+    /// `place` is `None` if the result cannot be read. `passed` are the other places.
+    Whole { place: Option<Place>, passed: Vec<Place> },
+}
+
 /// The check of a store for a client that may only observe. Clones share the result.
 ///
 /// The test needs permission to write. Without it, the test is postponed until the client writes.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct StoreCheck(Arc<AtomicBool>);
+pub(crate) struct StoreCheck(Arc<CheckState>);
+
+#[derive(Debug, Default)]
+struct CheckState {
+    has_passed: AtomicBool,
+    /// Set from [`StoreCheck::read_result`] until the test starts.
+    remaining: Mutex<Option<RemainingTest>>,
+}
 
 impl StoreCheck {
+    /// Checks the capabilities of `store`, and postpones all requests.
+    pub(crate) fn deferred(store: &Store) -> Result<Self> {
+        check_capabilities(store).map(|()| Self::default())
+    }
+
     /// Checks `store` like [`check_store`], but also succeeds if the caller may only read it.
     pub(crate) async fn for_reads(store: &Store) -> Result<Self> {
         let check = Self::default();
@@ -79,12 +93,31 @@ impl StoreCheck {
         Ok(check)
     }
 
+    pub(crate) fn has_passed(&self) -> bool {
+        self.0.has_passed.load(Ordering::Relaxed)
+    }
+
+    /// Sends the reads of the check ahead of [`for_writes`](Self::for_writes).
+    pub(crate) async fn read_result(&self, store: &Store) -> Result<()> {
+        if self.0.remaining.lock().is_none() {
+            let read = retry_transient(store.environment(), || read_remaining_test(store)).await;
+            *self.0.remaining.lock() = Some(read.map_err(|error| with_context(error, store))?);
+        }
+        Ok(())
+    }
+
+    /// Returns `true` if [`read_result`](Self::read_result) has found that the store passed before.
+    pub(crate) fn has_passed_before(&self) -> bool {
+        matches!(*self.0.remaining.lock(), Some(RemainingTest::OneWrite(_)))
+    }
+
     /// Checks `store` unless it has passed already.
     pub(crate) async fn for_writes(&self, store: &Store) -> Result<()> {
         // Concurrent callers do not wait for each other, because a runtime can be idle.
-        if !self.0.load(Ordering::Relaxed) {
-            check_store(store).await?;
-            self.0.store(true, Ordering::Relaxed);
+        if !self.has_passed() {
+            let remaining = self.0.remaining.lock().take();
+            check(store, remaining).await?;
+            self.0.has_passed.store(true, Ordering::Relaxed);
         }
         Ok(())
     }
@@ -102,11 +135,26 @@ impl StoreCheck {
 /// versions are unique. Otherwise about 25 small reads and writes, at each start if the saved
 /// result was written through another layer, such as `Encrypt`.
 pub(crate) fn check_store(store: &Store) -> BoxFuture<'_, Result<()>> {
-    // Boxed, so that callers neither store nor compile this large future.
-    Box::pin(check(store))
+    check(store, None)
 }
 
-async fn check(store: &Store) -> Result<()> {
+fn check(store: &Store, mut remaining: Option<RemainingTest>) -> BoxFuture<'_, Result<()>> {
+    // Boxed, so that callers neither store nor compile this large future.
+    Box::pin(async move {
+        check_capabilities(store)?;
+        let environment = store.environment();
+        let test = || {
+            read_with_timeout(&*environment.clock, TEST_WITHIN, Box::pin(test_once(store, remaining.take())))
+        };
+        retry_transient(environment, test).await.map_err(|error| with_context(error, store))
+    })
+}
+
+fn with_context(error: Error, store: &Store) -> Error {
+    error.with_operation("check").with_store(store)
+}
+
+fn check_capabilities(store: &Store) -> Result<()> {
     for capability in [Capability::Linearizable, Capability::ConditionalPut] {
         let capabilities = store.capabilities();
         if !capabilities.supports(capability) {
@@ -120,42 +168,46 @@ async fn check(store: &Store) -> Result<()> {
                      use another"
                 ),
             };
-            return Err(Error::new(ErrorKind::Unsupported(capability), message)
-                .with_operation("check")
-                .with_store(store));
+            return Err(with_context(Error::new(ErrorKind::Unsupported(capability), message), store));
         }
     }
-    let environment = store.environment();
-    let test = || read_with_timeout(&*environment.clock, TEST_WITHIN, Box::pin(test_once(store)));
-    retry_transient(environment, test).await.map_err(|error| error.with_operation("check").with_store(store))
+    Ok(())
+}
+
+/// Reads the saved result, and compares it with the place of the store.
+async fn read_remaining_test(store: &Store) -> Result<RemainingTest> {
+    let has_marker = store.capabilities().supports(Capability::UniqueVersions);
+    let saved = async {
+        let marker = async { if has_marker { store.head(MARKER_KEY).await } else { Ok(None) } };
+        let (marker, result) = join(marker, store.get(RESULT_KEY).into_future()).await;
+        let place = Place { store: store.to_string(), marker: marker?.map(|marker| marker.version) };
+        let Some(object) = result? else { return Ok((place, None)) };
+        object.json::<SavedResult>().await.map(|saved| (place, Some(saved)))
+    };
+    let (place, saved) =
+        match read_with_timeout(&*store.environment().clock, CALL_WITHIN, Box::pin(saved)).await {
+            Err(error) if error.kind() == ErrorKind::Corrupt => (None, None),
+            read => read.map(|(place, saved)| (Some(place), saved))?,
+        };
+    Ok(match saved {
+        Some(saved) if place.as_ref().is_some_and(|place| saved.passed.contains(place)) => {
+            RemainingTest::OneWrite(saved.replaced)
+        }
+        saved => RemainingTest::Whole { place, passed: saved.map_or_else(Vec::new, |saved| saved.passed) },
+    })
 }
 
 /// Tests the store and saves the result, unless a result for this place is saved already.
-async fn test_once(store: &Store) -> Result<()> {
-    let clock = &*store.environment().clock;
-    let has_marker = store.capabilities().supports(Capability::UniqueVersions);
-    let saved = async {
-        let marker = if has_marker { store.head(MARKER_KEY).await? } else { None };
-        let place = Place { store: store.to_string(), marker: marker.map(|marker| marker.version) };
-        let Some(object) = store.get(RESULT_KEY).await? else { return Ok((place, None)) };
-        object.json::<SavedResult>().await.map(|saved| (place, Some(saved)))
+async fn test_once(store: &Store, remaining: Option<RemainingTest>) -> Result<()> {
+    let remaining = match remaining {
+        Some(remaining) => remaining,
+        None => read_remaining_test(store).await?,
     };
-    let (place, saved) = match read_with_timeout(clock, CALL_WITHIN, Box::pin(saved)).await {
-        Err(error) if error.kind() == ErrorKind::Corrupt => (None, None),
-        read => read.map(|(place, saved)| (Some(place), saved))?,
+    let (place, passed) = match remaining {
+        RemainingTest::OneWrite(replaced) => return test_one_write(store, replaced).await,
+        RemainingTest::Whole { place, passed } => (place, passed),
     };
-    let passed = match saved {
-        Some(saved) if place.as_ref().is_some_and(|place| saved.passed.contains(place)) => {
-            return test_one_write(store, saved.replaced).await;
-        }
-        saved => saved.map_or_else(Vec::new, |saved| saved.passed),
-    };
-    // A new key for each run: late writes of an earlier run cannot disturb this one.
-    let key = format!("{PREFIX}/probe-{}", store.environment().random_id());
-    let result = test_conditional_writes(store, &key).await;
-    let deleted = remove(store, &Key::new(&key)?).await;
-    result?;
-    deleted?;
+    races::test_store(store).await?;
     // Other processes that use the store with a layer such as `Encrypt` could not read a new
     // result.
     let Some(place) = place else { return Ok(()) };
@@ -170,13 +222,13 @@ async fn test_once(store: &Store) -> Result<()> {
 /// Saves that the store has passed at `place`, and at the places in `passed`.
 async fn save_result(store: &Store, mut place: Place, mut passed: Vec<Place>) -> Result<()> {
     if store.capabilities().supports(Capability::UniqueVersions) && place.marker.is_none() {
-        place.marker = Some(put(store, MARKER_KEY, "", &Precondition::None).await?);
+        place.marker = Some(put(store, MARKER_KEY, "", &PutOptions::default()).await?);
     }
     // If this call is interrupted, the next one must be able to read the value and replace it.
     let unique = Version::new(store.environment().random_id());
     let no_result = SavedResult { passed: Vec::new(), replaced: unique };
     let no_result = serde_json::to_string(&no_result).expect("texts are valid JSON");
-    let replaced = put(store, RESULT_KEY, &no_result, &Precondition::None).await?;
+    let replaced = put(store, RESULT_KEY, &no_result, &PutOptions::default()).await?;
     passed.retain(|other| other.store != place.store);
     passed.insert(0, place);
     passed.truncate(MAX_PLACES);
@@ -190,105 +242,14 @@ async fn save_result(store: &Store, mut place: Place, mut passed: Vec<Place>) ->
 /// If the store accepts the write, the saved result is lost. So the whole test runs next time.
 async fn test_one_write(store: &Store, replaced: Version) -> Result<()> {
     let no_result = SavedResult { passed: Vec::new(), replaced: replaced.clone() };
-    let put = store.put(RESULT_KEY, Json(no_result)).if_match(replaced);
-    match write_with_timeout(&*store.environment().clock, CALL_WITHIN, put.into_future()).await {
+    let no_result = serde_json::to_string(&no_result).expect("texts are valid JSON");
+    let probe = races::options(Precondition::Matches(replaced), true);
+    match put_once(store, RESULT_KEY, &no_result, &probe).await {
         Ok(_) => Err(violation("it accepted a put that must match a version that was replaced")),
         // Only an accepted write proves that the store is unsuitable. For example, the caller may
         // have no permission to write.
         Err(_) => Ok(()),
     }
-}
-
-async fn test_conditional_writes(store: &Store, key: &str) -> Result<()> {
-    let created = race(store, key, &Precondition::Absent).await?;
-    let updated = race(store, key, &Precondition::Matches(created.clone())).await?;
-    for (precondition, problem) in [
-        (Precondition::Absent, "it accepted a create-only put on a key that exists"),
-        (Precondition::Matches(created), "it accepted a put that must match a version that was replaced"),
-    ] {
-        match put(store, key, "must be rejected", &precondition).await {
-            Err(error) if error.is_conflict() => {}
-            Err(error) => return Err(error),
-            Ok(_) => return Err(violation(problem)),
-        }
-    }
-    // The rejected puts must not have changed the value.
-    let head = || read_with_timeout(&*store.environment().clock, CALL_WITHIN, Box::pin(store.head(key)));
-    match retry_transient(store.environment(), head).await? {
-        Some(metadata) if metadata.version == updated => Ok(()),
-        _ => Err(violation("a read after an acknowledged write did not return it")),
-    }
-}
-
-/// Sends concurrent writes with the same precondition. Exactly one must succeed, and the next read
-/// must return it.
-async fn race(store: &Store, key: &str, precondition: &Precondition) -> Result<Version> {
-    let bodies: Vec<_> = (0..WRITERS).map(|_| store.environment().random_id()).collect();
-    let results = join_all(bodies.iter().map(|body| put(store, key, body, precondition))).await;
-    let (mut winner, mut unknown) = (None, 0);
-    for (body, result) in bodies.iter().zip(results) {
-        match result {
-            Ok(version) if winner.is_none() => winner = Some((body, version)),
-            Ok(_) => {
-                return Err(violation(&format!("it accepted more than one of {WRITERS} concurrent puts")));
-            }
-            Err(error) if error.is_conflict() => unknown += usize::from(error.is_indeterminate()),
-            Err(error) => return Err(error),
-        }
-    }
-    // Such a race proves nothing: its winner is not known, or no put has certainly lost.
-    if (winner.is_none() && unknown > 0) || unknown >= WRITERS - 1 {
-        return Err(Error::new(ErrorKind::Timeout, "the outcomes of puts are unknown; check the network"));
-    }
-    let Some((body, version)) = winner else {
-        return Err(violation(&format!("it accepted none of {WRITERS} concurrent puts")));
-    };
-    let stored = || async {
-        let Some(object) = store.get(key).await? else { return Ok(None) };
-        Ok(Some((object.version().clone(), object.bytes().await?)))
-    };
-    let read = || read_with_timeout(&*store.environment().clock, CALL_WITHIN, Box::pin(stored()));
-    match retry_transient(store.environment(), read).await? {
-        Some((read, bytes)) if read == version && bytes == body.as_bytes() => Ok(version),
-        _ => Err(violation("a read after an acknowledged write did not return it")),
-    }
-}
-
-/// Sends one put, and repeats it if the store rejects it without applying it, for example because
-/// of a rate limit.
-///
-/// It also repeats a put whose response was lost, because few runs of the whole test would pass on
-/// a bad network. A conflict after that is indeterminate.
-async fn put(store: &Store, key: &str, body: &str, precondition: &Precondition) -> Result<Version> {
-    let environment = store.environment();
-    let clock = &*environment.clock;
-    let send = || {
-        let put = store.put(key, body).precondition(precondition.clone());
-        write_with_timeout(clock, CALL_WITHIN, put.into_future())
-    };
-    let backoff = Backoff::new(Duration::from_millis(100), Duration::MAX);
-    let (mut rejected, mut lost) = (0, 0);
-    loop {
-        match send().await {
-            Err(error) if error.is_retryable() && rejected < 6 => {
-                backoff.wait(rejected, environment).await;
-                rejected += 1;
-            }
-            Err(error) if error.is_indeterminate() && lost < MAX_LOST_RESPONSES => lost += 1,
-            Err(error) if lost > 0 => return Err(error.indeterminate()),
-            result => return result,
-        }
-    }
-}
-
-fn violation(problem: &str) -> Error {
-    Error::new(
-        ErrorKind::Unsupported(Capability::ConditionalPut),
-        format!(
-            "this store does not keep conditional writes ({problem}), so two processes could hold one lease; \
-             use another store"
-        ),
-    )
 }
 
 #[cfg(test)]

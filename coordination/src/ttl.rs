@@ -63,6 +63,10 @@ impl Ttl {
     }
 }
 
+/// The time after which a waiting node reads less often, if the store does not report changes. Each
+/// read of a bucket costs money.
+pub(crate) const LONG_WAIT: Duration = Duration::from_secs(60);
+
 /// The assumed maximum error of a clock's rate, as a divisor: 1 %. Working quartz clocks are far
 /// better.
 pub(crate) const RATE_DIVISOR: u32 = 100;

@@ -95,6 +95,12 @@ pub struct PutOptions {
     ///
     /// Requires [`Capability::Attributes`](crate::Capability::Attributes), unless the set is empty.
     pub attributes: Attributes,
+    /// `true` if the put only tests the store. An adapter may then report a conflict without a
+    /// check whether a proxy has sent the request twice.
+    ///
+    /// Internal, because such a conflict does not prove that nothing was written.
+    #[doc(hidden)]
+    pub is_probe: bool,
 }
 
 impl PutOptions {

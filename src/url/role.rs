@@ -19,6 +19,9 @@ use leasehold_core::{
 use super::atomic_guard::AtomicGuard;
 use adapter::RoleAdapter;
 
+/// The record that the check of a store for leases reads before it writes.
+const CHECK_RESULT: &str = "_locks/.preflight/result-1";
+
 /// The effect of a role on programs that open the store alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Effect {
@@ -46,7 +49,8 @@ impl Effect {
 
 /// Makes the stores of one stack behave as their roles demand.
 ///
-/// The role is read once, by the first write or the first read of a value that could be a mark.
+/// The role is read once: by the first write, by the check of the store for leases, or by the first
+/// read of a value that could be a mark.
 ///
 /// A combined store needs its members as they are stored. Its [`Announcement`] ends all checks for
 /// this handle.
@@ -152,6 +156,11 @@ impl Member {
     async fn read<T>(&self, operation: &'static str, key: &Key, read: BoxFuture<'_, Result<T>>) -> Result<T> {
         if let Some(guard) = self.guard() {
             guard.notice_read(key);
+        }
+        // A combined store would wait for a silent member here.
+        if self.role.get().is_none() && !self.is_combined && key.as_str().ends_with(CHECK_RESULT) {
+            // This saves the next write a round trip. That write reports a failure of the role.
+            return Box::pin(join(read, self.role())).await.0;
         }
         if self.guard_of(key).is_none() {
             return read.await;

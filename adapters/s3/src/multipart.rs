@@ -147,6 +147,7 @@ impl MultipartUpload {
             precondition,
             id: self.write_id.clone(),
             completes_upload: true,
+            is_probe: false,
         };
         // Some servers lose the value if an abort arrives while they complete the upload. So the
         // upload is aborted only if the server certainly did not complete it, also if this future

@@ -40,6 +40,8 @@ pub(crate) struct PendingWrite<'a> {
     /// `true` if the request completes a multipart upload. The response can then have status 200
     /// and contain an error.
     pub(crate) completes_upload: bool,
+    /// See [`ResolvableWrite::is_probe`].
+    pub(crate) is_probe: bool,
 }
 
 impl<'a> PendingWrite<'a> {
@@ -60,7 +62,7 @@ impl<'a> PendingWrite<'a> {
         let checksum = crc_fast::checksum(CrcAlgorithm::Crc64Nvme, &body).to_be_bytes();
         request.headers.insert(CHECKSUM, header_value(&BASE64_STANDARD.encode(checksum))?);
         request.body = body;
-        Ok(Self { key, request, precondition, id, completes_upload: false })
+        Ok(Self { key, request, precondition, id, completes_upload: false, is_probe: false })
     }
 
     /// Sends the write until its outcome is known. Returns the version of the value.
@@ -121,6 +123,10 @@ impl ResolvableWrite for PendingWrite<'_> {
 
     fn precondition(&self) -> &Precondition {
         self.precondition
+    }
+
+    fn is_probe(&self) -> bool {
+        self.is_probe
     }
 
     async fn send(&self, client: &S3Client) -> Attempt {

@@ -64,6 +64,7 @@ impl S3 {
         let PutOptions { precondition, attributes, .. } = options;
         let history = WriteHistory::default();
         let write = PendingWrite::put(&self.client, key, body, precondition, attributes, &history)?;
+        let write = PendingWrite { is_probe: options.is_probe, ..write };
         write.execute(&self.client).await.map_err(|error| error.into_error(precondition))
     }
 }

@@ -20,6 +20,11 @@ pub(crate) trait ResolvableWrite: Sync {
 
     fn precondition(&self) -> &Precondition;
 
+    /// Returns `true` if the write only tests the server, so that a refusal needs no check.
+    fn is_probe(&self) -> bool {
+        false
+    }
+
     /// Sends the write once.
     fn send(&self, client: &S3Client) -> impl Future<Output = Attempt> + Send;
 
@@ -47,6 +52,10 @@ pub(crate) async fn resolve(
                 Err(found) => {
                     resolver.sent(SendOutcome::PreconditionFailed);
                     resolver.read_back(found)
+                }
+                Ok(SendOutcome::PreconditionFailed) if write.is_probe() && !is_uncertain => {
+                    resolver.sent(SendOutcome::PreconditionFailed);
+                    resolver.read_back(ReadBack::Other)
                 }
                 Ok(outcome) => {
                     if let SendOutcome::NoResponse(error) | SendOutcome::ServerError(error) = &outcome {

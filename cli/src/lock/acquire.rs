@@ -16,7 +16,6 @@ use crate::{
     exit::{CliError, shutdown_with_timeout},
     outage::Deadline,
     output,
-    signals::Signals,
     supervise::{self, HeldResource, SuperviseArgs},
 };
 
@@ -44,11 +43,9 @@ pub(super) async fn run(request: LockRequest, options: SuperviseArgs, url: &str)
     let deadline = Deadline::after(options.wait());
     let mut signals = options.receive_signals()?;
     let store = signals.run_until_terminated(deadline.open(url)).await?;
-    let connecting =
-        deadline.retry(async || Ok(Locks::connect(store.clone(), node.clone()).ttl(ttl).await?));
-    let locks = connect(deadline.enforce(&store, connecting), &mut signals).await?;
+    let locks = Locks::connect(store.clone(), node).ttl(ttl).deferred().await?;
     let start = deadline.retry(async || {
-        let reason = async || request.busy(&locks).await.ok().flatten();
+        let reason = async || busy(&request.views(&locks).await.ok()?);
         let acquisition = request.acquire(&store, &locks, deadline, &options);
         let held = supervise::with_wait_message(acquisition, reason).await?;
         let Some(period) = request.once_per else { return Ok(Some((held, None))) };
@@ -66,25 +63,6 @@ pub(super) async fn run(request: LockRequest, options: SuperviseArgs, url: &str)
     };
     close(&locks).await;
     result
-}
-
-/// Opens the session, and closes it again if a signal arrives meanwhile.
-///
-/// A session without locks would otherwise stay in the store: only the waiters for a lock delete
-/// expired sessions.
-async fn connect(
-    connecting: impl Future<Output = Result<Locks, CliError>>,
-    signals: &mut Signals,
-) -> Result<Locks, CliError> {
-    let mut connecting = std::pin::pin!(connecting);
-    let signal = tokio::select! {
-        connected = &mut connecting => return connected,
-        signal = signals.terminated() => signal,
-    };
-    // A session that cannot be closed in time does no harm.
-    let closing = async { if let Ok(locks) = connecting.await { locks.close().await } else { Ok(()) } };
-    let _ = shutdown_with_timeout(closing).await;
-    Err(CliError::terminated_by(signal))
 }
 
 async fn close(locks: &Locks) {
@@ -113,19 +91,21 @@ impl LockRequest {
             })?,
             _ => locks.owner(),
         };
-        let mut held = self.send(&owner, deadline.remaining()).await?;
-        if held.is_none()
-            && options.wait() == Wait::Try
-            && supervise::has_dead_holder(store, self.sessions(locks).await?).await?
-        {
-            held = self.send(&owner, Wait::Try).await?;
-        }
-        if let Some(held) = held {
+        if let Some(held) = self.send(&owner, deadline.remaining()).await? {
             return Ok(held);
         }
+        let mut views = self.views(locks).await?;
+        if options.wait() == Wait::Try
+            && supervise::has_dead_holder(store, doubtful_sessions(locks, &views).await?).await?
+        {
+            if let Some(held) = self.send(&owner, Wait::Try).await? {
+                return Ok(held);
+            }
+            views = self.views(locks).await?;
+        }
         // The holder may have released the lock meanwhile.
-        let reason = self.busy(locks).await?;
-        let reason = reason.unwrap_or_else(|| format!("{:?} was held by another process", self.names[0]));
+        let reason =
+            busy(&views).unwrap_or_else(|| format!("{:?} was held by another process", self.names[0]));
         Err(options.not_acquired(&reason))
     }
 
@@ -145,28 +125,33 @@ impl LockRequest {
         Ok(request.await?.map(|lock| vec![lock]))
     }
 
-    /// Returns the key and the time to live of the session of each holder.
-    async fn sessions(&self, locks: &Locks) -> leasehold::Result<Vec<(String, Ttl)>> {
-        let mut sessions = Vec::new();
+    /// Reads the locks that have a record.
+    async fn views(&self, locks: &Locks) -> leasehold::Result<Vec<LockView>> {
+        let mut views = Vec::new();
         for name in &self.names {
-            for holder in locks.observe(name).await?.into_iter().flat_map(|view| view.holders) {
-                if let Some(session) = locks.session(&holder).await? {
-                    sessions.push((format!("_locks/.sessions/{}", holder.session), session.ttl));
-                }
-            }
+            views.extend(locks.observe(name).await?);
         }
-        Ok(sessions)
+        Ok(views)
     }
+}
 
-    /// Returns a sentence with the current holders of the first lock that is not free.
-    async fn busy(&self, locks: &Locks) -> leasehold::Result<Option<String>> {
-        for name in &self.names {
-            if let Some(view) = locks.observe(name).await?.filter(|view| !view.is_free()) {
-                return Ok(Some(format!("{} is {}", lock_name(&view), holders(&view))));
-            }
+/// Returns the key and the time to live of each session of a holder that shows no recent renewal.
+async fn doubtful_sessions(locks: &Locks, views: &[LockView]) -> leasehold::Result<Vec<(String, Ttl)>> {
+    let mut sessions = Vec::new();
+    for holder in views.iter().flat_map(|view| &view.holders) {
+        if let Some(session) = locks.session(holder).await?
+            && session.last_renewal.is_none_or(|age| age > session.ttl.get())
+        {
+            sessions.push((format!("_locks/.sessions/{}", holder.session), session.ttl));
         }
-        Ok(None)
     }
+    Ok(sessions)
+}
+
+/// Returns a sentence with the holders of the first lock that is not free.
+fn busy(views: &[LockView]) -> Option<String> {
+    let view = views.iter().find(|view| !view.is_free())?;
+    Some(format!("{} is {}", lock_name(view), holders(view)))
 }
 
 fn lock_name(view: &LockView) -> String {

@@ -59,6 +59,7 @@ mod partitions;
 mod rekey;
 mod released;
 mod released_output;
+mod round_trips;
 mod routes;
 #[cfg(feature = "raft")]
 mod s3_tls;

@@ -1,7 +1,13 @@
 //! Reads and changes a record without knowing the type of its state, so that the code is compiled
 //! once for all types.
 
-use std::{any::Any, sync::Arc};
+use std::{
+    any::Any,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 use futures_util::future::BoxFuture;
 use leasehold_core::{Backoff, Bytes, Error, ErrorKind, GetOptions, GetResult, Key, Result, Store, Version};
@@ -50,6 +56,8 @@ pub(super) struct UntypedRecord {
     pub(super) decode: fn(Value) -> Result<AnyState>,
     /// May be outdated. A write that is based on an outdated entry conflicts.
     pub(super) cache: Mutex<Option<CachedRecord>>,
+    /// `true` if the next change may create the record without a read. May be outdated, too.
+    pub(super) was_absent: AtomicBool,
 }
 
 /// The stored JSON object, without `format` and `kind`.
@@ -71,9 +79,8 @@ impl UntypedRecord {
     pub(super) fn change<'a>(&'a self, decide: &'a mut DecideState<'_>) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             let cached = self.cache.lock().clone();
-            if let Some(cached) = cached
-                && self.try_change(Some(cached), decide, true).await?
-            {
+            let was_absent = self.was_absent.swap(false, Ordering::Relaxed);
+            if (cached.is_some() || was_absent) && self.try_change(cached, decide, true).await? {
                 return Ok(());
             }
             let backoff = Backoff::default();
@@ -226,6 +233,7 @@ mod tests {
             kind: "counter",
             decode: |state| Ok(Arc::new(state)),
             cache: Mutex::default(),
+            was_absent: AtomicBool::default(),
         };
         let sample =
             r#"{"format":1,"kind":"counter","sequence":2,"op_id":"b","recent":["a"],"state":{"value":7}}"#;

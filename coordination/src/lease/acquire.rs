@@ -52,7 +52,8 @@ use crate::{Ttl, Wait, wait::without_limit};
 /// While waiting, one conditional read for each tenth of the lease's time to live, at most every
 /// 10 ms and at least every second. It returns no content if nothing has changed. If the store
 /// reports [changes](leasehold_core::Capability::Watch), there is one more read at the start and
-/// one for each renewal, and a release is noticed immediately.
+/// one for each renewal, and a release is noticed immediately. Otherwise the interval grows by half
+/// after a minute.
 ///
 /// # Examples
 ///

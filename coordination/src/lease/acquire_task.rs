@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use leasehold_core::{Error, ErrorKind, Key, Result};
+use leasehold_core::{Capability, Error, ErrorKind, Key, Result};
 
 use super::{
     handle::{self, Lease},
@@ -10,7 +10,10 @@ use super::{
     inner::LeasesInner,
     machine::{AcquireMachine, AcquireResult, Command, End, Event, RenewMachine, WaitLimit},
 };
-use crate::{LeaseState, Ttl, Wait, outage::OutageLog};
+use crate::{LeaseState, Ttl, Wait, call::remove, outage::OutageLog, ttl::LONG_WAIT};
+
+/// Returns a guard that lasts while the record of a dropped request is deleted in the background.
+pub(crate) type CountDeletion = Box<dyn Fn() -> Box<dyn Send> + Send + Sync>;
 
 /// A request for a lease in progress.
 pub(super) struct AcquireTask {
@@ -21,20 +24,33 @@ pub(super) struct AcquireTask {
     machine: Option<AcquireMachine>,
     process: Option<RecordedProcess>,
     seizes: bool,
+    waits: bool,
+    /// Set if the name is used only once.
+    creates: Option<CountDeletion>,
 }
 
 impl AcquireTask {
     pub(super) fn new(inner: &Arc<LeasesInner>, name: String, key: Key, ttl: Ttl, wait: Wait) -> Self {
-        let wait = match wait {
+        let now = inner.store.environment().clock.monotonic();
+        let limit = match wait {
             Wait::Try => WaitLimit::Try,
             Wait::Forever => WaitLimit::Forever,
-            Wait::For(duration) => {
-                let now = inner.driver(&key).clock().monotonic();
-                now.checked_add(duration).map_or(WaitLimit::Forever, WaitLimit::Until)
-            }
+            Wait::For(duration) => now.checked_add(duration).map_or(WaitLimit::Forever, WaitLimit::Until),
         };
-        let machine = AcquireMachine::new(inner.node.clone(), ttl, wait, inner.cache.get(&name));
-        Self { inner: inner.clone(), name, key, machine: Some(machine), process: None, seizes: false }
+        let mut machine = AcquireMachine::new(inner.node.clone(), ttl, limit, inner.cache.get(&name));
+        if !inner.store.capabilities().supports(Capability::Watch) {
+            machine.slow_down_from(now.saturating_add(LONG_WAIT));
+        }
+        let (inner, machine, waits) = (inner.clone(), Some(machine), wait != Wait::Try);
+        Self { inner, name, key, machine, process: None, seizes: false, waits, creates: None }
+    }
+
+    /// Creates the record of a name that is used only once, without a read and without the check of
+    /// the store. If the request is dropped, the record is deleted.
+    pub(super) fn creating(mut self, count_deletion: CountDeletion) -> Self {
+        self.creates = Some(count_deletion);
+        self.machine.iter_mut().for_each(AcquireMachine::create);
+        self
     }
 
     /// Takes the lease even if its holder is valid.
@@ -48,7 +64,12 @@ impl AcquireTask {
     }
 
     pub(super) async fn run(mut self) -> Result<Option<Lease>> {
-        self.inner.check.for_writes(&self.inner.store).await?;
+        if self.creates.is_none() && !self.inner.check.has_passed() {
+            if !self.waits && self.is_held().await? {
+                return Ok(None);
+            }
+            self.inner.check.for_writes(&self.inner.store).await?;
+        }
         let driver = self.inner.driver(&self.key);
         if !self.seizes {
             self.process = self.inner.process.id_for_record(&self.inner.store).await;
@@ -73,6 +94,30 @@ impl AcquireTask {
             process.was_removed();
         }
         result
+    }
+
+    /// Returns `true` if reads alone show that the lease is not free. They need no check of the
+    /// store.
+    async fn is_held(&mut self) -> Result<bool> {
+        let Some(mut machine) = self.machine.clone() else { return Ok(false) };
+        let driver = self.inner.driver(&self.key);
+        let mut event = Event::Woke;
+        loop {
+            let command = machine.step(&driver.now(), event);
+            if !matches!(
+                command,
+                Command::Read { .. } | Command::CheckProcess(_) | Command::Sleep(_) | Command::Done(_)
+            ) {
+                return Ok(false);
+            }
+            match driver.perform(command).await {
+                Ok(next) => event = next,
+                Err(result) => {
+                    self.machine = Some(machine);
+                    return result.map(|_| true).map_err(|error| driver.with_context(error));
+                }
+            }
+        }
     }
 
     async fn run_machine(&mut self) -> AcquireResult {
@@ -125,6 +170,8 @@ impl Drop for AcquireTask {
             return;
         }
         let driver = self.inner.driver(&self.key);
+        let (store, key) = (self.inner.store.clone(), self.key.clone());
+        let deletion = self.creates.as_ref().map(|count_deletion| count_deletion());
         // If the thread cannot be started, the lease is free after its time to live.
         let _ = self.inner.renewal_thread.spawn(Box::pin(async move {
             let cancelled = Error::new(ErrorKind::Timeout, "the caller stopped waiting").indeterminate();
@@ -148,6 +195,10 @@ impl Drop for AcquireTask {
             };
             if let (End::Released(..), Some(process)) = (end, process) {
                 process.was_removed();
+            }
+            if deletion.is_some() {
+                // A record that remains is harmless.
+                let _ = remove(&store, &key).await;
             }
         }));
     }

@@ -93,13 +93,13 @@ impl Driver {
         }
     }
 
-    /// Deletes the record if it has `version`. Returns `Unsupported` if the store cannot check
-    /// this.
+    /// Deletes the record if it has `version`, or in any case if the store cannot check this. The
+    /// name must never be used again.
     pub(crate) async fn delete(&self, version: Version, within: Duration) -> Result<()> {
-        if !self.store.capabilities().supports(Capability::ConditionalDelete) {
-            return Err(Error::unsupported(Capability::ConditionalDelete));
+        let mut delete = self.store.delete(&self.key);
+        if self.store.capabilities().supports(Capability::ConditionalDelete) {
+            delete = delete.if_match(version);
         }
-        let delete = self.store.delete(&self.key).if_match(version);
         write_with_timeout(self.clock(), within, delete.into_future()).await
     }
 

@@ -154,8 +154,8 @@ impl Lease {
         self.end(LeaseState::Released, EndReason::Released, false).await.map(drop)
     }
 
-    /// Ends the lease with a conditional delete of its record, or else releases it. Returns whether
-    /// the record was deleted.
+    /// Ends the lease with a delete of its record, or else releases it. Returns whether the record
+    /// was deleted. Only a store with conditional deletes notices if the lease was taken over.
     ///
     /// The token is lost with the record, so the name must never be used again.
     pub(crate) async fn delete_or_release(self) -> Result<bool> {

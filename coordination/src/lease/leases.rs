@@ -8,13 +8,13 @@ use leasehold_core::{Error, Key, Result, Store};
 use super::{
     PREFIX,
     acquire::Acquire,
-    acquire_task::AcquireTask,
+    acquire_task::{AcquireTask, CountDeletion},
     inner::LeasesInner,
     machine::ObservedRecord,
     record::{LeaseState, Record},
     renewal::RenewalThread,
 };
-use crate::{Lease, Node, Token, Ttl, Wait, node::check_name, preflight, wait::without_limit};
+use crate::{Lease, Node, Token, Ttl, Wait, node::check_name, preflight::StoreCheck, wait::without_limit};
 
 /// The leases of a store, for one node. Clones share one connection.
 ///
@@ -77,11 +77,21 @@ impl Leases {
 
     /// Connects to the leases whose records are under `prefix`.
     pub(crate) async fn connect_under(store: Store, node: Node, prefix: &'static str) -> Result<Self> {
-        let check = preflight::StoreCheck::for_reads(&store).await?;
+        let check = StoreCheck::for_reads(&store).await?;
+        Ok(Self::new(store, node, prefix, check))
+    }
+
+    /// Connects without a request. The store is checked before the first lease is written.
+    pub(crate) fn deferred(store: Store, node: Node) -> Result<Self> {
+        let check = StoreCheck::deferred(&store)?;
+        Ok(Self::new(store, node, PREFIX, check))
+    }
+
+    fn new(store: Store, node: Node, prefix: &'static str, check: StoreCheck) -> Self {
         let (process, cache) = Default::default();
         let renewal_thread = RenewalThread::new(&store);
         let inner = LeasesInner { store, check, prefix, node, process, cache, renewal_thread };
-        Ok(Self { inner: Arc::new(inner) })
+        Self { inner: Arc::new(inner) }
     }
 
     /// Returns the node that acquires the leases.
@@ -101,6 +111,20 @@ impl Leases {
     pub(crate) fn acquire_internal(&self, name: String) -> Acquire {
         let key = Key::new(format!("{}/{name}", self.inner.prefix)).map(|key| (name, key));
         Acquire::new(self.inner.clone(), key)
+    }
+
+    /// Creates a lease whose name is used only once. Returns `None` if it is held.
+    ///
+    /// The caller must [check](Self::check) the store before anything depends on the lease.
+    pub(crate) async fn create_internal(
+        &self,
+        name: String,
+        ttl: Ttl,
+        count_deletion: CountDeletion,
+    ) -> Result<Option<Lease>> {
+        let key = Key::new(format!("{}/{name}", self.inner.prefix))?;
+        Box::pin(AcquireTask::new(&self.inner, name, key, ttl, Wait::Try).creating(count_deletion).run())
+            .await
     }
 
     /// Takes a lease from its holder, which notices it at its next renewal. Until then, both are
@@ -128,6 +152,10 @@ impl Leases {
     /// Returns the last record of a lease that this process has read.
     pub(crate) fn last_observed(&self, name: &str) -> Option<ObservedRecord> {
         self.inner.cache.get(name)
+    }
+
+    pub(crate) fn check(&self) -> &StoreCheck {
+        &self.inner.check
     }
 
     pub(crate) fn store(&self) -> &Store {

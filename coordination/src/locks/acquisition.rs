@@ -9,18 +9,18 @@ use leasehold_core::{Capability, Error, Result};
 use super::{
     deadlock::Deadlock,
     deadlock_detection::{OwnLockWarning, WaitUpdate, check_for_deadlock, store_wait},
+    first_read::first_read,
     inner::LocksInner,
     lock::Lock,
     mode::LockMode,
     owner::Owner,
     pace::Pace,
     release::HeldClaim,
-    session::{self, ExpiredSession, Session},
+    session::{self, ExpiredSessions, Session},
     state::{Claim, ClaimStatus, LockState, MAX_CLAIMS, QueuePolicy},
 };
 use crate::{
     Token, Wait,
-    call::is_transient,
     cas_record::{CasRecord, Transition},
     watch::DeadlineWaiter,
 };
@@ -49,7 +49,7 @@ impl LockOptions {
                 let message = format!("a semaphore has 1 to {MAX_CLAIMS} permits, not {permits}");
                 return Err(Error::invalid_input(message));
             }
-            let mut acquisition = LockAcquisition::start(self).await?;
+            let Some(mut acquisition) = LockAcquisition::start(self).await? else { return Ok(None) };
             let result = acquisition.run().await;
             acquisition.finish(result).await
         })
@@ -71,7 +71,7 @@ struct LockAcquisition {
     /// `true` if the claim may be in the record, or may still be written by a delayed request.
     claim_may_exist: bool,
     /// Expired sessions of other processes whose claims are still in the record.
-    expired_sessions: Vec<(String, ExpiredSession)>,
+    expired_sessions: ExpiredSessions,
     /// Sessions of this process that ended while it waited.
     own_ended_sessions: Vec<String>,
     /// `true` if some of the owner's locks may name this lock as the one it waits for.
@@ -85,11 +85,13 @@ struct LockAcquisition {
 }
 
 impl LockAcquisition {
-    async fn start(options: LockOptions) -> Result<Self> {
+    /// Returns `None` if the request does not wait, and its first read shows that the lock is held.
+    async fn start(options: LockOptions) -> Result<Option<Self>> {
         let LockOptions { inner, owner, name, mode, wait, fair } = options;
         let record = inner.record(&name)?;
         let store = inner.store();
         let mut waiter = DeadlineWaiter::of_key(store, record.key(), wait);
+        let Some(expired_sessions) = first_read(&inner, &record, mode, wait).await? else { return Ok(None) };
         let session = waiter.retry(|| inner.session()).await?;
         let now = store.environment().clock.monotonic();
         let claim = Claim {
@@ -100,7 +102,7 @@ impl LockAcquisition {
             shared: mode == LockMode::Shared,
         };
         let pace = inner.last_grant(&name).map_or(Pace::new(now), Pace::resume);
-        Ok(Self {
+        Ok(Some(Self {
             inner,
             owner,
             name,
@@ -112,7 +114,7 @@ impl LockAcquisition {
             session,
             claim,
             claim_may_exist: false,
-            expired_sessions: Vec::new(),
+            expired_sessions,
             own_ended_sessions: Vec::new(),
             wait_stored: false,
             wait_stored_completely: false,
@@ -120,7 +122,7 @@ impl LockAcquisition {
             next_deadlock_check: now + DEADLOCK_CHECK_INTERVAL,
             own_lock_warning: OwnLockWarning::default(),
             pace,
-        })
+        }))
     }
 
     fn now(&self) -> Duration {
@@ -209,6 +211,10 @@ impl LockAcquisition {
         let interval = match backoff {
             Some(backoff) => backoff,
             None if self.waiter.is_subscribed() => poll,
+            // An owner with locks keeps its pace, because each round searches for a deadlock.
+            None if !reports_changes && self.pace.is_long_wait(now) && self.owner.holds_nothing() => {
+                Pace::long_interval(state.awaited_by(&self.claim.id).count(), poll)
+            }
             None => self.pace.interval(state.status(&self.claim.id), now, poll),
         };
         // The interval counts from the start of this round, so the checks do not extend it.
@@ -277,15 +283,9 @@ impl LockAcquisition {
     /// Checks the sessions that this request waits for. Returns whether one of them has expired.
     async fn find_expired_sessions(&mut self, state: &LockState) -> Result<bool> {
         for session in state.awaited_by(&self.claim.id).map(|claim| &claim.session) {
-            if *session == self.session.id || self.expired_sessions.iter().any(|(id, _)| id == session) {
-                continue;
-            }
-            match session::fence(&self.inner.leases, session, self.inner.ttl).await {
-                Ok(Some(expired)) => self.expired_sessions.push((session.clone(), expired)),
-                Ok(None) => {}
-                // The next round checks this session again.
-                Err(error) if is_transient(&error) => {}
-                Err(error) => return Err(error),
+            if *session != self.session.id {
+                let (inner, expired) = (&self.inner, &mut self.expired_sessions);
+                session::collect_expired(&inner.leases, session, inner.ttl, expired).await?;
             }
         }
         Ok(!self.expired_sessions.is_empty())

@@ -26,6 +26,7 @@ pub(super) async fn break_lock(inner: &Arc<LocksInner>, name: &str, wait: Wait) 
     if seized.is_empty() {
         return Ok(state);
     }
+    inner.leases.check().for_writes(inner.store()).await?;
     let mut waiter = DeadlineWaiter::of_key(inner.store(), record.key(), wait);
     for session in &seized {
         while !session.has_ended().await && !waiter.is_over() {

@@ -13,7 +13,7 @@ use super::{
     multi_request::MultiLockRequest,
     owner::Owner,
     request::LockRequest,
-    session::{self, Session},
+    session,
     state::LockState,
     view::{LockView, Participant, SessionView},
 };
@@ -63,7 +63,7 @@ pub struct Locks {
 /// As for [`Leases::connect`].
 ///
 /// # Cost
-/// The check of the store, as for [`Leases::connect`], and one read and one put for the session.
+/// The check of the store, as for [`Leases::connect`], and one put for the session.
 #[must_use = "nothing is sent before .await"]
 #[derive(Debug)]
 pub struct Connect {
@@ -71,6 +71,7 @@ pub struct Connect {
     node: Node,
     ttl: Ttl,
     lazily: bool,
+    is_deferred: bool,
 }
 
 impl Connect {
@@ -87,6 +88,19 @@ impl Connect {
         self.lazily = true;
         self
     }
+
+    /// Sends no request. The first request for a lock checks the store and opens the session.
+    ///
+    /// Use this in a program that requests a lock right after its start. A free lock then takes
+    /// three round trips instead of five. A request that does not wait writes nothing if the lock
+    /// is held.
+    ///
+    /// The first request also returns the errors of the connection. If it cannot read the store for
+    /// 10 s, it fails even without a time limit.
+    pub fn deferred(mut self) -> Self {
+        self.is_deferred = true;
+        self.lazily()
+    }
 }
 
 impl IntoFuture for Connect {
@@ -95,9 +109,15 @@ impl IntoFuture for Connect {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let leases = Leases::connect(self.store, self.node).await?;
-            let session = if self.lazily { None } else { Some(Session::open(&leases, self.ttl).await?) };
-            Ok(Locks { inner: Arc::new(LocksInner::new(leases, self.ttl, session)), owner: None })
+            let leases = match self.is_deferred {
+                true => Leases::deferred(self.store, self.node)?,
+                false => Leases::connect(self.store, self.node).await?,
+            };
+            let inner = Arc::new(LocksInner::new(leases, self.ttl));
+            if !self.lazily {
+                inner.session().await?;
+            }
+            Ok(Locks { inner, owner: None })
         })
     }
 }
@@ -107,7 +127,7 @@ impl Locks {
     ///
     /// The store is checked first, as by [`Leases::connect`].
     pub fn connect(store: Store, node: Node) -> Connect {
-        Connect { store, node, ttl: Ttl::default(), lazily: false }
+        Connect { store, node, ttl: Ttl::default(), lazily: false, is_deferred: false }
     }
 
     /// Returns the node that requests the locks.

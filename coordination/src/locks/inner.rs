@@ -2,6 +2,7 @@
 
 use std::{collections::HashMap, fmt, pin::pin, sync::Arc};
 
+use futures_util::future::join;
 use leasehold_core::{Error, Key, Result, Store};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -11,7 +12,7 @@ use crate::{
     Leases, Ttl,
     call::{CALL_WITHIN, within},
     cas_record::CasRecord,
-    lease::PREFIX,
+    lease::{CountDeletion, PREFIX},
     node::check_name,
 };
 
@@ -39,11 +40,11 @@ struct KnownLock {
 }
 
 impl LocksInner {
-    pub(super) fn new(leases: Leases, ttl: Ttl, session: Option<Session>) -> Self {
+    pub(super) fn new(leases: Leases, ttl: Ttl) -> Self {
         Self {
             leases,
             ttl,
-            session: Mutex::new(session.map(Arc::new)),
+            session: Mutex::default(),
             opening: tokio::sync::Mutex::default(),
             dropped_claims: DroppedClaims::default(),
             pending_releases: Arc::default(),
@@ -56,7 +57,21 @@ impl LocksInner {
     }
 
     /// Returns the session of new claims. Opens one if there is none or the last one has ended.
+    ///
+    /// The store has passed its check when this method returns.
     pub(super) async fn session(&self) -> Result<Arc<Session>> {
+        let check = self.leases.check();
+        if check.has_passed_before() {
+            // The session is a new key that nothing refers to, so it does not depend on the test.
+            let (checked, session) =
+                Box::pin(join(check.for_writes(self.store()), self.open_session())).await;
+            return checked.and(session);
+        }
+        check.for_writes(self.store()).await?;
+        self.open_session().await
+    }
+
+    async fn open_session(&self) -> Result<Arc<Session>> {
         if let Some(session) = self.valid_session() {
             return Ok(session);
         }
@@ -64,7 +79,8 @@ impl LocksInner {
         if let Some(session) = self.valid_session() {
             return Ok(session);
         }
-        let opened = Arc::new(Session::open(&self.leases, self.ttl).await?);
+        let opened =
+            Arc::new(Session::open_unchecked(&self.leases, self.ttl, || self.count_deletion()).await?);
         let mut session = self.session.lock();
         // A request that did not wait any longer can have opened one meanwhile.
         let other = session.take().filter(|other| other.validity().end_reason().is_none());
@@ -108,8 +124,13 @@ impl LocksInner {
 
     /// Counts a release in the background until the result is dropped.
     pub(super) fn pending_release(&self) -> PendingRelease {
-        self.pending_releases.send_modify(|count| *count += 1);
-        PendingRelease(self.pending_releases.clone())
+        PendingRelease::new(&self.pending_releases)
+    }
+
+    /// Makes [`close`](Self::close) wait for the deletion of a session that was not opened fully.
+    fn count_deletion(&self) -> CountDeletion {
+        let pending = self.pending_releases.clone();
+        Box::new(move || Box::new(PendingRelease::new(&pending)))
     }
 
     /// Returns the record of the lock `name`.
@@ -159,6 +180,13 @@ impl fmt::Debug for LocksInner {
 
 /// Counts one release in the background.
 pub(super) struct PendingRelease(Arc<watch::Sender<usize>>);
+
+impl PendingRelease {
+    fn new(count: &Arc<watch::Sender<usize>>) -> Self {
+        count.send_modify(|count| *count += 1);
+        Self(count.clone())
+    }
+}
 
 impl Drop for PendingRelease {
     fn drop(&mut self) {

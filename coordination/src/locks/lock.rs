@@ -1,6 +1,11 @@
 //! A lock that this process holds.
 
-use std::{fmt, future::Future, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    future::Future,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use leasehold_core::{Error, Result, Store};
 
@@ -33,6 +38,7 @@ pub struct Lock {
 impl Lock {
     pub(super) fn new(claim: HeldClaim, name: &str, token: Token, exclusive: bool) -> Self {
         claim.owner.held.lock().insert(claim.id.clone(), name.to_owned());
+        claim.session.held_locks.fetch_add(1, Ordering::Relaxed);
         Self {
             name: name.to_owned(),
             token,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::state::ClaimStatus;
-use crate::Token;
+use crate::{Token, ttl::LONG_WAIT};
 
 /// The shortest interval between two reads that no reported change causes.
 const MIN_INTERVAL: Duration = Duration::from_millis(20);
@@ -78,6 +78,18 @@ impl Pace {
     /// checks would cause most of the requests.
     pub(super) fn first_session_check(&self, poll: Duration) -> Duration {
         self.since + poll / 10
+    }
+
+    /// Returns whether the lock has had its holder for so long that a late handover costs little.
+    pub(super) fn is_long_wait(&self, now: Duration) -> bool {
+        now.saturating_sub(self.since) >= LONG_WAIT
+    }
+
+    /// Returns the interval of a long wait in which each round also reads this number of sessions.
+    ///
+    /// With the default time to live and up to two sessions, that makes 35 reads a minute.
+    pub(super) fn long_interval(sessions: usize, poll: Duration) -> Duration {
+        if sessions < 2 { poll * 9 / 2 } else { poll * 7 }
     }
 
     /// Returns the interval between two reads if the store does not report changes, at most `poll`.

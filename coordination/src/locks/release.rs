@@ -2,7 +2,7 @@
 
 use std::{
     pin::Pin,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     task::{Context, Poll, ready},
 };
 
@@ -53,7 +53,10 @@ impl HeldClaim {
             });
             let session_is_valid = || self.session.validity().end_reason().is_none();
             match removed.await {
-                Ok(removed) if removed || may_be_removed => return Ok(()),
+                Ok(removed) if removed || may_be_removed => {
+                    self.session.held_locks.fetch_sub(1, Ordering::Relaxed);
+                    return Ok(());
+                }
                 Ok(_) => {
                     let message =
                         "the lock had ended before it was released: its session could not be renewed in time";

@@ -60,6 +60,9 @@ use crate::{Wait, wait::without_limit};
 /// queue ignores changes. It reads less often the longer it waits, but at least once in each
 /// interval.
 ///
+/// If the store does not report changes, and the lock has had its holder for a minute, the interval
+/// is 4.5 times as long. It is seven times as long for a request that checks several sessions.
+///
 /// # Examples
 ///
 /// ```

@@ -1,13 +1,23 @@
 //! Sessions: one renewed lease for all locks of a process.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
 
 use futures_util::future::BoxFuture;
-use leasehold_core::{ErrorKind, Key, ProcessStatus, Result, Store};
+use leasehold_core::{Capability, ErrorKind, Key, ProcessStatus, Result, Store};
 use parking_lot::Mutex;
 
 use super::view::SessionView;
-use crate::{Lease, Leases, Ttl, call::remove, lease::validity::Validity};
+use crate::{
+    Lease, Leases, Ttl,
+    call::{is_transient, remove},
+    lease::{CountDeletion, validity::Validity},
+};
 
 /// The number of times that the deletion of a closed session is repeated. Each attempt retries for
 /// 10 s itself.
@@ -25,21 +35,34 @@ pub(crate) struct Session {
     lease: Mutex<Option<Lease>>,
     validity: Arc<Validity>,
     leases: Leases,
+    /// The number of locks that were granted and not released.
+    pub(super) held_locks: AtomicUsize,
 }
 
 impl Session {
-    /// Opens a session.
+    /// Checks the store, and opens a session.
+    pub(crate) async fn open(leases: &Leases, ttl: Ttl) -> Result<Self> {
+        leases.check().for_writes(leases.store()).await?;
+        Self::open_unchecked(leases, ttl, || Box::new(|| Box::new(()))).await
+    }
+
+    /// Opens a session. The caller must check the store before it writes a claim.
     ///
     /// # Cost
-    /// One read and one put.
-    pub(crate) async fn open(leases: &Leases, ttl: Ttl) -> Result<Self> {
+    /// One put.
+    pub(super) async fn open_unchecked(
+        leases: &Leases,
+        ttl: Ttl,
+        count_deletion: impl Fn() -> CountDeletion,
+    ) -> Result<Self> {
         loop {
             let id = leases.store().environment().random_id();
             // The ID is random, so the lease is free. If it is not, the random numbers repeat: try
             // the next.
-            if let Some(lease) = leases.acquire_internal(name(&id)).ttl(ttl).try_now().await? {
-                let validity = lease.validity().clone();
-                return Ok(Self { id, lease: Mutex::new(Some(lease)), validity, leases: leases.clone() });
+            if let Some(lease) = leases.create_internal(name(&id), ttl, count_deletion()).await? {
+                let (validity, leases) = (lease.validity().clone(), leases.clone());
+                let held_locks = AtomicUsize::new(0);
+                return Ok(Self { id, lease: Mutex::new(Some(lease)), validity, leases, held_locks });
             }
         }
     }
@@ -65,8 +88,9 @@ impl Session {
     /// Ends the session. All claims of the session end with it.
     pub(crate) async fn close(&self) -> Result<()> {
         let lease = self.lease.lock().take();
+        let holds_locks = self.held_locks.load(Ordering::Relaxed) > 0;
         match lease {
-            Some(lease) => delete_session(lease, self.leases.store().clone()).await,
+            Some(lease) => delete_session(lease, self.leases.store().clone(), holds_locks).await,
             None => Ok(()),
         }
     }
@@ -96,6 +120,28 @@ pub(crate) async fn fence(leases: &Leases, id: &str, ttl: Ttl) -> Result<Option<
     // Acquiring the lease of the session makes all later renewals fail.
     let lease = leases.acquire_internal(name(id)).ttl(ttl).try_now().await?;
     Ok(lease.map(ExpiredSession))
+}
+
+/// Expired sessions with their IDs.
+pub(super) type ExpiredSessions = Vec<(String, ExpiredSession)>;
+
+/// Calls [`fence`], and adds the session `id` to `expired` if it has expired.
+pub(super) async fn collect_expired(
+    leases: &Leases,
+    id: &str,
+    ttl: Ttl,
+    expired: &mut ExpiredSessions,
+) -> Result<()> {
+    if expired.iter().any(|(known, _)| known == id) {
+        return Ok(());
+    }
+    match fence(leases, id, ttl).await {
+        Ok(session) => expired.extend(session.map(|session| (id.to_owned(), session))),
+        // The next round checks this session again.
+        Err(error) if is_transient(&error) => {}
+        Err(error) => return Err(error),
+    }
+    Ok(())
 }
 
 /// Returns the monotonic time at which the session expires if it is not renewed. Returns `None` if
@@ -192,9 +238,12 @@ impl ExpiredSession {
 }
 
 /// Ends the lease and deletes its record. This is safe because the name is never used again.
-async fn delete_session(lease: Lease, store: Store) -> Result<()> {
+async fn delete_session(lease: Lease, store: Store, holds_locks: bool) -> Result<()> {
     let key = Key::new(format!("{}/{}", crate::lease::PREFIX, lease.name()))?;
-    let is_deleted = lease.delete_or_release().await;
+    // A holder must learn that its locks were broken, which only a conditional write shows.
+    let needs_put = holds_locks && !store.capabilities().supports(Capability::ConditionalDelete);
+    let is_deleted =
+        if needs_put { lease.release().await.map(|()| false) } else { lease.delete_or_release().await };
     if !matches!(is_deleted, Ok(true)) {
         remove(&store, &key).await?;
     }
@@ -206,7 +255,7 @@ fn delete_in_background(lease: Lease, leases: &Leases, pending: impl Send + 'sta
     let Ok(key) = Key::new(format!("{}/{}", crate::lease::PREFIX, lease.name())) else { return };
     // If the thread cannot be started, the session expires after its time to live.
     let _ = leases.in_background(Box::pin(async move {
-        let mut result = delete_session(lease, store.clone()).await;
+        let mut result = delete_session(lease, store.clone(), false).await;
         // `Locks::close` does not wait for the end of an outage.
         drop(pending);
         // Retries for some minutes. A record that remains is harmless.

@@ -121,6 +121,11 @@ impl LockState {
         1 + self.queue[..ahead].iter().filter(|other| !(claim.shared && other.shared)).count()
     }
 
+    /// Returns whether a new claim with this number of permits would have to wait.
+    pub(super) fn blocks(&self, permits: u32, shared: bool) -> bool {
+        self.permits == permits && !(self.queue.is_empty() && self.fits(shared))
+    }
+
     /// Grants the lock to `claim` if it is free and the queue is empty. Otherwise `queue_policy`
     /// decides whether the claim enters the queue. Returns the status of the claim, also if it was
     /// in the record before.

@@ -49,6 +49,18 @@ async fn reader_observes_but_acquires_only_after_the_test() {
 }
 
 #[tokio::test]
+async fn race_without_a_winner_is_repeated_once() {
+    let probe = Probe::new();
+    probe.all_puts(Some(Fault::Conflict));
+    let error = refusal(&probe).await;
+    assert!(error.to_string().contains("none of 8 concurrent puts"), "{error}");
+    probe.all_puts(None);
+    // So it looks if a proxy has sent the put of the winner twice.
+    probe.next_puts([Fault::Conflict; 8]);
+    connect(&store(&probe, &ManualClock::default()), "a").await;
+}
+
+#[tokio::test]
 async fn check_leaves_only_its_result_in_the_store() {
     let (_probe, _clock, store, _leases) = world("a").await;
     let keys: Vec<_> = store.list("").await.unwrap().into_iter().map(|entry| entry.key.to_string()).collect();

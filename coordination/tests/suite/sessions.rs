@@ -15,13 +15,14 @@ async fn sessions(store: &Store) -> usize {
 }
 
 #[tokio::test]
-async fn close_needs_no_put_if_deletes_are_conditional() {
-    for (probe, puts) in [(Probe::new(), 0), (Probe::without(Capability::ConditionalDelete), 1)] {
+async fn close_without_locks_needs_one_delete() {
+    for probe in [Probe::new(), Probe::without(Capability::ConditionalDelete)] {
         let store = store(&probe, &ManualClock::default());
         let locks = connect(&store).await;
+        locks.exclusive("l").await.unwrap().release().await.unwrap();
         probe.take();
         locks.close().await.unwrap();
-        assert_eq!(probe.take(), RequestCounts { puts, other: 1, ..RequestCounts::default() });
+        assert_eq!(probe.take(), RequestCounts { other: 1, ..RequestCounts::default() });
         assert_eq!(sessions(&store).await, 0);
     }
 }
@@ -40,9 +41,11 @@ async fn close_with_lost_delete_or_reply_succeeds() {
 
 #[tokio::test]
 async fn close_of_a_broken_session_is_fenced() {
-    let store = store(&Probe::new(), &ManualClock::default());
-    let (holder, operator) = (connect(&store).await, connect(&store).await);
-    let _lock = holder.exclusive("l").await.unwrap();
-    operator.break_lock("l", Wait::Try).await.unwrap();
-    assert_eq!(holder.close().await.unwrap_err().kind(), ErrorKind::Fenced);
+    for probe in [Probe::new(), Probe::without(Capability::ConditionalDelete)] {
+        let store = store(&probe, &ManualClock::default());
+        let (holder, operator) = (connect(&store).await, connect(&store).await);
+        let _lock = holder.exclusive("l").await.unwrap();
+        operator.break_lock("l", Wait::Try).await.unwrap();
+        assert_eq!(holder.close().await.unwrap_err().kind(), ErrorKind::Fenced);
+    }
 }

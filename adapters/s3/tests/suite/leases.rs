@@ -110,7 +110,7 @@ async fn store_is_tested_once_for_each_address() {
         server.proxy.clear_requests();
         connect(Store::new(bucket(url.clone()).await.unwrap()), "second").await;
         let requests = server.proxy.requests();
-        assert_eq!(requests.len(), 3, "a get, a put, and a head after its conflict: {requests:?}");
+        assert_eq!(requests.len(), 2, "a get and a rejected put: {requests:?}");
     }
 }
 

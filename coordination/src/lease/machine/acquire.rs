@@ -64,6 +64,10 @@ pub(crate) struct AcquireMachine {
     wait: WaitLimit,
     /// `true` to take the lease from a holder that may still be valid.
     seizes: bool,
+    /// `true` if the name is new, so that the claim needs no read.
+    creates: bool,
+    /// The monotonic time from which the record is read less often.
+    slow_from: Option<Duration>,
     observed: Option<ObservedRecord>,
     /// The monotonic time after which the process of the holder was not running.
     holder_ended: Option<Duration>,
@@ -96,6 +100,8 @@ impl AcquireMachine {
             ttl,
             wait,
             seizes: false,
+            creates: false,
+            slow_from: None,
             observed,
             holder_ended: None,
             has_read: false,
@@ -114,6 +120,16 @@ impl AcquireMachine {
     /// Takes the lease even if its holder is valid. The holder loses it at its next renewal.
     pub(crate) fn seize(&mut self) {
         self.seizes = true;
+    }
+
+    /// Creates the record without a read. If it exists, the request continues as usual.
+    pub(crate) fn create(&mut self) {
+        self.creates = true;
+    }
+
+    /// Reads the record less often from the monotonic time `start`.
+    pub(crate) fn slow_down_from(&mut self, start: Duration) {
+        self.slow_from = Some(start);
     }
 
     /// Returns the last record that was read, for the next request of this process.
@@ -147,6 +163,7 @@ impl AcquireMachine {
         match (std::mem::replace(&mut self.phase, AcquirePhase::Start), event) {
             (AcquirePhase::Start, _) => match &self.observed {
                 Some(observed) if self.is_free(&observed.record) => self.claim_observed(now),
+                None if self.creates => self.claim(now, None),
                 _ => self.read(None),
             },
             (AcquirePhase::Sleeping(None), _) => self.read(None),
@@ -268,7 +285,8 @@ impl AcquireMachine {
             return Command::Sleep(pause);
         }
         self.holder_ended = None;
-        let pause = now.jitter(ttl.poll()).min(remaining);
+        let is_slow = self.slow_from.is_some_and(|start| now.monotonic >= start);
+        let pause = now.jitter(if is_slow { ttl.poll() * 3 / 2 } else { ttl.poll() }).min(remaining);
         let pause = match self.wait {
             WaitLimit::Forever => pause,
             WaitLimit::Until(end) if now.monotonic < end => pause.min(end.saturating_sub(now.monotonic)),

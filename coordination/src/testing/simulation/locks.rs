@@ -26,7 +26,11 @@ const DEADLOCK_PRONE: [&str; 3] = ["a", "b", "c"];
 
 fn workload(program: Program) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let connect = || Locks::connect(program.store(), program.node()).ttl(ttl()).into_future();
+        let is_deferred = program.simulation.below(2) == 0;
+        let connect = || {
+            let connect = Locks::connect(program.store(), program.node()).ttl(ttl());
+            if is_deferred { connect.deferred() } else { connect }.into_future()
+        };
         let Some(locks) = program.retry(connect).await else { return };
         let workers: Vec<_> =
             (0..3).map(|_| program.spawn(run_worker(program.clone(), locks.clone()))).collect();
