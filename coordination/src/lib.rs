@@ -73,7 +73,7 @@ pub use lease::{Acquire, EndReason, Lease, LeaseState, LeaseView, Leases};
 pub use locks::{Deadlock, Lock, Locks};
 pub use name::NodeName;
 pub use node::Node;
-pub use sequences::{Counter, IdAllocator, IdRange, SequenceRecord};
+pub use sequences::{Counter, IdAllocator, IdRange, IdSkip, SequenceRecord};
 pub use token::Token;
 pub use tokio_clock::TokioClock;
 pub use ttl::Ttl;

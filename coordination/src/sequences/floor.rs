@@ -3,6 +3,7 @@
 use leasehold_core::{Key, Result, Store};
 use serde::{Deserialize, Serialize};
 
+use super::IdSkip;
 use crate::cas_record::{CasRecord, State, Transition};
 
 /// The key of the floor of all sequences and counters that have no record.
@@ -29,11 +30,11 @@ pub(super) async fn read(store: &Store, key: &str) -> Result<u64> {
     Ok(CasRecord::<Floor>::new(store.clone(), Key::from_stored(key)?).read().await?.first)
 }
 
-/// Sets the floor in the record `key` to `margin` above its current value or `at_least`.
-pub(super) async fn raise(store: &Store, key: &str, at_least: u64, margin: u64) -> Result<()> {
+/// Sets the floor in the record `key` to `skip` above its current value or `at_least`.
+pub(super) async fn raise(store: &Store, key: &str, at_least: u64, skip: IdSkip) -> Result<()> {
     let record = CasRecord::new(store.clone(), Key::from_stored(key)?);
     let raise = |floor: &mut Floor| {
-        let first = floor.first.max(at_least).saturating_add(margin);
+        let first = skip.after(floor.first.max(at_least));
         Ok(match std::mem::replace(&mut floor.first, first) == first {
             true => Transition::Keep(()),
             false => Transition::Write(()),

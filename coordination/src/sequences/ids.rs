@@ -137,7 +137,7 @@ impl IdAllocator {
     pub async fn allocate(&self, count: u64) -> Result<IdRange> {
         let take = |pool: &mut Pool| {
             if pool.next() < self.first {
-                pool.skip(self.first, 0);
+                pool.skip(self.first);
             }
             pool.take(count).map(Transition::Write)
         };

@@ -26,11 +26,10 @@ impl Pool {
         self.next
     }
 
-    /// Drops the released ranges, and continues `margin` IDs after its own last ID or `at_least`.
-    /// Returns the next ID.
-    pub(crate) fn skip(&mut self, at_least: u64, margin: u64) -> u64 {
+    /// Drops the released ranges, and continues at `at_least` or later. Returns the next ID.
+    pub(crate) fn skip(&mut self, at_least: u64) -> u64 {
         self.free.clear();
-        self.next = self.next.max(at_least).saturating_add(margin);
+        self.next = self.next.max(at_least);
         self.next
     }
 

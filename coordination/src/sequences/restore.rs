@@ -4,6 +4,7 @@ use leasehold_core::{Error, ErrorKind, Json, Key, Result, Store, safety::Interna
 use serde::Deserialize;
 
 use super::{
+    IdSkip,
     counter::CounterState,
     floor::{self, Floor, STORE_FLOOR},
     pool::Pool,
@@ -76,9 +77,17 @@ impl SequenceRecord {
     /// # Cost
     /// One read and one conditional put, and twice as many for a sequence of IDs.
     pub async fn raise(&self, store: &Store, saved: Option<&[u8]>, margin: u64) -> Result<()> {
+        self.skip(store, saved, IdSkip::by(margin)).await
+    }
+
+    /// Works like [`raise`](Self::raise), with any rule. Recoveries should use [`IdSkip::at`].
+    ///
+    /// # Errors
+    /// The errors of [`raise`](Self::raise).
+    pub async fn skip(&self, store: &Store, saved: Option<&[u8]>, skip: IdSkip) -> Result<()> {
         let key = Key::from_stored(&self.key)?;
         match self.kind {
-            SequenceKind::Unknown => floor::raise(store, &key, parse::<Floor>(saved)?.first, margin).await,
+            SequenceKind::Unknown => floor::raise(store, &key, parse::<Floor>(saved)?.first, skip).await,
             SequenceKind::Counter => {
                 let saved = saved.map(|saved| parse::<CounterState>(Some(saved))).transpose()?;
                 let is_new = store.head(&key).await?.is_none();
@@ -86,17 +95,20 @@ impl SequenceRecord {
                     // The 0 of a counter without a record must not replace a negative number.
                     let current = (!is_new || state.value != 0).then_some(state.value);
                     let last = current.max(saved.as_ref().map(|saved| saved.value)).unwrap_or(0);
-                    state.value = last.saturating_add_unsigned(margin);
+                    state.value = skip.after_signed(last);
                     Ok(Transition::Write(()))
                 };
                 CasRecord::new(store.clone(), key).change(raise).await
             }
             SequenceKind::Ids => {
                 let saved = parse::<Pool>(saved)?;
-                let raise = |pool: &mut Pool| Ok(Transition::Write(pool.skip(saved.next(), margin)));
+                let raise = |pool: &mut Pool| {
+                    let first = skip.after(pool.next().max(saved.next()));
+                    Ok(Transition::Write(pool.skip(first)))
+                };
                 let first = CasRecord::new(store.clone(), key).change(raise).await?;
                 let folder = self.key.strip_suffix("pool").expect("the key is that of a pool");
-                floor::raise(store, &format!("{folder}floor"), first, 0).await
+                floor::raise(store, &format!("{folder}floor"), first, IdSkip::by(0)).await
             }
         }
     }
