@@ -1,14 +1,15 @@
 //! The history to which a snapshot belongs, and the layers through which it was created.
 //!
-//! The name of the history is stored in the source. It is not the [`StoreId`], because a history
+//! The name of the history is stored in the source. It is not the store id, because a history
 //! continues if the values migrate to another store. [`Identity`] shows whether the source is a
 //! copy, which must not continue it. Not every copy can be recognised. So each snapshot also raises
-//! a number in the source, and a source whose number is too low starts a new history.
+//! a number in the source, and a source whose number is too low starts a new history. So does an
+//! adopted source, because nothing shows that its original has stopped.
 
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
     Capability, Change, Error, ErrorKind, Json, Metadata, Result, Store,
-    safety::{Encoding, Frame, Identity, InternalFolder, SNAPSHOT_HISTORY, StoreId},
+    safety::{Encoding, Frame, Identity, InternalFolder, SNAPSHOT_HISTORY},
 };
 use serde::{Deserialize, Serialize};
 
@@ -63,9 +64,7 @@ struct SourceRecord {
     /// All layers through which the source was saved.
     #[serde(default, skip_serializing_if = "is_default")]
     encoding: Encoding,
-    /// The [`Identity`] of the source at its last snapshot.
-    #[serde(default, skip_serializing_if = "is_default")]
-    store: Option<StoreId>,
+    /// The [adoption](Identity::adoption) of the source at its last snapshot.
     #[serde(default, skip_serializing_if = "is_default")]
     adoption: Option<String>,
 }
@@ -110,7 +109,6 @@ impl Origin {
     pub(crate) async fn advance(source: &Store, seen: impl Fn(&str) -> u64 + Sync) -> Result<Self> {
         let identity = if_readable(Identity::read(source).await)?;
         let is_copy = identity.as_ref().is_some_and(Identity::is_copy);
-        let store = identity.as_ref().and_then(Identity::id).cloned();
         let adoption = identity.as_ref().and_then(Identity::adoption).map(str::to_owned);
         delete_if_written_below_layers(source).await?;
         let mut origin = Self { is_copy, ..Self::default() };
@@ -121,8 +119,8 @@ impl Origin {
             }
             let layers = stored.as_ref().map_or(Encoding::PLAIN, |stored| stored.encoding);
             let continued = stored.filter(|stored| {
-                // An adopted store has kept its id. One that has replaced a lost member has not.
-                let is_same = adoption.is_none() || adoption == stored.adoption || stored.store == store;
+                // The new store of a migration has the record, but not the adoption.
+                let is_same = adoption.is_none() || adoption == stored.adoption;
                 // The later snapshots of an older store are the only trace of its later writes.
                 is_same && stored.generation >= seen(&stored.id)
             });
@@ -138,7 +136,6 @@ impl Origin {
                 generation,
                 is_framed: is_framed(source),
                 encoding: layers.union(Encoding::of(source)).without_keys(),
-                store: store.clone(),
                 adoption: adoption.clone(),
             };
             Json(record).to_bytes().map(Change::Put)
@@ -193,12 +190,14 @@ async fn delete_if_written_below_layers(source: &Store) -> Result<()> {
     Ok(())
 }
 
-/// Returns the identity that the snapshots of `source` have. A copy has its own.
-pub(crate) async fn read_own_id(source: &Store) -> Result<Option<String>> {
-    match if_readable(Identity::read(source).await)?.is_some_and(|identity| identity.is_copy()) {
-        true => read_id_of_copy(source).await,
-        false => read_id(source).await,
+/// Returns `true` if `source` has created a snapshot with `origin`. A copy has its own identity.
+pub(crate) async fn has_created(source: &Store, origin: &Origin) -> Result<bool> {
+    if if_readable(Identity::read(source).await)?.is_some_and(|identity| identity.is_copy()) {
+        return Ok(origin.id.is_some() && read_id_of_copy(source).await? == origin.id);
     }
+    // A later generation is the work of another store with the same identity.
+    let is_own = |own: SourceRecord| origin.id == Some(own.id) && origin.generation <= own.generation;
+    Ok(read_record(source).await?.is_some_and(is_own))
 }
 
 /// The record of a copy stays as it is, for an adoption. Only its version is the copy's own.
@@ -210,9 +209,13 @@ async fn read_id_of_copy(source: &Store) -> Result<Option<String>> {
 
 /// Returns the identity of `source`, or `None` if it has none that these layers can read.
 pub(crate) async fn read_id(source: &Store) -> Result<Option<String>> {
+    Ok(read_record(source).await?.map(|record| record.id))
+}
+
+async fn read_record(source: &Store) -> Result<Option<SourceRecord>> {
     let read = async {
         let Some(stored) = source.get(SOURCE).await? else { return Ok(None) };
-        parse(&stored.bytes().await?, source).map(|record| Some(record.id))
+        parse(&stored.bytes().await?, source).map(Some)
     };
     if_readable(read.await).map(Option::flatten)
 }

@@ -7,6 +7,7 @@ use std::{
 
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use leasehold_coordination::FencedStore;
+use leasehold_coordination::IdSkip;
 use leasehold_core::{
     Body, BoxFuture, Bytes, Capability, Error, ErrorKind, Key, Precondition, Result, Store, pair_lists,
 };
@@ -26,9 +27,6 @@ use crate::{
     restore_records::RecordRestore,
 };
 
-/// The number of ids that a restore skips at least, unless the caller sets another one.
-const MIN_SKIPPED_IDS: u64 = 1_000_000_000;
-
 /// The result of [`SnapshotRepository::restore`](crate::SnapshotRepository::restore).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -41,7 +39,7 @@ pub struct RestoreStats {
     pub refused: AffectedKeys,
     /// The number of written values that have replaced another one.
     pub replaced: u64,
-    /// The number of ids that each sequence and counter has skipped.
+    /// The number of ids that a new sequence has skipped. All others continue there, or later.
     pub skipped_ids: u64,
     /// The number of sequences of ids and counters that were raised, without the unknown ones.
     pub sequences: u64,
@@ -115,8 +113,8 @@ impl Restore {
     /// sequence, also those that have no record yet, and drops released ranges. It never lowers
     /// one.
     ///
-    /// The default is a billion, and a million for each second since the snapshot was started. So a
-    /// later restore of the same snapshot also skips the ids that were used after an earlier one.
+    /// The default is [`IdSkip::at`], which also skips the ids that were used after any earlier
+    /// recovery.
     pub fn skip_ids(mut self, count: u64) -> Self {
         self.skipped_ids = Some(count);
         self
@@ -201,13 +199,11 @@ impl Restore {
             return (RestoreStats::default(), Ok(()));
         }
         let now = self.destination.environment().clock.wall();
-        let age = now.duration_since(self.snapshot.started).unwrap_or_default();
-        let by_age = MIN_SKIPPED_IDS.saturating_add(age.as_micros().try_into().unwrap_or(u64::MAX));
         let mut records = RecordRestore {
             repository: &self.repository,
             destination: &self.destination,
             prefix: &self.prefix,
-            margin: self.skipped_ids.unwrap_or(by_age),
+            skip: self.skipped_ids.map_or(IdSkip::at(now), IdSkip::by),
             is_dry_run: self.is_dry_run,
             stats: RestoreStats { is_opaque, ..RestoreStats::default() },
             damaged: AffectedKeys::default(),

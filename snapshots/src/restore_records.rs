@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use leasehold_coordination::SequenceRecord;
+use leasehold_coordination::{IdSkip, SequenceRecord};
 use leasehold_core::{Bytes, Capability, ErrorKind, Key, Result, Store, pair_lists};
 use leasehold_log::backup::LogKey;
 
@@ -25,8 +25,7 @@ pub(crate) struct RecordRestore<'a> {
     pub(crate) repository: &'a Store,
     pub(crate) destination: &'a Store,
     pub(crate) prefix: &'a str,
-    /// The number of ids to skip.
-    pub(crate) margin: u64,
+    pub(crate) skip: IdSkip,
     pub(crate) is_dry_run: bool,
     pub(crate) stats: RestoreStats,
     pub(crate) damaged: AffectedKeys,
@@ -79,9 +78,9 @@ impl RecordRestore<'_> {
         // values could not read a plain record.
         if self.destination.capabilities().supports(Capability::ConditionalPut) && !self.stats.is_opaque {
             for namespace in namespaces.difference(&with_floor).filter(|_| !self.is_dry_run) {
-                SequenceRecord::unknown_in(namespace).raise(self.destination, None, self.margin).await?;
+                SequenceRecord::unknown_in(namespace).skip(self.destination, None, self.skip).await?;
             }
-            self.stats.skipped_ids = self.margin;
+            self.stats.skipped_ids = self.skip.after(0);
         }
         Ok(())
     }
@@ -119,9 +118,9 @@ impl RecordRestore<'_> {
         if self.is_dry_run {
             return Ok(());
         }
-        let (destination, margin) = (self.destination, self.margin);
+        let (destination, skip) = (self.destination, self.skip);
         let raise = move |(sequence, key, saved): (SequenceRecord, Key, Option<Bytes>)| async move {
-            (key, sequence.raise(destination, saved.as_deref(), margin).await)
+            (key, sequence.skip(destination, saved.as_deref(), skip).await)
         };
         let mut raised = stream::iter(sequences).map(raise).buffer_unordered(MAX_CONCURRENT_VALUES);
         while let Some((key, result)) = raised.next().await {

@@ -97,13 +97,14 @@ impl Snapshot {
     /// Returns `true` if `store` has the identity of the source of this snapshot.
     ///
     /// Returns `false` if one of them has none, or if the layers of `store` cannot read it. A copy
-    /// of the source is another store until it is adopted.
+    /// of the source is another store until it is adopted. An adopted one has only the snapshots
+    /// from before it was copied.
     ///
     /// # Errors
     /// The errors of [`Store::get`].
     pub async fn is_of(&self, store: &Store) -> Result<bool> {
-        let id = crate::origin::read_own_id(store).await?;
-        Ok(id.is_some() && id.as_deref() == self.source_id())
+        let Some(origin) = &self.origin else { return Ok(false) };
+        crate::origin::has_created(store, origin).await
     }
 }
 

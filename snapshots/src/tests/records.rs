@@ -1,7 +1,5 @@
 //! Ids, counters, fencing tokens and the locations of shard data after a restore.
 
-use std::time::Duration;
-
 use leasehold_coordination::{Counter, FencedStore, IdAllocator, Leases, Node};
 use leasehold_core::{ErrorKind, Store};
 use leasehold_testkit::text;
@@ -39,12 +37,12 @@ async fn restore_skips_ids_of_known_and_unknown_sequences() {
 }
 
 #[tokio::test]
-async fn default_margin_grows_with_the_age_of_the_snapshot() {
+async fn default_skip_follows_the_clock() {
     let [source, target, destination] = stores();
-    let mut snapshot = repository(&target).create(&source).await.unwrap();
-    snapshot.started -= Duration::from_secs(1000);
+    let snapshot = repository(&target).create(&source).await.unwrap();
+    let earlier = leasehold_coordination::IdSkip::at(snapshot.started).after(0);
     let stats = repository(&target).restore(&snapshot, &destination).await.unwrap();
-    assert!(stats.skipped_ids >= 2_000_000_000, "{stats:?}");
+    assert!(stats.skipped_ids >= earlier, "{stats:?}");
     assert_eq!(allocate(&destination, "orders", 1).await, stats.skipped_ids);
 }
 

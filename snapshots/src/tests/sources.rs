@@ -99,18 +99,25 @@ async fn adopted_older_copy_starts_a_history() {
 }
 
 #[tokio::test]
-async fn adopted_copy_continues_the_history() {
+async fn adopted_copy_leaves_the_history_to_the_original() {
     let [source, clone, target] = stores();
     let repository = repository(&target);
     source.put("key", "value").await.unwrap();
     let history = create(&repository, &source).await;
     copy(&source, &clone).await;
-    create(&repository, &clone).await;
     Identity::adopt(&clone).await.unwrap();
-    for _ in 0..2 {
-        assert_eq!(create(&repository, &clone).await.source_id(), history.source_id());
-    }
-    assert_ne!(create(&repository, &source).await.source_id(), history.source_id());
+    assert!(history.is_of(&clone).await.unwrap());
+    let later = create(&repository, &source).await;
+    assert!(!later.is_of(&clone).await.unwrap());
+
+    let [moved, ..] = stores();
+    copy(&source, &moved).await;
+    Identity::adopt(&moved).await.unwrap();
+    let (first, second) = (create(&repository, &moved).await, create(&repository, &moved).await);
+    repository.prune(1).await.unwrap();
+    assert_eq!(first.source_id(), second.source_id());
+    assert_eq!(repository.list().await.unwrap(), [later, second]);
+    assert_eq!(create(&repository, &source).await.source_id(), history.source_id());
 }
 
 #[tokio::test]
