@@ -2,7 +2,7 @@
 
 use leasehold_core::{
     Capability, Error, Json, Result, Store,
-    safety::{Identity, Phase, Role},
+    safety::{Identity, Phase, Role, SNAPSHOT_HISTORY},
 };
 
 use super::{
@@ -112,8 +112,16 @@ async fn restore(store: &Store, record: Option<Record>) -> Result<()> {
 }
 
 /// Makes later copies of the members that decide keys recognisable. A pass may never follow.
+///
+/// A member that is a copy already leaves the history of snapshots to its original.
 pub(super) async fn record_origins(members: &[Member<'_>]) -> Result<()> {
     for Member { role, store, .. } in members {
+        // The combined store has an origin of its own, so it would pass for the original.
+        if !matches!(role, Role::Cold | Role::Copy(_) | Role::New)
+            && Identity::read(store).await.is_ok_and(|identity| identity.is_copy())
+        {
+            store.delete(SNAPSHOT_HISTORY).await?;
+        }
         match role {
             Role::Hot | Role::Home => _ = Identity::ensure(store).await?,
             Role::Store(_) | Role::Region(_) if !store.capabilities().is_volatile() => {

@@ -1,6 +1,6 @@
 //! The store that a restore fills, and its record of how far the restore has come.
 
-use leasehold_core::{Error, Json, Result, Store};
+use leasehold_core::{Error, Json, Result, Store, safety::SNAPSHOT_HISTORY};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -71,6 +71,8 @@ impl NewHome {
 
     /// Ends a read-only restore.
     pub(super) async fn finish_alone(&self) -> Result<()> {
+        // Otherwise its snapshots would replace those of the home that continues.
+        self.store().delete(SNAPSHOT_HISTORY).await?;
         settle(self.store()).await?;
         let started = Started { is_filled: true, ..self.started.clone() };
         self.store().put(started_key(self.link()), Json(started)).await?;

@@ -5,7 +5,10 @@ mod move_hot;
 mod pairing;
 mod recover;
 
-use leasehold_core::{Error, Key, Result, Store, safety::check_outlasts};
+use leasehold_core::{
+    Error, Key, Result, Store,
+    safety::{SNAPSHOT_HISTORY, check_outlasts},
+};
 use parking_lot::Mutex;
 
 use super::{SETTINGS, Tiered, tiers::Tiers};
@@ -222,6 +225,8 @@ impl TierChange {
             Kind::Recover if self.is_read_only => {
                 let tiers = tiers(Box::pin(pairing::for_read_only(&self.tiered)).await?);
                 Box::pin(self.start(&tiers, is_dry_run).restore_all()).await?;
+                // Otherwise its snapshots would replace those of the store that continues.
+                hot.delete(SNAPSHOT_HISTORY).await?;
                 hot.flush().await?;
             }
             Kind::Recover => {
