@@ -1,22 +1,28 @@
 //! The commands `adopt` and `detach`: make a copy of a store the original, or independent.
 
+mod previous;
+
 use clap::Args;
 use futures_util::{future::join_all, stream::TryStreamExt};
 use indicatif::HumanBytes;
 use leasehold::{
     Entry, Error, ErrorKind, OpenStack, Stack, Store,
-    layers::{MoveOptions, TierChange, Tiered, check_detach, detach, is_member},
+    layers::{
+        MoveOptions, TierChange, TierPassOptions, Tiered, TieredStore, check_detach, detach, is_member,
+    },
     log::Log,
-    safety::{Identity, InternalFolder, Membership, Origin, Refusal, Role},
+    safety::{Identity, InternalFolder, Membership, Origin, Refusal, Role, find_record},
 };
 use serde_json::json;
 
+pub(crate) use self::previous::check_is_lost;
 use crate::{
-    exit::CliError,
+    exit::{CliError, EXIT_FAILED},
+    ids::SkipIds,
     log::{self, FoundLogs},
     opened_stores, output,
     store::require_url,
-    tier::{SkipIds, with_progress},
+    tier::with_progress,
 };
 
 #[derive(Args, Debug)]
@@ -39,7 +45,8 @@ as a cold store. Adopt it if it has replaced the original, as after a move to an
 processes of the original first. To use both, see `leasehold detach`.
 
 The original may have allocated ids after the copy was made, so all sequences and counters skip some. \
-If it was stopped before, --skip-ids 0 prevents that.
+If it was stopped before, --skip-ids 0 prevents that. The store starts a new history of snapshots, and \
+those of the original stay.
 
 Example:
   leasehold adopt stack.toml")]
@@ -60,7 +67,8 @@ pub(crate) struct AdoptArgs {
 #[command(after_help = "\
 The store is a copy, a home of a mirror, or a hot store. It keeps its values, and the stores that it \
 has shared are only read. With the stack file of a tiered store, the hot store receives all cold \
-values. The command refuses a store that needs values of other stores.
+values. Routes and partitions are detached if all their members are copies. The command refuses a store \
+that needs values of other stores.
 
 Stop the processes that use the store first. Afterwards, name it alone as `store` in the stack file, \
 and keep the layers.
@@ -70,6 +78,9 @@ Example:
 pub(crate) struct DetachArgs {
     #[command(flatten)]
     copy: CopyArgs,
+    /// Detach a store that is not known to be a copy; its other members never accept it again
+    #[arg(long)]
+    force: bool,
 }
 
 pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Result<u8, CliError> {
@@ -77,7 +88,7 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
     let stack = Stack::from_url(&require_url(own_url.or(url))?)?;
     let opened = opened_stores::add_complete(stack.open_as_member().await?)?;
     refuse_member(&stack, &opened.store).await?;
-    skip_ids.check(&opened.store).await?;
+    skip_ids.check(&opened.store, None).await?;
     let Records { copied_origins, logs } = Records::find(&opened.store).await?;
     let is_older = Box::pin(check_ages(&opened, &logs, accept_older)).await?;
     let mut copies = Vec::new();
@@ -97,8 +108,14 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
             origin.record().await?;
         }
         Box::pin(take_over(&opened, &logs, accept_older)).await?;
+        // Also a copy that looks like its original must not continue the snapshots of that one.
+        Identity::adopt(&opened.store).await?;
         // Writes after the last pass leave no trace, so only the operator can rule them out.
-        skip_ids.raise_all(&stack).await?;
+        let raised = skip_ids.raise_in(&stack).await;
+        for tiered in opened.tiered.iter().filter(|_| accept_older) {
+            Box::pin(check_cold_values(tiered)).await?;
+        }
+        raised?;
     }
     if json {
         output::print_json(&json!({"copies": copies, "is_older": accept_older, "dry_run": dry_run}))?;
@@ -132,7 +149,8 @@ async fn refuse_member(stack: &Stack, store: &Store) -> Result<(), CliError> {
     for store in [store, &below_layers] {
         // A record that was written through other layers belongs to the other of the two.
         if let Ok(Some(member)) = Membership::read(store).await
-            && member.is_current()
+            && (member.is_current() || member.is_replaced())
+            && !is_trial(store).await
         {
             return Err(CliError::usage(format!(
                 "{store} is {member}, so nothing was changed; name the stack file that the programs use"
@@ -140,6 +158,11 @@ async fn refuse_member(stack: &Stack, store: &Store) -> Result<(), CliError> {
         }
     }
     Ok(())
+}
+
+/// Returns `true` for the result of a read-only `mirror restore`. It is a home without copies.
+async fn is_trial(store: &Store) -> bool {
+    matches!(find_record(store, "restore").await.1, Ok(Some(_)))
 }
 
 /// Returns `true` if a shared store has seen a later state. Fails then, unless `accepts_older`.
@@ -159,6 +182,21 @@ async fn check_ages(opened: &OpenStack, logs: &[Log], accepts_older: bool) -> Re
     match ages.iter().filter_map(|age| age.as_ref().err()).find(|error| !is_accepted(error)) {
         Some(error) => Err(error.clone().into()),
         None => Ok(ages.iter().any(Result::is_err)),
+    }
+}
+
+/// Fails if a later pass has deleted cold values that the adopted hot store still refers to.
+async fn check_cold_values(tiered: &TieredStore) -> Result<(), CliError> {
+    match tiered.run_with(TierPassOptions::default().dry_run(true)).await?.stats.missing {
+        0 => Ok(()),
+        missing => Err(CliError::new(
+            EXIT_FAILED,
+            format!(
+                "the store was adopted, but the cold store lacks {}; run `leasehold tier recover` for the later \
+                 values, or restore the keys that `leasehold check` names, and repeat this command",
+                output::values(missing)
+            ),
+        )),
     }
 }
 
@@ -187,15 +225,15 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
     let stack = Stack::from_url(&require_url(own_url.or(url))?)?;
     let members = stack.members();
     let roles: Vec<_> = members.iter().map(|(role, _)| role.as_str()).collect();
+    let mut copied_members = Vec::new();
     let (detached, cold) = match roles[..] {
         // The outermost membership ends first, because it is recorded in the combined store.
         _ if members.is_empty() || is_outer_member(&stack).await => (&stack, None),
         ["hot", "cold"] => (members[0].1, Some(open(members[1].1).await?)),
         ["home", ..] => (members[0].1, None),
         _ => {
-            return Err(CliError::usage(
-                "no single member of this store has all its values; copy them with `leasehold export` and `import`",
-            ));
+            copied_members = Box::pin(members_of_full_copy(&stack)).await?;
+            (&stack, None)
         }
     };
     Box::pin(refuse_shared_blocks(&stack)).await?;
@@ -205,6 +243,9 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
         Some(fetch) => with_progress(fetch.plan(), || "counting the cold values".to_owned()).await?,
         None => check_detach(&store).await.map(|()| Default::default())?,
     };
+    if !arguments.force && copied_members.is_empty() {
+        refuse_original(&store).await?;
+    }
     if !json {
         if plan.copied > 0 {
             let (values, size) = (output::values(plan.copied), HumanBytes(plan.copied_bytes));
@@ -221,6 +262,9 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
         }
         None => detach(&store).await?,
     }
+    for member in copied_members.iter().filter(|_| !dry_run) {
+        Identity::adopt(member).await?;
+    }
     if json {
         output::print_json(&json!({
             "store": store.to_string(),
@@ -232,12 +276,40 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
         let result = format!("done: use {store} alone from now on, with the same layers");
         output::print_line(if dry_run { "nothing was changed" } else { &result })?;
     }
-    if !detached.members().is_empty() {
+    if !detached.members().is_empty() && copied_members.is_empty() {
         output::print_note(
             "that store combines others; if it shares one of them, also detach its own stack file",
         );
     }
     Ok(0)
+}
+
+/// Refuses an original that other stores know. A stack file for staging may name it by mistake.
+async fn refuse_original(store: &Store) -> Result<(), CliError> {
+    let identity = Identity::read(store).await?;
+    if identity.is_copy() || identity.id().is_none() && !is_member(store).await? || is_trial(store).await {
+        return Ok(());
+    }
+    Err(CliError::usage(format!(
+        "{store} is not known to be a copy, so programs may use it, and nothing was changed; write the URL of \
+         the copy in its place, or use --force if this very store must leave its copies or its cold store for good"
+    )))
+}
+
+/// Returns the members of a route or of partitions. Fails unless each one is a copy.
+async fn members_of_full_copy(stack: &Stack) -> Result<Vec<Store>, CliError> {
+    let mut copies = Vec::new();
+    for (_, member) in stack.members() {
+        let store = open(member).await?;
+        if stack.has_regions() || !member.members().is_empty() || !Identity::read(&store).await?.is_copy() {
+            return Err(CliError::usage(format!(
+                "the original may use {store}, too, so nothing was changed; copy the values with `leasehold \
+                 export` and `import`"
+            )));
+        }
+        copies.push(store);
+    }
+    Ok(copies)
 }
 
 async fn open(stack: &Stack) -> Result<Store, CliError> {

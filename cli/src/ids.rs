@@ -1,9 +1,12 @@
 //! The command `ids`: allocates ranges of unique ids.
 
+mod skip;
+
 use clap::{Args, Subcommand};
 use leasehold::coordination::{IdAllocator, IdRange};
 use serde_json::{Value, json};
 
+pub(crate) use self::skip::SkipIds;
 use crate::{
     exit::CliError,
     output::{self, require_printed},

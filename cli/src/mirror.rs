@@ -4,7 +4,6 @@ mod kept;
 mod members;
 mod pass;
 mod restore;
-mod skip_ids;
 mod status;
 mod verify;
 
@@ -13,15 +12,14 @@ use std::{pin::pin, time::Duration};
 use clap::{Args, Subcommand};
 use leasehold::{
     OpenStack, Stack,
+    coordination::IdSkip,
     layers::{MirrorOptions, MirrorStore},
 };
 use tokio::time;
 
-pub(crate) use self::skip_ids::raise as raise_ids;
-use crate::{exit::CliError, opened_stores, output, store::require_url};
+use crate::{exit::CliError, ids::SkipIds, opened_stores, output, store::require_url};
 pub(crate) use members::open_members;
 pub(crate) use pass::{copy_keys, run_pass};
-use skip_ids::{DEFAULT_MARGIN, skip_ids};
 
 /// The time between two reports of the progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
@@ -81,8 +79,8 @@ struct ChangeArgs {
     /// values for the grace period
     #[arg(long)]
     accept_older_home: bool,
-    /// The number of ids that each sequence and counter of an older home skips
-    #[arg(long, value_name = "N", default_value_t = DEFAULT_MARGIN, requires = "accept_older_home")]
+    /// The number of ids that each sequence and counter of an older home skips; see `adopt --help`
+    #[arg(long, value_name = "N", default_value_t = IdSkip::MIN_MARGIN, requires = "accept_older_home")]
     skip_ids: u64,
     /// Replace values in the copies that lack the attribute of a copy; they are kept for the grace
     /// period
@@ -135,14 +133,9 @@ impl ChangeArgs {
     }
 
     /// Skips the ids that were allocated after the state of an accepted home.
-    async fn finish(&self, stack: &Stack, opened: &OpenStack) {
-        if self.accept_older_home
-            && !self.dry_run
-            && let Some(raised) =
-                Box::pin(skip_ids(stack, &opened.store, &opened.mirrors, self.skip_ids)).await
-        {
-            output::print_note(&raised);
-        }
+    async fn finish(&self, stack: &Stack, opened: &OpenStack) -> Result<(), CliError> {
+        let margin = if self.accept_older_home && !self.dry_run { self.skip_ids } else { 0 };
+        Box::pin(SkipIds { margin }.raise_above_kept(stack, opened)).await
     }
 }
 

@@ -13,12 +13,12 @@ use serde_json::json;
 
 use crate::{
     exit::CliError,
+    ids::SkipIds,
     opened_stores, output,
     pass_report::PassReport,
     progress::Progress,
     store::require_url,
     table::{Table, escape_control},
-    tier::SkipIds,
 };
 
 /// The note after the values were moved.
@@ -113,7 +113,7 @@ pub(crate) async fn run(arguments: PartitionsArgs, url: Option<String>) -> Resul
         PartitionsCommand::Move(arguments) => {
             Box::pin(move_partitions(partitioned, arguments)).await?;
             if arguments.accept_table && !arguments.dry_run {
-                Box::pin(arguments.skip_ids.raise_all(&stack)).await?;
+                Box::pin(arguments.skip_ids.raise_in(&stack)).await?;
             }
         }
         PartitionsCommand::Kept(arguments) => Box::pin(kept::run(partitioned, layers, arguments)).await?,

@@ -41,6 +41,9 @@ pub(crate) struct RekeyArgs {
     /// List what needs an old key, and write nothing
     #[arg(short = 'n', long)]
     dry_run: bool,
+    /// Encrypt a repository again although it has snapshots of other stores
+    #[arg(long)]
+    force: bool,
     /// Print one line of JSON
     #[arg(long)]
     json: bool,
@@ -67,7 +70,7 @@ struct Findings {
 }
 
 pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8, CliError> {
-    let RekeyArgs { repositories, dry_run, json } = arguments;
+    let RekeyArgs { repositories, dry_run, force, json } = arguments;
     let url = if repositories.is_empty() { Some(store::require_url(url)?) } else { url };
     let stacks = url.iter().chain(&repositories).map(|url| Stack::from_url(url));
     let stacks = stacks.collect::<Result<Vec<_>, _>>()?;
@@ -75,12 +78,10 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
         return Err(CliError::usage("the store has no layer encrypt; use the stack file that has the keys"));
     }
     let (mut findings, mut first_error) = (Findings::default(), None);
-    let shared_with_original = url.is_some() && stacks[1..].iter().any(Stack::encrypts) && !dry_run;
-    if shared_with_original && stacks[0].has_copy().await? {
-        return Err(CliError::usage(
-            "the store is a copy, and its original may use the same repositories, so nothing was written; leave \
-             them out, or see `leasehold adopt --help`",
-        ));
+    if url.is_some() && !dry_run && !force {
+        for repository in stacks[1..].iter().filter(|stack| stack.encrypts()) {
+            Box::pin(refuse_shared(repository, &stacks[0])).await?;
+        }
     }
     for stack in &stacks {
         let checked = AtomicU64::new(0);
@@ -107,6 +108,25 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
         return Err(CliError::new(EXIT_FAILED, format!("{values} cannot be encrypted again: {error}")));
     }
     Ok(if findings.needed.is_empty() { 0 } else { EXIT_NEGATIVE })
+}
+
+/// Refuses a repository with snapshots of other stores, whose backup jobs may lack the new key.
+async fn refuse_shared(repository: &Stack, source: &Stack) -> Result<(), CliError> {
+    let (repository, source) = (repository.open_existing().await?.store, source.open_existing().await?.store);
+    for history in SnapshotRepository::new(repository.clone())?.by_source().await? {
+        // The newest snapshot lacks the identity if the store was read-only at that time.
+        let newest = history.iter().rfind(|snapshot| snapshot.source_id().is_some()).or(history.last());
+        if let Some(snapshot) = newest
+            && !snapshot.is_of(&source).await?
+        {
+            return Err(CliError::usage(format!(
+                "{repository} has snapshots of another store, such as {} of {}, so nothing was written; leave it \
+                 out, or give the new key to all its users and then add --force",
+                snapshot.id, snapshot.source
+            )));
+        }
+    }
+    Ok(())
 }
 
 impl Findings {

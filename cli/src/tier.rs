@@ -1,7 +1,6 @@
 //! The command `tier`: moves unused values to the cold store.
 
 mod change;
-mod skip_ids;
 
 use std::{pin::pin, time::Duration};
 
@@ -21,7 +20,6 @@ use crate::{
     store::require_url,
 };
 use change::{ChangeOptions, MoveArgs, RecoverArgs};
-pub(crate) use skip_ids::SkipIds;
 
 /// The time between two updates of the progress, and before the first one.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);

@@ -37,7 +37,7 @@ impl RunArgs {
         for mirror in &opened.mirrors {
             code = code.max(run_pass(mirror, options, self.change.dry_run, self.stack.json).await?);
         }
-        self.change.finish(&stack, &opened).await;
+        self.change.finish(&stack, &opened).await?;
         Ok(code)
     }
 }

@@ -1,33 +1,31 @@
 //! The command `mirror restore`: restores the copies into a new store, and can take them over.
 
-use std::time::Duration;
+use std::future::ready;
 
 use clap::Args;
 use futures_util::stream::TryStreamExt;
 use indicatif::HumanBytes;
 use leasehold::{
     CopiedStores, Stack, Store,
+    coordination::SequenceRecord,
     layers::{Mirror, MirrorOptions, RestorePlan},
 };
-use tokio::time;
 
 use super::{
     members::{open_member, open_members, open_new_member},
     pass::run_pass,
-    skip_ids::{DEFAULT_MARGIN, skip_ids},
     with_progress,
 };
 use crate::{
-    adopt::note_outer_store,
+    adopt::{check_is_lost, note_outer_store},
     atomic,
     exit::{CliError, EXIT_FAILED},
-    log::{check_address, cut_restored_logs},
+    ids::SkipIds,
+    log::cut_restored_logs,
     opened_stores, output,
     store::require_url,
 };
 
-/// The time after which an old home that does not respond counts as lost.
-const OLD_HOME_TIMEOUT: Duration = Duration::from_secs(10);
 const TRANSACTIONS_WARNING: &str = "\
 warning: the store is used through the layer Atomic, and its keys were copied one by one, so a restore \
 cannot promise whole transactions; check the values that were written last";
@@ -63,15 +61,14 @@ pub(super) struct RestoreArgs {
     /// Only read the copies, so that they continue to follow their home
     #[arg(long)]
     read_only: bool,
-    /// Take the copies over although their home still responds
+    /// Take the copies over although their home still exists, or cannot be checked
     #[arg(long, conflicts_with_all = ["copies", "read_only"])]
     force: bool,
     /// Restore what the copies have, although values may be missing
     #[arg(long)]
     allow_incomplete: bool,
-    /// The number of ids that each sequence and counter skips
-    #[arg(long, value_name = "N", default_value_t = DEFAULT_MARGIN)]
-    skip_ids: u64,
+    #[command(flatten)]
+    skip_ids: SkipIds,
     /// Print the plan, and write nothing
     #[arg(short = 'n', long)]
     dry_run: bool,
@@ -81,14 +78,15 @@ impl RestoreArgs {
     pub(super) async fn run(mut self, url: Option<String>) -> Result<u8, CliError> {
         self.read_only |= !self.copies.is_empty();
         let first = Stack::from_url(&require_url(self.first.clone().or(url))?)?;
-        let (stores, home) = self.open(&first).await?;
+        let (stores, members) = self.open(&first).await?;
         let plan = with_progress(self.plan(&stores), || "counting the values".to_owned()).await?;
         let plan = if self.allow_incomplete { plan.allow_incomplete() } else { plan };
         let plan = if self.read_only { plan.read_only() } else { plan };
-        if !self.read_only && !self.force {
-            Box::pin(check_is_lost(&plan)).await?;
+        for old_home in plan.old_homes.iter().filter(|_| !self.read_only && !self.force) {
+            check_is_lost(old_home, &members).await?;
         }
         plan.check()?;
+        Box::pin(self.check_layers(&first, &members)).await?;
         self.print_plan(&plan)?;
         if first.has_atomic() {
             output::print_error(TRANSACTIONS_WARNING);
@@ -99,7 +97,8 @@ impl RestoreArgs {
         restore_values(&plan).await?;
         let (code, has_whole_logs) = if self.read_only {
             // The store of a region has only a part of each log.
-            let has_whole_logs = !self.regions.is_empty() || Box::pin(self.repair(&first, home)).await?;
+            let has_whole_logs =
+                !self.regions.is_empty() || Box::pin(self.repair(&first, members[0].clone())).await?;
             output::print_note(
                 "the new store has no copies; if the old one is lost, name the new one and the copies in a stack \
                  file, and run leasehold mirror restore STACK",
@@ -121,6 +120,19 @@ impl RestoreArgs {
         Ok(if has_whole_logs { code } else { EXIT_FAILED })
     }
 
+    /// Refuses a restore after which ids would repeat, for lack of a layer such as `encrypt`.
+    async fn check_layers(&self, first: &Stack, members: &[Store]) -> Result<(), CliError> {
+        for copy in members.iter().skip(1).filter(|_| self.regions.is_empty()) {
+            let has_ids =
+                copy.list("").stream().try_any(|entry| ready(SequenceRecord::at(&entry.key).is_some()));
+            // A host without the key can still try a restore of a store that has no ids.
+            if !self.read_only || has_ids.await? {
+                self.skip_ids.check(copy, self.copies.is_empty().then_some(first)).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Skips ids and cuts logs in the restored store. Returns `false` if a log may not be whole.
     async fn repair(&self, first: &Stack, stored: Store) -> Result<bool, CliError> {
         if !first.has_atomic() && atomic::is_used(&stored).await {
@@ -131,19 +143,15 @@ impl RestoreArgs {
             false => (stored.clone(), String::new()),
         };
         // Regions cannot allocate ids, because their reads are not current.
-        if self.regions.is_empty()
-            && let Some(raised) = skip_ids(first, &store, &[], self.skip_ids).await
-        {
-            output::print_line(&raised)?;
-        }
+        let raised = if self.regions.is_empty() { self.skip_ids.raise(&store).await } else { Ok(()) };
         let has_whole_logs = cut_restored_logs(&stored, &store, &prefix).await?;
         store.flush().await?;
-        Ok(has_whole_logs)
+        raised.map(|()| has_whole_logs)
     }
 
-    /// Opens the stores, and also returns the first member. `first` is the new home if the
-    /// arguments have copies.
-    async fn open(&self, first: &Stack) -> Result<(CopiedStores, Store), CliError> {
+    /// Opens the stores, and also returns each member. `first` is the new home if the arguments
+    /// have copies.
+    async fn open(&self, first: &Stack) -> Result<(CopiedStores, Vec<Store>), CliError> {
         if self.copies.is_empty() {
             let has_regions = first.has_regions();
             if has_regions && self.regions.is_empty() {
@@ -156,14 +164,15 @@ impl RestoreArgs {
                 false => role == "home",
             };
             let members = open_members(first, is_lost, self.dry_run).await?;
-            return Ok((first.copied_stores(&members)?, members[0].clone()));
+            return Ok((first.copied_stores(&members)?, members));
         }
         let mut copies = Vec::new();
         for url in &self.copies {
             copies.push(open_member(&Stack::from_url(url)?).await?);
         }
         let home = open_new_member(first, self.dry_run).await?;
-        Ok((CopiedStores::Mirror(copies.into_iter().fold(Mirror::new(home.clone()), Mirror::copy)), home))
+        let mirror = copies.iter().cloned().fold(Mirror::new(home.clone()), Mirror::copy);
+        Ok((CopiedStores::Mirror(mirror), [vec![home], copies].concat()))
     }
 
     async fn plan(&self, stores: &CopiedStores) -> Result<RestorePlan, CliError> {
@@ -191,25 +200,6 @@ impl RestoreArgs {
         }
         Ok(())
     }
-}
-
-/// Refuses a takeover while a home that it would replace is still at its address.
-async fn check_is_lost(plan: &RestorePlan) -> Result<(), CliError> {
-    // Each process that can write to a copy can choose the address.
-    for address in plan.old_homes.iter().filter(|address| check_address(address).is_ok()) {
-        let is_alive = async {
-            let Ok(stack) = Stack::from_url(address) else { return false };
-            let Ok(opened) = stack.open_as_member().await else { return false };
-            plan.is_old_home(&opened.store).await
-        };
-        if time::timeout(OLD_HOME_TIMEOUT, is_alive).await == Ok(true) {
-            return Err(CliError::usage(format!(
-                "the copies follow {address}, which is not lost, so nothing was restored; for a trial, use \
-                 --read-only, and to replace that store, stop its programs and use --force"
-            )));
-        }
-    }
-    Ok(())
 }
 
 async fn restore_values(plan: &RestorePlan) -> Result<(), CliError> {

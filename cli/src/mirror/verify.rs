@@ -41,7 +41,7 @@ impl VerifyArgs {
             print_kept(mirror.check_progress().kept, self.change.dry_run);
             code = code.max(self.print(&result?)?);
         }
-        self.change.finish(&stack, &opened).await;
+        self.change.finish(&stack, &opened).await?;
         Ok(code)
     }
 

@@ -43,6 +43,9 @@ pub(super) struct PruneArgs {
     /// The snapshots to delete, also unfinished ones, or the starts of their names
     #[arg(required_unless_present = "rules", conflicts_with = "rules")]
     snapshots: Vec<String>,
+    /// Also delete the older snapshots of the same stores, as after a move to another disk
+    #[arg(long, conflicts_with = "rules")]
+    with_older: bool,
     /// Keep the newest N complete snapshots of each store
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     keep: Option<u16>,
@@ -107,8 +110,13 @@ impl PruneArgs {
                 let ids: Vec<&str> =
                     ids.chain(unfinished.iter().map(|snapshot| &snapshot.id)).map(|id| &**id).collect();
                 let find = |start: &String| Ok(ids[find_id(ids.iter().copied(), start)?].to_owned());
-                let deleted: Vec<String> =
+                let mut deleted: Vec<String> =
                     self.snapshots.iter().map(find).collect::<Result<_, CliError>>()?;
+                for history in if self.with_older { repository.by_source().await? } else { Vec::new() } {
+                    let named = history.iter().rposition(|snapshot| deleted.contains(&snapshot.id));
+                    let older = history.into_iter().take(named.unwrap_or(0)).map(|snapshot| snapshot.id);
+                    deleted.extend(older.filter(|id| !deleted.contains(id)).collect::<Vec<_>>());
+                }
                 run_with_progress(Box::pin(prune.delete(&deleted)), &progress, None).await?
             }
         };

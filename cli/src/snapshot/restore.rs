@@ -39,8 +39,8 @@ pub(super) struct RestoreArgs {
     /// Replace existing values. Keys that are not in the snapshot are not changed
     #[arg(long)]
     replace: bool,
-    /// The number of ids that each sequence and counter skips [default: a billion, and a million
-    /// for each second since the snapshot]
+    /// The number of ids that each sequence and counter skips [default: they continue at a number
+    /// from the clock, which is above those of earlier recoveries]
     #[arg(long, value_name = "N")]
     skip_ids: Option<u64>,
     /// Print what would be restored and replaced, and write nothing
@@ -96,8 +96,8 @@ impl RestoreArgs {
         self.print(&snapshot.id, &stats)?;
         if stats.is_opaque {
             output::print_error(
-                "warning: the values are encoded, so no ids were skipped; if the programs began to allocate ids \
-                 after the snapshot, skip these with `leasehold ids allocate` and the stack file",
+                "warning: the values are encoded, so no ids were skipped; before programs use this store, run \
+                 `leasehold adopt` with a stack file that has it and all their layers",
             );
         }
         require_complete(&snapshot)?;
@@ -155,8 +155,9 @@ impl RestoreArgs {
             ));
         }
         let sequences = output::count(stats.sequences, "sequence or counter", "sequences and counters");
+        let how = if self.skip_ids.is_some() { "by" } else { "to at least" };
         lines.push(format!(
-            "{raised} {sequences}, and all unknown ones, by {} (--skip-ids)",
+            "{raised} {sequences}, and all unknown ones, {how} {} (--skip-ids)",
             stats.skipped_ids
         ));
         if stats.logs > 0 {

@@ -6,15 +6,14 @@ use leasehold::{
     ErrorKind, OpenStack, Stack, Store,
     layers::{TierChange, TierChangeReport, Tiered, is_member},
     memory::Memory,
-    safety::Identity,
-    store_url::StoreUrl,
 };
 use serde_json::json;
 
-use super::{SkipIds, TierOptions, with_progress};
+use super::{TierOptions, with_progress};
 use crate::{
-    adopt::note_outer_store,
+    adopt::{check_is_lost, note_outer_store},
     exit::{CliError, EXIT_FAILED},
+    ids::SkipIds,
     output,
     store::{refuse_other_files, require_url},
 };
@@ -58,7 +57,7 @@ pub(super) struct RecoverArgs {
     /// Only read the cold store, and copy its values into the empty hot store
     #[arg(long, conflicts_with_all = TAKEOVER_OPTIONS)]
     read_only: bool,
-    /// Take the cold store over although its hot store still exists
+    /// Take the cold store over although its hot store still exists, or cannot be checked
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -115,8 +114,14 @@ pub(super) async fn recover(arguments: RecoverArgs, url: Option<String>) -> Resu
             .read_only(read_only)
     };
     let pair = Pair::open(members, [true, cold_is_lost]).await?;
-    if !read_only && !force {
-        refuse_live_hot_store(&pair).await?;
+    if !read_only
+        && !force
+        && let Some(name) = recover(pair.tiered()).previous_hot().await?
+    {
+        check_is_lost(&name, pair.hot.1.as_ref().map(|hot| hot.store.clone()).as_slice()).await?;
+    }
+    if !read_only && let Some(cold) = &pair.cold.1 {
+        skip_ids.check(&cold.store, Some(&stack)).await?;
     }
     let cold_urls = members[1].stores().join(", ");
     let first_step = match read_only {
@@ -126,10 +131,12 @@ pub(super) async fn recover(arguments: RecoverArgs, url: Option<String>) -> Resu
     let report = pair.run(&options, Some(first_step), recover).await?;
     let code = print_result(&report, &options);
     if !options.dry_run {
-        match (cold.is_some(), read_only) {
-            (true, _) => skip_ids.raise_readable(&stack).await,
-            (false, true) => skip_ids.raise_all(&stack.with_member_alone(members[0])).await?,
-            (false, false) => skip_ids.raise_all(&stack).await?,
+        let alone = (read_only && cold.is_none()).then(|| stack.with_member_alone(members[0]));
+        skip_ids.raise_in(alone.as_ref().unwrap_or(&stack)).await?;
+        if cold.is_some() {
+            output::print_note(
+                "ids in a namespace may repeat; to raise them, run leasehold adopt with that layer",
+            );
         }
         if !read_only && let Ok(opened) = stack.open_as_member().await {
             note_outer_store(&opened.store).await;
@@ -215,33 +222,6 @@ impl<'a> Pair<'a> {
         }
         let applied = change(self.tiered());
         Ok(with_progress(Box::pin(applied.apply()), || steps(&applied.progress()).join(", ")).await?)
-    }
-}
-
-/// Fails if the hot store that the cold store accepts is another one, and can be opened.
-async fn refuse_live_hot_store(pair: &Pair<'_>) -> Result<(), CliError> {
-    let Some(cold) = &pair.cold.1 else { return Ok(()) };
-    let Some(name) = TierChange::recover(pair.tiered()).previous_hot().await? else { return Ok(()) };
-    // The name comes from a shared store, so it must not cause requests with credentials.
-    if !matches!(StoreUrl(&name).scheme(), Some("fs" | "sqlite")) || Stack::is_stack_file(&name) {
-        output::print_error(&format!(
-            "warning: this cannot check whether the hot store {name} is lost; if it is not, the recovery locks it \
-             out, so use --read-only for a trial"
-        ));
-        return Ok(());
-    }
-    let is_alive = async || -> leasehold::Result<bool> {
-        let previous = Stack::from_url(&name)?.open_as_member().await?.store;
-        let is_original = is_member(&previous).await? && !Identity::read(&previous).await?.is_copy();
-        let tiered = Tiered::new(previous, cold.store.clone());
-        Ok(is_original && tiered.open().await?.check_age().await.is_ok())
-    };
-    match is_alive().await.unwrap_or(false) {
-        false => Ok(()),
-        true => Err(CliError::usage(format!(
-            "the hot store {name} still exists, and a recovery would lock it out; use --read-only for a trial, \
-             `leasehold tier move` to replace it, or --force if it is never used again"
-        ))),
     }
 }
 

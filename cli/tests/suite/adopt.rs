@@ -162,7 +162,8 @@ fn detached_home_can_join_other_stores() {
     machine.run("--store mirror.toml put report 42").expect(0);
     machine.run("mirror run mirror.toml").expect(0);
     machine.run("detach copy").expect_error(2, "mirror restore");
-    machine.run("detach home").expect(0);
+    machine.run("detach home").expect_error(2, "not known to be a copy");
+    machine.run("detach home --force").expect(0);
     machine.run("init tiered.toml").expect(0);
     machine.run("tier run tiered.toml").expect(0);
     assert_eq!(machine.get("tiered.toml", "report"), "42");
@@ -360,16 +361,168 @@ fn stack_file_of_a_replaced_route_is_refused() {
 }
 
 #[test]
-fn second_recovery_repeats_no_id_of_the_first() {
-    let machine = Machine::tiered("");
-    let mut used = 0;
-    for _ in 0..2 {
-        machine.shell("rm -r prod");
-        machine.run("tier recover prod.toml").expect(0);
-        let first = machine.first_id("prod.toml");
-        assert!(first >= used + 10, "{first} after {used}");
-        used = first;
+fn mixed_recoveries_repeat_no_id() {
+    let tiered = "hot = 'fs:prod', cold = 'fs:shared', min-idle = '0s', min-bytes = '1'";
+    let mirrored = "home = 'fs:prod', copies = ['fs:shared']";
+    for (stores, recovery) in [(tiered, "tier recover"), (mirrored, "mirror restore")] {
+        let machine = Machine(tempfile::tempdir().unwrap());
+        machine.write("prod", &format!("store = {{ {stores} }}"));
+        for line in ["put a 1", "init fs:backup", "maintain", "snapshot create fs:backup"] {
+            machine.run(&format!("--store prod.toml {line}")).expect(0);
+        }
+        machine.shell("mkdir week && cp -a prod shared week");
+        let mut used = machine.first_id("prod.toml");
+        for (damage, line) in [
+            ("true", "snapshot restore fs:backup"),
+            ("rm -r prod shared && cp -a week/shared .", recovery),
+            ("rm -r prod shared && cp -a week/* .", "adopt"),
+            ("rm -r prod shared && cp -a week/* .", "adopt"),
+            ("rm -r prod shared", "snapshot restore fs:backup"),
+        ] {
+            machine.shell(damage);
+            machine.run(&format!("--store prod.toml {line}")).expect(0);
+            let first = machine.first_id("prod.toml");
+            assert!(first >= used + 10, "{line}: {first} after {used}");
+            used = first;
+        }
     }
+}
+
+#[test]
+fn snapshots_from_before_a_move_are_deleted_on_request() {
+    let machine = Machine(tempfile::tempdir().unwrap());
+    for line in ["init fs:backup", "--store fs:old put a 1"] {
+        machine.run(line).expect(0);
+    }
+    let save = |store: &str| {
+        let created =
+            machine.run(&format!("--store {store} snapshot create fs:backup --json")).expect(0).json();
+        created["id"].as_str().unwrap().to_owned()
+    };
+    let [_, last] = ["fs:old"; 2].map(save);
+    machine.shell("cp -a old new");
+    machine.run("adopt fs:new").expect(0);
+    machine.run("check fs:new --repository fs:backup").expect(0);
+    let moved = save("fs:new");
+    machine.run("--store fs:old snapshot restore fs:backup --replace").expect_error(2, "several stores");
+    machine.run(&format!("snapshot prune fs:backup {last} --with-older")).expect(0);
+    assert_eq!(machine.run("snapshot list fs:backup --json").expect(0).json()["id"], moved.as_str());
+}
+
+#[test]
+fn takeover_from_a_live_store_of_any_kind_is_refused() {
+    for old in [
+        "[{ keys = 'a/*', url = 'fs:old/a b' }, { url = 'fs:old/rest' }]",
+        "{ partitions = ['fs:old/1', 'fs:old/2'] }",
+        "'fs:old'\n[[layer]]\nverify = {}",
+        "'fs:old'\n[[layer]]\nnamespace = { name = 'app' }",
+    ] {
+        for (stores, recovery) in [
+            ("hot = 'OWN', cold = 'fs:shared', min-idle = '0s', min-bytes = '1'", "tier recover"),
+            ("home = 'OWN', copies = ['fs:shared']", "mirror restore"),
+        ] {
+            // A hot store cannot have a layer that encodes values.
+            if old.contains("verify") && recovery == "tier recover" {
+                continue;
+            }
+            let machine = Machine(tempfile::tempdir().unwrap());
+            for (name, own) in [("prod", "old"), ("trial", "new")] {
+                machine.write(own, &format!("store = {}", old.replace("old", own)));
+                machine
+                    .write(name, &format!("store = {{ {} }}", stores.replace("OWN", &format!("{own}.toml"))));
+            }
+            machine.shell("mkdir old new");
+            for line in ["init prod.toml", "--store prod.toml put a/1 1", "maintain prod.toml"] {
+                machine.run(line).expect(0);
+            }
+            let line = format!("{recovery} trial.toml");
+            assert!(machine.run(&line).expect(2).stderr.contains("still exists"), "{line}: {old}");
+            machine.run("maintain prod.toml").expect(0);
+            machine.shell("rm -r old");
+            machine.run(&line).expect(0);
+            assert_eq!(machine.get("trial.toml", "a/1"), "1");
+        }
+    }
+}
+
+#[test]
+fn copy_of_all_members_is_detached() {
+    for stores in
+        ["{ partitions = ['fs:A/1', 'fs:B/2'] }", "[{ keys = 'a', url = 'fs:A/1' }, { url = 'fs:B/2' }]"]
+    {
+        let machine = Machine(tempfile::tempdir().unwrap());
+        for (name, first, second) in
+            [("prod", "prod", "prod"), ("mixed", "prod", "copy"), ("copy", "copy", "copy")]
+        {
+            machine.write(name, &format!("store = {}", stores.replace('A', first).replace('B', second)));
+        }
+        machine.shell("mkdir prod");
+        for line in ["init", "init fs:backup", "put a 1", "snapshot create fs:backup"] {
+            machine.run(&format!("--store prod.toml {line}")).expect(0);
+        }
+        machine.shell("cp -a prod copy");
+        machine.run("detach mixed.toml --force").expect_error(2, "the original may use");
+        for line in [
+            "detach",
+            "put a 2",
+            "maintain",
+            "snapshot create fs:backup",
+            "snapshot prune fs:backup --keep 1",
+        ] {
+            machine.run(&format!("--store copy.toml {line}")).expect(0);
+        }
+        for name in ["prod", "copy"] {
+            machine.run(&format!("check {name}.toml --repository fs:backup")).expect(0);
+        }
+    }
+}
+
+#[test]
+fn derived_store_replaces_no_snapshot_of_the_original() {
+    let tiered = "{ hot = 'fs:prod', cold = 'fs:cold', min-idle = '0s', min-bytes = '1' }";
+    let mirrored = "{ home = 'fs:prod', copies = ['fs:copy'] }";
+    for (prod, lines, derived) in [
+        (tiered, &["tier recover fs:new fs:cold"][..], "'fs:new'"),
+        (mirrored, &["mirror restore fs:new fs:copy"], "'fs:new'"),
+        (mirrored, &["mirror restore fs:new fs:copy", "adopt fs:new", "detach fs:new"], "'fs:new'"),
+        ("'fs:prod'", &["migrate fs:clone fs:new --offline"], "'fs:new'"),
+        ("'fs:prod'", &["init fs:new", "init derived.toml"], "{ hot = 'fs:clone', cold = 'fs:new' }"),
+    ] {
+        let machine = Machine(tempfile::tempdir().unwrap());
+        machine.write("prod", &format!("store = {prod}"));
+        machine.write("derived", &format!("store = {derived}"));
+        for line in ["put a 1", "init fs:backup", "snapshot create fs:backup", "maintain"] {
+            machine.run(&format!("--store prod.toml {line}")).expect(0);
+        }
+        machine.shell("cp -a prod clone");
+        let job = ["--store derived.toml snapshot create fs:backup", "snapshot prune fs:backup --keep 1"];
+        for line in lines.iter().chain(&job) {
+            machine.run(line).expect(0);
+        }
+        assert_eq!(machine.run("check prod.toml --repository fs:backup").code, 0, "{lines:?}");
+    }
+}
+
+#[test]
+fn old_store_of_a_migration_is_not_adopted() {
+    let machine = Machine(tempfile::tempdir().unwrap());
+    for line in ["--store fs:old put a 1", "migrate fs:old fs:new --offline"] {
+        machine.run(line).expect(0);
+    }
+    machine.run("adopt fs:old").expect_error(2, "the old store");
+}
+
+#[test]
+fn adopted_older_store_reports_missing_cold_values() {
+    let machine = Machine::tiered("");
+    machine.shell("cp -a prod staging");
+    for line in ["put report 43", "tier run", "tier run", "tier run"] {
+        machine.run(&format!("--store prod.toml {line}")).expect(0);
+    }
+    let adopted = machine.run("adopt staging.toml --accept-older").expect(4);
+    assert!(adopted.stderr.contains("lacks 1 value"), "{adopted:?}");
+    machine.run("tier recover staging.toml").expect(0);
+    assert_eq!(machine.get("staging.toml", "report"), "43");
 }
 
 #[test]

@@ -185,7 +185,7 @@ fn clone_prunes_no_snapshot_of_its_original() {
 }
 
 #[test]
-fn encrypted_clone_has_the_history_only_after_adopt() {
+fn encrypted_clone_never_has_the_history() {
     let site = Site::new();
     site.run("init fs:backup").expect(0);
     let history = |name: &str| {
@@ -204,5 +204,49 @@ fn encrypted_clone_has_the_history_only_after_adopt() {
     copy_directory(&site, "production", "moved");
     assert_ne!(history("moved"), original);
     site.run("adopt moved.toml").expect(0);
-    assert_eq!(history("moved"), original);
+    assert_ne!(history("moved"), original);
+}
+
+#[test]
+fn clone_cannot_rekey_the_repository_of_the_original() {
+    let site = Site::new();
+    for (name, store, keys) in [
+        ("app", "app", &[1][..]),
+        ("backup", "backup", &[1]),
+        ("staging", "staging", &[2, 1]),
+        ("shared", "backup", &[2, 1]),
+    ] {
+        encrypted(&site, name, &format!("'fs:{store}'"), keys, "");
+    }
+    for line in
+        ["init backup.toml", "--store app.toml put a 1", "--store app.toml snapshot create backup.toml"]
+    {
+        site.run(line).expect(0);
+    }
+    copy_directory(&site, "app", "staging");
+    for line in ["get a", "detach", "snapshot create backup.toml"] {
+        site.run(&format!("--store staging.toml {line}")).expect(0);
+        site.run("--store staging.toml rekey shared.toml").expect_error(2, "another store");
+    }
+    site.run("check app.toml --repository backup.toml --read").expect(0);
+}
+
+#[test]
+fn mirror_restore_without_the_key_repeats_no_id() {
+    let site = Site::new();
+    let mirror = "{ home = 'fs:home', copies = ['fs:copy'] }";
+    encrypted(&site, "app", mirror, &[1], "");
+    site.write("plain.toml", &format!("store = {mirror}"));
+    for line in
+        ["put a 1", "mirror run", "mirror restore fs:trial fs:copy", "ids allocate orders 10", "mirror run"]
+    {
+        site.run(&format!("--store app.toml {line}")).expect(0);
+    }
+    fs::remove_dir_all(site.path("home")).unwrap();
+    for line in ["mirror restore plain.toml", "mirror restore fs:new fs:copy"] {
+        assert!(site.run(line).expect(2).stderr.contains("layer encrypt"), "{line}");
+    }
+    site.run("mirror restore app.toml").expect(0);
+    let ids = site.run("--store app.toml ids allocate orders 1 --json").expect(0).json();
+    assert!(ids["start"].as_u64().unwrap() > 1_000_000_000, "{ids}");
 }

@@ -30,6 +30,11 @@ enum Layout {
 impl Layout {
     const ALL: [Self; 3] = [Self::Plain, Self::Tiered, Self::Mirrored];
 
+    /// With a shared member, an adoption is meant to lock the original out.
+    fn allows(self, step: Step) -> bool {
+        self == Self::Plain || !matches!(step, Step::AdoptClone)
+    }
+
     fn store(self, local: &str) -> String {
         match self {
             Self::Plain => format!("'{local}'"),
@@ -54,6 +59,10 @@ enum Step {
     UseVolatileMember,
     /// Copies the directory for staging, whose timers run before those of production.
     RunCloneFirst,
+    /// Adopts a copy of a single store although production continues, and runs its backup job.
+    AdoptClone,
+    /// Runs `detach` with a stack file that names production's directory.
+    DetachOriginal,
     /// Replaces the key of the repository, and destroys the old one after the next backup.
     RotateKey,
     /// Runs one backup with a stack file that lacks `compress`.
@@ -65,9 +74,11 @@ enum Step {
 }
 
 const CORRECT: [Step; 5] = [Step::Write, Step::Delete, Step::Maintain, Step::BackUp, Step::ChangeDisk];
-const MISTAKES: [Step; 6] = [
+const MISTAKES: [Step; 8] = [
     Step::UseVolatileMember,
     Step::RunCloneFirst,
+    Step::AdoptClone,
+    Step::DetachOriginal,
     Step::RotateKey,
     Step::ForgetLayer,
     Step::RunJobWithFormerUrl,
@@ -77,7 +88,7 @@ const MISTAKES: [Step; 6] = [
 #[test]
 fn each_mistake_leaves_production_and_its_backup_working() {
     for layout in Layout::ALL {
-        for mistake in MISTAKES {
+        for mistake in MISTAKES.into_iter().filter(|mistake| layout.allows(*mistake)) {
             Operator::start(layout, 0).run([mistake, Step::Write, Step::Maintain, Step::BackUp]);
         }
     }
@@ -90,7 +101,8 @@ fn random_operator_loses_no_value() {
     for seed in (0..runs).map(|_| given.unwrap_or_else(|| fastrand::u64(..))) {
         let mut random = fastrand::Rng::with_seed(seed);
         let layout = random.choice(Layout::ALL).unwrap();
-        let steps = [&CORRECT[..], &CORRECT, &MISTAKES].concat();
+        let mut steps = [&CORRECT[..], &CORRECT, &MISTAKES].concat();
+        steps.retain(|step| layout.allows(*step));
         Operator::start(layout, seed).run((0..15).map(|_| *random.choice(&steps).unwrap()));
     }
 }
@@ -177,11 +189,20 @@ impl Operator {
                 }
                 self.run_backup_job(&staging);
             }
+            Step::AdoptClone => {
+                let staging = self.new_stack(self.layout, COMPRESS);
+                copy("-a", &self.world.path("local"), &self.world.file(staging.trim_end_matches(".toml")));
+                for line in ["adopt", "put c scrubbed"] {
+                    self.expect_success(&format!("--store {staging} {line}"));
+                }
+                self.run_backup_job(&staging);
+            }
+            Step::DetachOriginal => _ = self.world.run_tested("detach production.toml"),
             Step::RotateKey => {
                 self.key += 1;
                 self.use_keys(&[self.key, self.key - 1]);
                 self.take(Step::BackUp);
-                self.expect_success("--store production.toml rekey repository.toml");
+                self.expect_success("--store production.toml rekey repository.toml --force");
                 self.use_keys(&[self.key]);
             }
             Step::ForgetLayer => {

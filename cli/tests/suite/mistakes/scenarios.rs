@@ -73,7 +73,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         commands: &["tier recover stack.toml", "tier run stack.toml"],
         recover: |search| {
             search.read("stack.toml").world.set_url("hot", "fs:empty?durable=false".to_owned());
-            search.run("tier recover stack.toml").read("stack.toml");
+            search.run("tier recover stack.toml --force").read("stack.toml");
         },
         ..TIER
     },

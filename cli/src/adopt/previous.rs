@@ -1,0 +1,64 @@
+//! Looks for the store from which a recovery would take a cold store or copies over.
+
+use std::time::Duration;
+
+use leasehold::{ErrorKind, Result, Stack, Store, layers::is_member, safety::Identity, store_url::StoreUrl};
+use tokio::time;
+
+use crate::{exit::CliError, log::check_address};
+
+/// The time after which a store that does not respond counts as lost.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Refuses a takeover from the store `name`, unless it is seen to be lost, or is one of `new`.
+pub(crate) async fn check_is_lost(name: &str, new: &[Store]) -> Result<(), CliError> {
+    if new.iter().any(|store| store.to_string() == name)
+        || time::timeout(RESPONSE_TIMEOUT, Box::pin(lacks_a_part(name))).await != Ok(false)
+    {
+        return Ok(());
+    }
+    Err(CliError::usage(format!(
+        "the previous store ({name}) still exists, or cannot be checked, and a takeover would lock it out; use \
+         --read-only for a trial, or --force if it is never used again"
+    )))
+}
+
+/// Returns `true` if one of the URLs in `name` is gone. The name of a combined store has several.
+async fn lacks_a_part(name: &str) -> bool {
+    let starts = name.match_indices(' ').map(|(space, _)| &name[space + 1..]);
+    for rest in [name].into_iter().chain(starts) {
+        let url = rest.split(' ').next().unwrap_or(rest).trim_end_matches(',');
+        // Each process that can write to the shared store can choose the name.
+        if StoreUrl(url).scheme().is_none() || check_address(url).is_err() || Stack::is_stack_file(url) {
+            continue;
+        }
+        let may_exist = is_original_member(url, "").await.unwrap_or_else(|error| {
+            matches!(error.kind(), ErrorKind::Corrupt | ErrorKind::InvalidInput | ErrorKind::PermissionDenied)
+        });
+        if !may_exist && !starts_with_local_member(rest).await {
+            return true;
+        }
+    }
+    false
+}
+
+/// Finds a member whose path contains spaces, or is followed by a namespace.
+async fn starts_with_local_member(text: &str) -> bool {
+    let is_local = matches!(StoreUrl(text).scheme(), Some("fs" | "sqlite"));
+    let ends = text.match_indices([' ', ',', '/']).map(|(end, _)| end).chain([text.len()]);
+    for (url, rest) in
+        ends.map(|end| text.split_at(end)).filter(|(url, _)| is_local && !Stack::is_stack_file(url))
+    {
+        let namespace = rest.split([' ', ',']).next().unwrap_or_default().trim_start_matches('/');
+        if is_original_member(url, namespace).await.unwrap_or(false) {
+            return true;
+        }
+    }
+    false
+}
+
+async fn is_original_member(url: &str, namespace: &str) -> Result<bool> {
+    let store = Stack::from_url(url)?.open_as_member().await?.store;
+    let store = if namespace.is_empty() { store } else { store.namespace(namespace)? };
+    Ok(is_member(&store).await? && !Identity::read(&store).await?.is_copy())
+}

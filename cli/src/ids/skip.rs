@@ -1,0 +1,145 @@
+//! Skips the ids that were allocated after the state to which a store has gone back.
+
+use std::{collections::BTreeSet, future::ready};
+
+use clap::Args;
+use futures_util::stream::TryStreamExt;
+use leasehold::{
+    Entry, ErrorKind, OpenStack, Result, Stack, Store,
+    coordination::{IdSkip, SequenceRecord},
+    layers::KeptCopy,
+    memory::Memory,
+    safety::{Encoding, Frame, InternalFolder, Membership},
+};
+
+use crate::{
+    exit::{CliError, EXIT_FAILED},
+    output,
+};
+
+const ADVICE: &str = "before programs use this store, run `leasehold adopt` with a stack file that \
+                      has it and all their layers";
+
+#[derive(Args, Clone, Copy, Debug)]
+pub(crate) struct SkipIds {
+    /// The number of ids that each sequence and counter skips. With the default, they continue at a
+    /// number from the clock instead, which is above those of earlier recoveries
+    #[arg(long = "skip-ids", value_name = "N", default_value_t = IdSkip::MIN_MARGIN)]
+    pub(crate) margin: u64,
+}
+
+impl SkipIds {
+    /// Checks that the values in `store` need no layer besides those of `above`.
+    ///
+    /// Ids cannot be raised without such a layer.
+    pub(crate) async fn check(self, store: &Store, above: Option<&Stack>) -> Result<(), CliError> {
+        let layers = match above {
+            Some(stack) => Encoding::of(&stack.open_over(Store::new(Memory::new())).await?.store),
+            None => Encoding::PLAIN,
+        };
+        let is_missing = |frame| frame != Frame::Compress && !layers.exceeds(Encoding::PLAIN, frame);
+        match Frame::find(store, is_missing).await?.filter(|_| self.margin > 0) {
+            None => Ok(()),
+            Some((key, layer)) => Err(CliError::usage(format!(
+                "{key:?} was written through the layer {layer}, so nothing was changed; name a stack file with \
+                 the layers of the programs, or add --skip-ids 0, and {ADVICE}"
+            ))),
+        }
+    }
+
+    /// Raises all sequences and counters of `store`, also those whose record is lost.
+    ///
+    /// Only warns if `store` is a part of a store, or lacks a layer of the programs. These could
+    /// not read the new records.
+    pub(crate) async fn raise(self, store: &Store) -> Result<(), CliError> {
+        if self.margin == 0 {
+            return Ok(());
+        }
+        let is_part = Membership::read(store).await.is_ok_and(|it| it.is_some_and(|it| !it.has_all_values()));
+        if is_part || Frame::find(store, |frame| frame != Frame::Compress).await.map_err(failed)?.is_some() {
+            output::print_error(&format!("warning: ids may be allocated twice; {ADVICE}"));
+            return Ok(());
+        }
+        let (skip, how) = match self.margin {
+            IdSkip::MIN_MARGIN => (IdSkip::at(store.environment().clock.wall()), "to at least"),
+            margin => (IdSkip::by(margin), "by"),
+        };
+        Box::pin(raise(store, skip)).await.map_err(failed)?;
+        output::print_note(&format!(
+            "raised all sequences and counters {how} {} (--skip-ids)",
+            skip.after(0)
+        ));
+        Ok(())
+    }
+
+    /// Works like [`raise`](Self::raise), and opens the store first.
+    pub(crate) async fn raise_in(self, stack: &Stack) -> Result<(), CliError> {
+        self.raise(&stack.open_as_member().await.map_err(failed)?.store).await
+    }
+
+    /// Works like [`raise`](Self::raise), but starts from the states that the copies keep.
+    ///
+    /// An older home may not know a namespace at all.
+    pub(crate) async fn raise_above_kept(self, stack: &Stack, opened: &OpenStack) -> Result<(), CliError> {
+        let caught_up = if self.margin > 0 { Box::pin(catch_up(stack, opened)).await } else { Ok(()) };
+        self.raise(&opened.store).await.and(caught_up.map_err(failed))
+    }
+}
+
+async fn raise(store: &Store, skip: IdSkip) -> Result<()> {
+    let (mut entries, mut namespaces) = (store.list("").stream(), BTreeSet::from([String::new()]));
+    // The result of reading a value. With a wrong key, programs could not read the new records.
+    let mut sample = (!Encoding::of(store).encrypts()).then_some(Ok(()));
+    while let Some(Entry { key, .. }) = entries.try_next().await? {
+        if !matches!(sample, Some(Ok(()))) && InternalFolder::of(&key).is_none() {
+            sample = Some(read_first_byte(store, &key).await);
+        }
+        let Some(record) = SequenceRecord::at(&key) else { continue };
+        namespaces.extend(SequenceRecord::namespace_of(&key).map(str::to_owned));
+        if !record.is_unknown() {
+            record.skip(store, None, skip).await?;
+        }
+    }
+    sample.transpose()?;
+    for namespace in namespaces {
+        SequenceRecord::unknown_in(&namespace).skip(store, None, skip).await?;
+    }
+    store.flush().await
+}
+
+async fn read_first_byte(store: &Store, key: &str) -> Result<()> {
+    let Some(object) = store.get(key).range(0..1).await? else { return Ok(()) };
+    object.bytes().await.map(drop)
+}
+
+async fn catch_up(stack: &Stack, opened: &OpenStack) -> Result<()> {
+    let (store, prefix) = (&opened.store, stack.key_prefix());
+    let sequence = |kept: KeptCopy| {
+        let record = kept.key.strip_prefix(prefix.as_str()).and_then(SequenceRecord::at);
+        ready(Ok(record.map(|record| (record, kept))))
+    };
+    for mirror in &opened.mirrors {
+        // The writes below can add kept values.
+        let sequences: Vec<(SequenceRecord, KeptCopy)> =
+            mirror.kept().try_filter_map(&sequence).try_collect().await?;
+        for (record, kept) in sequences {
+            let saved = stack.decode(&kept.key, kept.read().await?.0).await?.bytes().await?;
+            match record.raise(store, Some(&saved[..]), 0).await {
+                // The value has the header of the layer Atomic, or the form of a member's layer.
+                Err(error) if error.kind() == ErrorKind::Corrupt => record.raise(store, None, 0).await?,
+                result => result?,
+            }
+        }
+    }
+    Ok(())
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "it is the argument of `map_err`")]
+fn failed(error: leasehold::Error) -> CliError {
+    let reason = match error.kind() {
+        // Its advice is to move the record away, but the record is probably intact.
+        ErrorKind::Corrupt => "a value is damaged, or needs other layers or keys".to_owned(),
+        _ => error.to_string(),
+    };
+    CliError::new(EXIT_FAILED, format!("ids were not raised ({reason}); {ADVICE}"))
+}
