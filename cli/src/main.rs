@@ -32,6 +32,7 @@ mod node_name;
 mod opened_stores;
 mod outage;
 mod output;
+mod overview;
 mod partitions;
 mod pass_report;
 mod progress;
@@ -59,7 +60,7 @@ mod version;
 
 use std::{env, ffi::OsString, process::ExitCode, time::Duration};
 
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use leasehold::Stack;
 
 use crate::{
@@ -71,7 +72,7 @@ use crate::{
 
 type Cli = CommandLine<Command>;
 
-/// A key-value store, locks and leader election on a directory or a bucket
+/// A key-value store, locks and leader election on a directory, a bucket or a database
 #[derive(Parser, Debug)]
 #[command(name = "leasehold", version, long_version = version::LONG.as_str())]
 #[command(after_help = exit::HELP, max_term_width = 100)]
@@ -202,11 +203,10 @@ impl Command {
 }
 
 fn main() -> ExitCode {
-    let mut cli =
-        match quick_parser::parse(&env::args_os().collect::<Vec<_>>()).map_or_else(Cli::try_parse, Ok) {
-            Ok(cli) => cli,
-            Err(error) => return explain(&error),
-        };
+    let mut cli = match quick_parser::parse(&env::args_os().collect::<Vec<_>>()).map_or_else(parse, Ok) {
+        Ok(cli) => cli,
+        Err(error) => return explain(&error),
+    };
     if cli.quiet {
         output::set_quiet();
     }
@@ -240,6 +240,13 @@ fn main() -> ExitCode {
     #[cfg(feature = "sqlite")]
     leasehold::sqlite::Sqlite::checkpoint_all();
     exit_code(result)
+}
+
+/// Parses the command line with the definitions of all commands.
+fn parse() -> Result<Cli, clap::Error> {
+    let root = Cli::command();
+    let template = overview::template(&root);
+    Cli::from_arg_matches(&root.help_template(template).try_get_matches()?)
 }
 
 /// Prints an error in the arguments, or the help that was requested.
