@@ -12,7 +12,6 @@ use std::{pin::pin, time::Duration};
 use clap::{Args, Subcommand};
 use leasehold::{
     OpenStack, Stack,
-    coordination::IdSkip,
     layers::{MirrorOptions, MirrorStore},
 };
 use tokio::time;
@@ -80,8 +79,8 @@ struct ChangeArgs {
     #[arg(long)]
     accept_older_home: bool,
     /// The number of ids that each sequence and counter of an older home skips; see `adopt --help`
-    #[arg(long, value_name = "N", default_value_t = IdSkip::MIN_MARGIN, requires = "accept_older_home")]
-    skip_ids: u64,
+    #[arg(long, value_name = "N", requires = "accept_older_home")]
+    skip_ids: Option<u64>,
     /// Replace values in the copies that lack the attribute of a copy; they are kept for the grace
     /// period
     #[arg(long)]
@@ -134,7 +133,7 @@ impl ChangeArgs {
 
     /// Skips the ids that were allocated after the state of an accepted home.
     async fn finish(&self, stack: &Stack, opened: &OpenStack) -> Result<(), CliError> {
-        let margin = if self.accept_older_home && !self.dry_run { self.skip_ids } else { 0 };
+        let margin = if self.accept_older_home && !self.dry_run { self.skip_ids } else { Some(0) };
         Box::pin(SkipIds { margin }.raise_above_kept(stack, opened)).await
     }
 }

@@ -11,6 +11,9 @@ use crate::Cli;
 /// The end of the line for an argument that must be given.
 const REQUIRED: &str = " is required";
 
+/// Defaults that gave wrong results. With this one, a second recovery repeated the ids of the first.
+const CORRECTED: [&str; 1] = ["leasehold mirror restore: --skip-ids defaults to 1000000000"];
+
 #[test]
 fn released_commands_and_flags_are_accepted() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released");
@@ -35,7 +38,7 @@ fn released_commands_and_flags_are_accepted() {
 fn broken_lines<'a>(released: &BTreeSet<&'a str>, current: &'a BTreeSet<String>) -> Vec<&'a str> {
     let command = |line: &'a str| line.split_once(':').map_or(line, |(command, _)| command);
     let is_built = |line: &&str| cfg!(feature = "raft") || !line.starts_with("leasehold node");
-    let removed = released.iter().copied().filter(is_built);
+    let removed = released.iter().copied().filter(is_built).filter(|line| !CORRECTED.contains(line));
     let removed = removed.filter(|line| !line.ends_with(REQUIRED) && !current.contains(*line));
     let required = current.iter().map(String::as_str).filter(|line| line.ends_with(REQUIRED));
     removed

@@ -22,10 +22,10 @@ const ADVICE: &str = "before programs use this store, run `leasehold adopt` with
 
 #[derive(Args, Clone, Copy, Debug)]
 pub(crate) struct SkipIds {
-    /// The number of ids that each sequence and counter skips. With the default, they continue at a
-    /// number from the clock instead, which is above those of earlier recoveries
-    #[arg(long = "skip-ids", value_name = "N", default_value_t = IdSkip::MIN_MARGIN)]
-    pub(crate) margin: u64,
+    /// The number of ids that each sequence and counter skips [default: continue at a number from
+    /// the clock, which is above those of earlier recoveries]
+    #[arg(long = "skip-ids", value_name = "N")]
+    pub(crate) margin: Option<u64>,
 }
 
 impl SkipIds {
@@ -38,7 +38,7 @@ impl SkipIds {
             None => Encoding::PLAIN,
         };
         let is_missing = |frame| frame != Frame::Compress && !layers.exceeds(Encoding::PLAIN, frame);
-        match Frame::find(store, is_missing).await?.filter(|_| self.margin > 0) {
+        match Frame::find(store, is_missing).await?.filter(|_| self.skips()) {
             None => Ok(()),
             Some((key, layer)) => Err(CliError::usage(format!(
                 "{key:?} was written through the layer {layer}, so nothing was changed; name a stack file with \
@@ -52,7 +52,7 @@ impl SkipIds {
     /// Only warns if `store` is a part of a store, or lacks a layer of the programs. These could
     /// not read the new records.
     pub(crate) async fn raise(self, store: &Store) -> Result<(), CliError> {
-        if self.margin == 0 {
+        if !self.skips() {
             return Ok(());
         }
         let is_part = Membership::read(store).await.is_ok_and(|it| it.is_some_and(|it| !it.has_all_values()));
@@ -61,8 +61,8 @@ impl SkipIds {
             return Ok(());
         }
         let (skip, how) = match self.margin {
-            IdSkip::MIN_MARGIN => (IdSkip::at(store.environment().clock.wall()), "to at least"),
-            margin => (IdSkip::by(margin), "by"),
+            None => (IdSkip::at(store.environment().clock.wall()), "to at least"),
+            Some(margin) => (IdSkip::by(margin), "by"),
         };
         Box::pin(raise(store, skip)).await.map_err(failed)?;
         output::print_note(&format!(
@@ -81,8 +81,12 @@ impl SkipIds {
     ///
     /// An older home may not know a namespace at all.
     pub(crate) async fn raise_above_kept(self, stack: &Stack, opened: &OpenStack) -> Result<(), CliError> {
-        let caught_up = if self.margin > 0 { Box::pin(catch_up(stack, opened)).await } else { Ok(()) };
+        let caught_up = if self.skips() { Box::pin(catch_up(stack, opened)).await } else { Ok(()) };
         self.raise(&opened.store).await.and(caught_up.map_err(failed))
+    }
+
+    fn skips(self) -> bool {
+        self.margin != Some(0)
     }
 }
 
