@@ -1,8 +1,9 @@
 //! The records by which processes notice that they combine stores in different ways.
 //!
 //! Two processes with different settings would look for the same key in different stores. So the
-//! first process stores its settings in every member of the composite. Later ones compare theirs.
-//! The random ID in the record and the role are the identity of a member. Its URL is only a name.
+//! first process stores its settings in every underlying store. Later ones compare theirs. The
+//! random ID in the record and the role are the identity of an underlying store. Its URL is only a
+//! name.
 
 mod change;
 mod creation;
@@ -27,10 +28,10 @@ use record::{locate, replaced};
 pub(crate) use change::{MemberChange, begin_alone, release, settle};
 pub(crate) use record::{Member, Record, find, raise_format};
 
-/// Returns `true` if a composite would hide a key of the member at an index.
+/// Returns `true` if a combined store would hide a key of the underlying store at an index.
 pub(crate) type IsHidden<'a> = &'a (dyn Fn(usize, &Key) -> bool + Sync);
 
-/// Returns `true` if `store` is a member of a composite, such as the hot store of a
+/// Returns `true` if `store` is part of a combined store, such as the hot store of a
 /// [`Tiered`](crate::Tiered) store.
 ///
 /// # Errors
@@ -43,19 +44,19 @@ pub async fn is_member(store: &Store) -> Result<bool> {
 }
 
 /// Checks that all processes combine `members` with the same `settings`. Stores the settings if the
-/// composite is new.
+/// combined store is new.
 ///
-/// `settings` is a text for people. If two processes create a composite at the same time, both
+/// `settings` is a text for people. If two processes create a combined store at the same time, both
 /// continue with the record that was first.
 ///
 /// # Errors
-/// - [`InvalidInput`](ErrorKind::InvalidInput) if another process uses other settings, if a member
-///   is another store than before, or if a new member overlaps with another one.
-/// - [`Unsupported`](ErrorKind::Unsupported) if the composite is new and a member has no
-///   conditional writes.
+/// - [`InvalidInput`](ErrorKind::InvalidInput) if another process uses other settings, if an
+///   underlying store is another store than before, or if a new one overlaps with another one.
+/// - [`Unsupported`](ErrorKind::Unsupported) if the combined store is new and an underlying store
+///   has no conditional writes.
 ///
 /// # Cost
-/// One read for each member, and some more requests if the composite is new.
+/// One read for each underlying store, and some more requests if the combined store is new.
 pub(crate) async fn agree(members: &[Member<'_>], settings: &str) -> Result<ReservedKeys> {
     let found = Found::read(members).await?;
     match found.failures.iter().flatten().next() {
@@ -64,11 +65,12 @@ pub(crate) async fn agree(members: &[Member<'_>], settings: &str) -> Result<Rese
     }
 }
 
-/// Works like [`agree`], but some of the members can fail if the composite exists already.
+/// Works like [`agree`], but some of the underlying stores can fail if the combined store exists
+/// already.
 ///
-/// Also returns the stores of the members. A store that has failed is checked before its first
-/// call. Until that succeeds, its calls fail. A copy of a mirror that has joined other stores
-/// counts as failed, because home needs none of its values.
+/// Also returns the underlying stores. A store that has failed is checked before its first call.
+/// Until that succeeds, its calls fail. A replica of a mirror that has joined other stores counts
+/// as failed, because the primary needs none of its values.
 pub(crate) async fn agree_with_available(
     members: &[Member<'_>],
     settings: &str,
@@ -76,10 +78,10 @@ pub(crate) async fn agree_with_available(
     Found::read(members).await?.agree(members, settings, None).await
 }
 
-/// Works like [`agree_with_available`], but refuses a new composite that would hide a key.
+/// Works like [`agree_with_available`], but refuses a new combined store that would hide a key.
 ///
 /// # Cost
-/// Also a list of each member if the composite is new.
+/// Also a list of each underlying store if the combined store is new.
 pub(crate) async fn agree_without_hiding(
     members: &[Member<'_>],
     settings: &str,
@@ -88,8 +90,8 @@ pub(crate) async fn agree_without_hiding(
     Found::read(members).await?.agree(members, settings, Some(is_hidden)).await
 }
 
-/// Returns `true` if `store` has keys and does not belong to a composite. If it joined one, its
-/// values would be hidden, or hide others.
+/// Returns `true` if `store` has keys and does not belong to a combined store. If it joined one,
+/// its values would be hidden, or hide others.
 pub(crate) async fn has_unrelated_keys(store: &Store) -> Result<bool> {
     // Another process may create the record, and write the keys, in the meantime.
     Ok(current(store).await?.is_none() && has_keys(store).await? && current(store).await?.is_none())
@@ -100,13 +102,13 @@ pub(crate) async fn has_keys(store: &Store) -> Result<bool> {
     Ok(first_key(store, |_| true).await?.is_some())
 }
 
-/// The records of all members, as they were before anything was written.
+/// The records of all underlying stores, as they were before anything was written.
 struct Found {
     reserved: ReservedKeys,
-    /// `None` for a member that has failed, has no record, or has one that has ended.
+    /// `None` for an underlying store that has failed, has no record, or has one that has ended.
     records: Vec<Option<Record>>,
     failures: Vec<Option<Error>>,
-    /// The records of the members whose composite has ended.
+    /// The records of the underlying stores whose combined store has ended.
     ended: Vec<Record>,
 }
 
@@ -132,7 +134,8 @@ impl Found {
             found.records.push(record);
             found.failures.push(failure);
         }
-        // Another process may have created the composite since the first member was read.
+        // Another process may have created the combined store since the first underlying store was
+        // read.
         if found.lacks_record(0) && found.records.iter().any(Option::is_some) {
             found.records[0] = current(members[0].store).await?;
         }
@@ -223,7 +226,8 @@ impl Found {
     }
 }
 
-/// Returns the store of a member that has failed. Its record is compared before its first call.
+/// Returns a handle for an underlying store that has failed. Its record is compared before its
+/// first call.
 fn check_later(member: &Member<'_>, known: Record, depth: usize) -> Store {
     let (role, store) = (member.role.clone(), member.store.clone());
     let check = move || {
@@ -251,7 +255,8 @@ fn check_later(member: &Member<'_>, known: Record, depth: usize) -> Store {
 async fn refuse_hidden_keys(members: &[Member<'_>], is_hidden: IsHidden<'_>) -> Result<()> {
     for (index, member) in members.iter().enumerate() {
         let Some(key) = first_key(member.store, |key| is_hidden(index, key)).await? else { continue };
-        // Another process may have created the composite, and written the key, in the meantime.
+        // Another process may have created the combined store, and written the key, in the
+        // meantime.
         if current(member.store).await?.is_none() {
             let message = format!(
                 "as {}, the store would hide keys that it has already, such as {key:?}; use an empty store, \
@@ -275,7 +280,7 @@ async fn first_key(store: &Store, is_searched: impl Fn(&Key) -> bool) -> Result<
     Ok(None)
 }
 
-/// Returns the record in `store`, unless its composite has ended.
+/// Returns the record in `store`, unless its combined store has ended.
 async fn current(store: &Store) -> Result<Option<Record>> {
     Ok(find(store).await?.1.filter(|record| record.phase != Phase::Ended))
 }

@@ -18,15 +18,15 @@ use parking_lot::Mutex;
 
 use crate::reserved_keys::{FOLDER, ReservedKeys};
 
-/// The number of composites that can contain each other.
+/// The number of combined stores that can contain each other.
 const MAX_DEPTH: u8 = 8;
 
 type Attempt = BoxFuture<'static, Result<Store>>;
 
 /// A store that is opened by its first call. Until that succeeds, each call tries again and fails.
 ///
-/// Use it for a member of a composite that cannot be opened when the process starts, such as a
-/// database that is down. The keys of the other members are available then. Stack files do this by
+/// Use it for an underlying store that cannot be opened when the process starts, such as a database
+/// that is down. The keys of the other underlying stores are available then. Stack files do this by
 /// themselves.
 ///
 /// # Examples
@@ -78,10 +78,10 @@ impl Deferred {
         Self(Arc::new(state), ReservedKeys::default())
     }
 
-    /// Declares that the store is itself a composite. `depth` is 1 if none of its members is one,
-    /// and otherwise one more than the greatest depth of a member.
+    /// Declares that the store is itself a combined store. `depth` is 1 if none of its underlying
+    /// stores is one, and otherwise one more than the greatest depth of an underlying store.
     ///
-    /// A composite around this store needs the depth to find its own records and marks.
+    /// A combined store around this store needs the depth to find its own records and attributes.
     #[must_use]
     pub fn composite_depth(mut self, depth: u8) -> Self {
         let record = Key::new(format!("{}composite", FOLDER.repeat(depth.min(MAX_DEPTH).into())));
@@ -160,8 +160,8 @@ impl StorageAdapter for Deferred {
     }
 
     async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
-        // A composite learns the depth of a member from the records that the member refuses to
-        // read.
+        // A combined store learns the depth of an underlying store from the records that it refuses
+        // to read.
         self.1.check(key)?;
         self.adapter().await?.get(key, options).await
     }

@@ -1,4 +1,4 @@
-//! Makes a copy of a store, or a member of a combined store, independent.
+//! Makes a clone of a store, or a part of a combined store, independent.
 
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
@@ -12,7 +12,7 @@ use crate::{
     pass::visit_all,
 };
 
-/// Makes `store` independent of its original, and of the combined store whose member it is.
+/// Makes `store` independent of its original, and of the combined store to which it belongs.
 ///
 /// It keeps all values, and no other store is read or written. Stop the processes that use it
 /// first. [`TierChange::detach`](crate::TierChange::detach) is for a hot store with cold values.
@@ -60,16 +60,18 @@ pub async fn check_detach(store: &Store) -> Result<()> {
     Err(Error::invalid_input(format!("the store is {member}, and {obstacle}")).with_store(store))
 }
 
-/// Deletes Leasehold's records in a member, so that it receives new ones at its next use.
+/// Deletes Leasehold's records in an underlying store, so that it receives new ones at its next
+/// use.
 ///
 /// They cannot stay, because the layers above the combined store could not read them.
 pub(crate) async fn erase_records(store: &Store) -> Result<()> {
     let (record, _) = find(store).await?;
     let folder = record.strip_suffix(MEMBER_RECORD).expect("the key ends with the name of the record");
-    // Without the other records, a copy would continue the snapshots of its original.
+    // Without the other records, a clone would continue the snapshots of its original.
     store.delete(SNAPSHOT_HISTORY).await?;
     store.flush().await?;
-    // Gates refuse the store from this step on, also if the records of its origin are gone.
+    // Deletion guards refuse the store from this step on, also if the records of its origin are
+    // gone.
     store.delete(format!("{folder}id")).await?;
     store.flush().await?;
     let is_erased = |key: &Key| *key != record && !key.trim_start_matches(FOLDER).starts_with("kept/");

@@ -1,4 +1,4 @@
-//! [`Geo`]: stores each key in the region where it is used, with copies in all other regions.
+//! [`Geo`]: stores each key in the region where it is used, with replicas in all other regions.
 
 mod pattern_change;
 mod pattern_guard;
@@ -24,29 +24,29 @@ use stored_patterns::join_settings;
 
 pub use pattern_change::GeoPatternChange;
 
-/// Combines stores in several regions. Each key has a home region, and copies in all others.
+/// Combines stores in several regions. Each key has a primary region, and replicas in all others.
 ///
 /// ```text
-///     a process in eu ──► eu   keys of eu, and copies of those of us
+///     a process in eu ──► eu   keys of eu, and replicas of those of us
 ///                         ▲ │
 ///                         │ ▼
-///     a process in us ──► us   keys of us, and copies of those of eu
+///     a process in us ──► us   keys of us, and replicas of those of eu
 /// ```
 ///
-/// Patterns choose the home region of a key. Choose the region where most of its writes are, such
-/// as the region of a user for the keys of this user.
+/// Patterns choose the primary region of a key. Choose the region where most of its writes are,
+/// such as the region of a user for the keys of this user.
 ///
 /// - **Reads** use the store in the region of the process. Keys that it does not have yet, and
-///   lists, are read from their home region.
-/// - **Writes**, conditions and counters use the home region of the key. There they are exact, also
-///   if processes in several regions write the same key.
+///   lists, are read from their primary region.
+/// - **Writes**, conditions and counters use the primary region of the key. There they are exact,
+///   also if processes in several regions write the same key.
 /// - If a region fails, its keys can still be read in the other regions, but not written.
 ///   [`plan_restore`](Geo::plan_restore) replaces a region that is lost permanently.
-/// - Keys that match a [`write_anywhere`](Geo::write_anywhere) pattern have no home. Every region
-///   accepts their writes, also while the others cannot be reached.
+/// - Keys that match a [`write_anywhere`](Geo::write_anywhere) pattern are multi-primary. Every
+///   region accepts their writes, also while the others cannot be reached.
 ///
 /// The stores are copied like those of a [`Mirror`](crate::Mirror), which explains the rules for
-/// copies and for several processes. Run [passes](MirrorStore::run) in one of the regions.
+/// replicas and for several processes. Run [syncs](MirrorStore::run) in one of the regions.
 ///
 /// # Capabilities
 ///
@@ -58,8 +58,8 @@ pub use pattern_change::GeoPatternChange;
 /// # Cost
 ///
 /// A read in the region of the process costs up to 0.7 µs more than with the store alone. For each
-/// write, three requests between the home region and each other one. While a process uses a region,
-/// it reads the settings there every 2 s.
+/// write, three requests between the primary region and each other one. While a process uses a
+/// region, it reads the settings there every 2 s.
 ///
 /// # Examples
 ///
@@ -86,7 +86,7 @@ pub struct Geo {
     region: String,
     regions: Vec<(String, Store)>,
     patterns: Vec<(KeyPattern, String)>,
-    /// The valid patterns of the keys without a home.
+    /// The valid patterns of the keys without a primary.
     anywhere: BTreeSet<String>,
     read_missing_from: Vec<String>,
     read_timeout: Duration,
@@ -107,19 +107,20 @@ impl Geo {
 
     /// Adds a region and its store.
     ///
-    /// The first region is the home of all keys that match no pattern. If a region fails, the
+    /// The first region is the primary of all keys that match no pattern. If a region fails, the
     /// others are asked in this order.
     pub fn region(mut self, name: &str, store: Store) -> Self {
         self.regions.push((name.to_owned(), store));
         self
     }
 
-    /// Makes `region` the home of all keys that match `pattern`.
+    /// Makes `region` the primary of all keys that match `pattern`.
     ///
     /// If several patterns match a key, the first one applies. [`KeyPattern`] describes them.
     ///
     /// # Errors
     /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if `pattern` is not valid.
+    #[doc(alias = "primary")]
     pub fn keys(mut self, pattern: &str, region: &str) -> Result<Self> {
         self.patterns.push((KeyPattern::new(pattern)?, region.to_owned()));
         Ok(self)
@@ -127,8 +128,9 @@ impl Geo {
 
     /// Makes every region accept writes of the keys that match `pattern`, such as shopping carts.
     ///
-    /// These keys have no home, whichever other pattern matches them. Reads, writes and lists use
-    /// only the region of the process. Writes reach the other regions in the background.
+    /// These multi-primary keys have no single primary, whichever other pattern matches them.
+    /// Reads, writes and lists use only the region of the process. Writes reach the other regions
+    /// in the background.
     ///
     /// - A write replaces the value that a read in its region returns, and earlier writes of its
     ///   region.
@@ -145,12 +147,13 @@ impl Geo {
     /// # Cost
     /// A write waits for one read and one write in the region of the process. For each other
     /// region, one read here and two requests there follow. A list costs one read for each key.
+    #[doc(alias = "multi-primary")]
     pub fn write_anywhere(mut self, pattern: &str) -> Result<Self> {
         self.anywhere.insert(KeyPattern::new(pattern)?.to_string());
         Ok(self)
     }
 
-    /// Makes reads ask `region` for [write-anywhere](Geo::write_anywhere) keys that the region of
+    /// Makes reads ask `region` for [multi-primary](Geo::write_anywhere) keys that the region of
     /// the process has never seen, and store what they find.
     ///
     /// Call it for the nearest region first. A region that fails is skipped, and so is that of the
@@ -194,8 +197,8 @@ impl Geo {
     ///
     /// The store of each lost region must be a new, empty one. All other settings must be the same
     /// as before. The rules of [`Mirror::plan_restore`](crate::Mirror::plan_restore) apply. The
-    /// first pass after the restore copies the keys of the other regions to the new stores, and
-    /// the write-anywhere keys.
+    /// first sync after the restore copies the keys of the other regions to the new stores, and the
+    /// multi-primary keys.
     ///
     /// # Errors
     /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the store of a lost region
@@ -249,8 +252,9 @@ impl Geo {
         Ok(MirrorStore::new(store, all_copies, anywhere))
     }
 
-    /// Checks the settings. Returns the members, the text for their records, and the index of the
-    /// region of each pattern. Write-anywhere patterns have the index after the last region.
+    /// Checks the settings. Returns the underlying stores, the text for their records, and the
+    /// index of the region of each pattern. Multi-primary patterns have the index after the last
+    /// region.
     fn layout(&self) -> Result<(Vec<Member<'_>>, String, PatternMap<usize>)> {
         let mut patterns = self.anywhere_patterns()?;
         let mut settings = "regions with ".to_owned();
@@ -280,7 +284,7 @@ impl Geo {
     fn anywhere_patterns(&self) -> Result<PatternMap<usize>> {
         let anywhere = self.anywhere.iter().map(KeyPattern::new).collect::<Result<Vec<_>>>()?;
         let (mut patterns, records) = (PatternMap::default(), Prefix::new(FOLDER)?);
-        // The records of composites need conditions, and differ between the regions.
+        // The records of combined stores need conditions, and differ between the regions.
         if anywhere.iter().any(|pattern| pattern.matches_some(&records)) {
             patterns.insert(KeyPattern::new(format!("{FOLDER}*/**"))?, 0);
         }

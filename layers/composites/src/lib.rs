@@ -6,13 +6,13 @@
 //!
 //! - [`Migration`] replaces a store with another one while processes use it.
 //! - [`Partitioned`] divides the keys between several stores, and moves them while they are used.
-//! - [`Geo`] stores each key in the region where it is used, with copies in the others. It can
+//! - [`Geo`] stores each key in the region where it is used, with replicas in the others. It can
 //!   also accept writes of some keys in every region.
-//! - [`Mirror`] keeps copies of a store in other stores.
+//! - [`Mirror`] keeps replicas of a store in other stores.
 //! - [`Route`] chooses the store of a key by patterns.
 //! - [`Tiered`] moves unused values to a cheaper store.
 //!
-//! [`Deferred`] stands in for a member that cannot be opened when a process starts.
+//! [`Deferred`] stands in for an underlying store that cannot be opened when a process starts.
 
 mod agreement;
 mod anywhere;

@@ -280,9 +280,9 @@ impl MigratingStore {
 
     /// Ends the migration: from now on, all processes only use the new store.
     ///
-    /// If keys were deleted during the migration, this deletes their marks in the new store. Call
-    /// it again if it was interrupted. If a process was killed while it deleted a key, one mark can
-    /// remain, which is a value of 42 bytes. Call it again after that process.
+    /// If keys were deleted during the migration, this deletes their tombstones in the new store.
+    /// Call it again if it was interrupted. If a process was killed while it deleted a key, one
+    /// tombstone can remain, which is a value of 42 bytes. Call it again after that process.
     ///
     /// # Errors
     /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if not all values are copied, if
@@ -290,9 +290,9 @@ impl MigratingStore {
     ///   changed it](Migration::ignore_old_writes).
     /// - [`Unavailable`](leasehold_core::ErrorKind::Unavailable) if the copy has ended less than
     ///   [`min_wait`](Migration::min_wait) ago. The message contains the remaining time.
-    /// - [`Unsupported`](leasehold_core::ErrorKind::Unsupported) if there are marks, the new store
-    ///   has no [`ConditionalDelete`](Capability::ConditionalDelete), and the migration is not
-    ///   [offline](Migration::offline).
+    /// - [`Unsupported`](leasehold_core::ErrorKind::Unsupported) if there are tombstones, the new
+    ///   store has no [`ConditionalDelete`](Capability::ConditionalDelete), and the migration is
+    ///   not [offline](Migration::offline).
     /// - The first error of a store.
     ///
     /// # Cost

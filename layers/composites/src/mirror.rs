@@ -1,4 +1,4 @@
-//! [`Mirror`]: keeps copies of a store in other stores.
+//! [`Mirror`]: keeps replicas of a store in other stores.
 
 mod adapter;
 mod circuit_breaker;
@@ -64,48 +64,50 @@ pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// The description of a mirror in the records of its stores.
 const SETTINGS: &str = Kind::Mirror.as_str();
 
-/// Keeps copies of a store in other stores.
+/// Keeps replicas of a store, the primary (`home` in code), in other stores.
 ///
 /// ```text
-///                     ┌─ home   decides all writes, and has the current values
+///                     ┌─ primary   decides all writes, and has the current values
 ///     one Store  ─────┤
-///                     └─ copies follow home, usually within milliseconds
+///                     └─ replicas  follow the primary, usually within milliseconds
 /// ```
 ///
-/// Each write goes to home, and is copied in the background. If home is not available, writes fail
-/// with [`Unavailable`](leasehold_core::ErrorKind::Unavailable): no copy ever accepts one. So there
-/// are no conflicts to resolve.
+/// Each write goes to the primary, and is copied in the background. If the primary is not
+/// available, writes fail with [`Unavailable`](leasehold_core::ErrorKind::Unavailable): no replica
+/// ever accepts one. So there are no conflicts to resolve.
 ///
 /// The keys that must be copied are kept in memory. If a process ends before it has copied them,
-/// the next pass finds them: [`MirrorStore::run`] compares all keys. Run it in at least one
-/// process, for example once a day. If home is lost permanently, [`restore`](Mirror::restore)
-/// creates a new one from the copies.
+/// the next sync finds them: [`MirrorStore::run`] compares all keys (anti-entropy). Run it in at
+/// least one process, for example once a day. If the primary is lost permanently,
+/// [`restore`](Mirror::restore) creates a new one from the replicas.
 ///
-/// The copies never follow another store than their home, or a home that has gone back in time. An
-/// old copy of home cannot always be recognised. So the copies [keep](MirrorStore::kept) each value
-/// for 7 days that is deleted or overwritten, unless a write through the mirror has replaced it at
-/// home. A copy that follows another home counts as failed, and home works without it.
+/// The replicas never follow another store than their primary, or a primary that has gone back in
+/// time. An old clone of the primary cannot always be recognised. So the replicas keep each deleted
+/// or overwritten value in their [trash](MirrorStore::kept) for 7 days, unless a write through the
+/// mirror has replaced it in the primary. A replica that follows another primary counts as failed,
+/// and the primary works without it.
 ///
 /// # Several processes
 ///
-/// All processes must use the same home and copies, which is checked when they open them. No other
-/// program may write to a copy. A copy must be empty at first: a value that was not copied from
-/// home is never replaced. [`plan_copies`](Mirror::plan_copies) adds and removes copies. Callers
-/// cannot use keys below `_leasehold/` and attributes that start with `leasehold-`.
+/// All processes must use the same primary and replicas, which is checked when they open them. No
+/// other program may write to a replica. A replica must be empty at first: a value that was not
+/// copied from the primary is never replaced. [`plan_copies`](Mirror::plan_copies) adds and removes
+/// replicas. Callers cannot use keys below `_leasehold/` and attributes that start with
+/// `leasehold-`.
 ///
 /// # Capabilities
 ///
-/// Home must be [`Linearizable`](Capability::Linearizable). The copies need
+/// The primary must be [`Linearizable`](Capability::Linearizable). The replicas need
 /// [`ConditionalPut`](Capability::ConditionalPut) and [`Attributes`](Capability::Attributes). The
-/// result has the capabilities of home. Copies follow key by key, so a copy can have a part of an
-/// atomic batch for a moment.
+/// result has the capabilities of the primary. Replicas follow key by key, so a replica can have a
+/// part of an atomic batch for a moment.
 ///
 /// # Cost
 ///
-/// Nothing for reads. A write first reads the metadata of its key if home has unique versions. Then
-/// it costs three requests to each copy and home in the background, and two more if the versions of
-/// the copy are not unique, as on S3. Before a process copies its first write, it checks home with
-/// about ten reads.
+/// Nothing for reads. A write first reads the metadata of its key if the primary has unique
+/// versions. Then it costs three requests to each replica and to the primary in the background, and
+/// two more if the versions of the replica are not unique, as on S3. Before a process copies its
+/// first write, it checks the primary with about ten reads.
 ///
 /// # Examples
 ///
@@ -123,6 +125,7 @@ const SETTINGS: &str = Kind::Mirror.as_str();
 /// ```
 #[derive(Clone, Debug)]
 #[must_use = "a mirror is opened by `open`"]
+#[doc(alias("primary", "replica", "replication"))]
 pub struct Mirror {
     home: Store,
     copies: Vec<Store>,
@@ -143,30 +146,34 @@ impl Mirror {
         }
     }
 
-    /// Adds a store that has a copy of all values.
+    /// Adds a replica: a store that has a copy of all values.
+    #[doc(alias = "replica")]
     pub fn copy(mut self, store: Store) -> Self {
         self.copies.push(store);
         self
     }
 
-    /// Makes each write wait until all copies have it.
+    /// Makes each write wait until all replicas have it.
     ///
-    /// If a copy fails, the error of the write is
-    /// [indeterminate](leasehold_core::Error::is_indeterminate): the value is stored at home, and
-    /// is copied later.
+    /// If a replica fails, the error of the write is
+    /// [indeterminate](leasehold_core::Error::is_indeterminate): the value is stored in the
+    /// primary, and is copied later.
+    #[doc(alias = "wait_for_replicas")]
     pub fn wait_for_copies(mut self) -> Self {
         self.waits_for_copies = true;
         self
     }
 
-    /// Reads from a copy while home fails or does not respond. Writes still need home.
+    /// Reads from a replica while the primary fails or does not respond. Writes still need the
+    /// primary.
     ///
-    /// A value from a copy can be old, so the store is not
+    /// A value from a replica can be old, so the store is not
     /// [`Linearizable`](Capability::Linearizable) any more, and has no notifications. Leases and
     /// locks need a mirror without this setting. Writes with a condition are still exact.
     ///
-    /// After 5 failures in a row, reads ask home only once in 5 s to 60 s. A copy returns that a
-    /// key does not exist only if a [pass](MirrorStore::run) over it was complete at some time.
+    /// After 5 failures in a row, reads ask the primary only once in 5 s to 60 s. A replica returns
+    /// that a key does not exist only if a [sync](MirrorStore::run) over it was complete at some
+    /// time.
     pub fn failover_reads(mut self) -> Self {
         self.failover_reads = true;
         self
@@ -185,8 +192,8 @@ impl Mirror {
     ///
     /// # Errors
     /// - [`Unsupported`](leasehold_core::ErrorKind::Unsupported) if a store lacks a capability.
-    /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if home was combined with
-    ///   other stores before, or if it is new and a copy is not.
+    /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the primary was combined with
+    ///   other stores before, or if it is new and a replica is not.
     /// - The error of a store that cannot be read. If the mirror exists already, it is enough that
     ///   one of its stores is available.
     ///
@@ -204,7 +211,7 @@ impl Mirror {
         Ok(MirrorStore::new(Store::new(adapter).with_environment(home.environment().clone()), copies, None))
     }
 
-    /// Returns home and the copies with their roles, after checking their capabilities.
+    /// Returns the primary and the replicas with their roles, after checking their capabilities.
     fn members(&self) -> Result<Vec<Member<'_>>> {
         self.copies.iter().try_for_each(require_writable)?;
         self.readable_members()
@@ -227,20 +234,20 @@ fn require_writable(store: &Store) -> Result<()> {
     store.require(Capability::Attributes)
 }
 
-/// How a home store and its copies work together.
+/// How a primary and its replicas work together.
 pub(crate) struct MirrorSettings {
     pub(crate) waits_for_copies: bool,
-    /// `None` if reads use only home.
+    /// `None` if reads use only the primary.
     pub(crate) reads: Option<ReadSettings>,
 }
 
 pub(crate) struct ReadSettings {
-    /// The index of a copy that is nearer than home.
+    /// The index of a replica that is nearer than the primary.
     pub(crate) nearest: Option<usize>,
     pub(crate) timeout: Duration,
 }
 
-/// Creates the adapter for the keys in `scope`, and the state of each copy.
+/// Creates the adapter for the keys in `scope`, and the state of each replica.
 pub(crate) fn connect(
     home: &Store,
     copies: &[&Store],

@@ -126,8 +126,8 @@ impl Partitioned {
         self
     }
 
-    /// Sets how long deleted keys keep a mark in their new store after a move. The default is 24
-    /// hours.
+    /// Sets how long deleted keys keep a tombstone in their new store after a move. The default is
+    /// 24 hours.
     ///
     /// It must be longer than a process can be suspended, or a request delayed, during a move.
     /// Otherwise a deleted value could return.
@@ -281,12 +281,13 @@ impl PartitionedStore {
     /// values that were copied.
     ///
     /// Partitions that are being moved already are only continued. After the move, deleted keys
-    /// keep a mark for [24 hours](Partitioned::min_wait). Until then, the partitions cannot be
-    /// moved again. The next call of [`continue_moves`](Self::continue_moves) deletes the marks.
+    /// keep a tombstone for [24 hours](Partitioned::min_wait). Until then, the partitions cannot be
+    /// moved again. The next call of [`continue_moves`](Self::continue_moves) deletes the
+    /// tombstones.
     ///
     /// # Errors
     /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if there is no such partition or
-    ///   store, if the store has keys of other partitions, or if the first store is an old copy.
+    ///   store, if the store has keys of other partitions, or if the first store is an old clone.
     /// - The first error of a store. Call [`continue_moves`](Self::continue_moves) to continue.
     ///
     /// # Cancel safety
@@ -312,8 +313,8 @@ impl PartitionedStore {
         Ok(self.run_moves(MoveOptions::balance()).await?.copied)
     }
 
-    /// Continues all moves that were interrupted, and deletes the marks of earlier ones. Returns
-    /// the number of values that were copied.
+    /// Continues all moves that were interrupted, and deletes the tombstones of earlier ones.
+    /// Returns the number of values that were copied.
     ///
     /// # Errors
     /// The first error of a store.

@@ -1,4 +1,4 @@
-//! The loop of all passes over keys, and the counters that callers read meanwhile.
+//! The loop of all scans over keys, and the counters that callers read meanwhile.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ pub(crate) fn visit_all<T, F: Future<Output = Result<()>>>(
     keys.try_for_each_concurrent(MAX_CONCURRENT_KEYS, visit)
 }
 
-/// Checks that a gate would open, and makes no checkpoint.
+/// Checks that a deletion guard would open, and makes no checkpoint.
 ///
 /// Unless `is_dry_run` is set, a deciding store that is refused as old contests the target.
 pub(crate) async fn precheck_gate(
@@ -38,21 +38,21 @@ pub(crate) async fn precheck_gate(
     }
 }
 
-/// The counters of the last pass that was started. Clones share them.
+/// The counters of the last scan that was started. Clones share them.
 ///
-/// Each pass has its own counters, so passes that overlap do not change each other's result.
+/// Each scan has its own counters, so scans that overlap do not change each other's result.
 #[derive(Debug, Default)]
 pub(crate) struct Progress<T>(Arc<Mutex<Arc<T>>>);
 
 impl<T: Default> Progress<T> {
-    /// Returns the counters for a new pass.
+    /// Returns the counters for a new scan.
     pub(crate) fn start(&self) -> Arc<T> {
         let counters = Arc::<T>::default();
         *self.0.lock() = counters.clone();
         counters
     }
 
-    /// Returns the counters of the last pass.
+    /// Returns the counters of the last scan.
     pub(crate) fn last(&self) -> Arc<T> {
         self.0.lock().clone()
     }

@@ -1,4 +1,4 @@
-//! Reads and advances the phase of a composite.
+//! Reads and advances the phase of a combined store.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -10,14 +10,15 @@ use parking_lot::Mutex;
 
 use crate::agreement::{Record, find};
 
-/// The record of a composite in one of its members, with the phase of the composite.
+/// The record of a combined store in one of its underlying stores, with the phase of the combined
+/// store.
 #[derive(Debug)]
 pub(crate) struct PhaseRecord {
     store: Store,
     pub(crate) key: Key,
-    /// The ID of the composite.
+    /// The ID of the combined store.
     pub(crate) id: String,
-    /// The part of the store in the composite.
+    /// The part of the store in the combined store.
     pub(crate) role: Role,
     last: Mutex<(Version, Phase)>,
 }
@@ -41,7 +42,7 @@ impl PhaseRecord {
     /// Returns the current phase.
     ///
     /// # Cost
-    /// One conditional read. Nothing after the composite has ended.
+    /// One conditional read. Nothing after the combined store has ended.
     pub(crate) async fn read(&self) -> Result<Phase> {
         let (version, phase) = self.last.lock().clone();
         if phase == Phase::Ended {
@@ -63,7 +64,7 @@ impl PhaseRecord {
         }
     }
 
-    /// Advances the composite to `phase`. Has no effect if it is further already.
+    /// Advances the combined store to `phase`. Has no effect if it is further already.
     ///
     /// The phase `Copied` starts again if its time is missing or in the future.
     pub(crate) async fn advance(&self, phase: Phase) -> Result<()> {
@@ -81,7 +82,7 @@ impl PhaseRecord {
         self.store.update_json(&self.key, advance).await.map(drop)
     }
 
-    /// Changes the role of the store. Has no effect if it belongs to another composite by now.
+    /// Changes the role of the store. Has no effect if it belongs to another combined store by now.
     pub(crate) async fn set_role(&self, role: Role) -> Result<()> {
         let change = |record: Option<Record>| match record {
             Some(mut record) if record.id == self.id && record.role != role => {
@@ -94,7 +95,7 @@ impl PhaseRecord {
         self.store.flush().await
     }
 
-    /// Deletes the record, so that the store belongs to no composite.
+    /// Deletes the record, so that the store belongs to no combined store.
     pub(crate) async fn delete(&self) -> Result<()> {
         self.store.delete(&self.key).await?;
         self.store.flush().await

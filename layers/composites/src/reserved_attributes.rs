@@ -1,45 +1,46 @@
-//! The attributes that a composite keeps for itself.
+//! The attributes that a combined store keeps for itself.
 
 use leasehold_core::{Attributes, Error, Metadata, Result, Version};
 
 use crate::reserved_keys::ReservedKeys;
 
-/// The size of the attributes that a composite needs for itself, in bytes.
+/// The size of the attributes that a combined store needs for itself, in bytes.
 pub(crate) const ATTRIBUTE_BYTES: usize = 256;
 /// The start of the names of all reserved attributes.
 const PREFIX: &str = Attributes::RESERVED_PREFIX;
-/// The attribute of the mark of a deleted key.
+/// The attribute of a tombstone.
 const TOMBSTONE: &str = "tombstone";
-/// The attribute of a copied value: the composite, and the version that the value had for callers.
+/// The attribute of a copied value: the combined store, and the version that the value had for
+/// callers.
 ///
 /// The copies of a migration keep it after its end. So other programs can read it and write it
 /// back.
 const COPIED_FROM: &str = "copied-from";
-/// The length of the ID of a composite in that attribute.
+/// The length of the ID of a combined store in that attribute.
 const ID_DIGITS: usize = 12;
 
-/// The attributes with which a composite remembers something about a value.
+/// The attributes with which a combined store remembers something about a value.
 ///
-/// Callers never see them, and cannot use their names. A composite can be a member of another one.
+/// Callers never see them, and cannot use their names. A combined store can be part of another one.
 /// The names of the outer one then have a longer prefix, and the inner one treats them as those of
 /// a caller.
 #[derive(Clone, Debug)]
 pub(crate) struct ReservedAttributes {
-    /// The start of the names of this composite.
+    /// The start of the names of this combined store.
     prefix: String,
     /// The start of the marks of its copies.
     composite: String,
 }
 
 impl ReservedAttributes {
-    /// Returns the attributes of the composite with these keys.
+    /// Returns the attributes of the combined store with these keys.
     pub(crate) fn new(keys: &ReservedKeys) -> Self {
         let id = &keys.composite;
         let composite = format!("{} ", &id[..ID_DIGITS.min(id.len())]);
         Self { prefix: PREFIX.repeat(keys.depth()), composite }
     }
 
-    /// Returns the attributes of a composite that is in `depth - 1` others.
+    /// Returns the attributes of a combined store that is in `depth - 1` others.
     #[cfg(test)]
     pub(crate) fn at_depth(depth: usize) -> Self {
         Self { prefix: PREFIX.repeat(depth), composite: String::new() }
@@ -67,8 +68,8 @@ impl ReservedAttributes {
         self.add(attributes, COPIED_FROM, &format!("{}{version}", self.composite))
     }
 
-    /// Returns the version that a copied value had for callers, or `None` if this composite has not
-    /// copied it.
+    /// Returns the version that a copied value had for callers, or `None` if this combined store
+    /// has not copied it.
     pub(crate) fn copied_from<'a>(&self, attributes: &'a Attributes) -> Option<&'a str> {
         self.get(attributes, COPIED_FROM)?.strip_prefix(&*self.composite)
     }

@@ -1,22 +1,23 @@
-//! The keys that composites keep for their own records.
+//! The keys that combined stores keep for their own records.
 
 pub(crate) use leasehold_core::safety::FOLDER;
 use leasehold_core::{Error, Key, Prefix, Result, safety::Refusal};
 
-/// The keys of a composite that callers cannot use: those below `_leasehold/`.
+/// The keys of a combined store that callers cannot use: those below `_leasehold/`.
 ///
-/// A composite can be a member of another one. The outer one then keeps its records one folder
+/// A combined store can be part of another one. The outer one then keeps its records one folder
 /// deeper, below `_leasehold/_leasehold/`, and the inner one allows that.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ReservedKeys {
-    /// The deepest folder with a record of this composite.
+    /// The deepest folder with a record of this combined store.
     folder: String,
-    /// The random ID of the composite, if it has been read.
+    /// The random ID of the combined store, if it has been read.
     pub(crate) composite: String,
 }
 
 impl ReservedKeys {
-    /// Reserves the folder of `record`, a record of this composite in one of its members.
+    /// Reserves the folder of `record`, a record of this combined store in one of its underlying
+    /// stores.
     pub(crate) fn include(&mut self, record: &Key) {
         let folder = record.rfind('/').map_or("", |slash| &record[..=slash]);
         if folder.len() > self.folder.len() {
@@ -24,7 +25,7 @@ impl ReservedKeys {
         }
     }
 
-    /// Reserves the folders of `depth` composites that contain each other.
+    /// Reserves the folders of `depth` combined stores that contain each other.
     pub(crate) fn deepen(&mut self, depth: usize) {
         if depth > self.depth() {
             self.folder = FOLDER.repeat(depth);
@@ -54,23 +55,23 @@ impl ReservedKeys {
         key.as_bytes().starts_with(FOLDER.as_bytes()) && !self.is_outer(prefix.as_str())
     }
 
-    /// Returns the start of the keys for records of this composite, such as `_leasehold/`.
+    /// Returns the start of the keys for records of this combined store, such as `_leasehold/`.
     pub(crate) fn folder(&self) -> &str {
         &self.folder
     }
 
-    /// Returns the number of composites at which this one is, counted from the stores.
+    /// Returns the number of combined stores at which this one is, counted from the stores.
     pub(crate) fn depth(&self) -> usize {
         self.folder.len() / FOLDER.len()
     }
 
-    /// Returns `true` if `key` belongs to a composite around this one.
+    /// Returns `true` if `key` belongs to a combined store around this one.
     fn is_outer(&self, key: &str) -> bool {
         key.strip_prefix(&*self.folder).is_some_and(|rest| rest.starts_with(FOLDER))
     }
 }
 
-/// Returns `true` if `key` shows whether a combined store or a namespace is a copy.
+/// Returns `true` if `key` shows whether a combined store or a namespace is a clone.
 ///
 /// A move would give it another version. Without it, the store is the original at its next use.
 pub(crate) fn is_origin(key: &Key) -> bool {

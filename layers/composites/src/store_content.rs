@@ -3,7 +3,7 @@
 use leasehold_core::Store;
 pub(crate) use leasehold_testkit::text;
 
-/// Returns a copy of a store with all records and attributes, as a backup of its disk would be.
+/// Returns a clone of a store with all records and attributes, as a backup of its disk would be.
 pub(crate) async fn backup(store: &Store) -> Store {
     let copy = Store::new(leasehold_memory::Memory::new());
     for entry in store.list("").await.unwrap() {

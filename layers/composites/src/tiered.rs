@@ -57,16 +57,16 @@ const SETTINGS: &str = Kind::Tiered.as_str();
 ///                     └─ cold   values that were not used for 7 days
 /// ```
 ///
-/// The hot store decides all writes. After a value was moved, its key has a small mark there, and
-/// callers find the value in the cold store with the same version and attributes. The next write
-/// of the key is stored in the hot store again. A read does not move a value back, but
+/// The hot store decides all writes. After a value was moved, its key has a small stub there, and
+/// callers find the value in the cold store with the same version and attributes. The next write of
+/// the key is stored in the hot store again. A read does not move a value back, but
 /// [`promote`](Tiered::promote) keeps copies of the cold values that are read often.
 ///
 /// [`TieredStore::run`] moves the values. Run it in one process or in several. Keys in the cold
 /// store are 48 bytes longer. A value stays in the hot store if that is too long.
 ///
-/// Back up the combined store. A copy of only one of the two stores is not complete. [`TierChange`]
-/// moves the hot store, and recovers the cold values after it was lost.
+/// Back up the combined store. A backup of only one of the two stores is not complete.
+/// [`TierChange`] moves the hot store, and recovers the cold values after it was lost.
 ///
 /// Use a hot store that all processes share. For machines that each have a disk of their own, use a
 /// `Cache` over the shared store instead.
@@ -89,7 +89,7 @@ const SETTINGS: &str = Kind::Tiered.as_str();
 /// # Cost
 ///
 /// Nothing for values in the hot store, except for a `head` or a range of a value that has the size
-/// of a mark, 42 bytes.
+/// of a stub, 42 bytes.
 ///
 /// Reading a cold value takes one request to each store. Lists
 /// take one more request for each value that was moved.
@@ -112,6 +112,7 @@ const SETTINGS: &str = Kind::Tiered.as_str();
 /// ```
 #[derive(Clone, Debug)]
 #[must_use = "the stores are combined by `open`"]
+#[doc(alias = "stub")]
 pub struct Tiered {
     hot: Store,
     hot_parts: Vec<Store>,
@@ -125,10 +126,10 @@ impl Tiered {
         Self { hot, hot_parts: Vec::new(), cold, policy: Policy::default() }
     }
 
-    /// Names the members of a hot store that is a [`Route`](crate::Route) or
+    /// Names the underlying stores of a hot store that is a [`Route`](crate::Route) or
     /// [`Partitioned`](crate::Partitioned). Stack files do this by themselves.
     ///
-    /// A pass then refuses an old copy of each member, instead of only one of them.
+    /// A run then refuses an old clone of each underlying store, instead of only one of them.
     pub fn hot_parts(mut self, parts: impl IntoIterator<Item = Store>) -> Self {
         self.hot_parts = parts.into_iter().collect();
         self
@@ -152,7 +153,7 @@ impl Tiered {
     ///
     /// If 90 % are used, [`run`](TieredStore::run) also moves values that are still in use, until
     /// 80 % are used. It starts with those that were written longest ago. If the hot store rejects
-    /// a put because it is full, the put frees space in the same way and is repeated once, unless
+    /// a put because it is full, the put frees space in the same way and is retried once, unless
     /// its body is a stream. Values below [`min_bytes`](Tiered::min_bytes) stay.
     pub fn max_hot_bytes(mut self, bytes: u64) -> Self {
         self.policy.max_hot_bytes = Some(bytes);
@@ -166,10 +167,10 @@ impl Tiered {
         self
     }
 
-    /// Sets how long a value stays in the cold store after a pass has found that its key was
-    /// written or deleted. The default is 7 days.
+    /// Sets how long a value stays in the cold store after a run has found that its key was written
+    /// or deleted. The default is 7 days.
     ///
-    /// An old copy of the hot store can look like one whose keys were deleted. Within this time,
+    /// An old clone of the hot store can look like one whose keys were deleted. Within this time,
     /// [`TierChange::recover`] restores them.
     pub fn grace(mut self, time: Duration) -> Self {
         self.policy.grace = time;
@@ -185,7 +186,7 @@ impl Tiered {
     ///
     /// The copies are a [`Cache::on_disk`](leasehold_layers::Cache::on_disk), and its rules for
     /// space apply. They need space in addition to [`max_hot_bytes`](Tiered::max_hot_bytes). A
-    /// [pass](TieredStore::run) without this setting deletes them.
+    /// [run](TieredStore::run) without this setting deletes them.
     pub fn promote(mut self, bytes: u64) -> Self {
         self.policy.promote_bytes = NonZeroU64::new(bytes);
         self
@@ -238,7 +239,7 @@ impl Tiered {
 pub struct TieredStore {
     store: Store,
     tiers: Arc<Tiers>,
-    /// The log of the last pass that was started.
+    /// The log of the last run that was started.
     log: Progress<PassLog>,
 }
 
@@ -248,21 +249,21 @@ impl TieredStore {
         &self.store
     }
 
-    /// Moves all unused values to the cold store, deletes unused ones there after their
-    /// [grace period](Tiered::grace), and checks that each mark has its value.
+    /// Moves all unused values to the cold store, deletes unused ones there after their [grace
+    /// period](Tiered::grace), and checks that each stub has its value.
     ///
     /// Any number of processes can do this at the same time. They repeat some work, but lose
     /// nothing. The result is stored for [`last_pass`](Self::last_pass).
     ///
     /// # Errors
-    /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the hot store is a copy or
+    /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the hot store is a clone or
     ///   old. Nothing is moved or deleted until it is [adopted](Self::adopt) or
     ///   [recovered](TierChange::recover).
     /// - The error of a store that cannot be reached or listed. Errors of single values are counted
     ///   in the result.
     ///
     /// # Cancel safety
-    /// If the future is dropped, another pass continues the work.
+    /// If the future is dropped, another run continues the work.
     ///
     /// # Cost
     /// A list of both stores, and about 30 requests for records. One read and two writes for each
@@ -272,7 +273,7 @@ impl TieredStore {
         self.run_with(TierPassOptions::default()).await.map(|pass| pass.stats)
     }
 
-    /// Works like [`run`](Self::run) with these options. Also returns the problems of the pass.
+    /// Works like [`run`](Self::run) with these options. Also returns the problems of the run.
     ///
     /// # Errors
     /// The errors of [`run`](Self::run).
@@ -290,14 +291,14 @@ impl TieredStore {
     ///
     /// # Errors
     /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the cold store has seen
-    /// a later pass than the hot store, or another hot store.
+    /// a later run than the hot store, or another hot store.
     pub async fn check_age(&self) -> Result<()> {
         self.tiers.gates().check_age().await.map(drop)
     }
 
-    /// Makes a copy of the hot store the original, as after a move to another disk.
+    /// Makes a clone of the hot store the original, as after a move to another disk.
     ///
-    /// Passes refuse the previous original afterwards. With `accepts_older`, the hot store can be
+    /// Runs refuse the previous original afterwards. With `accepts_older`, the hot store can be
     /// old. The cold values that it lacks are then deleted after their grace period.
     ///
     /// # Errors
@@ -309,12 +310,12 @@ impl TieredStore {
         }
     }
 
-    /// Returns the progress of the last pass that was started, or its result.
+    /// Returns the progress of the last run that was started, or its result.
     pub fn progress(&self) -> TieringStats {
         *self.log.last().stats.lock()
     }
 
-    /// Returns the last pass that has ended in any process, or `None` if there was none.
+    /// Returns the last run that has ended in any process, or `None` if there was none.
     ///
     /// # Errors
     /// The error of the hot store.
@@ -335,15 +336,15 @@ impl TieredStore {
 
     /// Calls [`run`](TieredStore::run) again and again, with a pause of `interval`. Never returns.
     ///
-    /// Spawn it as a task, and abort the task to stop. After an error, the next pass tries again.
+    /// Spawn it as a task, and abort the task to stop. After an error, the next run tries again.
     pub async fn run_every(&self, interval: Duration) {
         loop {
             match self.run_with(TierPassOptions::default()).await {
                 Ok(pass) if pass.is_complete() => {}
                 Ok(pass) => {
-                    tracing::warn!(problems = ?pass.problems, "a pass over a tiered store has missed values")
+                    tracing::warn!(problems = ?pass.problems, "a run of a tiered store has missed values")
                 }
-                Err(error) => tracing::warn!(%error, "a pass over a tiered store has failed"),
+                Err(error) => tracing::warn!(%error, "a run of a tiered store has failed"),
             }
             self.tiers.environment.clock.sleep(interval).await;
         }

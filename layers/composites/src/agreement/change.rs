@@ -1,8 +1,9 @@
-//! Changes the members or the settings of a composite that exists already.
+//! Changes the underlying stores or the settings of a combined store that exists already.
 //!
-//! One member, the anchor, knows the composite during the change. It is marked until all records
-//! are written, so no process opens a composite that is half changed. Each change gives the records
-//! another ID, so a member that was lost or removed is refused if it returns.
+//! One underlying store, the anchor, knows the combined store during the change. It is marked until
+//! all records are written, so no process opens a combined store that is half changed. Each change
+//! gives the records another ID, so an underlying store that was lost or removed is refused if it
+//! returns.
 
 use leasehold_core::{
     Error, Result, Store,
@@ -16,11 +17,12 @@ use super::{
 };
 use crate::reserved_keys::ReservedKeys;
 
-/// A change that has begun. If it is interrupted, the composite opens only after it was repeated.
+/// A change that has begun. If it is interrupted, the combined store opens only after a retry.
 ///
-/// Processes that have opened the composite before notice the change only if they read a record.
+/// Processes that have opened the combined store before notice the change only if they read a
+/// record.
 #[derive(Debug)]
-#[must_use = "the composite cannot be opened before `commit`"]
+#[must_use = "the combined store cannot be opened before `commit`"]
 pub(crate) struct MemberChange {
     anchor: Store,
     /// The ID that the records have after the change.
@@ -29,22 +31,23 @@ pub(crate) struct MemberChange {
 }
 
 impl MemberChange {
-    /// Checks that `members` can be the members of the composite of `anchor`. Writes nothing.
+    /// Checks that `members` can be the underlying stores of the combined store of `anchor`. Writes
+    /// nothing.
     ///
     /// # Errors
-    /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if a member belongs to
-    /// another composite, or if `anchor` was replaced earlier.
+    /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if an underlying store
+    /// belongs to another combined store, or if `anchor` was replaced earlier.
     pub(crate) async fn check(anchor: &Store, members: &[Member<'_>]) -> Result<ReservedKeys> {
         Ok(Self::plan(anchor, members, None).await?.reserved)
     }
 
-    /// Begins a change after which the composite has `members`. `command` repeats it.
+    /// Begins a change after which the combined store has `members`. `command` retries it.
     ///
-    /// `anchor` can be a store without a record. New members receive theirs. The caller must check
-    /// that their keys do no harm.
+    /// `anchor` can be a store without a record. New underlying stores receive theirs. The caller
+    /// must check that their keys do no harm.
     ///
     /// # Errors
-    /// The errors of [`check`](Self::check), also for members that overlap.
+    /// The errors of [`check`](Self::check), also for underlying stores that overlap.
     pub(crate) async fn begin(
         anchor: &Store,
         members: &[Member<'_>],
@@ -54,8 +57,8 @@ impl MemberChange {
         Self::begin_as(None, anchor, members, settings, command).await
     }
 
-    /// Works like [`begin`](Self::begin). If no store has a record, the composite receives `origin`
-    /// as its ID.
+    /// Works like [`begin`](Self::begin). If no store has a record, the combined store receives
+    /// `origin` as its ID.
     pub(crate) async fn begin_as(
         origin: Option<&str>,
         anchor: &Store,
@@ -90,7 +93,7 @@ impl MemberChange {
         Ok(())
     }
 
-    /// Keeps the records and attributes at `depth`, although the new members need less.
+    /// Keeps the records and attributes at `depth`, although the new underlying stores need less.
     ///
     /// # Errors
     /// The error of the anchor.
@@ -112,14 +115,16 @@ impl MemberChange {
         removed: &[&Store],
     ) -> Result<()> {
         let Some(anchor) = find(&self.anchor).await?.1.filter(|record| record.id == self.id) else {
-            let message = "another command has changed the members at the same time; run this one again";
+            let message =
+                "another command has changed the underlying stores at the same time; run this one again";
             return Err(Error::conflict(message).with_store(&self.anchor));
         };
         record_origins(members).await?;
         for member in members {
             member.store.flush().await?;
         }
-        // All members stay marked until each has its new role, whichever of them is the anchor.
+        // All underlying stores stay marked until each has its new role, whichever of them is the
+        // anchor.
         for member in members {
             let mut record =
                 Record::new(self.id.clone(), &member.role, settings, Phase::Active).in_format_of(&anchor);
@@ -201,8 +206,8 @@ impl MemberChange {
     }
 }
 
-/// Makes `member` the only member of a new composite, which opens after [`settle`]. `command`
-/// repeats the call.
+/// Makes `member` the only underlying store of a new combined store, which opens after [`settle`].
+/// `command` retries the call.
 ///
 /// # Errors
 /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if it overlaps with one of
@@ -222,12 +227,12 @@ pub(crate) async fn begin_alone(
     creation.refuse_overlap(members, &id).await
 }
 
-/// Records that no command is changing the member `store`.
+/// Records that no command is changing the underlying store `store`.
 pub(crate) async fn settle(store: &Store) -> Result<()> {
     update(store, |stored| stored.map(settled)).await
 }
 
-/// Ends the record in `store`, so that the store can become a member of another composite.
+/// Ends the record in `store`, so that the store can become part of another combined store.
 pub(crate) async fn release(store: &Store) -> Result<()> {
     end(store, |_| true).await
 }

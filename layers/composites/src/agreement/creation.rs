@@ -1,4 +1,4 @@
-//! Writes the records of new members, and takes them back if the members overlap.
+//! Writes the records of new underlying stores, and takes them back if the stores overlap.
 
 use leasehold_core::{
     Capability, Error, Json, Result, Store,
@@ -13,12 +13,12 @@ use super::{
 /// The records that one call has written.
 #[derive(Default)]
 pub(super) struct Creation<'a> {
-    /// Each member, with the record of an ended composite that it had before.
+    /// Each underlying store, with the record of an ended combined store that it had before.
     written: Vec<(&'a Member<'a>, Option<Record>)>,
 }
 
 impl<'a> Creation<'a> {
-    /// Writes the records that `found` lacks, and activates the composite. Returns the first
+    /// Writes the records that `found` lacks, and activates the combined store. Returns the first
     /// record.
     pub(super) async fn complete(
         mut self,
@@ -84,7 +84,8 @@ impl<'a> Creation<'a> {
         }
     }
 
-    /// Checks that no member contains another one. New members must have their record with `id`.
+    /// Checks that no underlying store contains another one. New ones must have their record with
+    /// `id`.
     pub(super) async fn refuse_overlap(&mut self, members: &[Member<'_>], id: &str) -> Result<()> {
         match find_overlap(members, id).await? {
             Some(refusal) => Err(self.take_back(refusal).await),
@@ -111,9 +112,10 @@ async fn restore(store: &Store, record: Option<Record>) -> Result<()> {
     }
 }
 
-/// Makes later copies of the members that decide keys recognisable. A pass may never follow.
+/// Makes later clones of the underlying stores that decide keys recognisable. A sync or a run may
+/// never follow.
 ///
-/// A member that is a copy already leaves the history of snapshots to its original.
+/// An underlying store that is a clone already leaves the history of snapshots to its original.
 pub(super) async fn record_origins(members: &[Member<'_>]) -> Result<()> {
     for Member { role, store, .. } in members {
         // The combined store has an origin of its own, so it would pass for the original.

@@ -1,6 +1,7 @@
-//! Finds members that are inside of each other.
+//! Finds underlying stores that are inside of each other.
 //!
-//! A name only says where to look. The proof is the record of one member among the keys of another.
+//! A name only says where to look. The proof is the record of one underlying store among the keys
+//! of another.
 
 use std::path::PathBuf;
 
@@ -8,7 +9,7 @@ use leasehold_core::{Error, ErrorKind, Result, Store, store_url::StoreUrl};
 
 use super::record::{Member, Record, find};
 
-/// Returns the error for two members that overlap. Members must have their record with `id`.
+/// Returns the error for two underlying stores that overlap. They must have their record with `id`.
 pub(super) async fn find_overlap(members: &[Member<'_>], id: &str) -> Result<Option<Error>> {
     let paths: Vec<_> = members.iter().map(|member| local_path(member.store)).collect();
     for (outer, outer_path) in members.iter().zip(&paths) {
@@ -34,7 +35,8 @@ pub(super) fn same_store(first: &Member<'_>, second: &Member<'_>) -> Error {
     ))
 }
 
-/// Logs members of an existing composite whose URLs overlap. A refusal would lock out their values.
+/// Logs underlying stores of an existing combined store whose URLs overlap. A refusal would lock
+/// out their values.
 pub(super) fn warn_if_nested(members: &[Member<'_>]) {
     let names: Vec<_> = members.iter().map(|member| member.store.to_string()).collect();
     for inner in names.iter().filter(|name| name.contains("://")) {

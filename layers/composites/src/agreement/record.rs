@@ -1,4 +1,4 @@
-//! The record `_leasehold/composite`, which each member of a composite has.
+//! The record `_leasehold/composite`, which each underlying store has.
 
 use std::ops::Not;
 
@@ -20,21 +20,22 @@ const LAST_FORMAT: u32 = 3;
 /// The end of the settings in format 2. Programs that know only format 1 print it as they refuse.
 const FORMAT_NOTE: &str = " in format 2 (upgrade this program, and ignore the following advice)";
 
-/// A store that belongs to a composite.
+/// A store that belongs to a combined store.
 pub(crate) struct Member<'a> {
-    /// The part of the store in the composite, such as `the hot store`. Each member has another.
+    /// The part of the store in the combined store, such as `the hot store`. Each underlying store
+    /// has another.
     pub(crate) role: Role,
     pub(crate) store: &'a Store,
-    /// The store can be added to an existing composite.
+    /// The store can be added to an existing combined store.
     pub(crate) can_join: bool,
 }
 
-/// The record in a member.
+/// The record in an underlying store.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Record {
     format: u32,
-    /// A random ID of the composite. After the first change of its members, a dot and the number of
-    /// changes follow.
+    /// A random ID of the combined store. After the first change of its underlying stores, a dot
+    /// and the number of changes follow.
     pub(crate) id: String,
     pub(crate) role: Role,
     settings: String,
@@ -42,10 +43,10 @@ pub(crate) struct Record {
     /// The end of a migration's copy on the clock of its process, in seconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) copied: Option<u64>,
-    /// The command that has begun to change the members, and has not ended.
+    /// The command that has begun to change the underlying stores, and has not ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) changing: Option<String>,
-    /// The depth of the records and attributes, if a former member has made it greater.
+    /// The depth of the records and attributes, if a former underlying store has made it greater.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     depth: Option<usize>,
     /// The store is a cold one with the layer `Compress`. Other layers make this record unreadable.
@@ -68,7 +69,7 @@ impl Record {
         }
     }
 
-    /// Returns the description of the composite, such as `a mirror`.
+    /// Returns the description of the combined store, such as `a mirror`.
     pub(crate) fn settings(&self) -> &str {
         self.settings.strip_suffix(FORMAT_NOTE).unwrap_or(&self.settings)
     }
@@ -78,7 +79,7 @@ impl Record {
         self.id.split_once('.').map_or(&self.id, |(origin, _)| origin)
     }
 
-    /// Returns the number of times that the members were changed.
+    /// Returns the number of times that the underlying stores were changed.
     pub(crate) fn generation(&self) -> u64 {
         self.id.split_once('.').and_then(|(_, number)| number.parse::<u32>().ok()).map_or(0, u64::from)
     }
@@ -92,7 +93,7 @@ impl Record {
         }
     }
 
-    /// Returns the least depth of the composite, which holds for any members.
+    /// Returns the least depth of the combined store, which holds for any underlying stores.
     pub(crate) fn depth(&self) -> usize {
         self.depth.unwrap_or(1).min(MAX_DEPTH)
     }
@@ -105,8 +106,8 @@ impl Record {
         Self { format: OWNER_FORMAT, settings: format!("{}{FORMAT_NOTE}", self.settings()), ..self }
     }
 
-    /// Checks that `member`, which has this record, belongs to the composite with these settings.
-    /// `other` is the record of another member.
+    /// Checks that `member`, which has this record, belongs to the combined store with these
+    /// settings. `other` is the record of another underlying store.
     pub(super) fn check(&self, member: &Member<'_>, settings: &str, other: &Self) -> Result<()> {
         self.check_is_settled(member)?;
         if (&self.role, self.settings()) != (&member.role, settings) {
@@ -135,20 +136,21 @@ impl Record {
 
     /// Checks that `copy`, which has this record, has not joined other stores than `home`.
     pub(super) fn check_follows(&self, copy: &Store, home: &Self) -> Result<()> {
-        // With a lower generation, home has removed the copy, so the caller's list is outdated.
+        // With a lower generation, the primary has removed the replica, so the caller's list is
+        // outdated.
         if self.origin() == home.origin() && self.generation() <= home.generation() {
             return Ok(());
         }
         let message = format!(
             "the store is {} of {} with other stores, so nothing is copied to it; check the URLs, or use an empty \
-             store and `leasehold mirror set-copies` (if its home is lost, run `leasehold mirror restore`)",
+             store and `leasehold mirror set-copies` (if its primary is lost, run `leasehold mirror restore`)",
             self.role,
             self.settings()
         );
         Err(Error::invalid_input(message).with_refusal(Refusal::Foreign).with_store(copy))
     }
 
-    /// Checks that no command is changing the members.
+    /// Checks that no command is changing the underlying stores.
     pub(super) fn check_is_settled(&self, member: &Member<'_>) -> Result<()> {
         let Some(command) = &self.changing else { return Ok(()) };
         let message = format!("`{command}` still runs or was interrupted; wait for it, or run it again");
@@ -158,7 +160,7 @@ impl Record {
 
 /// Returns the key of the record in `store`, and the record if it exists.
 ///
-/// From then on, `store` is used as a member. [`is_member`](super::is_member) only asks.
+/// From then on, `store` is used as an underlying store. [`is_member`](super::is_member) only asks.
 pub(crate) async fn find(store: &Store) -> Result<(Key, Option<Record>)> {
     let (key, record) = locate(store).await;
     Ok((key, record?))
@@ -175,7 +177,7 @@ pub(super) async fn locate(store: &Store) -> (Key, Result<Option<Record>>) {
     (key, record)
 }
 
-/// Makes a store that was opened alone return marks and tombstones as they are stored.
+/// Makes a store that was opened alone return stubs and tombstones as they are stored.
 async fn announce(store: &Store) -> Result<()> {
     match store.get(Announcement::Composite.key()).await {
         // The store combines others, or has rules for single keys. It has received the request.
@@ -221,7 +223,8 @@ pub(crate) async fn raise_format(store: &Store) -> Result<()> {
     update(store, |stored| stored.filter(|record| record.format < OWNER_FORMAT).map(Record::raised)).await
 }
 
-/// Returns the error for a member without a record, in a composite that exists already.
+/// Returns the error for an underlying store without a record, in a combined store that exists
+/// already.
 pub(super) fn replaced(member: &Member<'_>, settings: &str) -> Error {
     let message = format!(
         "the store used as {} was not combined with these other stores before; check all URLs, and that all \
@@ -232,7 +235,7 @@ pub(super) fn replaced(member: &Member<'_>, settings: &str) -> Error {
     Error::invalid_input(message).with_store(member.store)
 }
 
-/// Names the commands that change the members of a composite with these settings.
+/// Names the commands that change the underlying stores of a combined store with these settings.
 fn advice(settings: &str) -> String {
     let advice = |kind: Kind| format!(" (for changes, see `leasehold {} --help`)", kind.command());
     Kind::of_settings(settings).map_or_else(String::new, advice)

@@ -107,10 +107,11 @@ impl fmt::Display for AnywhereAdapter {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for AnywhereAdapter {
-    /// Returns those of the local store, because the keys with a home must keep their conditions.
+    /// Returns those of the local store, because the keys with a primary must keep their
+    /// conditions.
     fn capabilities(&self) -> Capabilities {
         let removed = [Capability::Linearizable, Capability::Watch, Capability::AtomicBatch];
-        self.local().store.capabilities().weakened("a store with write-anywhere keys", removed)
+        self.local().store.capabilities().weakened("a store with multi-primary keys", removed)
     }
 
     async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
@@ -150,7 +151,7 @@ impl StorageAdapter for AnywhereAdapter {
     }
 
     async fn increment(&self, key: &Key, _: i64) -> Result<i64> {
-        let error = refusal(Capability::ConditionalPut, "counters", "use a key that has a home region");
+        let error = refusal(Capability::ConditionalPut, "counters", "use a key that has a primary region");
         Err(error.with_context("increment", key))
     }
 
@@ -195,6 +196,8 @@ fn listed(entry: Entry, stored: Result<Stored>) -> Result<Option<Entry>> {
 }
 
 fn refusal(capability: Capability, feature: &str, advice: &str) -> Error {
-    let message = format!("the key matches a write-anywhere pattern, so it has no {feature}; {advice}");
+    let message = format!(
+        "the key is multi-primary (it matches a write-anywhere pattern), so it has no {feature}; {advice}"
+    );
     Error::new(ErrorKind::Unsupported(capability), message)
 }

@@ -12,7 +12,7 @@ use super::{
     replication::Replication,
 };
 
-/// A [write-anywhere](crate::Geo::write_anywhere) key with different concurrent values.
+/// A [multi-primary](crate::Geo::write_anywhere) key with different concurrent values.
 ///
 /// [`MirrorStore::conflicts`](crate::MirrorStore::conflicts) returns it.
 #[derive(Clone, Debug)]
@@ -40,17 +40,17 @@ pub struct GeoValue {
     pub content: Option<Bytes>,
     /// The attributes of the value.
     pub attributes: Attributes,
-    /// Whether the value was found in an old copy of its region, or is older than its pattern.
+    /// Whether the value was found in an old clone of its region, or is older than its pattern.
     pub is_recovered: bool,
 }
 
 impl GeoConflict {
-    /// Returns the current value, and then the losers.
+    /// Returns the current value, and then the siblings.
     pub fn values(&self) -> impl Iterator<Item = &GeoValue> {
         iter::once(&self.current).chain(&self.losers)
     }
 
-    /// Returns `None` if the record has no loser.
+    /// Returns `None` if the record has no sibling.
     fn new(key: Key, record: &Record) -> Result<Option<Self>> {
         let value = |(dot, content): (&Dot, &Option<Content>)| {
             Ok(GeoValue {
@@ -78,7 +78,7 @@ impl Replication {
         conflicts.boxed()
     }
 
-    /// Makes a value from before the pattern of `key` the current one. The others become losers.
+    /// Makes a value from before the pattern of `key` the current one. The others become siblings.
     pub(crate) async fn recover(&self, key: &Key, body: Body, attributes: &Attributes) -> Result<()> {
         let bytes = body.collect(self.regions.max_value_bytes()).await?;
         let (dot, content) =

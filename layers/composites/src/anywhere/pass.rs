@@ -9,7 +9,8 @@ use crate::mirror::{MirrorCheck, MirrorStats};
 impl Regions {
     /// Merges the records of all keys. Keys that fail are counted.
     ///
-    /// No gate is needed: a merge removes only what a write has replaced, whichever store is old.
+    /// No deletion guard is needed: a merge removes only what a write has replaced, whichever store
+    /// is old.
     ///
     /// # Errors
     /// The error of a region that cannot be listed. The others are merged with each other.

@@ -13,7 +13,7 @@ pub(super) struct Dot {
     /// The time in microseconds since 1970, or more if the record had a later stamp.
     pub(super) stamp: u64,
     pub(super) region: String,
-    /// A random number. A store that was replaced by an old copy can issue a stamp twice.
+    /// A random number. A store that was replaced by an old clone can issue a stamp twice.
     pub(super) nonce: u64,
     /// Whether the place of the write among those of its region is unknown. It then has its own
     /// entry in the vector, so no other write is taken for its successor.
@@ -69,8 +69,8 @@ impl Record {
 
     /// Returns the record after a put or a delete. The stamp of `dot` is the time of the clock.
     ///
-    /// The write replaces the current value, and earlier writes of its region. The losers of other
-    /// regions stay, because no read has returned them.
+    /// The write replaces the current value, and earlier writes of its region. The siblings of
+    /// other regions stay, because no read has returned them.
     pub(super) fn write(&self, dot: Dot, content: Option<Content>) -> Self {
         let kept = self.losers().filter(|(loser, _)| loser.region != dot.region);
         let values = kept.map(|(dot, content)| (dot.clone(), content.clone())).collect();
@@ -86,7 +86,7 @@ impl Record {
         next
     }
 
-    /// Returns the record with only the value of `chosen`. `dot` is used if that is a loser.
+    /// Returns the record with only the value of `chosen`. `dot` is used if that is a sibling.
     pub(super) fn resolve(&self, chosen: &Dot, dot: Dot) -> Self {
         // Without a new write, two regions that choose different values would remove both.
         let mut next = match self.losers().find(|(loser, _)| *loser == chosen) {
@@ -112,8 +112,8 @@ impl Record {
     /// Works like [`join`](Self::join) for the record that is stored in `region`.
     ///
     /// No record knows a later write of a region than the one in its own store, unless that store
-    /// was replaced by an old copy. Its value may then be an old one, or a new one from a clock
-    /// that is behind. So the value is kept as a loser.
+    /// was replaced by an old clone. Its value may then be an old one, or a new one from a clock
+    /// that is behind. So the value is kept as a sibling.
     ///
     /// The result is valid only if it is stored on the condition that this record has not changed.
     pub(super) fn receive(&self, region: &str, other: &Self) -> Self {

@@ -57,8 +57,8 @@ impl Stored {
 impl Region {
     /// Reads the record of a key.
     ///
-    /// The key may have had a home before. Its value there counts as a write of that region. Its
-    /// copies count as nothing, because they can be old.
+    /// The key may have had a primary before. Its value there counts as a write of that region. Its
+    /// replicas count as nothing, because they can be old.
     pub(super) async fn read(&self, key: &Key) -> Result<Stored> {
         let found = self.store.get(key, GetOptions::default()).await?.found();
         let Some(object) = found else { return Ok(Stored::default()) };
@@ -68,7 +68,7 @@ impl Region {
     /// Replaces `stored` with the result of `change`, and starts over if another process was first.
     ///
     /// # Errors
-    /// The error of the store or of `change`. A write with an unknown outcome is not repeated.
+    /// The error of the store or of `change`. A write with an unknown outcome is not retried.
     pub(super) async fn update(
         &self,
         key: &Key,

@@ -31,7 +31,7 @@ pub(crate) struct Regions {
     pub(super) all: Vec<Arc<Region>>,
     /// The region of this process.
     pub(super) local: Arc<Region>,
-    /// The index of the home of each key. The index after the last region means all of them.
+    /// The index of the primary of each key. The index after the last region means all of them.
     patterns: Arc<PatternMap<usize>>,
 }
 
@@ -61,7 +61,7 @@ impl Regions {
     }
 
     /// Returns the size of the largest value. Each store must accept a record with one value from
-    /// each region, and one from an old copy.
+    /// each region, and one from an old clone.
     pub(crate) fn max_value_bytes(&self) -> u64 {
         let shares = self.all.iter().map(|region| {
             let share = region.store.capabilities().limits().max_value_bytes / (self.all.len() as u64 + 1);

@@ -43,7 +43,7 @@ impl Replicas {
 
     /// Gives each region the writes of all others.
     pub(crate) async fn merge(&mut self) {
-        // In the first round, a region that is an old copy can add a loser.
+        // In the first round, a region that is an old clone can add a sibling.
         for _ in 0..2 {
             let (joined, key) = (self.joined(), self.key.clone());
             let (regions, stored): (Vec<_>, Vec<_>) = mem::take(&mut self.stored).into_iter().unzip();
@@ -77,11 +77,11 @@ impl Replicas {
 
     /// Replaces the merged records with an ordinary value in the region `home`.
     ///
-    /// A record is deleted only after the same one was read at home, and that one changes last. So
-    /// an interrupted call can be repeated.
+    /// A record is deleted only after the same one was read in the primary, and that one changes
+    /// last. So an interrupted call can be retried.
     ///
     /// # Errors
-    /// Returns [`Conflict`](ErrorKind::Conflict) if the records differ or have a loser.
+    /// Returns [`Conflict`](ErrorKind::Conflict) if the records differ or have a sibling.
     pub(crate) async fn move_home(mut self, home: &str) -> Result<()> {
         self.check()?;
         if self.outdated() > 0 || self.has_conflict() {

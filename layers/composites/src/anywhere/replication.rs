@@ -15,7 +15,7 @@ use crate::{mirror::MirrorStats, pass::MAX_CONCURRENT_KEYS};
 
 /// The longest time for which a flush waits for other regions.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
-/// The time between two attempts of a pass that finds forgotten keys.
+/// The time between two attempts of a sync that finds forgotten keys.
 const PASS_PAUSE: Duration = Duration::from_secs(60);
 
 /// The writes of one process, and the tasks that replicate them. The tasks end when it is dropped.
@@ -65,7 +65,7 @@ impl Replication {
         select(pin!(join_all(sends)), local.environment.clock.sleep(FLUSH_TIMEOUT)).await;
     }
 
-    /// Without a runtime, the next pass replicates the key.
+    /// Without a runtime, the next sync replicates the key.
     fn replicate_soon(&self, key: &Key) {
         let now = self.regions.local.environment.clock.monotonic();
         self.regions.others().for_each(|region| region.due.insert(key, None, now));
@@ -109,7 +109,7 @@ async fn send_due_keys(local: &Arc<Region>, region: &Arc<Region>) {
     sends.await;
 }
 
-/// Runs a pass after more keys were due than are remembered.
+/// Runs a sync after more keys were due than are remembered.
 async fn send_forgotten_keys(regions: &Regions, region: &Region) {
     loop {
         region.due.wait_until_pass_is_needed().await;
@@ -118,7 +118,7 @@ async fn send_forgotten_keys(regions: &Regions, region: &Region) {
             match Box::pin(regions.run_pass(false, &stats)).await {
                 Ok(()) if stats.lock().is_complete() => region.due.cover(overflows),
                 Ok(()) => {}
-                Err(error) => tracing::warn!(%error, "a pass over the regions has failed"),
+                Err(error) => tracing::warn!(%error, "a sync of the regions has failed"),
             }
             if region.due.has_overflowed() {
                 regions.local.environment.clock.sleep(PASS_PAUSE).await;

@@ -1,4 +1,4 @@
-//! [`GeoPatternChange`]: changes the write-anywhere patterns of regions that exist already.
+//! [`GeoPatternChange`]: changes the multi-primary patterns of regions that exist already.
 
 use std::{
     sync::{
@@ -25,16 +25,16 @@ use crate::{
 /// The time that a change allows for calls that have passed their check of the patterns.
 const CALL_TIME: Duration = Duration::from_secs(3);
 
-/// A change of the write-anywhere patterns that was checked and has written nothing yet.
+/// A change of the multi-primary patterns that was checked and has written nothing yet.
 ///
 /// [`Geo::plan_patterns`] returns it.
 #[derive(Debug)]
 #[non_exhaustive]
 #[must_use = "the patterns are changed by `run`"]
 pub struct GeoPatternChange {
-    /// The number of values that have a home so far, and that every region writes afterwards.
+    /// The number of values that have a primary so far, and that every region writes afterwards.
     pub added: u64,
-    /// The number of keys that receive a home. It includes deleted ones.
+    /// The number of keys that receive a primary. It includes deleted ones.
     pub removed: u64,
     geo: Geo,
     /// The store with the stored patterns. It also works after an interrupted change.
@@ -47,16 +47,16 @@ pub struct GeoPatternChange {
 }
 
 impl Geo {
-    /// Checks that these [write-anywhere](Geo::write_anywhere) patterns can replace the stored
-    /// ones, and counts the keys. Writes nothing.
+    /// Checks that these [multi-primary](Geo::write_anywhere) patterns can replace the stored ones,
+    /// and counts the keys. Writes nothing.
     ///
     /// # Errors
     /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if any other setting or a store
-    ///   differs, if a key that receives a home has a conflict, or if a value is too large.
+    ///   differs, if a key that receives a primary has a conflict, or if a value is too large.
     /// - The error of a region that cannot be read.
     ///
     /// # Cost
-    /// Two lists of each region, and one read in each for each key that receives a home.
+    /// Two lists of each region, and one read in each for each key that receives a primary.
     pub async fn plan_patterns(&self) -> Result<GeoPatternChange> {
         let (members, settings, _) = self.layout()?;
         // After an interrupted change, the regions can have different patterns.
@@ -71,7 +71,7 @@ impl Geo {
             });
             let Some(record) = record else {
                 let message = format!(
-                    "the store is not {} with these homes of keys, or another change was interrupted; check all \
+                    "the store is not {} with these primaries of keys, or another change was interrupted; check all \
                      URLs and mounts, and change only write-anywhere in the stack file",
                     member.role
                 );
@@ -103,14 +103,14 @@ impl Geo {
 }
 
 impl GeoPatternChange {
-    /// Gives the keys of removed patterns their home, stores the patterns, and opens the store.
+    /// Gives the keys of removed patterns their primary, stores the patterns, and opens the store.
     ///
     /// The calls of processes that still run with the previous patterns fail from then on. The
-    /// change waits 5 s for that. [Run a pass](MirrorStore::run) before you start processes again.
-    /// Until then, only its former home has the value of a key of an added pattern.
+    /// change waits 5 s for that. [Run a sync](MirrorStore::run) before you start processes again.
+    /// Until then, only its former primary has the value of a key of an added pattern.
     ///
     /// # Errors
-    /// Those of [`Geo::plan_patterns`], and of the pass with which the change starts.
+    /// Those of [`Geo::plan_patterns`], and of the sync with which the change starts.
     ///
     /// # Cancel safety
     /// The store cannot be opened until a change was planned and run again, with any patterns.
@@ -118,8 +118,9 @@ impl GeoPatternChange {
         if self.is_done {
             return self.geo.open().await;
         }
-        // Records replace the copies of added keys. So home must have all that the copies have, and
-        // the gates of this pass refuse a home that is an old copy. Single keys may fail.
+        // Records replace the replicated values of added keys. So the primary must have all that
+        // the replicas have, and the deletion guards of this sync refuse a primary that is an old
+        // clone. Single keys may fail.
         Box::pin(self.previous.run()).await?;
         // Conflicts must be found while the store can still be opened to resolve them.
         self.check_removed(true).await?;
@@ -150,7 +151,7 @@ impl GeoPatternChange {
                 }
                 if entry.metadata.size > limit {
                     return Err(Error::invalid_input(format!(
-                        "{:?} is larger than the {limit} bytes of a write-anywhere value; use a pattern that \
+                        "{:?} is larger than the {limit} bytes of a multi-primary value; use a pattern that \
                          does not match it",
                         entry.key
                     )));
@@ -161,7 +162,7 @@ impl GeoPatternChange {
         Ok(added)
     }
 
-    /// Checks that no key loses a value by receiving a home, and counts these keys.
+    /// Checks that no key loses a value by receiving a primary, and counts these keys.
     async fn check_removed(&self, merges: bool) -> Result<u64> {
         let removed = &AtomicU64::new(0);
         let check = |mut replicas: Replicas| async move {

@@ -1,4 +1,4 @@
-//! [`PatternGuard`]: stops a process whose write-anywhere patterns are not the stored ones.
+//! [`PatternGuard`]: stops a process whose multi-primary patterns are not the stored ones.
 //!
 //! Such a process would return records as values, and its deletes would be undone.
 
@@ -72,7 +72,8 @@ impl PatternGuard {
 impl State {
     async fn confirm(self: Arc<Self>) -> Result<()> {
         let started = self.store.environment().clock.boottime();
-        // Without a record, the patterns are unknown. The gates refuse a store that was replaced.
+        // Without a record, the patterns are unknown. The deletion guards refuse a store that was
+        // replaced.
         if let Some(record) = find(&self.store).await?.1 {
             if record.changing.as_deref() == Some(COMMAND) {
                 return Err(self.refusal(&format!(

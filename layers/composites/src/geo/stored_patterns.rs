@@ -1,4 +1,4 @@
-//! The write-anywhere patterns in the settings that the regions store.
+//! The multi-primary patterns in the settings that the regions store.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ pub(super) const COMMAND: &str = "leasehold geo set-patterns";
 /// Programs that do not know these patterns have other settings, so they refuse the regions.
 const SEPARATOR: &str = ", and write-anywhere = ";
 
-/// Joins the settings of the homes, and the write-anywhere patterns.
+/// Joins the settings of the primaries, and the multi-primary patterns.
 pub(super) fn join_settings(homes: String, patterns: &BTreeSet<String>) -> Result<String> {
     Ok(match patterns.is_empty() {
         true => homes,
@@ -20,7 +20,7 @@ pub(super) fn join_settings(homes: String, patterns: &BTreeSet<String>) -> Resul
     })
 }
 
-/// Splits stored settings into those of the homes, and the write-anywhere patterns.
+/// Splits stored settings into those of the primaries, and the multi-primary patterns.
 pub(super) fn split_settings(settings: &str) -> (&str, BTreeSet<String>) {
     let split = settings.split_once(SEPARATOR);
     let parsed =

@@ -20,8 +20,7 @@ pub struct CopyStats {
     pub copied_bytes: u64,
     /// The number of values that could not be copied.
     pub failed: u64,
-    /// The number of marks of deleted keys that [`finish`](super::MigratingStore::finish) has
-    /// deleted since.
+    /// The number of tombstones that [`finish`](super::MigratingStore::finish) has deleted since.
     pub deleted_marks: u64,
 }
 

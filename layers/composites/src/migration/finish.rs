@@ -100,7 +100,7 @@ impl Stores {
                 return Ok(());
             }
             let message = format!(
-                "the mark of the deleted key {:?} has lost its attributes, as after `cp -r`; use the original \
+                "the tombstone of the deleted key {:?} has lost its attributes, as after `cp -r`; use the original \
                  store, or delete this key again through the stack file of the migration",
                 entry.key
             );
@@ -184,7 +184,7 @@ impl Stores {
 }
 
 fn tombstones_need_stopped_writers() -> Error {
-    let message = "the new store has no conditional deletes, so deleting the marks of deleted keys could delete \
+    let message = "the new store has no conditional deletes, so deleting the tombstones could delete \
                    new values; stop all processes that use the stores, and finish with --offline";
     Error::new(ErrorKind::Unsupported(Capability::ConditionalDelete), message)
 }

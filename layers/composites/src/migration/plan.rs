@@ -16,7 +16,7 @@ pub struct MigrationPlan {
     pub has_ended: bool,
     /// The values that a copy would write to the new store.
     pub remaining: RemainingValues,
-    /// The number of marks of deleted keys that the end would delete from the new store.
+    /// The number of tombstones that the end would delete from the new store.
     pub marks: u64,
 }
 

@@ -47,7 +47,7 @@ impl Records {
             // After an earlier migration in the other direction, the records have the same ID.
             (Ok(Some(in_old)), Some(in_new)) if in_old.id == in_new.id && in_new.role == Role::New => {
                 if in_old.last_known() == Phase::Ended && in_new.last_known() != Phase::Ended {
-                    let message = "the migration has ended, but this new store is a copy from before the end; \
+                    let message = "the migration has ended, but this new store is a clone from before the end; \
                                    use the current one";
                     return Err(Error::invalid_input(message).with_store(new));
                 }

@@ -62,7 +62,7 @@ impl Release {
             return self.old.set_role(Role::Released).await;
         }
         if let Some(new) = &self.new {
-            // With this role, an interrupted release can be repeated without the new store.
+            // With this role, an interrupted release can be retried without the new store.
             self.old.set_role(Role::OldOffline).await?;
             new.delete().await?;
         }

@@ -1,4 +1,4 @@
-//! The adapter of a mirror: writes to home, and remembers which keys must be copied.
+//! The adapter of a mirror: writes to the primary, and remembers which keys must be copied.
 
 use std::{fmt, future::ready, pin::pin, sync::Arc, time::Duration};
 
@@ -20,7 +20,7 @@ use crate::{
     reserved_keys::ReservedKeys,
 };
 
-/// The longest time for which a flush waits for copies.
+/// The longest time for which a flush waits for replicas.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
@@ -29,9 +29,10 @@ pub(crate) struct MirrorAdapter {
     pub(super) copies: Arc<[CopyTask]>,
     pub(super) reserved: ReservedKeys,
     pub(super) attributes: ReservedAttributes,
-    /// The order in which reads ask home and the copies. `None` if they ask only home.
+    /// The order in which reads ask the primary and the replicas. `None` if they ask only the
+    /// primary.
     pub(super) reads: Option<Arc<ReadOrder>>,
-    /// Whether a write returns only after all copies have it.
+    /// Whether a write returns only after all replicas have it.
     pub(super) waits_for_copies: bool,
     pub(super) environment: Environment,
 }
@@ -41,7 +42,7 @@ pub(crate) struct MirrorAdapter {
 struct WrittenKeys<'a> {
     keys: &'a [(Key, OwnWrite)],
     copies: &'a [CopyTask],
-    /// Whether home has acknowledged the writes of all keys.
+    /// Whether the primary has acknowledged the writes of all keys.
     is_acknowledged: bool,
 }
 
@@ -56,7 +57,7 @@ impl Drop for WrittenKeys<'_> {
 }
 
 impl MirrorAdapter {
-    /// Runs a write of `key` at home, and then updates the copies.
+    /// Runs a write of `key` in the primary, and then updates the replicas.
     async fn write<'a, T>(
         &self,
         key: &Key,
@@ -84,12 +85,14 @@ impl MirrorAdapter {
         (key, write)
     }
 
-    /// Copies `key` to all copies, and waits for them.
+    /// Copies `key` to all replicas, and waits for them.
     async fn copy_now(&self, (key, write): &(Key, OwnWrite)) -> Result<()> {
         let copies = self.copies.iter().map(|task| async {
             task.copy.copy_key(key, Some(*write)).await.map_err(|error| {
-                let message =
-                    format!("stored at home, but not yet in the copy {}; do not repeat it", task.copy);
+                let message = format!(
+                    "stored in the primary, but not yet in the replica {}; do not retry it",
+                    task.copy
+                );
                 Error::new(ErrorKind::Unavailable, message).with_source(error).indeterminate()
             })
         });
@@ -126,7 +129,7 @@ impl StorageAdapter for MirrorAdapter {
         match self.reads {
             None => mirror,
             Some(_) => mirror
-                .weakened("a mirror that reads from copies", [Capability::Linearizable, Capability::Watch]),
+                .weakened("a mirror that reads from replicas", [Capability::Linearizable, Capability::Watch]),
         }
     }
 
@@ -141,7 +144,7 @@ impl StorageAdapter for MirrorAdapter {
         }
     }
 
-    // Without `async`, a read at home needs no allocation of its own.
+    // Without `async`, a read in the primary needs no allocation of its own.
     fn get<'a, 'b, 'c>(&'a self, key: &'b Key, options: GetOptions) -> BoxFuture<'c, Result<GetResult>>
     where
         'a: 'c,
@@ -230,12 +233,12 @@ impl StorageAdapter for MirrorAdapter {
         self.home.accepts_conditions()
     }
 
-    /// Flushes home, and tries once to copy the keys that are due.
+    /// Flushes the primary, and tries once to copy the keys that are due.
     ///
-    /// Without that, a program that ends after a few writes would leave them to the next pass.
+    /// Without that, a program that ends after a few writes would leave them to the next sync.
     async fn flush(&self) -> Result<()> {
         self.home.flush().await?;
-        // The values are stored at home, so a failure is no error.
+        // The values are stored in the primary, so a failure is no error.
         let copied = self.copies.iter().map(async |CopyTask { copy, .. }| {
             let keys = stream::iter(copy.due.untried());
             let keys = keys.map(async |(key, own_write)| _ = copy.copy_key(&key, own_write).await);
@@ -249,7 +252,7 @@ impl StorageAdapter for MirrorAdapter {
     async fn watch(&self, scope: &WatchScope) -> Result<Option<ChangeStream>> {
         match self.reads {
             None => self.home.watch(scope).await,
-            // After a notification, a copy could still return the old value.
+            // After a notification, a replica could still return the old value.
             Some(_) => Ok(None),
         }
     }

@@ -1,4 +1,4 @@
-//! One copy of a home store: brings single keys up to date, and reads them.
+//! One replica of a primary: brings single keys up to date, and reads them.
 
 use std::{
     fmt,
@@ -25,10 +25,10 @@ use crate::{marks::mark_body, reserved_attributes::ReservedAttributes, reserved_
 
 /// The number of times that copying a key starts over because another process copied it.
 const MAX_ATTEMPTS: usize = 16;
-/// The time for which a pass waits until the writer of a value with an earlier time has copied it.
+/// The time for which a sync waits until the writer of a value with an earlier time has copied it.
 const WRITER_DELAY: Duration = Duration::from_secs(1);
 
-/// A store that follows a home store.
+/// A store that follows a primary.
 ///
 /// Callers never write to it. All writes pass through a [`Gate`].
 #[derive(Debug)]
@@ -40,18 +40,18 @@ pub(crate) struct MirrorCopy {
     pub(super) scope: Scope,
     pub(super) attributes: ReservedAttributes,
     pub(super) due: DueKeys,
-    /// Whether the copy is known to have had all keys of home at some time.
+    /// Whether the replica is known to have had all keys of the primary at some time.
     pub(super) is_complete: AtomicBool,
-    /// Decides whether reads ask the copy.
+    /// Decides whether reads ask the replica.
     pub(super) breaker: CircuitBreaker,
     pub(super) environment: Environment,
 }
 
-/// The keys that belong to a home store.
+/// The keys that belong to a primary.
 #[derive(Clone, Debug)]
 pub(crate) struct Scope {
     pub(crate) reserved: ReservedKeys,
-    /// The name of the home store in this composite.
+    /// The name of the primary in this combined store.
     pub(crate) home: String,
     /// The patterns of all regions, and the index of the region. `None` for all keys.
     pub(crate) region: Option<(Arc<PatternMap<usize>>, usize)>,
@@ -74,13 +74,14 @@ impl Scope {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CopyRules<'a> {
     pub(super) gate: &'a Gate,
-    /// The write of the key by this process that home has just acknowledged, if there is one.
+    /// The write of the key by this process that the primary has just acknowledged, if there is
+    /// one.
     pub(super) own_write: Option<OwnWrite>,
-    /// Whether a value can replace one that was written later. That one is kept.
+    /// Whether a value can replace one that was written later. That one goes to the trash.
     pub(super) accepts_older: bool,
-    /// Whether the value is copied although the copy seems to be up to date.
+    /// Whether the value is copied although the replica seems to be up to date.
     pub(super) is_repair: bool,
-    /// Whether a value can be replaced that was not copied from home. It is kept.
+    /// Whether a value can be replaced that was not copied from the primary. It goes to the trash.
     pub(super) replaces_foreign: bool,
 }
 
@@ -100,14 +101,14 @@ impl<'a> CopyRules<'a> {
     }
 }
 
-/// The content of a key in the copy before a write.
+/// The content of a key in the replica before a write.
 #[derive(Debug, PartialEq, Eq)]
 enum Replaced {
     /// No value, or a tombstone.
     Nothing,
-    /// The copy of a value that had this metadata at home.
+    /// The copy of a value that had this metadata in the primary.
     Copy(Metadata),
-    /// A value without the attribute of a copy, with its stored metadata.
+    /// A value without the attribute of a replicated value, with its stored metadata.
     Foreign(Metadata),
 }
 
@@ -117,13 +118,13 @@ pub(super) enum Copied {
     /// No value has changed, or another process has copied the key.
     Unchanged,
     Written {
-        /// Whether the previous value is kept.
+        /// Whether the previous value goes to the trash.
         is_kept: bool,
     },
     Deleted {
         is_kept: bool,
     },
-    /// Nothing was written, because home has an older value than the copy.
+    /// Nothing was written, because the primary has an older value than the replica.
     HomeIsOlder,
 }
 
@@ -150,10 +151,10 @@ impl MirrorCopy {
         }
     }
 
-    /// Brings the copy of a key up to date outside of a pass.
+    /// Brings the copy of a key up to date outside of a sync.
     ///
     /// # Errors
-    /// Those of [`copy_with`](Self::copy_with), and the refusal of the gate.
+    /// Those of [`copy_with`](Self::copy_with), and the refusal of the deletion guard.
     pub(super) async fn copy_key(&self, key: &Key, own_write: Option<OwnWrite>) -> Result<()> {
         let gate = &*self.gate.get(&self.link).await?;
         let rules =
@@ -161,7 +162,7 @@ impl MirrorCopy {
         self.copy_with(key, rules).await.map(drop)
     }
 
-    /// Copies a key for a pass or a repair.
+    /// Copies a key for a sync or a repair.
     pub(super) async fn copy_unless_older(&self, key: &Key, rules: CopyRules<'_>) -> Result<Copied> {
         let rules = || CopyRules { own_write: self.due.own_write(key).filter(|_| !rules.is_repair), ..rules };
         let mut copied = self.copy_with(key, rules()).await?;
@@ -178,27 +179,27 @@ impl MirrorCopy {
 
     /// Brings the copy of one key up to date.
     ///
-    /// Any number of processes can copy the same key, and their calls can arrive late: the copy
+    /// Any number of processes can copy the same key, and their calls can arrive late: the replica
     /// never returns to an older value. If its versions are not unique, a late call can restore
     /// one, which the same call then replaces.
     ///
     /// # Errors
-    /// Returns [`InvalidInput`](ErrorKind::InvalidInput) if the copy has a value that was not
-    /// copied from home.
+    /// Returns [`InvalidInput`](ErrorKind::InvalidInput) if the replica has a value that was not
+    /// copied from the primary.
     async fn copy_with(&self, key: &Key, rules: CopyRules<'_>) -> Result<Copied> {
         let (mut conflicts, mut written) = (0, None);
         for _ in 0..MAX_ATTEMPTS {
             let so_far = written.unwrap_or(Copied::Unchanged);
-            // The copy must be read first. If the write below succeeds, the copy has not changed
-            // since, so the value that was read from home is at least as new.
+            // The replica must be read first. If the write below succeeds, the replica has not
+            // changed since, so the value that was read from the primary is at least as new.
             let (condition, replaced) = match self.store.head(key).await? {
                 None => (Precondition::Absent, Replaced::Nothing),
                 Some(metadata) => {
                     let condition = Precondition::Matches(metadata.version.clone());
                     let stored = self.read_stored(metadata.clone())?;
                     // Two other processes were faster, one after the other. So the second one has
-                    // read home after this call began. Passes also replace tombstones, but they do
-                    // not read home for that.
+                    // read the primary after this call began. Syncs also replace tombstones, but
+                    // they do not read the primary for that.
                     if conflicts >= 2 && !matches!(stored, Stored::Tombstone(Some(_)) | Stored::Foreign) {
                         return Ok(so_far);
                     }
@@ -229,7 +230,7 @@ impl MirrorCopy {
                 Err(_) if self.has_changed_while_waiting(key, read).await => {}
                 Ok(Copied::HomeIsOlder) => return Ok(Copied::HomeIsOlder),
                 // Others may have copied a newer value, and then one that equals the first one. It
-                // had the expected version, so compare the copy with home again.
+                // had the expected version, so compare the replica with the primary again.
                 Ok(effect) if can_replace_newer && !rules.gate.is_dry_run() => {
                     written.get_or_insert(effect);
                 }
@@ -237,7 +238,7 @@ impl MirrorCopy {
             }
         }
         if let Some(written) = written {
-            // The value at home changes faster than it is copied.
+            // The value in the primary changes faster than it is copied.
             self.add_due(key, rules.own_write);
             return Ok(written);
         }
@@ -287,12 +288,12 @@ impl MirrorCopy {
         rules.gate.put(key, body, options, evidence).await.map(|_| effect)
     }
 
-    /// Interprets the metadata of a value in the copy.
+    /// Interprets the metadata of a value in the replica.
     pub(super) fn read_stored(&self, stored: Metadata) -> Result<Stored> {
         Stored::read(stored, &self.attributes)
     }
 
-    /// Reads the value at home unless it is the one that was `copied`.
+    /// Reads the value in the primary unless it is the one that was `copied`.
     async fn read_home(&self, key: &Key, copied: Option<Metadata>) -> Result<GetResult> {
         let Some(copied) = copied else { return self.home.get(key, GetOptions::default()).await };
         if self.has_unique_versions() {
@@ -305,7 +306,7 @@ impl MirrorCopy {
         }
     }
 
-    /// Returns the metadata of a value at home, as its copy has it.
+    /// Returns the metadata of a value in the primary, as its replica has it.
     pub(super) async fn head_at_home(&self, key: &Key) -> Result<Option<Metadata>> {
         let mut metadata = self.home.head(key).await?;
         if let Some(metadata) = &mut metadata {

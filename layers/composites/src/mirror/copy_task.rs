@@ -13,7 +13,7 @@ use tokio::{runtime::Handle, task::AbortHandle};
 use super::{copy::MirrorCopy, due_keys::PAUSES, options::MirrorOptions, own_write::OwnWrite};
 use crate::pass::MAX_CONCURRENT_KEYS;
 
-/// A copy, and the task that keeps it up to date. The task ends when this is dropped.
+/// A replica, and the task that keeps it up to date. The task ends when this is dropped.
 #[derive(Debug)]
 pub(super) struct CopyTask {
     pub(super) copy: Arc<MirrorCopy>,
@@ -34,7 +34,7 @@ impl CopyTask {
         Self { copy, task: Mutex::default() }
     }
 
-    /// Copies `key` soon. Without a runtime, the next pass copies it.
+    /// Copies `key` soon. Without a runtime, the next sync copies it.
     pub(super) fn copy_soon(&self, key: &Key, own_write: Option<OwnWrite>) {
         self.copy.add_due(key, own_write);
         let mut task = self.task.lock();
@@ -53,13 +53,13 @@ async fn copy_due_keys(copy: Arc<MirrorCopy>) {
     due.for_each_concurrent(MAX_CONCURRENT_KEYS, |claim| copy.copy_due_key(claim)).await;
 }
 
-/// Runs a pass after more keys were due than are remembered. Until then, reads use home.
+/// Runs a sync after more keys were due than are remembered. Until then, reads use the primary.
 async fn copy_forgotten_keys(copy: Arc<MirrorCopy>) {
     loop {
         copy.due.wait_until_pass_is_needed().await;
         while copy.due.has_overflowed() {
             if let Err(error) = copy.clone().run_pass(MirrorOptions::default(), 0, &Mutex::default()).await {
-                tracing::warn!(%error, "a pass over a mirror has failed");
+                tracing::warn!(%error, "a sync of a mirror has failed");
             }
             if copy.due.has_overflowed() {
                 copy.environment.clock.sleep(PAUSES.max_backoff).await;

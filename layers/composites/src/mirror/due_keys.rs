@@ -1,4 +1,4 @@
-//! The keys that were written at home and must be copied.
+//! The keys that were written in the primary and must be copied.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -19,9 +19,9 @@ const MAX_KEYS: usize = if cfg!(test) { 1_000 } else { 100_000 };
 /// The pauses after the failures of a key.
 pub(super) const PAUSES: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
-/// The keys whose copy can be older than the value at home.
+/// The keys whose copy can be older than the value in the primary.
 ///
-/// The set is lost when the process ends, and it is limited. A pass over all keys finds the keys
+/// The set is lost when the process ends, and it is limited. A sync over all keys finds the keys
 /// that it lacks.
 #[derive(Default)]
 pub(crate) struct DueKeys {
@@ -41,7 +41,7 @@ struct State {
     last_number: u64,
     /// The number of times that a key was not added because the set was full.
     overflows: u64,
-    /// The number of overflows before the start of the last complete pass.
+    /// The number of overflows before the start of the last complete sync.
     covered_overflows: u64,
 }
 
@@ -51,7 +51,8 @@ struct DueKey {
     number: u64,
     is_queued: bool,
     failures: u32,
-    /// The first write of this process that home has acknowledged, unless copying has failed since.
+    /// The first write of this process that the primary has acknowledged, unless copying has failed
+    /// since.
     own_write: Option<OwnWrite>,
 }
 
@@ -115,7 +116,8 @@ impl DueKeys {
         state.overflows != state.covered_overflows || state.keys.contains_key(key)
     }
 
-    /// Returns the write of `key` by this process that home has just acknowledged, if there is one.
+    /// Returns the write of `key` by this process that the primary has just acknowledged, if there
+    /// is one.
     pub(super) fn own_write(&self, key: &Key) -> Option<OwnWrite> {
         self.state.lock().keys.get(key)?.own_write
     }
@@ -164,7 +166,7 @@ impl DueKeys {
         }
         let pause = PAUSES.delay(due.failures);
         due.failures += 1;
-        // Home could be replaced by an old copy during a long outage.
+        // The primary could be replaced by an old clone during a long outage.
         due.own_write = None;
         due.is_queued = true;
         state.queue.insert((now + pause, number), key);
@@ -190,7 +192,7 @@ impl DueKeys {
         }
     }
 
-    /// Waits until a pass should find the keys that were forgotten.
+    /// Waits until a sync should find the keys that were forgotten.
     pub(crate) async fn wait_until_pass_is_needed(&self) {
         self.needs_pass.notified().await;
     }
@@ -206,7 +208,7 @@ impl DueKeys {
         self.state.lock().overflows
     }
 
-    /// Records that a pass has compared all keys. It started after this number of overflows.
+    /// Records that a sync has compared all keys. It started after this number of overflows.
     pub(crate) fn cover(&self, overflows: u64) {
         let mut state = self.state.lock();
         state.covered_overflows = state.covered_overflows.max(overflows);

@@ -1,4 +1,4 @@
-//! Decides whether the value in a copy can be replaced without keeping it.
+//! Decides whether the value in a replica can be replaced without moving it to the trash.
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use leasehold_core::{Body, Error, ErrorKind, GetOptions, Key, Metadata, Object, Result, safety::Evidence};
@@ -13,15 +13,16 @@ use crate::{
     same_value::{has_same_content, read_digest},
 };
 
-/// The size of the largest value that waits in memory while the one in the copy is read or kept.
+/// The size of the largest value that waits in memory while the one in the replica is read or moved
+/// to the trash.
 const MAX_BUFFERED_BYTES: u64 = 1 << 20;
 
 impl MirrorCopy {
-    /// Returns the evidence for replacing the copy of `copied` by `home`, the value at home.
+    /// Returns the evidence for replacing the copy of `copied` by `home`, the value in the primary.
     ///
-    /// Returns `None` if home has the older value, and the rules forbid to copy it.
+    /// Returns `None` if the primary has the older value, and the rules forbid to copy it.
     ///
-    /// A later time at home proves nothing: `cp -r` gives new times to old values.
+    /// A later time in the primary proves nothing: `cp -r` gives new times to old values.
     pub(super) async fn evidence(
         &self,
         key: &Key,
@@ -41,13 +42,14 @@ impl MirrorCopy {
         Ok((!is_older || rules.own_write.is_some() || rules.accepts_older).then_some(Evidence::Unproven))
     }
 
-    /// Returns the evidence for replacing a `stored` value that lacks the attribute of a copy.
+    /// Returns the evidence for replacing a `stored` value that lacks the attribute of a replicated
+    /// value.
     ///
     /// Tools that copy files without attributes leave such values. So do other programs.
     ///
     /// # Errors
-    /// Returns [`InvalidInput`](ErrorKind::InvalidInput) if the value differs from the one at home,
-    /// and the rules forbid to replace it.
+    /// Returns [`InvalidInput`](ErrorKind::InvalidInput) if the value differs from the one in the
+    /// primary, and the rules forbid to replace it.
     pub(super) async fn evidence_for_foreign(
         &self,
         key: &Key,
@@ -69,12 +71,12 @@ impl MirrorCopy {
         if rules.replaces_foreign {
             return Ok(Evidence::Unproven);
         }
-        let message = "the copy has a value that was not copied from home, and keeps it; if no other program uses \
-                       the copy, run `leasehold mirror run --replace-foreign`";
+        let message = "the replica has a value that was not copied from the primary, and keeps it; if no other program uses \
+                       the replica, run `leasehold mirror run --replace-foreign`";
         Err(Error::invalid_input(message).with_context("copy", key).with_store(&self.store))
     }
 
-    /// Returns `true` if a value of this size in the copy is a tombstone without its attribute.
+    /// Returns `true` if a value of this size in the replica is a tombstone without its attribute.
     pub(super) async fn is_bare_tombstone(&self, key: &Key, size: u64) -> Result<bool> {
         if size != MARK_BYTES {
             return Ok(false);
@@ -85,10 +87,11 @@ impl MirrorCopy {
         Ok(is_mark(&object.bytes().await?))
     }
 
-    /// Checks that `key` is not in a member of another composite, whose prefix is inside of the
-    /// copy.
+    /// Checks that `key` is not in an underlying store of another combined store, whose prefix is
+    /// inside of the replica.
     ///
-    /// The copies of all mirrors have the same attribute, so a value does not show its owner.
+    /// The replicated values of all mirrors have the same attribute, so a value does not show its
+    /// owner.
     pub(super) async fn check_is_not_nested(&self, key: &Key) -> Result<()> {
         for (slash, _) in key.match_indices('/') {
             let folder = &key[..=slash];
@@ -101,7 +104,7 @@ impl MirrorCopy {
             };
             if record.map(|record| self.read_stored(record)).transpose()? == Some(Stored::Foreign) {
                 let message = format!(
-                    "{folder:?} contains another store, whose values are not changed; change the URL of the copy \
+                    "{folder:?} contains another store, whose values are not changed; change the URL of the replica \
                      to a new, empty store, and run `leasehold mirror set-copies`"
                 );
                 return Err(Error::invalid_input(message).with_context("copy", key).with_store(&self.store));
@@ -110,8 +113,8 @@ impl MirrorCopy {
         Ok(())
     }
 
-    /// Returns `true` if the value in the copy equals the one at home, as after a restore. In a
-    /// repair, also if it is damaged.
+    /// Returns `true` if the value in the replica equals the one in the primary, as after a
+    /// restore. In a repair, also if it is damaged.
     async fn is_redundant(
         &self,
         key: &Key,
@@ -134,8 +137,8 @@ impl MirrorCopy {
         Ok(current.is_some_and(|(current, digest)| current.version == home.version && digest == stored))
     }
 
-    /// Returns `true` if `read` describes a value that had to be read again, and home has another
-    /// one by now.
+    /// Returns `true` if `read` describes a value that had to be read again, and the primary has
+    /// another one by now.
     pub(super) async fn has_changed_while_waiting(&self, key: &Key, read: Option<Metadata>) -> bool {
         let Some(read) = read.filter(|read| read.size > MAX_BUFFERED_BYTES) else { return false };
         self.home.head(key).await.is_ok_and(|home| home.is_none_or(|home| home.version != read.version))

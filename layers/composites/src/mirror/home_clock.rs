@@ -1,4 +1,4 @@
-//! Decides whether a list of home shows every later write of a value.
+//! Decides whether a list of the primary shows every later write of a value.
 
 use std::time::{Duration, SystemTime};
 
@@ -8,17 +8,18 @@ use super::link::Link;
 
 /// The time after a write from which the next write has another time. S3 counts seconds.
 const RESOLUTION: Duration = Duration::from_secs(2);
-/// The largest difference between the clocks of home and of this machine. S3 accepts no larger one.
+/// The largest difference between the clocks of the primary and of this machine. S3 accepts no
+/// larger one.
 const MAX_SKEW: Duration = Duration::from_secs(15 * 60);
 
-/// The clock of a home store.
+/// The clock of a primary.
 ///
 /// If versions are derived from the content, a write that changes only the attributes changes only
 /// the time in the list. A write in the same second changes nothing there.
 pub(super) struct HomeClock<'a> {
     link: &'a Link,
-    /// A time that home had reached, and the monotonic time of this process then. `None` if home
-    /// has unique versions.
+    /// A time that the primary had reached, and the monotonic time of this process then. `None` if
+    /// the primary has unique versions.
     reference: Option<(SystemTime, Duration)>,
 }
 

@@ -1,9 +1,9 @@
-//! The index that lets a pass skip the keys whose entries in both lists have not changed.
+//! The index that lets a sync skip the keys whose entries in both lists have not changed.
 //!
-//! It contains a fingerprint of each pair of entries that a pass has found equal. That fact stays
+//! It contains a fingerprint of each pair of entries that a sync has found equal. That fact stays
 //! true, so an old, damaged or missing index only costs requests.
 //!
-//! The copy stores the index in parts, in the order of the keys. A part is the line
+//! The replica stores the index in parts, in the order of the keys. A part is the line
 //! `leasehold-mirror-index/1`, a line with its last key, and 8 bytes for each fingerprint.
 
 use std::{
@@ -25,12 +25,12 @@ const MAX_PART_BYTES: u64 = 1 << 20;
 /// The parts of one index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct IndexLocation {
-    /// 0 or 1. A pass reads one slot and writes the other.
+    /// 0 or 1. A sync reads one slot and writes the other.
     slot: u8,
     parts: u64,
 }
 
-/// Reads the index of the previous pass and writes the next one. One part is in memory.
+/// Reads the index of the previous sync and writes the next one. One part is in memory.
 pub(super) struct Index<'a> {
     link: &'a Link,
     previous: IndexLocation,
@@ -52,7 +52,7 @@ impl<'a> Index<'a> {
         Self { link, previous, parts_read: 0, part: Part::default(), next }
     }
 
-    /// Returns `true` if the previous pass has stored `fingerprint`. The keys must ascend.
+    /// Returns `true` if the previous sync has stored `fingerprint`. The keys must ascend.
     pub(super) async fn contains(&mut self, key: &Key, fingerprint: u64) -> Result<bool> {
         while *self.part.last_key < *key.as_bytes() && self.parts_read < self.previous.parts {
             self.part = match self.read_part().await {
@@ -89,7 +89,8 @@ impl<'a> Index<'a> {
     }
 }
 
-/// Returns the fingerprint of a key with its entry in the list of home, and its value in the copy.
+/// Returns the fingerprint of a key with its entry in the list of the primary, and its value in the
+/// replica.
 ///
 /// `stored` can be from a list or from a `head`. So only what both have in common counts.
 pub(super) fn fingerprint(link: &Link, key: &Key, home: Option<&Metadata>, stored: &Metadata) -> u64 {

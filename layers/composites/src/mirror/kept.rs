@@ -1,4 +1,4 @@
-//! Lists and recovers the values that a copy keeps after they were deleted or overwritten.
+//! Lists and recovers the deleted or overwritten values in the trash of a replica.
 
 use std::{sync::Arc, time::SystemTime};
 
@@ -10,19 +10,21 @@ use leasehold_core::{
 
 use super::{copy::MirrorCopy, source_mark::Stored};
 
-/// A value that was deleted or overwritten in a copy, without proof that a caller had replaced it.
+/// A value that was deleted or overwritten in a replica, without proof that a caller had replaced
+/// it.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
+#[doc(alias = "trash")]
 pub struct KeptCopy {
-    /// The name of this value among all kept ones. A key can have several.
+    /// The name of this value in the trash. A key can have several.
     pub id: String,
     /// The key that the value had.
     pub key: Key,
     /// The size of the value in bytes.
     pub size: u64,
-    /// The time at which the value was written at home, if that store records it.
+    /// The time at which the value was written in the primary, if that store records it.
     pub written: Option<SystemTime>,
-    /// The time at which the value was deleted or overwritten in the copy.
+    /// The time at which the value was deleted or overwritten in the replica.
     pub removed: SystemTime,
     /// The name of the store that keeps the value.
     pub copy: String,
@@ -31,14 +33,14 @@ pub struct KeptCopy {
 }
 
 impl KeptCopy {
-    /// Returns the content of the value, and the attributes that it had at home.
+    /// Returns the content of the value, and the attributes that it had in the primary.
     ///
     /// # Errors
-    /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the value is not kept
-    /// any more.
+    /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the value is not in the
+    /// trash any more.
     pub async fn read(&self) -> Result<(Body, Attributes)> {
         let Some(object) = self.source.link.kept().await?.get(&self.kept).await? else {
-            let message = format!("the value {} is not kept any more; list the kept values again", self.id);
+            let message = format!("the value {} is not in the trash any more; list the trash again", self.id);
             return Err(Error::invalid_input(message));
         };
         let attributes = self.source.original(&object)?.attributes;
@@ -47,7 +49,7 @@ impl KeptCopy {
 }
 
 impl MirrorCopy {
-    /// Lists the kept values, the oldest first.
+    /// Lists the values in the trash, the oldest first.
     pub(super) fn kept(self: Arc<Self>) -> BoxStream<'static, Result<KeptCopy>> {
         let list = async move {
             let values = self.link.kept().await?;
@@ -64,14 +66,15 @@ impl MirrorCopy {
         Ok(Some(KeptCopy { id, key, size, written: modified, removed, copy, source: self, kept }))
     }
 
-    /// Writes a kept value at home. Returns `false` if a record of coordination has its key.
+    /// Writes a value from the trash to the primary. Returns `false` if a record of coordination
+    /// has its key.
     pub(super) async fn recover(&self, value: &KeptCopy) -> Result<bool> {
         let key = &value.key;
         let current = self.home.head(key).await?;
         if current.is_some() && InternalFolder::is_coordination(key) {
             return Ok(false);
         }
-        // The copy must have the current value, so that it can keep it in turn.
+        // The replica must have the current value, so that it can move it to the trash in turn.
         self.copy_key(key, None).await?;
         let (body, attributes) = value.read().await?;
         let condition =
@@ -82,7 +85,7 @@ impl MirrorCopy {
         self.copy_key(key, None).await.map(|()| true)
     }
 
-    /// Returns the metadata that a kept value had at home.
+    /// Returns the metadata that a value in the trash had in the primary.
     fn original(&self, object: &Object) -> Result<Metadata> {
         Ok(match self.read_stored(object.metadata.clone())? {
             Stored::Copy(metadata) => metadata,

@@ -1,4 +1,4 @@
-//! The records that tie a copy to its home store, and the gate that they open.
+//! The records that tie a replica to its primary, and the deletion guard that they open.
 
 use std::time::{Duration, SystemTime};
 
@@ -10,42 +10,43 @@ use serde::{Deserialize, Serialize};
 
 use super::options::MirrorOptions;
 
-/// The next step if home has gone back in time.
-const OLDER_HOME_ADVICE: &str = "if the current home is lost, run `leasehold mirror restore` with a new, empty \
+/// The next step if the primary has gone back in time.
+const OLDER_HOME_ADVICE: &str = "if the current primary is lost, run `leasehold mirror restore` with a new, empty \
                                  store; `leasehold mirror run --help` explains how to accept the older one";
 
-/// A home store and one of its copies.
+/// A primary and one of its replicas.
 #[derive(Clone, Debug)]
 pub(super) struct Link {
     pub(super) home: Store,
     pub(super) copy: Store,
     /// The start of the keys of the records.
     pub(super) folder: String,
-    /// The name of the home store in its composite.
+    /// The name of the primary in its combined store.
     pub(super) name: String,
 }
 
-/// The home store of a copy, and the passes that copied all keys that differed.
+/// The primary of a replica, and the syncs that copied all keys that differed.
 ///
-/// The copy contains this record.
+/// The replica contains this record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct PassRecord {
-    /// The random ID of the home store.
+    /// The random ID of the primary.
     pub(super) home: String,
-    /// The number of passes in which no key failed.
+    /// The number of syncs in which no key failed.
     pub(super) passes: u64,
-    /// The end of the last pass that missed nothing, in seconds since 1970, or 0.
+    /// The end of the last sync that missed nothing, in seconds since 1970, or 0.
     last: u64,
-    /// The name that home had in the last pass. A restore looks there for a home that is alive.
+    /// The name that the primary had in the last sync. A restore looks there for a primary that is
+    /// alive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) address: Option<String>,
-    /// All layers through which the copy was written.
+    /// All layers through which the replica was written.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     encoding: Option<Encoding>,
 }
 
 impl PassRecord {
-    /// Returns the end of the last complete pass.
+    /// Returns the end of the last complete sync.
     pub(super) fn last_pass(&self) -> Option<SystemTime> {
         let last = SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(self.last));
         last.filter(|_| self.passes > 0 && self.last > 0)
@@ -66,11 +67,11 @@ impl PassRecord {
 }
 
 impl Link {
-    /// Opens the gate for a pass or a repair, and makes a checkpoint.
+    /// Opens the deletion guard for a sync or a repair, and makes a checkpoint.
     ///
     /// # Errors
-    /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the copy has the values
-    /// of another home store, if home has gone back in time, or if it is a clone.
+    /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the replica has the
+    /// values of another primary, if the primary has gone back in time, or if it is a clone.
     pub(super) async fn open_gate(&self, options: MirrorOptions) -> Result<Gate> {
         let (is_tied, name) = (self.check_home().await?, self.gate_name());
         let gate = match is_tied && options.accepts_older_home {
@@ -93,13 +94,13 @@ impl Link {
         self.open_gate(MirrorOptions::default().dry_run()).await
     }
 
-    /// Checks that home has not gone back in time. Accepts a clone, and writes nothing.
+    /// Checks that the primary has not gone back in time. Accepts a clone, and writes nothing.
     pub(super) async fn check_age(&self) -> Result<()> {
         self.check_home().await?;
         Gate::check_age(&self.home, &self.copy, &self.gate_name()).await.map(drop)
     }
 
-    /// Makes the copy follow a home store that was restored from it, or adopted.
+    /// Makes the replica follow a primary that was restored from it, or adopted.
     pub(super) async fn replace_home(&self) -> Result<()> {
         Gate::replace_decider(&self.home, &self.copy, &self.gate_name(), GateOptions::default()).await?;
         let home = self.ensure_home_id().await?;
@@ -109,7 +110,7 @@ impl Link {
         self.copy.update_json(self.record_key(), follow).await.map(drop)
     }
 
-    /// Returns `true` if the copy names this home store, and `false` if it names none.
+    /// Returns `true` if the replica names this primary, and `false` if it names none.
     ///
     /// # Errors
     /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if it names another one.
@@ -118,8 +119,8 @@ impl Link {
             None => Ok(false),
             Some(record) if Some(&record.home) == self.home_id().await?.as_ref() => Ok(true),
             Some(_) => {
-                let message = "the copy has the values of another home store, so nothing was changed; check \
-                               all URLs, and if that home is lost, run `leasehold mirror restore`";
+                let message = "the replica has the values of another primary, so nothing was changed; check \
+                               all URLs, and if that primary is lost, run `leasehold mirror restore`";
                 Err(Error::invalid_input(message).with_refusal(Refusal::Foreign).with_store(&self.copy))
             }
         }
@@ -133,8 +134,8 @@ impl Link {
         }
     }
 
-    /// Counts a pass in which no key failed. `is_complete` is `false` if home has names that are
-    /// not keys.
+    /// Counts a sync in which no key failed. `is_complete` is `false` if the primary has names that
+    /// are not keys.
     pub(super) async fn count_pass(&self, is_complete: bool) -> Result<()> {
         let Some(object) = self.copy.get(self.record_key()).await? else { return Ok(()) };
         let version = object.version().clone();
@@ -145,40 +146,41 @@ impl Link {
             record.last = now.unwrap_or_default().as_secs();
         }
         match self.copy.put(self.record_key(), Json(record)).if_match(version).await {
-            // Another process has counted its pass.
+            // Another process has counted its sync.
             Err(error) if error.is_conflict() => Ok(()),
             result => result.map(drop),
         }
     }
 
-    /// Returns the values that the gate keeps in the copy.
+    /// Returns the values that the deletion guard keeps in the trash of the replica.
     pub(super) async fn kept(&self) -> Result<KeptValues> {
         KeptValues::open(&self.copy, &self.gate_name()).await
     }
 
-    /// Returns the error for a key whose value at home is older than its copy.
+    /// Returns the error for a key whose value in the primary is older than its copy.
     pub(super) fn older_home(&self, key: &Key) -> Error {
         let Self { home, copy, .. } = self;
         Error::invalid_input(format!(
-            "{home} has an older value of {key:?} than its copy {copy}, so the copy was not changed further; \
+            "{home} has an older value of {key:?} than its replica {copy}, so the replica was not changed further; \
              {OLDER_HOME_ADVICE}"
         ))
     }
 
-    /// Returns the key of the random ID of the home store.
+    /// Returns the key of the random ID of the primary.
     pub(super) fn id_key(&self) -> String {
         format!("{}id", self.folder)
     }
 
-    /// Makes the copy follow an older state of its home.
+    /// Makes the replica follow an older state of its primary.
     async fn accept_older_home(&self, options: GateOptions) -> Result<Gate> {
-        // The gate of a dry run would refuse a home that is not adopted yet. It writes nothing.
+        // The deletion guard of a dry run would refuse a primary that is not adopted yet. It writes
+        // nothing.
         let needs_adoption = self.adopt_backup(options.dry_run).await? && options.dry_run;
         let decider = if needs_adoption { &self.copy } else { &self.home };
         Gate::replace_decider(decider, &self.copy, &self.gate_name(), options).await
     }
 
-    /// Adopts home and returns `true` if it is a backup in the place of the original.
+    /// Adopts the primary and returns `true` if it is a backup in the place of the original.
     ///
     /// A clone in another place has not replaced the original.
     pub(super) async fn adopt_backup(&self, is_dry_run: bool) -> Result<bool> {
@@ -192,7 +194,8 @@ impl Link {
         Ok(is_backup)
     }
 
-    /// Stores the ID of home in the copy, after the gate has accepted home.
+    /// Stores the ID of the primary in the replica, after the deletion guard has accepted the
+    /// primary.
     async fn tie(&self, gate: Result<Gate>, is_tied: bool) -> Result<Gate> {
         let gate = gate.map_err(|error| match Refusal::of(&error) {
             Some(refusal @ (Refusal::OldCopy | Refusal::Foreign)) => {
@@ -227,9 +230,10 @@ impl Link {
         }
     }
 
-    /// Returns the ID of home, and creates it if there is none.
+    /// Returns the ID of the primary, and creates it if there is none.
     ///
-    /// It is the `StoreId`, unless a copy is a composite: all records are in a deeper folder then.
+    /// It is the `StoreId`, unless a replica is a combined store: all records are in a deeper
+    /// folder then.
     async fn ensure_home_id(&self) -> Result<String> {
         if let Some(id) = self.home_id().await? {
             return Ok(id);

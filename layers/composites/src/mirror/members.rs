@@ -1,4 +1,4 @@
-//! The operations that change the stores of a mirror: a new home, and other copies.
+//! The operations that change the stores of a mirror: a new primary, and other replicas.
 
 use leasehold_core::{
     Error, Result,
@@ -15,29 +15,29 @@ use crate::{
     reserved_keys::ReservedKeys,
 };
 
-/// The command that continues an interrupted change of the copies.
+/// The command that continues an interrupted change of the replicas.
 const COMMAND: &str = "leasehold mirror set-copies";
 
-/// A change of the copies that was checked and has written nothing yet.
+/// A change of the replicas that was checked and has written nothing yet.
 ///
 /// [`Mirror::plan_copies`] returns it.
 #[derive(Debug)]
 #[non_exhaustive]
-#[must_use = "the copies are changed by `run`"]
+#[must_use = "the replicas are changed by `run`"]
 pub struct CopiesPlan {
-    /// For each copy in their order, whether it is new.
+    /// For each replica in their order, whether it is new.
     pub is_new: Vec<bool>,
     mirror: Mirror,
 }
 
 impl Mirror {
-    /// Copies all values from the copies to home, and opens the mirror.
+    /// Copies all values from the replicas to the primary, and opens the mirror.
     ///
     /// It is short for [`plan_restore`](Mirror::plan_restore), [`RestorePlan::run`] and
-    /// [`open`](Mirror::open). If the call is interrupted, repeat it.
+    /// [`open`](Mirror::open). If the call is interrupted, retry it.
     ///
     /// # Errors
-    /// The errors of these three, also if no copy is known to be complete.
+    /// The errors of these three, also if no replica is known to be complete.
     ///
     /// # Cost
     /// Reads and writes all values.
@@ -46,39 +46,42 @@ impl Mirror {
         self.open().await
     }
 
-    /// Checks that home can be restored from the copies, and counts the values. Writes nothing.
+    /// Checks that the primary can be restored from the replicas, and counts the values. Writes
+    /// nothing.
     ///
-    /// Home must be a new, empty store. Each key receives the newest value that a copy has. Writes
-    /// that were not copied before the loss are lost, and all values get new versions.
+    /// The primary must be a new, empty store. Each key receives the newest value that a replica
+    /// has. Writes that were not copied before the loss are lost, and all values get new versions.
     ///
-    /// If the old home is lost permanently, stop all processes that use the mirror before. For a
+    /// If the old primary is lost permanently, stop all processes that use the mirror before. For a
     /// trial, use [`RestorePlan::read_only`].
     ///
-    /// The copies may lack the last unique ids. Skip those that may have been used before you start
-    /// the processes again, as after the restore of a backup.
+    /// The replicas may lack the last unique ids. Skip those that may have been used before you
+    /// start the processes again, as after the restore of a backup.
     ///
     /// # Errors
-    /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if home has keys, or if one of
-    ///   the other stores is not a copy of the same lost home.
+    /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the primary has keys, or if
+    ///   one of the other stores is not a replica of the same lost primary.
     /// - The error of a store that cannot be read, or that lacks a capability.
     ///
     /// # Cost
-    /// A list of each copy, and one request to each for each key.
+    /// A list of each replica, and one request to each for each key.
     pub async fn plan_restore(&self) -> Result<RestorePlan> {
         let members = self.readable_members()?;
         let scope = |_, reserved: &ReservedKeys| Scope::of_mirror(reserved.clone());
         Box::pin(RestorePlan::new(&members, SETTINGS, &[0], scope, |_, record| is_copy(record))).await
     }
 
-    /// Checks that these copies can replace those that the mirror had so far. Writes nothing.
+    /// Checks that these replicas can replace those that the mirror had so far. Writes nothing.
     ///
-    /// Use this to add, remove, reorder or replace copies. A new copy must be empty. A copy that is
-    /// left out keeps its values.
+    /// Use this to add, remove, reorder or replace replicas. A new replica must be empty. A replica
+    /// that is left out keeps its values.
     ///
     /// # Errors
-    /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if home is not the home of a
-    ///   mirror or is a clone of it, or if a copy is neither empty nor a copy of this home.
+    /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the given primary is not that
+    ///   of a mirror or is a clone of it, or if a replica is neither empty nor a replica of this
+    ///   primary.
     /// - The error of a store that cannot be read, or that lacks a capability.
+    #[doc(alias = "replicas")]
     pub async fn plan_copies(&self) -> Result<CopiesPlan> {
         let members = self.members()?;
         let mut reserved = ReservedKeys::default();
@@ -96,7 +99,7 @@ impl Mirror {
         for store in &self.copies {
             let link = MirrorCopy::new(&self.home, store, Scope::of_mirror(reserved.clone())).link;
             let is_tied = link.check_home().await?;
-            // Home may have lost its record.
+            // The primary may have lost its record.
             is_home |= is_tied && record.is_none();
             let is_known = match active_record(store).await? {
                 Some(other)
@@ -114,17 +117,18 @@ impl Mirror {
                 None => is_tied,
             };
             if is_known {
-                // A clone or an old backup of home would take the copy away from the current home.
+                // A clone or an old backup of the primary would take the replica away from the
+                // current primary.
                 link.check_gate().await?;
             }
             if !is_known && has_keys(store).await? {
-                let message = "the store has keys, and is not a copy of this home; use an empty store";
+                let message = "the store has keys, and is not a replica of this primary; use an empty store";
                 return Err(Error::invalid_input(message).with_store(store));
             }
             is_new.push(!is_known || !is_tied && !has_keys(store).await?);
         }
         if !is_home {
-            let message = "the store is not the home of a mirror; check the URL, and if home is lost, run \
+            let message = "the store is not the primary of a mirror; check the URL, and if the primary is lost, run \
                            `leasehold mirror restore`";
             return Err(Error::invalid_input(message).with_store(&self.home));
         }
@@ -133,10 +137,10 @@ impl Mirror {
 }
 
 impl CopiesPlan {
-    /// Stores the new list of copies, and opens the mirror. Changes no value.
+    /// Stores the new list of replicas, and opens the mirror. Changes no value.
     ///
-    /// Processes that are running continue with their previous copies, so restart them. Then
-    /// [run a pass](MirrorStore::run), which fills the new copies.
+    /// Processes that are running continue with their previous replicas, so restart them. Then [run
+    /// a sync](MirrorStore::run), which fills the new replicas.
     ///
     /// # Errors
     /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if two stores overlap.
@@ -152,7 +156,7 @@ impl CopiesPlan {
                 release(store).await?;
             }
         }
-        // If home has lost its record, a copy knows the mirror.
+        // If the primary has lost its record, a replica knows the mirror.
         let mut anchor = &self.mirror.home;
         for member in members.iter().rev() {
             if active_record(member.store).await?.is_some() {

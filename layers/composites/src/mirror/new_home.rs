@@ -13,7 +13,7 @@ use crate::agreement::{Member, Record, has_keys, settle};
 
 const FORMAT: u32 = 2;
 
-/// A new home store, and the copies from which it is restored.
+/// A new primary, and the replicas from which it is restored.
 #[derive(Debug)]
 pub(super) struct NewHome {
     pub(super) sources: Sources,
@@ -22,13 +22,14 @@ pub(super) struct NewHome {
 
 /// The record that allows a restore to continue although the store has keys.
 ///
-/// It exists until the copies follow the store.
+/// It exists until the replicas follow the store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Started {
     format: u32,
-    /// The ID of the composite.
+    /// The ID of the combined store.
     composite: String,
-    /// The fingerprints that the copies had before the first value was restored. Format 1 has none.
+    /// The fingerprints that the replicas had before the first value was restored. Format 1 has
+    /// none.
     #[serde(default)]
     copies: Vec<u64>,
     /// Whether a read-only restore has ended. Programs may have used the store since.
@@ -56,7 +57,7 @@ impl NewHome {
         self.started.is_filled
     }
 
-    /// Returns `true` if a copy has other values than when the first one was restored.
+    /// Returns `true` if a replica has other values than when the first one was restored.
     pub(super) async fn is_outdated(&self) -> Result<bool> {
         Ok(self.sources.fingerprints().await?.iter().any(|copy| !self.started.copies.contains(copy)))
     }
@@ -71,7 +72,7 @@ impl NewHome {
 
     /// Ends a read-only restore.
     pub(super) async fn finish_alone(&self) -> Result<()> {
-        // Otherwise its snapshots would replace those of the home that continues.
+        // Otherwise its snapshots would replace those of the primary that continues.
         self.store().delete(SNAPSHOT_HISTORY).await?;
         settle(self.store()).await?;
         let started = Started { is_filled: true, ..self.started.clone() };
@@ -79,7 +80,7 @@ impl NewHome {
         self.store().flush().await
     }
 
-    /// Ends a restore after which the copies follow the store.
+    /// Ends a restore after which the replicas follow the store.
     pub(super) async fn finish(&self) -> Result<()> {
         self.store().delete(started_key(self.link())).await?;
         self.store().flush().await

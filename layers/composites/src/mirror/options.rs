@@ -1,4 +1,4 @@
-//! The settings of one pass, or of one repair.
+//! The settings of one sync, or of one repair.
 
 use std::time::Duration;
 
@@ -21,28 +21,30 @@ impl MirrorOptions {
         self
     }
 
-    /// Sets the age at which a pass deletes [kept](super::MirrorStore::kept) values. The default is
-    /// 7 days.
+    /// Sets the age at which a sync deletes values from the [trash](super::MirrorStore::kept). The
+    /// default is 7 days.
     pub fn grace(mut self, grace: Duration) -> Self {
         self.gate.grace = grace;
         self
     }
 
-    /// Makes the copies follow a home that was replaced by an older state of itself.
+    /// Makes the replicas follow a primary that was replaced by an older state of itself.
     ///
-    /// The copies [keep](super::MirrorStore::kept) their newer values for the grace period. Another
-    /// store than the previous home is still refused, and so is a clone in another place.
+    /// The replicas keep their newer values in the [trash](super::MirrorStore::kept) for the grace
+    /// period. Another store than the previous primary is still refused, and so is a clone in
+    /// another place.
     ///
-    /// The older home lacks the last unique ids. Skip them before you start processes again.
+    /// The older primary lacks the last unique ids. Skip them before you start processes again.
     pub fn accept_older_home(mut self) -> Self {
         self.accepts_older_home = true;
         self
     }
 
-    /// Also replaces values in the copies that lack the attribute of a copy, as after `rsync -a`.
+    /// Also replaces values in the replicas that lack the attribute of a replicated value, as after
+    /// `rsync -a`.
     ///
-    /// The copies [keep](super::MirrorStore::kept) them for the grace period. Without this setting,
-    /// such a value is only replaced by an equal one.
+    /// The replicas keep them in the [trash](super::MirrorStore::kept) for the grace period.
+    /// Without this setting, such a value is only replaced by an equal one.
     pub fn replace_foreign(mut self) -> Self {
         self.replaces_foreign = true;
         self

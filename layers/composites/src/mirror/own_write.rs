@@ -1,18 +1,18 @@
-//! What a write through the mirror proves about the value that it replaces in a copy.
+//! What a write through the mirror proves about the value that it replaces in a replica.
 
 use std::time::SystemTime;
 
 use leasehold_core::{Capability, Clock, Key, Metadata, StorageAdapter};
 
-/// A write of this process that home has acknowledged.
+/// A write of this process that the primary has acknowledged.
 ///
-/// It supersedes only values that home has had. A copy can also have others: those of the time
-/// after the backup from which home was restored, or those of a clone of home.
+/// It supersedes only values that the primary has had. A replica can also have others: those of the
+/// time after the backup from which the primary was restored, or those of a clone of the primary.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum OwnWrite {
     /// Nothing is known about the previous value.
     Unchecked,
-    /// Home had no write of the key between these two times.
+    /// The primary had no write of the key between these two times.
     Checked {
         /// The time of the previous value, or `None` if the key did not exist.
         previous: Option<SystemTime>,
@@ -45,7 +45,7 @@ impl OwnWrite {
         }
     }
 
-    /// Returns `false` if home may never have had the value that was `copied`.
+    /// Returns `false` if the primary may never have had the value that was `copied`.
     pub(super) fn supersedes(self, copied: &Metadata) -> bool {
         match self {
             Self::Unchecked => true,

@@ -1,4 +1,4 @@
-//! Lists the keys of home and of a copy together, in batches.
+//! Lists the keys of the primary and of a replica together, in batches.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ pub(super) struct Pair {
 }
 
 impl MirrorCopy {
-    /// Returns all keys of both stores in order. Counts the names at home that are not keys.
+    /// Returns all keys of both stores in order. Counts the names in the primary that are not keys.
     pub(super) fn pairs(self: &Arc<Self>, omitted: &OmittedNames) -> BoxStream<'static, Result<Vec<Pair>>> {
         let mut counted = ListOptions::default();
         counted.omitted = Some(omitted.clone());
@@ -36,7 +36,7 @@ impl MirrorCopy {
         pairs.map_ok(pair).try_chunks(BATCH_KEYS).map_err(|error| error.1).boxed()
     }
 
-    /// Lists the values and tombstones in the copy.
+    /// Lists the values and tombstones in the replica.
     pub(super) fn stored_entries(self: &Arc<Self>) -> BoxStream<'static, Result<Entry>> {
         self.in_scope(self.store.list(ListOptions::default()))
     }
@@ -52,7 +52,8 @@ impl MirrorCopy {
 
 /// Calls `visit` for several pairs at a time, until the first error.
 ///
-/// The keys that home lacks are last. Only the others can show that home has gone back in time.
+/// The keys that the primary lacks are last. Only the others can show that the primary has gone
+/// back in time.
 pub(super) async fn visit_pairs<F: Future<Output = Result<()>>>(
     pairs: Vec<Pair>,
     visit: impl Fn(Pair) -> F,

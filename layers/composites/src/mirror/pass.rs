@@ -1,4 +1,4 @@
-//! A pass: compares the keys of a home store and of a copy, and copies those that differ.
+//! A sync: compares the keys of a primary and of a replica, and copies those that differ.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ use crate::marks::mark_body;
 
 /// The progress or the result of [`MirrorStore::run`](super::MirrorStore::run).
 ///
-/// Each number counts a key once for each copy.
+/// Each number counts a key once for each replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MirrorStats {
@@ -32,31 +32,33 @@ pub struct MirrorStats {
     pub copied: u64,
     /// The number of keys that could not be compared or copied.
     pub failed: u64,
-    /// The number of values that were deleted from a copy, because home lacks them.
+    /// The number of values that were deleted from a replica, because the primary lacks them.
     pub deleted: u64,
-    /// The number of deleted or overwritten values that are [kept](super::MirrorStore::kept).
+    /// The number of deleted or overwritten values that are in the
+    /// [trash](super::MirrorStore::kept).
     pub kept: u64,
-    /// The number of kept values that were deleted, because their grace period has ended.
+    /// The number of values that were deleted from the trash, because their grace period has ended.
     pub expired: u64,
-    /// The number of files or objects at home whose names are not valid keys. They have no copy.
+    /// The number of files or objects in the primary whose names are not valid keys. They are not
+    /// copied.
     pub omitted: u64,
 }
 
 impl MirrorStats {
-    /// Returns `true` if the pass has missed nothing.
+    /// Returns `true` if the sync has missed nothing.
     pub fn is_complete(&self) -> bool {
         self.failed == 0 && self.omitted == 0
     }
 }
 
-/// A running pass over one copy.
+/// A running sync over one replica.
 struct Pass<'a> {
     copy: &'a Arc<MirrorCopy>,
     rules: CopyRules<'a>,
     clock: HomeClock<'a>,
-    /// The number of counted passes before this one.
+    /// The number of counted syncs before this one.
     passes: u64,
-    /// The counters of the passes over all copies.
+    /// The counters of the syncs over all replicas.
     stats: &'a Mutex<MirrorStats>,
     report: Mutex<PassReport>,
 }
@@ -64,10 +66,11 @@ struct Pass<'a> {
 impl MirrorCopy {
     /// Compares all keys, copies those that differ, and stores what it has missed.
     ///
-    /// `unmerged` is the number of failures among the write-anywhere keys, which count as missed.
+    /// `unmerged` is the number of failures among the multi-primary keys, which count as missed.
     ///
     /// # Errors
-    /// The error of a list or of the gate. The pass ends then. Errors of single keys are counted.
+    /// The error of a list or of the deletion guard. The sync ends then. Errors of single keys are
+    /// counted.
     pub(super) async fn run_pass(
         self: Arc<Self>,
         options: MirrorOptions,
@@ -159,8 +162,8 @@ impl Pass<'_> {
 
     /// Copies a key if its copy is missing or old.
     ///
-    /// Also returns the metadata in the copy, if the next pass can skip the key while both entries
-    /// stay the same.
+    /// Also returns the metadata in the replica, if the next sync can skip the key while both
+    /// entries stay the same.
     async fn compare(&self, pair: &Pair) -> Result<(Copied, Option<Metadata>)> {
         let (copy, Pair { key, home, stored: listed }) = (self.copy, pair);
         // A list may show another time than `head`, so the next list is more like this one.
@@ -183,7 +186,7 @@ impl Pass<'_> {
                 _ => {}
             }
         }
-        // This must be decided before home is read.
+        // This must be decided before the primary is read.
         let settled =
             home.as_ref().filter(|home| self.clock.is_settled(home) && !self.rules.gate.is_dry_run());
         let copied = copy.copy_unless_older(key, self.rules).await?;
@@ -192,7 +195,7 @@ impl Pass<'_> {
         Ok((copied, if copied == Copied::Unchanged { stored.and_then(as_listed) } else { stored }))
     }
 
-    /// Returns `true` if `stored` was copied from the value that the list of home has shown.
+    /// Returns `true` if `stored` was copied from the value that the list of the primary has shown.
     fn is_copy_of(&self, stored: &Metadata, home: &Metadata) -> bool {
         let Ok(Stored::Copy(copied)) = self.copy.read_stored(stored.clone()) else { return false };
         copied.version == home.version
@@ -203,10 +206,10 @@ impl Pass<'_> {
         fingerprint(&self.copy.link, &pair.key, pair.home.as_ref(), stored)
     }
 
-    /// Deletes a tombstone in the second complete pass after it was written.
+    /// Deletes a tombstone in the second complete sync after it was written.
     ///
     /// Until then, it rejects late calls of a process that was paused while it copied an older
-    /// value. After that, such a call can succeed, and the next pass corrects it.
+    /// value. After that, such a call can succeed, and the next sync corrects it.
     async fn expire_tombstone(&self, key: &Key, version: Version, found: Option<u64>) -> Result<()> {
         let (copy, gate) = (self.copy, self.rules.gate);
         if found.is_some_and(|found| found >= self.passes) {

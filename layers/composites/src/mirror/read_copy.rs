@@ -1,4 +1,4 @@
-//! Reads from a copy, with the versions and attributes that the values have at home.
+//! Reads from a replica, with the versions and attributes that the values have in the primary.
 
 use std::{sync::Arc, sync::atomic::Ordering};
 
@@ -48,14 +48,14 @@ impl ReadRequest {
         }
     }
 
-    /// Returns `true` if the request contains a version of home.
+    /// Returns `true` if the request contains a version of the primary.
     pub(super) fn has_condition(&self) -> bool {
         matches!(self, Self::Get(GetOptions { if_none_match: Some(_), .. }))
     }
 }
 
 impl MirrorCopy {
-    /// Reads a key from the copy. Returns `None` if the copy has never had the key.
+    /// Reads a key from the replica. Returns `None` if the replica has never had the key.
     pub(super) async fn read(&self, key: &Key, request: &ReadRequest) -> Result<Option<GetResult>> {
         if let ReadRequest::Get(GetOptions { if_none_match: Some(known), range, .. }) = request {
             return Box::pin(self.read_if_changed(key, *range, known)).await;
@@ -74,7 +74,8 @@ impl MirrorCopy {
         }
     }
 
-    /// Returns the result for a value in the copy, or `None` if the value was not copied from home.
+    /// Returns the result for a value in the replica, or `None` if the value was not copied from
+    /// the primary.
     pub(super) fn copied_object(&self, mut object: Object) -> Result<Option<GetResult>> {
         Ok(match self.read_stored(object.metadata)? {
             Stored::Copy(metadata) => {
@@ -86,7 +87,8 @@ impl MirrorCopy {
         })
     }
 
-    /// Reads a key unless it still has the version `known` of home. The copy has another version.
+    /// Reads a key unless it still has the version `known` of the primary. The replica has another
+    /// version.
     async fn read_if_changed(
         &self,
         key: &Key,
@@ -100,9 +102,9 @@ impl MirrorCopy {
         }
     }
 
-    /// Returns `true` if the copy has had all keys of home at some time.
+    /// Returns `true` if the replica has had all keys of the primary at some time.
     ///
-    /// Before that, a key that it lacks can exist at home for a long time.
+    /// Before that, a key that it lacks can exist in the primary for a long time.
     pub(super) async fn is_complete(&self) -> Result<bool> {
         if !self.is_complete.load(Ordering::Relaxed) {
             let record = self.link.pass_record().await?;
@@ -111,7 +113,7 @@ impl MirrorCopy {
         Ok(self.is_complete.load(Ordering::Relaxed))
     }
 
-    /// Lists the keys that the copy shows.
+    /// Lists the keys that the replica shows.
     pub(super) fn list_copied(self: &Arc<Self>, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
         let copy = self.clone();
         let resolve = move |entry: Result<Entry>| {
@@ -125,7 +127,8 @@ impl MirrorCopy {
         entries.flat_map(stream::iter).filter_map(|entry| ready(entry.transpose())).boxed()
     }
 
-    /// Replaces the metadata of an entry by that of home. Returns `None` if callers do not see it.
+    /// Replaces the metadata of an entry by that of the primary. Returns `None` if callers do not
+    /// see it.
     async fn resolve(&self, Entry { key, .. }: Entry) -> Result<Option<Entry>> {
         let Some(stored) = self.store.head(&key).await? else { return Ok(None) };
         let Stored::Copy(mut metadata) = self.read_stored(stored)? else { return Ok(None) };

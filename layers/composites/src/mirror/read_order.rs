@@ -1,4 +1,4 @@
-//! Reads from home or from a copy, depending on which of them responds.
+//! Reads from the primary or from a replica, depending on which of them responds.
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,9 +19,9 @@ use super::{circuit_breaker::CircuitBreaker, copy::MirrorCopy, copy_task::CopyTa
 pub(super) struct ReadOrder {
     pub(super) home: Arc<dyn StorageAdapter>,
     pub(super) home_breaker: CircuitBreaker,
-    /// The copies to ask if home fails.
+    /// The replicas to ask if the primary fails.
     pub(super) copies: Arc<[CopyTask]>,
-    /// The index of a copy that is asked before home, because it is nearer.
+    /// The index of a replica that is asked before the primary, because it is nearer.
     pub(super) nearest: Option<usize>,
     /// The time within which a store must respond.
     pub(super) timeout: Duration,
@@ -32,7 +32,7 @@ impl ReadOrder {
     /// Reads a key from the first store that responds.
     ///
     /// # Errors
-    /// The error of home if no copy has the value either.
+    /// The error of the primary if no replica has the value either.
     pub(super) async fn read(self: &Arc<Self>, key: &Key, request: ReadRequest) -> Result<GetResult> {
         // The futures of rare cases are on the heap. Otherwise they would slow down each read.
         let result = match self.nearest.map(|index| &*self.copies[index].copy) {
@@ -49,7 +49,7 @@ impl ReadOrder {
         })
     }
 
-    /// Reads from home, or from a copy if home fails.
+    /// Reads from the primary, or from a replica if the primary fails.
     async fn read_home(&self, key: &Key, request: &ReadRequest) -> Result<GetResult> {
         let result = match self.attempt(&self.home_breaker, request.send(&*self.home, key)).await {
             Err(error) if is_outage(&error) => Box::pin(self.read_copies(key, request)).await.ok_or(error),
@@ -58,7 +58,8 @@ impl ReadOrder {
         result.map_err(|error| error.with_context(request.operation(), key).with_store(&self.home))
     }
 
-    /// Reads from the copy that is nearer than home. Returns `None` if home must be asked.
+    /// Reads from the replica that is nearer than the primary. Returns `None` if the primary must
+    /// be asked.
     async fn read_nearest(&self, copy: &MirrorCopy, key: &Key, request: &ReadRequest) -> Option<GetResult> {
         if !request.has_condition() {
             match self.attempt(&copy.breaker, request.send(&*copy.store, key)).await {
@@ -70,7 +71,7 @@ impl ReadOrder {
         self.attempt(&copy.breaker, Box::pin(copy.read(key, request))).await.ok()?
     }
 
-    /// Reads a key that the nearest copy lacks. The next read can use the copy.
+    /// Reads a key that the nearest replica lacks. The next read can use the replica.
     async fn fetch(&self, key: &Key, request: &ReadRequest) -> Result<GetResult> {
         let result = self.read_home(key, request).await?;
         if let (GetResult::Found(_), Some(nearest)) = (&result, self.nearest) {
@@ -79,7 +80,8 @@ impl ReadOrder {
         Ok(result)
     }
 
-    /// Reads from the first copy that has the key, or that certainly had all keys of home.
+    /// Reads from the first replica that has the key, or that certainly had all keys of the
+    /// primary.
     async fn read_copies(&self, key: &Key, request: &ReadRequest) -> Option<GetResult> {
         for CopyTask { copy, .. } in self.copies.iter() {
             let read = async {
@@ -128,7 +130,7 @@ impl ReadOrder {
         }
     }
 
-    /// Lists the keys of home. If home fails, a complete copy continues the list.
+    /// Lists the keys of the primary. If the primary fails, a complete replica continues the list.
     pub(super) fn list(self: &Arc<Self>, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
         let entries = self.home.list(options.clone());
         let list = RestOfList { order: self.clone(), options, entries, copy: None };
@@ -172,7 +174,7 @@ struct RestOfList {
     /// The options for a list of all keys after the last one.
     options: ListOptions,
     entries: BoxStream<'static, Result<Entry>>,
-    /// The index of the copy that returns the entries. `None` for home.
+    /// The index of the replica that returns the entries. `None` for the primary.
     copy: Option<usize>,
 }
 
@@ -193,7 +195,7 @@ impl RestOfList {
                 Err(error) if is_outage(&error) => error,
                 Err(error) => return Err(error),
             };
-            // A list from an incomplete copy would be shorter.
+            // A list from an incomplete replica would be shorter.
             let next = self.order.next_complete_copy(self.copy.map_or(0, |index| index + 1)).await;
             let Some(index) = next else { return Err(error) };
             self.entries = self.order.copies[index].copy.list_copied(self.options.clone());
@@ -210,7 +212,8 @@ struct RestOfBody {
     position: u64,
     end: u64,
     chunks: BoxStream<'static, Result<Bytes>>,
-    /// The store that continues after the next failure: a copy, or home after the last copy.
+    /// The store that continues after the next failure: a replica, or the primary after the last
+    /// replica.
     next_store: usize,
 }
 

@@ -1,4 +1,4 @@
-//! The record of what the last pass over a copy has found and missed.
+//! The record of what the last sync over a replica has found and missed.
 
 use leasehold_core::{Error, Json, Result};
 use serde::{Deserialize, Serialize};
@@ -7,18 +7,18 @@ use super::{index::IndexLocation, link::Link};
 
 const FORMAT: u32 = 1;
 
-/// The result of the last pass that ended. The copy contains this record.
+/// The result of the last sync that ended. The replica contains this record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct PassReport {
-    /// The number of counted passes before this one. Older programs count passes without a report.
+    /// The number of counted syncs before this one. Older programs count syncs without a report.
     pub(super) passes: u64,
-    /// The number of keys at home.
+    /// The number of keys in the primary.
     pub(super) keys: u64,
     /// The number of keys that could not be compared or copied.
     pub(super) failed: u64,
-    /// The number of names at home that are not valid keys.
+    /// The number of names in the primary that are not valid keys.
     pub(super) omitted: u64,
-    /// The error that ended the pass before the last key.
+    /// The error that ended the sync before the last key.
     pub(super) error: Option<String>,
     pub(super) index: IndexLocation,
 }
@@ -34,19 +34,20 @@ struct Versioned<T> {
 struct AnyContent {}
 
 impl PassReport {
-    /// Describes what the pass has missed. Returns `None` if it was complete.
+    /// Describes what the sync has missed. Returns `None` if it was complete.
     pub(super) fn missed(&self) -> Option<String> {
         let reasons = [
-            self.error.as_ref().map(|error| format!("the last pass has stopped ({error})")),
-            (self.failed > 0).then(|| format!("the last pass could not copy {} of the keys", self.failed)),
-            (self.omitted > 0).then(|| format!("{} of the names at home are not valid keys", self.omitted)),
+            self.error.as_ref().map(|error| format!("the last sync has stopped ({error})")),
+            (self.failed > 0).then(|| format!("the last sync could not copy {} of the keys", self.failed)),
+            (self.omitted > 0)
+                .then(|| format!("{} of the names in the primary are not valid keys", self.omitted)),
         ];
         reasons.into_iter().flatten().reduce(|first, second| format!("{first}, and {second}"))
     }
 }
 
 impl Link {
-    /// Returns the report of the last pass, or an empty one if there is none.
+    /// Returns the report of the last sync, or an empty one if there is none.
     pub(super) async fn report(&self) -> Result<PassReport> {
         let Some(object) = self.copy.get(self.report_key()).await? else { return Ok(PassReport::default()) };
         let bytes = object.bytes().await?;
@@ -60,7 +61,7 @@ impl Link {
             }
             _ => Json::<Versioned<PassReport>>::from_bytes(&bytes),
         };
-        // The next pass replaces a damaged report. Until then, the copy counts as incomplete.
+        // The next sync replaces a damaged report. Until then, the replica counts as incomplete.
         let damaged =
             |_| PassReport { error: Some("its report is damaged".to_owned()), ..Default::default() };
         Ok(report.map_or_else(damaged, |report| report.content))
@@ -86,7 +87,7 @@ mod tests {
         assert_eq!(Json(&report).to_bytes().unwrap(), sample);
         assert_eq!(
             report.content.missed().unwrap(),
-            "the last pass could not copy 2 of the keys, and 1 of the names at home are not valid keys"
+            "the last sync could not copy 2 of the keys, and 1 of the names in the primary are not valid keys"
         );
         assert_eq!(PassReport::default().missed(), None);
     }

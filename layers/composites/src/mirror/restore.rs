@@ -1,7 +1,7 @@
-//! Creates a new home store from the copies, for a trial or after the old one was lost.
+//! Creates a new primary from the replicas, for a trial or after the old one was lost.
 //!
-//! A restore first fills the new store, and only reads the copies for that. Unless it is read-only,
-//! it then takes them over.
+//! A restore first fills the new store, and only reads the replicas for that. Unless it is
+//! read-only, it then takes them over.
 
 use std::{sync::Arc, time::SystemTime};
 
@@ -35,29 +35,29 @@ pub(super) const COMMAND: &str = "leasehold mirror restore";
 #[non_exhaustive]
 #[must_use = "the values are restored by `run`"]
 pub struct RestorePlan {
-    /// The number of values that the new home receives.
+    /// The number of values that the new primary receives.
     pub values: u64,
     /// Their total size in bytes.
     pub bytes: u64,
-    /// The end of the last complete pass over a copy. Later writes are only there if the process
+    /// The end of the last complete sync over a replica. Later writes are only there if the process
     /// that wrote them has copied them.
     pub last_pass: Option<SystemTime>,
-    /// The signs that the copies lack values. If there is one, [`run`](Self::run) refuses.
+    /// The signs that the replicas lack values. If there is one, [`run`](Self::run) refuses.
     pub gaps: Vec<String>,
-    /// The names of the stores that the copies follow, as far as they have recorded them.
+    /// The names of the stores that the replicas follow, as far as they have recorded them.
     ///
     /// Before a takeover, open them and ask [`is_old_home`](Self::is_old_home).
     pub old_homes: Vec<String>,
     /// Whether a [read-only](Self::read_only) restore has filled the new stores already.
     pub is_filled: bool,
-    /// The roles and stores of the members. The new ones are first.
+    /// The underlying stores with their roles. The new ones are first.
     members: Vec<(Role, Store)>,
     settings: String,
-    /// A surviving member that knows the composite, if one does.
+    /// A surviving underlying store that knows the combined store, if one does.
     anchor: Store,
     reserved: ReservedKeys,
     homes: Vec<NewHome>,
-    /// Whether the copies have changed since an earlier restore into the new stores began.
+    /// Whether the replicas have changed since an earlier restore into the new stores began.
     is_outdated: bool,
     allows_incomplete: bool,
     is_read_only: bool,
@@ -65,9 +65,9 @@ pub struct RestorePlan {
 }
 
 impl RestorePlan {
-    /// Checks the stores and counts the values. `lost` has the index of each new home store, and
+    /// Checks the stores and counts the values. `lost` has the index of each new primary, and
     /// `scope` returns its keys. `is_source` decides whether a record is that of a surviving
-    /// member.
+    /// underlying store.
     pub(crate) async fn new(
         members: &[Member<'_>],
         settings: &str,
@@ -79,7 +79,7 @@ impl RestorePlan {
         let survivors: Vec<_> =
             survivors.map(|(_, member)| (member.role.clone(), member.store.clone())).collect();
         if survivors.is_empty() {
-            return Err(Error::invalid_input("there is no copy to restore from; add one"));
+            return Err(Error::invalid_input("there is no replica to restore from; add one"));
         }
         let mut has_record = Vec::new();
         for member in &as_members(&survivors) {
@@ -143,18 +143,20 @@ impl RestorePlan {
         Ok(plan)
     }
 
-    /// Makes [`run`](Self::run) only read the copies, so that their home can continue to use them.
+    /// Makes [`run`](Self::run) only read the replicas, so that their primary can continue to use
+    /// them.
     ///
-    /// The new store works by itself afterwards. As long as the copies do not change, a second
+    /// The new store works by itself afterwards. As long as the replicas do not change, a second
     /// restore into it can take them over.
     pub fn read_only(mut self) -> Self {
         self.is_read_only = true;
         self
     }
 
-    /// Returns `true` if `store` is a home that is to be replaced, and a copy still accepts it.
+    /// Returns `true` if `store` is a primary that is to be replaced, and a replica still accepts
+    /// it.
     ///
-    /// Returns `false` for an old backup of that home, and for a store that cannot be read.
+    /// Returns `false` for an old backup of that primary, and for a store that cannot be read.
     pub async fn is_old_home(&self, store: &Store) -> bool {
         for copy in self.homes.iter().flat_map(|home| &home.sources.0) {
             let link = Link { home: store.clone(), ..copy.link.clone() };
@@ -165,7 +167,7 @@ impl RestorePlan {
         false
     }
 
-    /// Restores what the copies have, although values may be missing or damaged.
+    /// Restores what the replicas have, although values may be missing or damaged.
     pub fn allow_incomplete(mut self) -> Self {
         self.allows_incomplete = true;
         self
@@ -177,14 +179,14 @@ impl RestorePlan {
     /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if there are
     ///   [gaps](Self::gaps), unless they are [allowed](Self::allow_incomplete). Also if the new
     ///   store has an outdated restore.
-    /// - [`Unsupported`](leasehold_core::ErrorKind::Unsupported) if a copy cannot be taken over.
+    /// - [`Unsupported`](leasehold_core::ErrorKind::Unsupported) if a replica cannot be taken over.
     pub fn check(&self) -> Result<()> {
         if !self.is_read_only {
             self.members[self.homes.len()..].iter().try_for_each(|(_, store)| require_writable(store))?;
         }
         let problem = match self.is_read_only {
             true if self.is_filled => "the store was restored already",
-            false if self.is_outdated => "the copies have changed since the store was restored from them",
+            false if self.is_outdated => "the replicas have changed since the store was restored from them",
             _ => return self.gaps.first().map_or(Ok(()), |gap| self.check_is_allowed(gap)),
         };
         let message = format!("{problem}, so nothing was restored; use a new, empty store");
@@ -196,21 +198,21 @@ impl RestorePlan {
         *self.stats.lock()
     }
 
-    /// Copies the values to the new home. Then makes the copies follow it, unless the restore is
-    /// [read-only](Self::read_only). Changes no value in a copy.
+    /// Copies the values to the new primary. Then makes the replicas follow it, unless the restore
+    /// is [read-only](Self::read_only). Changes no value in a replica.
     ///
-    /// After a takeover, open the stores and [run a pass](super::MirrorStore::run). The copies
+    /// After a takeover, open the stores and [run a sync](super::MirrorStore::run). The replicas
     /// refuse the lost store if it returns.
     ///
     /// # Errors
     /// - The errors of [`check`](Self::check).
     /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if values are damaged, unless
-    ///   that is [allowed](Self::allow_incomplete), or if the copies change before the takeover.
+    ///   that is [allowed](Self::allow_incomplete), or if the replicas change before the takeover.
     /// - The error of a store that cannot be read or written.
     ///
     /// # Cancel safety
-    /// The stores cannot be opened with the new home until the restore was planned and run again.
-    /// It continues then.
+    /// The stores cannot be opened with the new primary until the restore was planned and run
+    /// again. It continues then.
     ///
     /// # Cost
     /// Reads and writes all values.
@@ -226,7 +228,7 @@ impl RestorePlan {
         }
         let stats = self.progress();
         if stats.damaged > 0 {
-            self.check_is_allowed(&format!("{} of the values in the copies are damaged", stats.damaged))?;
+            self.check_is_allowed(&format!("{} of the values in the replicas are damaged", stats.damaged))?;
         }
         if self.is_read_only {
             for home in &self.homes {
@@ -238,12 +240,12 @@ impl RestorePlan {
         Ok(stats)
     }
 
-    /// Makes the copies follow the filled stores.
+    /// Makes the replicas follow the filled stores.
     async fn take_over(&self, members: &[Member<'_>]) -> Result<()> {
         for home in &self.homes {
             if home.is_outdated().await? {
                 return Err(Error::invalid_input(
-                    "the copies have changed during the restore, so their home is alive, and keeps them; for a \
+                    "the replicas have changed during the restore, so their primary is alive, and keeps them; for a \
                      trial, run the command again with --read-only",
                 ));
             }
@@ -268,16 +270,17 @@ impl RestorePlan {
         match self.allows_incomplete {
             true => Ok(()),
             false => Err(Error::invalid_input(format!(
-                "{gap}, so values may be missing; name another copy, or restore what exists with \
+                "{gap}, so values may be missing; name another replica, or restore what exists with \
                  --allow-incomplete"
             ))),
         }
     }
 }
 
-/// Returns the keys that the lost home had reserved, and its ID if a copy has recorded it.
+/// Returns the keys that the lost primary had reserved, and its ID if a replica has recorded it.
 ///
-/// If that home was a combined store, the records in the copies are deeper than they need to be.
+/// If that primary was a combined store, the records in the replicas are deeper than they need to
+/// be.
 async fn find_depth(
     least: ReservedKeys,
     sources: impl Fn(&ReservedKeys) -> Sources,
@@ -294,25 +297,26 @@ async fn find_depth(
     Ok((least, None))
 }
 
-/// Checks that all sources are copies of the same home. Returns its name if they have recorded it.
+/// Checks that all sources are replicas of the same primary. Returns its name if they have recorded
+/// it.
 async fn check_sources(sources: &Sources, has_record: &[bool]) -> Result<Option<String>> {
     let (mut first_home, mut address) = (None, None);
     for (copy, has_record) in sources.0.iter().zip(has_record) {
         let message = match copy.link.pass_record().await? {
             None if *has_record => continue,
-            None => "the store is not a copy of a mirror, so nothing was restored; check the URL",
+            None => "the store is not a replica of a mirror, so nothing was restored; check the URL",
             Some(record) if record.lacks_layers(&copy.link.copy) => {
-                "the copy was written through other layers, such as compress, so nothing was restored; name the \
-                 stack file of the copy in place of its URL"
+                "the replica was written through other layers, such as compress, so nothing was restored; name the \
+                 stack file of the replica in place of its URL"
             }
-            // An interrupted restore has made it follow the new home.
+            // An interrupted restore has made it follow the new primary.
             Some(record) if Some(&record.home) == copy.link.home_id().await?.as_ref() => continue,
             Some(record) if *first_home.get_or_insert(record.home.clone()) == record.home => {
                 address = address.or(record.address);
                 continue;
             }
             Some(_) => {
-                "the copies follow different home stores, so nothing was restored; name only the current ones"
+                "the replicas follow different primaries, so nothing was restored; name only the current ones"
             }
         };
         return Err(Error::invalid_input(message).with_store(&copy.link.copy));
@@ -332,7 +336,7 @@ fn wrong_source(member: &Member<'_>, record: &Record) -> Error {
         .with_store(member.store)
 }
 
-/// Returns the record of `store` if it is a member of a composite that was completely created.
+/// Returns the record of `store` if it is part of a combined store that was completely created.
 pub(super) async fn active_record(store: &Store) -> Result<Option<Record>> {
     Ok(find(store).await?.1.filter(|record| !matches!(record.phase, Phase::New | Phase::Ended)))
 }

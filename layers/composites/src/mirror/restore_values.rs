@@ -1,4 +1,5 @@
-//! Finds the newest value of each key in the copies of a lost home, and writes it to the new one.
+//! Finds the newest value of each key in the replicas of a lost primary, and writes it to the new
+//! one.
 
 use std::{cmp::Ordering, sync::Arc, time::SystemTime};
 
@@ -13,35 +14,35 @@ use crate::{pass::visit_all, same_value::read_digest};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RestoreStats {
-    /// The number of values that the new home has received.
+    /// The number of values that the new primary has received.
     pub restored: u64,
     /// The number of values that were left out, because they are damaged.
     pub damaged: u64,
 }
 
-/// The copies of one lost home store. There is at least one.
+/// The replicas of one lost primary. There is at least one.
 #[derive(Debug)]
 pub(super) struct Sources(pub(super) Vec<Arc<MirrorCopy>>);
 
-/// The content of the copies.
+/// The content of the replicas.
 #[derive(Default)]
 pub(super) struct Survey {
     pub(super) values: u64,
     pub(super) bytes: u64,
     pub(super) last_pass: Option<SystemTime>,
     pub(super) gaps: Vec<String>,
-    /// The number of values without the attribute of a copy.
+    /// The number of values without the attribute of a replicated value.
     unmarked: u64,
     /// The number of keys whose newest state is not known.
     undecided: u64,
 }
 
-/// The state of a key in one copy.
+/// The state of a key in one replica.
 struct Candidate<'a> {
     copy: &'a MirrorCopy,
     stored: Stored,
     size: u64,
-    /// The time of the write at home, or that of the tombstone.
+    /// The time of the write in the primary, or that of the tombstone.
     time: Option<SystemTime>,
 }
 
@@ -82,10 +83,10 @@ impl Candidate<'_> {
     }
 }
 
-/// The newest state of a key in all copies.
+/// The newest state of a key in all replicas.
 struct Newest<'a> {
     candidate: Candidate<'a>,
-    /// `true` if another copy has a state that can be newer.
+    /// `true` if another replica has a state that can be newer.
     is_in_doubt: bool,
 }
 
@@ -120,7 +121,7 @@ impl Sources {
             }
         }
         let mut survey = survey.into_inner();
-        // One complete copy is enough.
+        // One complete replica is enough.
         if survey.last_pass.is_none() {
             survey.gaps = gaps;
         }
@@ -132,14 +133,14 @@ impl Sources {
         }
         if survey.undecided > 0 {
             survey.gaps.push(format!(
-                "the copies differ in {} of the keys, and the times do not show which copy is newer",
+                "the replicas differ in {} of the keys, and the times do not show which replica is newer",
                 survey.undecided
             ));
         }
         Ok(survey)
     }
 
-    /// Returns a number for each copy that changes with each of its values.
+    /// Returns a number for each replica that changes with each of its values.
     pub(super) async fn fingerprints(&self) -> Result<Vec<u64>> {
         let mut fingerprints = Vec::new();
         for copy in &self.0 {
@@ -152,7 +153,7 @@ impl Sources {
         Ok(fingerprints)
     }
 
-    /// Writes the newest value of each key to home, unless home has the key.
+    /// Writes the newest value of each key to the primary, unless the primary has the key.
     pub(super) async fn copy_to_home(&self, stats: &Mutex<RestoreStats>) -> Result<()> {
         for (index, copy) in self.0.iter().enumerate() {
             let restore = |Entry { key, .. }| async move {
@@ -173,9 +174,10 @@ impl Sources {
         Ok(())
     }
 
-    /// Returns the newest state of a key that the copy at `index` lists.
+    /// Returns the newest state of a key that the replica at `index` lists.
     ///
-    /// Returns `None` if an earlier copy lists it, too. A copy that lacks the key proves nothing.
+    /// Returns `None` if an earlier replica lists it, too. A replica that lacks the key proves
+    /// nothing.
     async fn newest(&self, index: usize, key: &Key) -> Result<Option<Newest<'_>>> {
         let (mut newest, mut others) = (None, Vec::new());
         for (position, copy) in self.0.iter().enumerate() {
@@ -198,7 +200,7 @@ impl Sources {
 
 async fn candidate<'a>(copy: &'a MirrorCopy, key: &Key) -> Result<Option<Candidate<'a>>> {
     let metadata = match copy.store.head(key).await {
-        // The restore reports the damage, unless another copy has the key.
+        // The restore reports the damage, unless another replica has the key.
         Err(error) if error.kind() == ErrorKind::Corrupt => {
             return Ok(Some(Candidate { copy, stored: Stored::Foreign, size: 0, time: None }));
         }
@@ -226,23 +228,23 @@ async fn restore_value(copy: &MirrorCopy, key: &Key) -> Result<()> {
     }
 }
 
-/// Returns `true` if the value in the copy is damaged. The error of a write does not say which
+/// Returns `true` if the value in the replica is damaged. The error of a write does not say which
 /// store has caused it.
 async fn is_damaged(copy: &MirrorCopy, key: &Key) -> bool {
     read_digest(&*copy.store, key).await.is_err_and(|error| error.kind() == ErrorKind::Corrupt)
 }
 
-/// Returns the end of the last complete pass over a copy with this number of entries, or the reason
-/// why the copy is not complete.
+/// Returns the end of the last complete sync over a replica with this number of entries, or the
+/// reason why the replica is not complete.
 async fn last_complete_pass(copy: &MirrorCopy, entries: u64) -> Result<Result<SystemTime, String>> {
     let (record, report) = (copy.link.pass_record().await?, copy.link.report().await?);
-    // Each key of that pass has a value or a tombstone until the next one has ended.
+    // Each key of that sync has a value or a tombstone until the next one has ended.
     let is_last_report = record.as_ref().is_some_and(|record| record.passes == report.passes + 1);
     Ok(match (report.missed(), record.and_then(|record| record.last_pass())) {
         (Some(missed), _) => Err(missed),
-        (None, None) => Err("no pass has compared all keys".to_owned()),
+        (None, None) => Err("no sync has compared all keys".to_owned()),
         (None, Some(_)) if is_last_report && entries < report.keys => {
-            Err(format!("it has {entries} of the {} keys of the last pass", report.keys))
+            Err(format!("it has {entries} of the {} keys of the last sync", report.keys))
         }
         (None, Some(time)) => Ok(time),
     })

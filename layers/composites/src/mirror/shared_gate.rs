@@ -1,4 +1,4 @@
-//! The gate through which a process copies its own writes.
+//! The deletion guard through which a process copies its own writes.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -8,10 +8,10 @@ use parking_lot::Mutex;
 
 use super::{link::Link, options::MirrorOptions};
 
-/// The time after which the gate is opened again, with a checkpoint.
+/// The time after which the deletion guard is opened again, with a checkpoint.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(3600);
 
-/// A gate that is opened at its first use. All callers wait for the same requests.
+/// A deletion guard that is opened at its first use. All callers wait for the same requests.
 #[derive(Default)]
 pub(super) struct SharedGate(Mutex<Option<Opening>>);
 
@@ -22,7 +22,7 @@ struct Opening {
 }
 
 impl SharedGate {
-    /// Returns the gate of `link`. After an error, the next call tries again.
+    /// Returns the deletion guard of `link`. After an error, the next call tries again.
     pub(super) async fn get(&self, link: &Link) -> Result<Arc<Gate>> {
         let now = link.home.environment().clock.monotonic();
         let gate = {
@@ -42,7 +42,7 @@ impl SharedGate {
         gate.await
     }
 
-    /// Makes the next call check home again.
+    /// Makes the next call check the primary again.
     pub(super) fn close(&self) {
         *self.0.lock() = None;
     }

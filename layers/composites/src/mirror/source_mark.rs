@@ -1,4 +1,4 @@
-//! The attribute with which a copy remembers the value at home that it was copied from.
+//! The attribute with which a replica remembers the value in the primary that it was copied from.
 
 use leasehold_core::{Attributes, Error, ErrorKind, Metadata, Result, Version};
 
@@ -7,24 +7,24 @@ use crate::{
     reserved_attributes::ReservedAttributes,
 };
 
-/// The time and the version of the value at home.
+/// The time and the version of the value in the primary.
 const ATTRIBUTE: &str = "copy-of";
-/// The attribute of a tombstone with the number of complete passes when a pass first found it.
+/// The attribute of a tombstone with the number of complete syncs when a sync first found it.
 const FOUND: &str = "found";
 
-/// The meaning of a value in the store of a copy.
+/// The meaning of a value in a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Stored {
-    /// A copy of a value at home, which has this metadata there.
+    /// A copy of a value in the primary, which has this metadata there.
     Copy(Metadata),
-    /// The key was deleted at home. The number is that of [`found_tombstone`].
+    /// The key was deleted in the primary. The number is that of [`found_tombstone`].
     Tombstone(Option<u64>),
     /// Another program wrote the value.
     Foreign,
 }
 
 impl Stored {
-    /// Interprets the metadata of a value in the store of a copy.
+    /// Interprets the metadata of a value in a replica.
     ///
     /// # Errors
     /// Returns [`Corrupt`](ErrorKind::Corrupt) if the attribute has another format.
@@ -51,12 +51,12 @@ impl Stored {
     }
 }
 
-/// Returns `true` if a mirror has written this value to a copy.
+/// Returns `true` if a mirror has written this value to a replica.
 pub(crate) fn is_copy_or_tombstone(stored: &Metadata, reserved: &ReservedAttributes) -> bool {
     reserved.get(&stored.attributes, ATTRIBUTE).is_some() || reserved.is_tombstone(stored)
 }
 
-/// Returns the attributes for a copy of the value at home that has `metadata`.
+/// Returns the attributes for a copy of the value in the primary that has `metadata`.
 ///
 /// # Errors
 /// Returns [`InvalidInput`](ErrorKind::InvalidInput) if the version is not printable ASCII, or if
@@ -66,8 +66,8 @@ pub(super) fn copy_attributes(metadata: Metadata, reserved: &ReservedAttributes)
     reserved.add(metadata.attributes, ATTRIBUTE, &source)
 }
 
-/// Returns the attributes of a tombstone that a pass has found. `passes` is the number of complete
-/// passes before.
+/// Returns the attributes of a tombstone that a sync has found. `passes` is the number of complete
+/// syncs before.
 pub(super) fn found_tombstone(passes: u64, reserved: &ReservedAttributes) -> Attributes {
     reserved.add(reserved.tombstone(), FOUND, &passes.to_string()).expect("the name and the value are valid")
 }

@@ -1,4 +1,4 @@
-//! How far a copy is behind its home store.
+//! How far a replica is behind its primary.
 
 use std::{
     pin::pin,
@@ -10,34 +10,36 @@ use leasehold_core::{Error, ErrorKind};
 
 use super::{READ_TIMEOUT, copy::MirrorCopy};
 
-/// The state of one copy, as [`MirrorStore::status`](super::MirrorStore::status) returns it.
+/// The state of one replica, as [`MirrorStore::status`](super::MirrorStore::status) returns it.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
+#[doc(alias = "replica")]
 pub struct CopyStatus {
-    /// The name of the home store.
+    /// The name of the primary.
     pub home: String,
-    /// The name of the store that has the copy.
+    /// The name of the replica.
     pub copy: String,
     /// The number of keys that this process has written and not copied yet.
     pub due_keys: usize,
     /// How long the oldest of these keys is waiting.
     pub oldest_due: Option<Duration>,
-    /// Whether so many keys were due that some were forgotten. A pass copies them soon.
+    /// Whether so many keys were due that some were forgotten. A sync copies them soon.
     pub needs_pass: bool,
     /// The time at which any process has last compared all keys and copied those that differed.
     pub last_pass: Option<SystemTime>,
-    /// The reason why the copy cannot be read, or does not follow this home.
+    /// The reason why the replica cannot be read, or does not follow this primary.
     pub error: Option<Error>,
-    /// A description of what the last pass has missed, if it has missed anything.
+    /// A description of what the last sync has missed, if it has missed anything.
     pub missed: Option<String>,
-    /// The number of keys that the last pass could not copy.
+    /// The number of keys that the last sync could not copy.
     pub failed: u64,
-    /// The number of names at home that the last pass left out, because they are not valid keys.
+    /// The number of names in the primary that the last sync left out, because they are not valid
+    /// keys.
     pub omitted: u64,
 }
 
 impl CopyStatus {
-    /// Returns `true` if a pass has copied everything, and no problem is known since.
+    /// Returns `true` if a sync has copied everything, and no problem is known since.
     pub fn is_complete(&self) -> bool {
         self.last_pass.is_some() && self.missed.is_none() && self.error.is_none()
     }
@@ -65,7 +67,8 @@ impl MirrorCopy {
         }
     }
 
-    /// Returns the reason why the gate refuses home. An outage of home is no fault of the copy.
+    /// Returns the reason why the deletion guard refuses the primary. An outage of the primary is
+    /// no fault of the replica.
     async fn refusal(&self) -> Option<Error> {
         let check = pin!(async { self.link.check_gate().await?.check_uncontested() });
         match select(check, self.environment.clock.sleep(READ_TIMEOUT)).await {

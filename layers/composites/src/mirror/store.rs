@@ -1,4 +1,4 @@
-//! An open mirror: its store, and the work that keeps the copies complete.
+//! An open mirror: its store, and the work that keeps the replicas complete.
 
 use std::{sync::Arc, time::Duration};
 
@@ -32,7 +32,7 @@ pub struct MirrorStore {
     pub(super) copies: Arc<[Arc<MirrorCopy>]>,
     /// The keys that every region writes, if there is a pattern for them.
     anywhere: Option<Arc<Replication>>,
-    /// The counters of the last pass that was started.
+    /// The counters of the last sync that was started.
     counters: Progress<Mutex<MirrorStats>>,
     /// The result so far of the last comparison that was started.
     check: Progress<Mutex<MirrorCheck>>,
@@ -58,30 +58,32 @@ impl MirrorStore {
         &self.store
     }
 
-    /// Compares all keys of home with all copies, and copies those that differ.
+    /// Compares all keys of the primary with all replicas, and copies those that differ.
     ///
     /// This finds the keys that were written by processes that ended before they copied them. Any
     /// number of processes can do this at the same time.
     ///
-    /// The values that a pass deletes or overwrites are [kept](MirrorStore::kept) for 7 days.
-    /// The records of [write-anywhere](crate::Geo::write_anywhere) keys are read in all regions,
-    /// and merged.
+    /// The values that a sync deletes or overwrites stay in the [trash](MirrorStore::kept) for 7
+    /// days. The records of [multi-primary](crate::Geo::write_anywhere) keys are read in all
+    /// regions, and merged.
     ///
     /// # Errors
-    /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if a copy belongs to another
-    ///   home store, if home has gone back in time, or if home is a clone that was not adopted.
+    /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if a replica belongs to another
+    ///   primary, if the primary has gone back in time, or if the primary is a clone that was not
+    ///   adopted.
     /// - The error of a store whose keys cannot be listed.
     ///
-    /// The passes over the other copies continue. Keys that cannot be copied are counted in the
+    /// The syncs over the other replicas continue. Keys that cannot be copied are counted in the
     /// result, and [`status`](MirrorStore::status) reports them.
     ///
     /// # Cancel safety
-    /// If the future is dropped, the next pass copies the remaining keys.
+    /// If the future is dropped, the next sync copies the remaining keys.
     ///
     /// # Cost
     /// A list of both stores, and one read and one write of an index for each 4,096 keys. Keys that
-    /// have changed since the last pass, or were written shortly before it, cost up to three
+    /// have changed since the last sync, or were written shortly before it, cost up to three
     /// requests each if they need no copying. Memory does not grow with the number of keys.
+    #[doc(alias("sync", "anti-entropy"))]
     pub async fn run(&self) -> Result<MirrorStats> {
         self.run_with(MirrorOptions::default()).await
     }
@@ -93,7 +95,7 @@ impl MirrorStore {
     pub async fn run_with(&self, options: MirrorOptions) -> Result<MirrorStats> {
         let counters = self.counters.start();
         if options.accepts_older_home {
-            // Concurrent passes would undo each other's adoption. They report its errors.
+            // Concurrent syncs would undo each other's adoption. They report its errors.
             for copy in self.copies.iter() {
                 _ = Box::pin(copy.link.adopt_backup(options.gate.dry_run)).await;
             }
@@ -108,43 +110,44 @@ impl MirrorStore {
         Ok(*counters.lock())
     }
 
-    /// Returns the progress of the last pass that was started, or its result.
+    /// Returns the progress of the last sync that was started, or its result.
     pub fn progress(&self) -> MirrorStats {
         *self.counters.last().lock()
     }
 
     /// Calls [`run`](MirrorStore::run) again and again, with a pause of `interval`. Never returns.
     ///
-    /// Spawn it as a task, and abort the task to stop. After an error, the next pass tries again.
+    /// Spawn it as a task, and abort the task to stop. After an error, the next sync tries again.
     pub async fn run_every(&self, interval: Duration) {
         loop {
             if let Err(error) = self.run().await {
-                tracing::warn!(%error, "a pass over a mirror has failed");
+                tracing::warn!(%error, "a sync of a mirror has failed");
             }
             self.store.environment().clock.sleep(interval).await;
         }
     }
 
-    /// Returns how far each copy is behind home.
+    /// Returns how far each replica is behind the primary.
     ///
     /// # Cost
-    /// About ten reads for each copy. The call waits at most 2 s for home.
+    /// About ten reads for each replica. The call waits at most 2 s for the primary.
     pub async fn status(&self) -> Vec<CopyStatus> {
         join_all(self.copies.iter().map(|copy| copy.status())).await
     }
 
-    /// Checks that home has not gone back in time. Writes nothing.
+    /// Checks that the primary has not gone back in time. Writes nothing.
     ///
     /// # Errors
-    /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if a copy has seen a later
-    /// pass than home, or another home.
+    /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if a replica has seen a
+    /// later sync than the primary, or another primary.
     pub async fn check_age(&self) -> Result<()> {
         try_join_all(self.copies.iter().map(|copy| copy.link.check_age())).await.map(drop)
     }
 
-    /// Makes a clone of home the original, as after a move to another disk.
+    /// Makes a clone of the primary the original, as after a move to another disk.
     ///
-    /// The copies refuse the previous home afterwards. With `accepts_older`, home can be old.
+    /// The replicas refuse the previous primary afterwards. With `accepts_older`, the primary can
+    /// be old.
     ///
     /// # Errors
     /// The errors of [`check_age`](Self::check_age), and those of all stores.
@@ -162,28 +165,29 @@ impl MirrorStore {
         Ok(())
     }
 
-    /// Lists the values that the copies keep, copy by copy and the oldest first.
+    /// Lists the values that are in the trash, replica by replica and the oldest first.
     ///
-    /// A copy keeps each value that is deleted or overwritten without proof that a caller has
-    /// replaced it. An old copy of home cannot always be recognised, so the value may be the
-    /// newest one. The first pass after the grace period deletes it.
+    /// The trash of a replica keeps each value that is deleted or overwritten without proof that a
+    /// caller has replaced it. An old clone of the primary cannot always be recognised, so the
+    /// value may be the newest one. The first sync after the grace period deletes it.
     ///
     /// # Cost
-    /// A list of the kept values, and two reads for each.
+    /// A list of the trash, and two reads for each value.
+    #[doc(alias = "trash")]
     pub fn kept(&self) -> BoxStream<'static, Result<KeptCopy>> {
         stream::iter(self.copies.to_vec()).flat_map(MirrorCopy::kept).boxed()
     }
 
-    /// Makes a kept value the current one. The value that it replaces is kept in turn, as a
-    /// [conflict](MirrorStore::conflicts) if every region writes the key by now.
+    /// Makes a value from the trash the current one. The value that it replaces goes to the trash
+    /// in turn, as a [conflict](MirrorStore::conflicts) if every region writes the key by now.
     ///
     /// Returns `false` and writes nothing if the key has the record of a lock or of a cluster. An
-    /// older state of it would issue the same tokens or ids again.
+    /// older state of it would issue the same fencing tokens or ids again.
     ///
     /// # Errors
     /// - [`Conflict`](leasehold_core::ErrorKind::Conflict) if the key is written during the call.
-    /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the value is not kept any
-    ///   more, or if the copy does not follow this home.
+    /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the value is not in the trash
+    ///   any more, or if the replica does not follow this primary.
     pub async fn recover(&self, value: &KeptCopy) -> Result<bool> {
         if let Some(anywhere) = self.replication_of(&value.key) {
             let (body, attributes) = value.read().await?;
@@ -193,7 +197,8 @@ impl MirrorStore {
             return Ok(false);
         }
         for copy in self.copies.iter().filter(|copy| copy.scope.contains(&value.key)) {
-            // The value is at home and in one copy. The next pass brings it to a copy that is away.
+            // The value is in the primary and in one replica. The next sync brings it to a replica
+            // that is away.
             if let Err(error) = copy.copy_key(&value.key, None).await {
                 tracing::warn!(%error, "a key was not copied");
             }
@@ -201,19 +206,20 @@ impl MirrorStore {
         Ok(true)
     }
 
-    /// Returns `true` if the store has [write-anywhere](crate::Geo::write_anywhere) patterns.
+    /// Returns `true` if the store has [multi-primary](crate::Geo::write_anywhere) patterns.
     pub fn writes_anywhere(&self) -> bool {
         self.anywhere.is_some()
     }
 
-    /// Lists the [write-anywhere](crate::Geo::write_anywhere) keys with `prefix` that have
-    /// different concurrent values.
+    /// Lists the [multi-primary](crate::Geo::write_anywhere) keys with `prefix` that have different
+    /// concurrent values.
     ///
     /// It uses only the region of this process, which knows all conflicts after a
-    /// [pass](MirrorStore::run). A record that cannot be read is an error, and the list continues.
+    /// [sync](MirrorStore::run). A record that cannot be read is an error, and the list continues.
     ///
     /// # Cost
-    /// A list of the region, and one read for each write-anywhere key.
+    /// A list of the region, and one read for each multi-primary key.
+    #[doc(alias = "siblings")]
     pub fn conflicts(&self, prefix: &str) -> BoxStream<'static, Result<GeoConflict>> {
         match (&self.anywhere, Prefix::new(prefix)) {
             (_, Err(error)) => stream::iter([Err(error)]).boxed(),
@@ -230,18 +236,18 @@ impl MirrorStore {
     /// # Errors
     /// - [`Conflict`](leasehold_core::ErrorKind::Conflict) if the key has changed since it was
     ///   listed. Nothing is removed then.
-    /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the key has a home.
+    /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the key has a primary.
     pub async fn resolve(&self, key: &Key, id: &str) -> Result<()> {
         match self.replication_of(key) {
             Some(anywhere) => anywhere.resolve(key, id).await,
             None => {
-                let message = "the key has a home, so it has no conflicts; check the key";
+                let message = "the key has a single primary, so it has no conflicts; check the key";
                 Err(Error::invalid_input(message).with_context("resolve", key))
             }
         }
     }
 
-    /// Compares the versions of all keys at home and in the copies. Changes nothing.
+    /// Compares the versions of all keys in the primary and in the replicas. Changes nothing.
     ///
     /// # Errors
     /// The error of the first store that cannot be read.
@@ -265,12 +271,12 @@ impl MirrorStore {
 
     /// Compares all contents, and repairs those that differ.
     ///
-    /// Copies are replaced by the value at home. If the value at home is
-    /// [damaged](leasehold_core::ErrorKind::Corrupt) and a copy has the same version of it, the
-    /// copy replaces it. Only a store that checks its values reports damage, such as one with the
-    /// layer `Verify`.
+    /// Values in the replicas are replaced by the value in the primary. If the value in the primary
+    /// is [damaged](leasehold_core::ErrorKind::Corrupt) and a replica has the same version of it,
+    /// that copy replaces it. Only a store that checks its values reports damage, such as one with
+    /// the layer `Verify`.
     ///
-    /// Replaced values that are not damaged are [kept](MirrorStore::kept).
+    /// Replaced values that are not damaged go to the [trash](MirrorStore::kept).
     ///
     /// # Errors
     /// Those of [`run`](MirrorStore::run), and the error of the first key that cannot be read or
@@ -295,7 +301,7 @@ impl MirrorStore {
         self.check.last().lock().clone()
     }
 
-    /// Returns `None` if `key` has a home.
+    /// Returns `None` if `key` has a primary.
     fn replication_of(&self, key: &Key) -> Option<&Replication> {
         self.anywhere.as_deref().filter(|anywhere| anywhere.regions().contains(key))
     }
@@ -309,7 +315,7 @@ impl MirrorStore {
             };
             Box::pin(anywhere.regions().check(heals, is_dry_run, &check)).await?;
         }
-        // One after the other: healing one copy can change home.
+        // One after the other: healing one replica can change the primary.
         for copy in self.copies.iter() {
             copy.clone().check(mode, &check).await?;
         }

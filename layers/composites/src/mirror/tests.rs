@@ -184,7 +184,7 @@ async fn waiting_write_reports_a_copy_that_failed() {
     assert_eq!(text(&copy, "k").await.unwrap(), "1");
     faults.next(OperationKind::Put, Fault::LoseRequest);
     let error = mirror.store().put("k", "2").await.unwrap_err();
-    assert!(error.is_indeterminate() && error.message().contains("stored at home"), "{error}");
+    assert!(error.is_indeterminate() && error.message().contains("stored in the primary"), "{error}");
     assert_eq!((text(&home, "k").await.unwrap(), text(&copy, "k").await.unwrap()), ("2".into(), "1".into()));
     mirror.store().flush().await.unwrap();
     assert_eq!(text(&copy, "k").await.unwrap(), "2");

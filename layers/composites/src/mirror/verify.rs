@@ -1,4 +1,4 @@
-//! Compares the values of home and of a copy, and repairs damaged ones.
+//! Compares the values of the primary and of a replica, and repairs damaged ones.
 
 use std::sync::Arc;
 
@@ -19,13 +19,14 @@ use crate::same_value::read_digest;
 /// The largest number of keys in [`MirrorCheck::keys`].
 const MAX_REPORTED_KEYS: usize = 1_000;
 
-/// The result of comparing home with all copies.
+/// The result of comparing the primary with all replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MirrorCheck {
-    /// The number of keys that were compared, once for each copy.
+    /// The number of keys that were compared, once for each replica.
     pub compared: u64,
-    /// The number of keys whose copy is missing, old or damaged, or whose value at home is damaged.
+    /// The number of keys whose copy is missing, old or damaged, or whose value in the primary is
+    /// damaged.
     ///
     /// Keys that were written a moment ago can be among them.
     pub different: u64,
@@ -33,11 +34,13 @@ pub struct MirrorCheck {
     pub healed: u64,
     /// Up to 1,000 keys that differ and were not repaired.
     pub keys: Vec<Key>,
-    /// The number of repairs that deleted a value from a copy, because home lacks it.
+    /// The number of repairs that deleted a value from a replica, because the primary lacks it.
     pub deleted: u64,
-    /// The number of deleted or overwritten values that are [kept](super::MirrorStore::kept).
+    /// The number of deleted or overwritten values that are in the
+    /// [trash](super::MirrorStore::kept).
     pub kept: u64,
-    /// The number of files or objects at home whose names are not valid keys, once for each copy.
+    /// The number of files or objects in the primary whose names are not valid keys, once for each
+    /// replica.
     pub omitted: u64,
 }
 
@@ -62,7 +65,7 @@ impl MirrorCopy {
     /// Compares all keys, and adds the result to `check`.
     ///
     /// # Errors
-    /// The error of a list or of the gate, or the first key that cannot be read.
+    /// The error of a list or of the deletion guard, or the first key that cannot be read.
     pub(super) async fn check(self: Arc<Self>, mode: CheckMode, check: &Mutex<MirrorCheck>) -> Result<()> {
         let gate = match mode {
             CheckMode::Heal(options) => Some((self.link.open_gate(options).await?, options)),
@@ -129,7 +132,7 @@ impl MirrorCopy {
         Ok(is_copy && is_same_value(&copied, &home) && home_digest == digest)
     }
 
-    /// Repairs a value at home or its copy. Returns `None` if neither has an intact value.
+    /// Repairs a value in the primary or its copy. Returns `None` if neither has an intact value.
     async fn heal(&self, key: &Key, rules: CopyRules<'_>) -> Result<Option<Copied>> {
         match read_digest(&*self.home, key).await {
             Err(error) if error.kind() == ErrorKind::Corrupt => {
@@ -145,7 +148,7 @@ impl MirrorCopy {
         self.copy_unless_older(key, rules).await.map(Some)
     }
 
-    /// Replaces a damaged value at home by its copy, if the copy has the same version.
+    /// Replaces a damaged value in the primary by its copy, if the replica has the same version.
     async fn restore_home(&self, key: &Key, is_dry_run: bool) -> Result<bool> {
         let Some(damaged) = self.home.head(key).await? else { return Ok(true) };
         let GetResult::Found(object) = self.store.get(key, GetOptions::default()).await? else {

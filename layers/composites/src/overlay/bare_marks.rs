@@ -69,7 +69,7 @@ fn check_content(store: &dyn StorageAdapter, key: &Key, content: &[u8]) -> Resul
         return Ok(());
     }
     let message = format!(
-        "the mark of the deleted key {key:?} in {store} has lost its attributes, as after `cp -r`; use the \
+        "the tombstone of the deleted key {key:?} in {store} has lost its attributes, as after `cp -r`; use the \
          original store, or delete this key again through the stack file"
     );
     Err(Error::new(ErrorKind::Corrupt, message))

@@ -162,7 +162,7 @@ impl RepeatedBody {
         match self {
             Self::Bytes(bytes) => Ok(bytes.clone().into()),
             Self::Stream(stream) => stream.take().ok_or_else(|| {
-                let message = "the value was copied to another store during the call; repeat the call";
+                let message = "the value was copied to another store during the call; retry the call";
                 Error::new(ErrorKind::Unavailable, message)
             }),
         }

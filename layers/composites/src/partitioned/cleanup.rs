@@ -98,7 +98,7 @@ pub(super) async fn tombstone_to_delete(overlay: &Overlay, entry: &Entry) -> Res
 
 /// Returns why `original` may be deleted, or `None` if another process has deleted it.
 ///
-/// The table is no proof that the value was copied: the new store may be an old copy by now.
+/// The table is no proof that the value was copied: the new store may be an old clone by now.
 async fn evidence(
     overlay: &Overlay,
     key: &Key,

@@ -19,7 +19,7 @@ use super::{
 impl TableReader {
     /// Performs `read` for a key whose value can still be in the source of a move.
     ///
-    /// Returns `None` if the move has advanced meanwhile, so that the read must be repeated.
+    /// Returns `None` if the move has advanced meanwhile, so that the read must be retried.
     pub(super) async fn read_moving<T, F: Future<Output = Result<T>>>(
         &self,
         key: &Key,

@@ -204,7 +204,7 @@ impl TableReader {
 
 pub(super) fn missing(store: &Store, key: &Key) -> Error {
     let message = format!(
-        "the table of partitions {key:?} is missing; use a complete copy of the first store, or read each \
+        "the table of partitions {key:?} is missing; use a complete clone of the first store, or read each \
          store by its own URL"
     );
     Error::new(leasehold_core::ErrorKind::Corrupt, message).with_store(store)

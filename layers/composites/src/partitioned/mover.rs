@@ -54,7 +54,7 @@ impl PartitionedStore {
         Ok(())
     }
 
-    /// Advances all moves as far as possible. `gates` has the gate of each store.
+    /// Advances all moves as far as possible. `gates` has the deletion guard of each store.
     pub(super) async fn advance_moves(&self, gates: &[Gate], stats: &Mutex<MoveStats>) -> Result<()> {
         if let Some(table) = self.table_with(MovePhase::Closing).await? {
             self.advance(&table, MovePhase::Closing, Some(MovePhase::Copying)).await?;

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::pass::precheck_gate;
 
-/// The name of the gate in each store. The first store decides, because it has the table.
+/// The name of the deletion guard in each store. The first store decides, because it has the table.
 const GATE: &str = "partitions";
 
 /// Ranges of partitions, each with the index of the store that should have it.
@@ -73,11 +73,12 @@ pub struct MoveStats {
     pub copied: u64,
     /// The number of values that were deleted from their former store.
     pub deleted: u64,
-    /// The number of deleted values that are kept for a week, because the new store has other ones.
+    /// The number of deleted values that stay in the trash for a week, because the new store has
+    /// other ones.
     pub kept: u64,
-    /// The number of kept values that were deleted after their week.
+    /// The number of values that were deleted from the trash after their week.
     pub expired: u64,
-    /// The number of marks of deleted keys that were deleted.
+    /// The number of tombstones that were deleted.
     pub deleted_marks: u64,
     /// The number of partitions that were not moved, because their last move has not ended.
     pub postponed: usize,
@@ -127,7 +128,7 @@ impl PartitionedStore {
     /// Checks that no store has gone back in time. Writes nothing.
     ///
     /// # Errors
-    /// Returns [`InvalidInput`](ErrorKind::InvalidInput) if a store is a copy from before the last
+    /// Returns [`InvalidInput`](ErrorKind::InvalidInput) if a store is a clone from before the last
     /// [run](Self::run_moves), and the error of a store that cannot be read.
     pub async fn check_age(&self) -> Result<()> {
         for (decider, target, name) in self.pairs().await? {
@@ -136,10 +137,10 @@ impl PartitionedStore {
         Ok(())
     }
 
-    /// Makes all copies of the stores that exist recognisable as old, as each run does.
+    /// Makes all clones of the stores that exist recognisable as old, as each run does.
     ///
     /// # Errors
-    /// Those of [`check_age`](Self::check_age), also for a copy that was not adopted.
+    /// Those of [`check_age`](Self::check_age), also for a clone that was not adopted.
     pub async fn checkpoint(&self) -> Result<()> {
         for (decider, target, name) in self.pairs().await? {
             Gate::open(decider, target, &name, GateOptions::default()).await.map_err(explain_refusal)?;
@@ -180,13 +181,14 @@ impl PartitionedStore {
         Ok((moves, postponed))
     }
 
-    /// Returns the gate of each store, followed by those that only check the age of a store.
+    /// Returns the deletion guard of each store, followed by those that only check the age of a
+    /// store.
     async fn open_gates(&self, options: &MoveOptions) -> Result<Vec<Gate>> {
         let settings = GateOptions { dry_run: options.is_dry_run, ..GateOptions::default() };
         if options.accepts_table {
             self.check_nothing_is_hidden().await?;
         } else {
-            // If one gate refuses a store, no other one makes a checkpoint.
+            // If one deletion guard refuses a store, no other one makes a checkpoint.
             for (decider, target, name) in self.pairs().await? {
                 precheck_gate(decider, target, &name, options.is_dry_run).await.map_err(explain_refusal)?;
             }
@@ -210,9 +212,10 @@ impl PartitionedStore {
         Ok(gates)
     }
 
-    /// Returns the deciding store, the target and the name of each gate.
+    /// Returns the deciding store, the target and the name of each deletion guard.
     ///
-    /// A gate checks only its deciding store, so the first store also has one for each other store.
+    /// A deletion guard checks only its deciding store, so the first store also has one for each
+    /// other store.
     async fn pairs(&self) -> Result<Vec<(&Store, &Store, String)>> {
         let stores = &self.tables.stores;
         let mut pairs: Vec<_> = stores.iter().map(|store| (&stores[0], store, GATE.to_owned())).collect();
@@ -272,7 +275,7 @@ impl PartitionedStore {
     }
 }
 
-/// Adds the next step to the error of a gate that has refused a store.
+/// Adds the next step to the error of a deletion guard that has refused a store.
 fn explain_refusal(error: Error) -> Error {
     if error.kind() != ErrorKind::InvalidInput {
         return error;

@@ -26,7 +26,7 @@ use crate::{
 /// divide a store, or join the stores of a route.
 ///
 /// No value is overwritten. A value is deleted only after the same one was read in its new store.
-/// To continue an interrupted change, repeat it. To undo it, exchange the two routes.
+/// To continue an interrupted change, retry it. To undo it, exchange the two routes.
 ///
 /// # Examples
 ///
@@ -125,7 +125,7 @@ impl RouteChange {
     /// - The first error of a store.
     ///
     /// # Cancel safety
-    /// If the future is dropped, neither route opens until the change is repeated or undone.
+    /// If the future is dropped, neither route opens until the change is retried or undone.
     ///
     /// # Cost
     /// Two lists of each store, and seven requests for each key that moves.

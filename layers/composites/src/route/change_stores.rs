@@ -38,7 +38,7 @@ pub(super) struct ChangeStores {
 struct Identity<'a> {
     store: &'a Store,
     id: Option<StoreId>,
-    /// `None` also if the store has left its composite.
+    /// `None` also if the store has left its combined store.
     record: Option<Record>,
     has_left: bool,
 }
@@ -164,7 +164,7 @@ impl ChangeStores {
     /// Stores the new route, and releases the stores that it does not have.
     pub(super) async fn commit(&self, change: MemberChange) -> Result<()> {
         let members = if self.new.is_plain() { Vec::new() } else { super::members(&self.new.stores) };
-        // The anchor is released last, so that a repeated change finds it.
+        // The anchor is released last, so that a retry finds it.
         let mut removed: Vec<_> = (members.len()..self.all.len()).collect();
         removed.sort_by_key(|index| *index == self.anchor_index());
         let removed: Vec<_> = removed.into_iter().map(|index| &self.all[index]).collect();
@@ -212,7 +212,7 @@ fn command(old: &Route, new: &Route, ids: impl IntoIterator<Item = StoreId>) -> 
     format!("leasehold routes change OLD NEW # {tag}")
 }
 
-/// Checks that two handles are one store. A copy of a store has the same ID and records.
+/// Checks that two handles are one store. A clone of a store has the same ID and records.
 async fn check_same(old: &Store, new: &Store, reserved: &ReservedKeys) -> Result<()> {
     if Arc::ptr_eq(old.adapter(), new.adapter()) {
         return Ok(());
@@ -222,6 +222,6 @@ async fn check_same(old: &Store, new: &Store, reserved: &ReservedKeys) -> Result
     new.flush().await?;
     let is_same = old.head(&key).await;
     new.delete(&key).await?;
-    let message = format!("{new} is a copy of {old}, and can lack its newer values; use an empty store");
+    let message = format!("{new} is a clone of {old}, and can lack its newer values; use an empty store");
     is_same?.map(drop).ok_or_else(|| Error::invalid_input(message))
 }

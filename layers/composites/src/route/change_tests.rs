@@ -108,7 +108,7 @@ async fn wrong_stores_are_refused_before_any_change() {
     );
     assert!(refusal(route(&stores, OTHER_KEYS), route(&stores, PLAIN)).await.contains("does not describe"));
     let with_copy = [default.clone(), backup(&routed).await];
-    assert!(refusal(route(&stores, ONE), route(&with_copy, OTHER_KEYS)).await.contains("is a copy of"));
+    assert!(refusal(route(&stores, ONE), route(&with_copy, OTHER_KEYS)).await.contains("is a clone of"));
     added.put("foreign", "1").await.unwrap();
     assert!(refusal(route(&stores, ONE), route(&stores, OTHER_STORE)).await.contains("would hide keys"));
     added.delete("foreign").await.unwrap();

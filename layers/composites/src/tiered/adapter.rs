@@ -119,7 +119,7 @@ impl StorageAdapter for TieredAdapter {
     async fn increment(&self, key: &Key, delta: i64) -> Result<i64> {
         self.0.reserved.check(key)?;
         match self.0.hot.increment(key, delta).await {
-            // The number can be in the cold store: its mark is not a number.
+            // The number can be in the cold store: its stub is not a number.
             Err(error) if error.kind() == ErrorKind::InvalidInput => {
                 increment_with_cas(self, key, delta, &Backoff::default(), &self.0.environment).await
             }

@@ -22,7 +22,7 @@ const MAX_EXAMPLES: usize = 10;
 /// [`plan`](Self::plan) reports what [`apply`](Self::apply) would do. No change deletes a value of
 /// the cold store or of the old hot store. All values that it touches receive new versions.
 ///
-/// Stop all processes that use the stores before a recovery or a move. If it is interrupted, repeat
+/// Stop all processes that use the stores before a recovery or a move. If it is interrupted, retry
 /// it. Until then, the stores do not open.
 ///
 /// # Examples
@@ -67,11 +67,11 @@ enum Kind {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TierChangeReport {
-    /// The number of values and marks that are copied from the old hot store, or from the cold one.
+    /// The number of values and stubs that are copied from the old hot store, or from the cold one.
     pub copied: u64,
     /// Their size in bytes.
     pub copied_bytes: u64,
-    /// The number of marks that receive their attributes again.
+    /// The number of stubs that receive their attributes again.
     pub repaired: u64,
     /// The number of keys that the hot store lacks, and that return with their last cold value.
     pub restored: u64,
@@ -81,7 +81,7 @@ pub struct TierChangeReport {
     pub replaced: u64,
     /// The number of keys that keep their value, although their last cold value is another one.
     pub unchanged: u64,
-    /// The number of marks whose value is not in the cold store. These keys cannot be read.
+    /// The number of stubs whose value is not in the cold store. These keys cannot be read.
     pub missing: u64,
     /// The first ten of these keys.
     pub missing_keys: Vec<Key>,
@@ -98,7 +98,7 @@ struct Run<'a> {
 }
 
 impl TierChange {
-    /// Creates a change that repairs marks which have lost their attributes, as after `cp -r`.
+    /// Creates a change that repairs stubs which have lost their attributes, as after `cp -r`.
     ///
     /// Other processes can continue to use the stores.
     pub fn repair(tiered: Tiered) -> Self {
@@ -107,7 +107,7 @@ impl TierChange {
 
     /// Creates a change that gives the hot store all that the cold store has.
     ///
-    /// The hot store can be a new one, an old copy, or one that has lost its record. Keys return
+    /// The hot store can be a new one, an old clone, or one that has lost its record. Keys return
     /// that were deleted within the grace period. Values that were never moved do not return.
     ///
     /// It takes the cold store over, so the previous hot store is refused afterwards. For a trial,
@@ -123,7 +123,7 @@ impl TierChange {
 
     /// Creates a change that copies the cold values into the hot store, and makes it independent.
     ///
-    /// It only reads the cold store, so it suits a copy of the hot store. It fails if a value is
+    /// It only reads the cold store, so it suits a clone of the hot store. It fails if a value is
     /// missing. Use the hot store alone afterwards.
     pub fn detach(tiered: Tiered) -> Self {
         Self::new(tiered, Kind::Detach)
@@ -142,7 +142,7 @@ impl TierChange {
 
     /// Makes a recovery use the last cold value also if the hot store has one with a later time.
     ///
-    /// Use it for an old copy whose files have the time of the copy.
+    /// Use it for an old clone whose files have the time at which they were copied.
     pub fn prefer_cold(mut self, prefers_cold: bool) -> Self {
         self.prefers_cold = prefers_cold;
         self

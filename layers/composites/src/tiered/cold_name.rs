@@ -32,7 +32,7 @@ pub(super) enum ColdName {
 }
 
 impl ColdName {
-    /// Returns the owner in the names of the composite with this ID.
+    /// Returns the owner in the names of the combined store with this ID.
     pub(super) fn owner_of(composite: &str) -> String {
         format!("{composite:0<OWNER_DIGITS$.OWNER_DIGITS$}")
     }
@@ -89,7 +89,7 @@ impl ColdName {
         SystemTime::UNIX_EPOCH.checked_add(Duration::from_micros(micros))
     }
 
-    /// Returns the content of a mark for this name. It finds the value if the attributes are lost.
+    /// Returns the content of a stub for this name. It finds the value if the attributes are lost.
     pub(super) fn mark_content(&self) -> String {
         match self {
             Self::Unowned(hash) => format!("leasehold-mark/1 {}\n", &hash[..MARK_DIGITS]),

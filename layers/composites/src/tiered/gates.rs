@@ -1,4 +1,4 @@
-//! The gates of the cold store, which decide whether a hot store may change it.
+//! The deletion guards of the cold store, which decide whether a hot store may change it.
 
 use leasehold_core::{
     Error, ErrorKind, Result, Store,
@@ -7,15 +7,15 @@ use leasehold_core::{
 
 use crate::{agreement::find, pass::precheck_gate};
 
-/// The name of the gate through which passes delete.
+/// The name of the deletion guard through which runs delete.
 const GATE: &str = "tier";
-/// The record in the cold store with the name of the hot store that its gates accept.
+/// The record in the cold store with the name of the hot store that its deletion guards accept.
 const HOT_NAME: &str = "hot-store";
 
-/// The stores between which the gates are.
+/// The stores between which the deletion guards are.
 ///
-/// A combined hot store has its record of a gate in only one of its parts. Any other part can be an
-/// old copy, too, so each has a gate of its own.
+/// A combined hot store has its record of a deletion guard in only one of its parts. Any other part
+/// can be an old clone, too, so each has a guard of its own.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Gates<'a> {
     pub(super) hot: &'a Store,
@@ -24,7 +24,7 @@ pub(super) struct Gates<'a> {
 }
 
 impl Gates<'_> {
-    /// Checks that no gate refuses its store, and makes no checkpoint.
+    /// Checks that no deletion guard refuses its store, and makes no checkpoint.
     pub(super) async fn check(self, is_dry_run: bool) -> Result<()> {
         for (decider, name) in self.deciders().await? {
             precheck_gate(&decider, self.cold, &name, is_dry_run).await.map_err(explain_refusal)?;
@@ -32,7 +32,7 @@ impl Gates<'_> {
         Ok(())
     }
 
-    /// Works like [`check`](Self::check), but accepts a copy that is not old. Writes nothing.
+    /// Works like [`check`](Self::check), but accepts a clone that is not old. Writes nothing.
     ///
     /// Returns `false` if the cold store has never seen a hot store.
     pub(super) async fn check_age(self) -> Result<bool> {
@@ -43,7 +43,8 @@ impl Gates<'_> {
         Ok(is_known)
     }
 
-    /// Opens all gates. Returns one that is contested, or else the one through which passes delete.
+    /// Opens all deletion guards. Returns one that is contested, or else the one through which runs
+    /// delete.
     pub(super) async fn open(self, options: GateOptions) -> Result<Gate> {
         let mut gates = Vec::new();
         for (decider, name) in self.deciders().await? {
@@ -55,7 +56,7 @@ impl Gates<'_> {
         Ok(gates.swap_remove(gates.iter().position(Gate::is_contested).unwrap_or(0)))
     }
 
-    /// Makes the hot store the original, and the only one that the gates accept.
+    /// Makes the hot store the original, and the only one that the deletion guards accept.
     pub(super) async fn take_over(self) -> Result<()> {
         for (decider, name) in self.deciders().await? {
             Identity::adopt(&decider).await?;
@@ -64,7 +65,7 @@ impl Gates<'_> {
         self.record_hot_name().await
     }
 
-    /// Returns the name that the accepted hot store had in its last pass, if it is known.
+    /// Returns the name that the accepted hot store had in its last run, if it is known.
     pub(super) async fn hot_name(self) -> Result<Option<String>> {
         match find_record(self.cold, HOT_NAME).await.1? {
             Some(record) => record.text().await.map(Some),
@@ -83,11 +84,12 @@ impl Gates<'_> {
         self.cold.flush().await
     }
 
-    /// Returns the hot store and then its parts, each with the name of its gate.
+    /// Returns the hot store and then its parts, each with the name of its deletion guard.
     async fn deciders(self) -> Result<Vec<(Store, String)>> {
         let mut deciders = vec![(self.hot.clone(), GATE.to_owned())];
         for part in self.parts {
-            // Unlike the id of a store, this record is in each copy that was made of the member.
+            // Unlike the id of a store, this record is in each clone that was made of the
+            // underlying store.
             let Some(record) = find(part).await?.1 else { continue };
             deciders.push((part.clone(), format!("{GATE}-{}-{}", record.id, record.role).replace(' ', "-")));
         }
@@ -95,7 +97,7 @@ impl Gates<'_> {
     }
 }
 
-/// Adds the next step to the error of a gate that has refused the hot store.
+/// Adds the next step to the error of a deletion guard that has refused the hot store.
 fn explain_refusal(error: Error) -> Error {
     if error.kind() != ErrorKind::InvalidInput {
         return error;

@@ -1,4 +1,4 @@
-//! The mark that replaces a value in the hot store after the value was moved to the cold one.
+//! The stub that replaces a value in the hot store after the value was moved to the cold one.
 
 use std::time::SystemTime;
 
@@ -10,7 +10,7 @@ use crate::{
     reserved_attributes::ReservedAttributes,
 };
 
-/// The attribute that makes a value a mark.
+/// The attribute that makes a value a stub.
 const ATTRIBUTE: &str = "cold";
 
 /// Describes a value in the cold store.
@@ -24,10 +24,10 @@ pub(super) struct Mark {
 }
 
 impl Mark {
-    /// Returns the mark of a value that was moved, or `None` for any other value.
+    /// Returns the stub of a value that was moved, or `None` for any other value.
     ///
     /// # Errors
-    /// Returns [`Corrupt`](ErrorKind::Corrupt) if the mark has another format.
+    /// Returns [`Corrupt`](ErrorKind::Corrupt) if the stub has another format.
     pub(super) fn read(metadata: &Metadata, reserved: &ReservedAttributes) -> Result<Option<Self>> {
         let Some(text) = reserved.get(&metadata.attributes, ATTRIBUTE) else { return Ok(None) };
         let parse = || {
@@ -52,7 +52,7 @@ impl Mark {
         })
     }
 
-    /// Returns `attributes` with the one that makes a value a mark.
+    /// Returns `attributes` with the one that makes a value a stub.
     ///
     /// # Errors
     /// Returns [`InvalidInput`](ErrorKind::InvalidInput) if the version of the hot store is not
@@ -62,7 +62,7 @@ impl Mark {
         reserved.add(attributes, ATTRIBUTE, &value)
     }
 
-    /// Returns the metadata that callers see. `stored` is that of the mark.
+    /// Returns the metadata that callers see. `stored` is that of the stub.
     pub(super) fn metadata(self, stored: Metadata, reserved: &ReservedAttributes) -> Metadata {
         let mut attributes = stored.attributes;
         reserved.remove_from(&mut attributes);

@@ -13,7 +13,7 @@ use crate::agreement::raise_format;
 const SAVED_ATTRIBUTES: &str = "attributes";
 
 impl Tiers {
-    /// Moves a value to the cold store. Returns its mark, or `None` if nothing was moved because
+    /// Moves a value to the cold store. Returns its stub, or `None` if nothing was moved because
     /// the value is there already, does not exist, was written in the meantime, or has a key that
     /// is too long for the cold store.
     ///
@@ -39,7 +39,7 @@ impl Tiers {
         let options = PutOptions::from(Precondition::Matches(mark.version.clone())).attributes(attributes);
         match self.hot.put(key, mark.name.mark_content().into(), options).await {
             Ok(_) => Ok(Some(mark)),
-            // The value in the cold store may belong to the mark of another process. So it stays
+            // The value in the cold store may belong to the stub of another process. So it stays
             // until a sweep has checked that.
             Err(error) if error.is_conflict() && !error.is_indeterminate() => Ok(None),
             Err(error) => Err(error),
@@ -57,7 +57,7 @@ impl Tiers {
         let options = saved.map(|saved| PutOptions::default().attributes(saved));
         let options = options.filter(|options| self.cold.capabilities().check_put(options).is_ok());
         self.cold.put(cold_key, object.body, options.unwrap_or_default()).await?;
-        // The mark must not become visible before the value.
+        // The stub must not become visible before the value.
         self.cold.flush().await
     }
 
@@ -66,7 +66,7 @@ impl Tiers {
         Attributes::from_json(self.attributes.get(&cold.attributes, SAVED_ATTRIBUTES))
     }
 
-    /// Makes programs refuse the stores that cannot read the marks of this one.
+    /// Makes programs refuse the stores that cannot read the stubs of this one.
     pub(super) async fn raise_format(&self) -> Result<()> {
         if self.is_format_raised.load(Ordering::Relaxed) {
             return Ok(());

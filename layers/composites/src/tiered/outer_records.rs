@@ -1,6 +1,7 @@
 //! Keeps the records of the combined stores around a tiered store in its cold store.
 //!
-//! They are only in the hot store. After its loss, these stores would refuse the recovered member.
+//! They are only in the hot store. After its loss, these stores would refuse the recovered
+//! underlying store.
 
 use std::collections::BTreeMap;
 
@@ -53,7 +54,8 @@ impl Tiers {
 /// Returns the records below `prefix`, by the rest of their keys. It has a `level` for each further
 /// combined store.
 ///
-/// Identities and gates are left out, so that no pass trusts a recovered store without an operator.
+/// Identities and deletion guards are left out, so that no run trusts a recovered store without an
+/// operator.
 async fn read_records(store: &Store, prefix: &str, level: &str) -> Result<BTreeMap<String, Bytes>> {
     let (mut entries, mut records) = (store.list(prefix).stream(), BTreeMap::new());
     while let Some(entry) = entries.try_next().await? {

@@ -1,4 +1,4 @@
-//! One pass over both stores: moves idle values, sweeps the cold store, and checks all marks.
+//! One run over both stores: moves idle values, sweeps the cold store, and checks all stubs.
 
 use std::time::{Duration, SystemTime};
 
@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{marks::MARK_BYTES, pass::visit_all};
 
-/// The settings of one pass of [`TieredStore::run_with`](super::TieredStore::run_with).
+/// The settings of one call of [`TieredStore::run_with`](super::TieredStore::run_with).
 #[derive(Clone, Copy, Debug, Default)]
 #[must_use]
 pub struct TierPassOptions {
@@ -24,7 +24,7 @@ pub struct TierPassOptions {
 }
 
 impl TierPassOptions {
-    /// Makes the pass count what it would move and delete, and write nothing.
+    /// Makes the run count what it would move and delete, and write nothing.
     pub fn dry_run(mut self, is_dry_run: bool) -> Self {
         self.is_dry_run = is_dry_run;
         self
@@ -40,7 +40,7 @@ impl TierPassOptions {
     }
 }
 
-/// A pass over both stores.
+/// A run over both stores.
 #[derive(Debug)]
 pub(super) struct Pass<'a> {
     tiers: &'a Tiers,
@@ -68,10 +68,11 @@ impl<'a> Pass<'a> {
         }
     }
 
-    /// Runs the pass, and stores its result.
+    /// Performs the run, and stores its result.
     ///
     /// # Errors
-    /// The error of the gate or of a list. The pass ends then. Errors of single values are counted.
+    /// The error of the deletion guard or of a list. The run ends then. Errors of single values are
+    /// counted.
     pub(super) async fn run(mut self) -> Result<()> {
         let result = self.run_steps().await;
         if let Err(error) = &result {
@@ -82,14 +83,14 @@ impl<'a> Pass<'a> {
 
     /// Moves values out of a hot store that has rejected a write because it is full.
     pub(super) async fn free_space(mut self) -> Result<()> {
-        // The original would delete the values that a copy has moved.
+        // The original would delete the values that a clone has moved.
         self.tiers.gates().check(true).await?;
         self.spill_time = self.tiers.spill_time(true).await?;
         self.for_each_hot_key(|entry| self.move_value(entry)).await
     }
 
     async fn run_steps(&mut self) -> Result<()> {
-        // A hot store that is full accepts the record of the gate only after the moves.
+        // A hot store that is full accepts the record of the deletion guard only after the moves.
         self.tiers.gates().check(self.options.is_dry_run).await?;
         let policy = &self.tiers.policy;
         if policy.depends_on_reads() {
@@ -98,7 +99,7 @@ impl<'a> Pass<'a> {
         }
         self.spill_time = self.tiers.spill_time(false).await?;
         self.for_each_hot_key(|entry| self.visit(entry)).await?;
-        // This hot store is an incomplete copy. The gate must continue to accept the original.
+        // This hot store is an incomplete clone. The guard must continue to accept the original.
         if self.log.stats.lock().damaged > 0 {
             return Ok(());
         }
@@ -130,7 +131,7 @@ impl<'a> Pass<'a> {
         visit_all(self.tiers.hot.list(ListOptions::default()), visit).await
     }
 
-    /// Adds a mark to the tally, or moves a value.
+    /// Adds a stub to the tally, or moves a value.
     async fn visit(&self, entry: Entry) -> Result<()> {
         if entry.metadata.size == MARK_BYTES {
             match self.tiers.slot(&entry.key).await? {
@@ -189,7 +190,7 @@ impl<'a> Pass<'a> {
         }
     }
 
-    /// Fails if the entry is a mark whose value is not in the cold store.
+    /// Fails if the entry is a stub whose value is not in the cold store.
     async fn check_mark(&self, entry: Entry) -> Result<()> {
         let key = &entry.key;
         if entry.metadata.size != MARK_BYTES

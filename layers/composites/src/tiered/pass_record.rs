@@ -1,4 +1,4 @@
-//! The result of a pass, and the record that keeps it in the hot store.
+//! The result of a run, and the record that keeps it in the hot store.
 
 use std::time::{Duration, SystemTime};
 
@@ -12,7 +12,7 @@ const FORMAT: u32 = 1;
 /// The number of problems that a record describes. The others are only counted.
 const MAX_PROBLEMS: usize = 10;
 
-/// The progress or the result of a pass of [`TieredStore::run`](super::TieredStore::run).
+/// The progress or the result of a call of [`TieredStore::run`](super::TieredStore::run).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -30,13 +30,13 @@ pub struct TieringStats {
     /// The number of values that could not be moved, checked or deleted. It includes
     /// [`damaged`](Self::damaged) and [`missing`](Self::missing) ones.
     pub failed: u64,
-    /// The number of marks that have lost their attributes. The pass deletes nothing then.
+    /// The number of stubs that have lost their attributes. The run deletes nothing then.
     pub damaged: u64,
-    /// The number of marks whose value is not in the cold store.
+    /// The number of stubs whose value is not in the cold store.
     pub missing: u64,
 }
 
-/// A pass that has ended.
+/// A run that has ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TierPass {
@@ -49,7 +49,7 @@ pub struct TierPass {
 }
 
 impl TierPass {
-    /// Returns `true` if the pass has missed nothing.
+    /// Returns `true` if the run has missed nothing.
     pub fn is_complete(&self) -> bool {
         self.problems.is_empty()
     }
@@ -68,7 +68,7 @@ struct Record {
     problems: Vec<String>,
 }
 
-/// The counters and the problems of a pass, which can be read while it runs.
+/// The counters and the problems of a run, which can be read while it runs.
 #[derive(Debug, Default)]
 pub(super) struct PassLog {
     pub(super) stats: Mutex<TieringStats>,
@@ -76,7 +76,7 @@ pub(super) struct PassLog {
 }
 
 impl PassLog {
-    /// Counts the error of one value and returns `Ok`, so that the pass continues.
+    /// Counts the error of one value and returns `Ok`, so that the run continues.
     pub(super) fn count_failure(&self, result: Result<()>) -> Result<()> {
         let Err(error) = result else { return Ok(()) };
         self.stats.lock().failed += 1;
@@ -89,7 +89,7 @@ impl PassLog {
 }
 
 impl Tiers {
-    /// Stores the result of a pass that has just ended.
+    /// Stores the result of a run that has just ended.
     pub(super) async fn store_pass(&self, log: &PassLog) -> Result<()> {
         let now = self.environment.clock.wall().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let ended = u32::try_from(now.as_secs()).unwrap_or(u32::MAX);

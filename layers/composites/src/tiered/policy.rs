@@ -10,7 +10,7 @@ use leasehold_core::{Metadata, safety::DEFAULT_GRACE};
 /// Reads are recorded for whole days. A shorter time depends only on writes.
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// The values that a pass moves, and how fast.
+/// The values that a run moves, and how fast.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Policy {
     pub(super) min_idle: Duration,

@@ -124,7 +124,7 @@ impl Promotion {
 
 /// Reads the cold store by names of the form `SIZE/KEY`.
 ///
-/// A cold value never changes, and its mark has its size. So the name alone answers the request
+/// A cold value never changes, and its stub has its size. So the name alone answers the request
 /// with which the cache confirms a copy, and the cold store receives none.
 struct SizedNames;
 

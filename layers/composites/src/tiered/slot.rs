@@ -1,4 +1,4 @@
-//! The content of the hot store for one key: nothing, a value, a mark, or a damaged mark.
+//! The content of the hot store for one key: nothing, a value, a stub, or a damaged stub.
 
 use leasehold_core::{Attributes, Bytes, Error, ErrorKind, GetOptions, Key, Metadata, Result};
 
@@ -11,7 +11,7 @@ pub(super) enum Slot {
     Empty,
     Value(Metadata),
     Mark(Mark, Metadata),
-    /// The content of a mark that has lost its attributes, for example by `cp -r`.
+    /// The content of a stub that has lost its attributes, for example by `cp -r`.
     Damaged(Bytes, Metadata),
 }
 
@@ -44,8 +44,8 @@ impl Tiers {
 
     /// Returns `true` if the cold value with this name is needed for the key of `slot`.
     ///
-    /// It is needed while the hot store has its mark, and while it has the value itself: another
-    /// process may be moving it. After that, no move can create such a mark, because versions of
+    /// It is needed while the hot store has its stub, and while it has the value itself: another
+    /// process may be moving it. After that, no move can create such a stub, because versions of
     /// the hot store never return.
     pub(super) fn needs(&self, slot: &Slot, name: &ColdName) -> bool {
         match slot {
@@ -64,15 +64,15 @@ impl Tiers {
     }
 }
 
-/// Returns `true` if only the content can show whether a value is a damaged mark.
+/// Returns `true` if only the content can show whether a value is a damaged stub.
 pub(super) fn may_be_damaged(stored: &Metadata) -> bool {
     stored.size == MARK_BYTES
         && !stored.attributes.iter().any(|(name, _)| name.starts_with(Attributes::RESERVED_PREFIX))
 }
 
-/// Returns the error for a read of a damaged mark.
+/// Returns the error for a read of a damaged stub.
 pub(super) fn damaged(operation: &'static str, key: &Key) -> Error {
-    let message = "the value is in the cold store, but its mark has lost its attributes, as after `cp -r`; run \
+    let message = "the value is in the cold store, but its stub has lost its attributes, as after `cp -r`; run \
                    `leasehold tier repair`";
     Error::new(ErrorKind::Corrupt, message).with_context(operation, key)
 }

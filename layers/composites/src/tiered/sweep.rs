@@ -1,4 +1,4 @@
-//! Deletes the cold values that no key needs, through the gate and after a grace period.
+//! Deletes the cold values that no key needs, through the deletion guard and after a grace period.
 
 use std::collections::HashSet;
 
@@ -20,16 +20,16 @@ use crate::pass::visit_all;
 
 /// The number of running grace periods that a sweep remembers. Each further one costs a request.
 const MAX_REMEMBERED: usize = 1 << 20;
-/// The end of the key that shows a member of a composite in another store.
+/// The end of the key that shows an underlying store of a combined store in another store.
 const NESTED_RECORD: &str = "/_leasehold/composite";
 
-/// The part of a pass that deletes.
+/// The part of a run that deletes.
 pub(super) struct Sweep<'a> {
     tiers: &'a Tiers,
     log: &'a PassLog,
     tally: &'a Tally,
     gate: Gate,
-    /// The hashes of cold keys that had a grace period before this pass, and whether it has ended.
+    /// The hashes of cold keys that had a grace period before this run, and whether it has ended.
     settled: Mutex<HashSet<(u64, bool)>>,
 }
 
@@ -77,7 +77,7 @@ impl<'a> Sweep<'a> {
         }
         let slot = self.tiers.slot(&key).await?;
         if self.tiers.needs(&slot, &name) {
-            // A value of another size leaves the tally unbalanced, so that its mark is checked.
+            // A value of another size leaves the tally unbalanced, so that its stub is checked.
             let has_sizes = self.tiers.cold.capabilities().supports(Capability::ExactListSizes);
             if matches!(slot, Slot::Mark(mark, _) if !has_sizes || mark.size == entry.metadata.size) {
                 self.tally.toggle(&key, &name);
@@ -108,7 +108,7 @@ impl<'a> Sweep<'a> {
 }
 
 impl Tiers {
-    /// Returns the prefixes in the cold store that are members of other composites.
+    /// Returns the prefixes in the cold store that belong to other combined stores.
     pub(super) async fn nested_stores(&self) -> Result<Vec<String>> {
         let prefix = async |entry: Entry| {
             let prefix =

@@ -1,4 +1,4 @@
-//! Finds marks without a cold value, in constant memory and without a request for each.
+//! Finds stubs without a cold value, in constant memory and without a request for each.
 
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
@@ -11,10 +11,9 @@ use super::cold_name::ColdName;
 
 const BUCKETS: usize = 4096;
 
-/// Sums of hashes, in which each mark and its cold value cancel each other.
+/// Sums of hashes, in which each stub and its cold value cancel each other.
 ///
-/// A bucket whose sum remains has a mark without a value, or a key that was written during the
-/// pass.
+/// A bucket whose sum remains has a stub without a value, or a key that was written during the run.
 #[derive(Debug)]
 pub(super) struct Tally(Vec<AtomicU64>);
 
@@ -23,7 +22,7 @@ impl Tally {
         Self((0..BUCKETS).map(|_| AtomicU64::new(0)).collect())
     }
 
-    /// Adds a mark of the hot store, or the cold value that a mark refers to.
+    /// Adds a stub of the hot store, or the cold value that a stub refers to.
     pub(super) fn toggle(&self, key: &Key, name: &ColdName) {
         self.bucket(key).fetch_xor(hash((key.as_str(), name.to_string())), Ordering::Relaxed);
     }
@@ -32,7 +31,7 @@ impl Tally {
         self.0.iter().all(|sum| sum.load(Ordering::Relaxed) == 0)
     }
 
-    /// Returns `true` if the mark of `key` may lack its value.
+    /// Returns `true` if the stub of `key` may lack its value.
     pub(super) fn suspects(&self, key: &Key) -> bool {
         self.bucket(key).load(Ordering::Relaxed) != 0
     }

@@ -32,9 +32,9 @@ const MAX_READS: usize = 16;
 pub(super) struct Tiers {
     /// Has a value or a [`Mark`] for each key. Its conditional writes decide.
     pub(super) hot: Arc<dyn StorageAdapter>,
-    /// Has the values of the marks. See [`ColdName`].
+    /// Has the values of the stubs. See [`ColdName`].
     pub(super) cold: Arc<dyn StorageAdapter>,
-    /// The same two stores, for the records of the composite.
+    /// The same two stores, for the records of the combined store.
     pub(super) hot_store: Store,
     pub(super) cold_store: Store,
     /// The stores of which the hot one consists.
@@ -104,7 +104,7 @@ impl Tiers {
                     }
                 },
                 Ok(result) => return Ok(result),
-                // The range can be valid for the value, but not for its mark, which is short.
+                // The range can be valid for the value, but not for its stub, which is short.
                 Err(error) if error.kind() == ErrorKind::InvalidInput && options.range != ByteRange::Full => {
                     match Box::pin(self.slot(key)).await? {
                         Slot::Empty => return Ok(GetResult::NotFound),
@@ -124,7 +124,7 @@ impl Tiers {
             if let Some(object) = self.get_cold(key, options.range, &mark, stored).await? {
                 return Ok(GetResult::Found(object));
             }
-            // The sweep deletes a value only after the key was written. Then the mark has changed.
+            // The sweep deletes a value only after the key was written. Then the stub has changed.
             if missing.as_ref() == Some(&mark.version) {
                 return Err(self.missing(key));
             }
@@ -134,7 +134,7 @@ impl Tiers {
         Err(Error::new(ErrorKind::Unavailable, message).with_context("get", key))
     }
 
-    /// Reads a value from the cold store. `stored` is the metadata of its mark.
+    /// Reads a value from the cold store. `stored` is the metadata of its stub.
     ///
     /// Returns `None` if the value is not there.
     async fn get_cold(
@@ -175,7 +175,7 @@ impl Tiers {
         }
     }
 
-    /// Returns an object of the hot store that is not a mark, or `None` if it is a damaged one.
+    /// Returns an object of the hot store that is not a stub, or `None` if it is a damaged one.
     pub(super) async fn unless_damaged(&self, key: &Key, mut object: Object) -> Result<Option<Object>> {
         if !may_be_damaged(&object.metadata) {
             return Ok(Some(object));
@@ -188,7 +188,7 @@ impl Tiers {
         Ok((!is_mark_content(&content)).then_some(object))
     }
 
-    /// Returns `true` if `key` has a mark whose cold value is missing or has another size.
+    /// Returns `true` if `key` has a stub whose cold value is missing or has another size.
     pub(super) async fn is_missing(&self, key: &Key) -> Result<bool> {
         let Slot::Mark(mark, _) = self.slot(key).await? else { return Ok(false) };
         if self.cold.head(&mark.name.cold_key(key)?).await?.is_some_and(|cold| cold.size == mark.size) {
@@ -198,28 +198,28 @@ impl Tiers {
         Ok(matches!(self.slot(key).await?, Slot::Mark(current, _) if current == mark))
     }
 
-    /// Returns the error for a mark whose value is not in the cold store.
+    /// Returns the error for a stub whose value is not in the cold store.
     pub(super) fn missing(&self, key: &Key) -> Error {
         let message = format!(
-            "the cold store {} lacks this value, or has it in another size; check that it is not an old copy, or restore the key from a backup",
+            "the cold store {} lacks this value, or has it in another size; check that it is not an old clone, or restore the key from a backup",
             self.cold
         );
         Error::new(ErrorKind::Corrupt, message).with_context("get", key)
     }
 
-    /// Returns the mark of a value that was moved, or `None` for any other value.
+    /// Returns the stub of a value that was moved, or `None` for any other value.
     pub(super) fn read_mark(&self, stored: &Metadata) -> Result<Option<Mark>> {
         Mark::read(stored, &self.attributes)
     }
 
-    /// Replaces the metadata in an entry of the hot store's list if the entry is a mark.
+    /// Replaces the metadata in an entry of the hot store's list if the entry is a stub.
     ///
     /// Returns `None` if the key was deleted in the meantime.
     pub(super) async fn resolve(&self, entry: Entry) -> Result<Option<Entry>> {
         if entry.metadata.size != MARK_BYTES {
             return Ok(Some(entry));
         }
-        // A damaged mark stays in the list, so that a backup fails to read it.
+        // A damaged stub stays in the list, so that a backup fails to read it.
         let Some(stored) = self.hot.head(&entry.key).await? else { return Ok(None) };
         let mut metadata = match self.read_mark(&stored)? {
             Some(mark) => mark.metadata(stored, &self.attributes),

@@ -24,7 +24,7 @@ pub struct TierUsage {
     pub cold_values: u64,
     /// The size of these values in bytes.
     pub cold_bytes: u64,
-    /// The number of marks that have lost their attributes. Their values are not counted.
+    /// The number of stubs that have lost their attributes. Their values are not counted.
     pub damaged: u64,
     /// The size of the [promoted](super::Tiered::promote) copies in the hot store, in bytes.
     pub promoted_bytes: u64,

@@ -29,7 +29,7 @@ impl Tiers {
 
     /// Replaces the value with `version`.
     ///
-    /// The value can be in the cold store, or be moved there at any moment. Its mark then has
+    /// The value can be in the cold store, or be moved there at any moment. Its stub then has
     /// another version in the hot store, but the same one for callers.
     async fn replace(
         &self,
@@ -56,7 +56,7 @@ impl Tiers {
                 let result = put(body, stored.clone()).await;
                 match self.moved(key, version, &result).await? {
                     Some(moved) if moved != stored => {
-                        let message = "the value was moved to the cold store during the call; repeat it";
+                        let message = "the value was moved to the cold store during the call; retry it";
                         Err(Error::new(ErrorKind::Unavailable, message).with_context("put", key))
                     }
                     _ => result,
@@ -74,7 +74,7 @@ impl Tiers {
         }
     }
 
-    /// Returns the version of the mark if `result` is a conflict only because the value was moved.
+    /// Returns the version of the stub if `result` is a conflict only because the value was moved.
     async fn moved<T>(&self, key: &Key, version: &Version, result: &Result<T>) -> Result<Option<Version>> {
         match result {
             Err(error) if error.is_conflict() && !error.is_indeterminate() => {
@@ -84,7 +84,7 @@ impl Tiers {
         }
     }
 
-    /// Returns the version of the mark of a value, or `None` if the value was not moved.
+    /// Returns the version of the stub of a value, or `None` if the value was not moved.
     async fn mark_version(&self, key: &Key, version: &Version) -> Result<Option<Version>> {
         let Some(stored) = self.hot.head(key).await? else { return Ok(None) };
         let is_moved = self.read_mark(&stored)?.is_some_and(|mark| mark.version == *version);

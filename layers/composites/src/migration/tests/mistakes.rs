@@ -131,7 +131,7 @@ async fn wrong_store_is_refused_and_leaves_no_record() {
         }
         assert_refused(&old, &empty(), "a migration to another store").await;
     }
-    assert_refused(&old, &old_copy, "a copy from before the end").await;
+    assert_refused(&old, &old_copy, "a clone from before the end").await;
     assert_refused(&empty(), &old_copy, "combined with another store").await;
 }
 

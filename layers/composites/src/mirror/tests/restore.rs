@@ -89,7 +89,7 @@ async fn restore_copies_of_the_same_second_need_consent() {
             result.unwrap();
             assert_eq!(text(&new, "a").await.unwrap(), "later");
         } else {
-            assert!(result.unwrap_err().message().contains("which copy is newer"));
+            assert!(result.unwrap_err().message().contains("which replica is newer"));
             assert_eq!(new.list("").await.unwrap(), []);
         }
     }
@@ -112,7 +112,7 @@ async fn restore_copy_without_a_pass_needs_consent() {
     let mirror = open(&home, &copy).await;
     mirror.store().put("later", "1").await.unwrap();
     mirror.store().flush().await.unwrap();
-    assert_eq!(restore_incomplete(&copy, "no pass").await, ["later"]);
+    assert_eq!(restore_incomplete(&copy, "no sync").await, ["later"]);
 }
 
 #[tokio::test]

@@ -11,7 +11,7 @@ use crate::{
 };
 
 impl Run<'_> {
-    /// Replaces each mark with its value, and then ends the membership of the hot store.
+    /// Replaces each stub with its value, and then removes the hot store from the combined store.
     pub(super) async fn detach(&self) -> Result<()> {
         Run { is_dry_run: true, ..*self }.replace_marks().await?;
         self.refuse_missing()?;
@@ -23,7 +23,7 @@ impl Run<'_> {
         self.refuse_missing()?;
         let usage = self.tiers.usage().await?;
         if usage.cold_values + usage.damaged > 0 {
-            let message = "a process still moves values to the cold store; stop it, and repeat the command";
+            let message = "a process still moves values to the cold store; stop it, and retry the command";
             return refuse(&self.tiers.hot_store, message);
         }
         erase_records(&self.tiers.hot_store).await
@@ -67,7 +67,7 @@ impl Run<'_> {
         visit_all(self.tiers.hot.list(ListOptions::default()), replace).await
     }
 
-    /// Returns `false` if `key` has a mark whose value is missing.
+    /// Returns `false` if `key` has a stub whose value is missing.
     async fn replace_mark(&self, key: &Key) -> Result<bool> {
         let (name, attributes, stored) = match self.tiers.slot(key).await? {
             Slot::Empty | Slot::Value(_) => return Ok(true),

@@ -34,7 +34,7 @@ impl Run<'_> {
             return Run { tiers: &tiers, ..*self }.check_marks().await;
         }
         let mut members = Vec::from(tiered.members());
-        // As a member, it is checked for an overlap with the new store.
+        // As an underlying store, it is checked for an overlap with the new store.
         if find(old).await?.1.is_some_and(|record| record.phase != Phase::Ended) {
             members.push(Member {
                 role: Role::Other("the old hot store".to_owned()),
@@ -56,7 +56,8 @@ impl Run<'_> {
         finish(change, tiered, &[old]).await
     }
 
-    /// Lists the keys of callers in a hot store, and the records of composites around this one.
+    /// Lists the keys of callers in a hot store, and the records of combined stores around this
+    /// one.
     fn entries(&self, hot: &Store) -> Result<BoxStream<'static, Result<Entry>>> {
         let outer = Prefix::new(format!("{}{FOLDER}", self.tiers.reserved.folder()))?;
         let of_callers = hot

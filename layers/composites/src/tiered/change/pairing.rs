@@ -16,7 +16,7 @@ use crate::{
 
 pub(super) const RECOVER: &str = "leasehold tier recover";
 pub(super) const MOVE: &str = "leasehold tier move";
-/// The number of marks for which the cold store is asked until one has its value there.
+/// The number of stubs for which the cold store is asked until one has its value there.
 const MAX_SAMPLES: usize = 100;
 
 /// Two stores that may become a tiered store.
@@ -48,7 +48,7 @@ pub(super) async fn finish(change: MemberChange, tiered: &Tiered, removed: &[&St
     change.commit(&tiered.members(), SETTINGS, removed).await
 }
 
-/// Checks that both stores have a record, and that the hot store is no old copy.
+/// Checks that both stores have a record, and that the hot store is no old clone.
 ///
 /// Without records, a repair would start a new tiered store, which hides all values of the cold
 /// store.
@@ -135,7 +135,7 @@ pub(super) async fn for_recovery(tiered: &Tiered, accepts_empty_cold: bool) -> R
 pub(super) async fn for_read_only(tiered: &Tiered) -> Result<ReservedKeys> {
     if find(&tiered.hot).await?.1.is_some() || has_keys(&tiered.hot).await? {
         let message = "a recovery that only reads needs an empty store; use one, or run `leasehold detach` for a \
-                       copy of the hot store";
+                       clone of the hot store";
         return refuse(&tiered.hot, message);
     }
     Ok(for_recovery(tiered, false).await?.reserved)
@@ -181,7 +181,7 @@ async fn record(store: &Store, role: &Role) -> Result<Option<Record>> {
             store,
             &format!("the store is {} of {}, not {role}; check the URLs", record.role, record.settings()),
         ),
-        // Without marks, nothing else shows that the values are not those of the callers.
+        // Without stubs, nothing else shows that the values are not those of the callers.
         Some(record)
             if record.is_compressed && !Encoding::of(store).exceeds(Encoding::PLAIN, Frame::Compress) =>
         {
@@ -194,7 +194,7 @@ async fn record(store: &Store, role: &Role) -> Result<Option<Record>> {
     }
 }
 
-/// The first marks of a hot store.
+/// The first stubs of a hot store.
 #[derive(Default)]
 struct Marks {
     count: usize,

@@ -1,4 +1,4 @@
-//! Writes marks for values of the cold store that the hot store has lost.
+//! Writes stubs for values of the cold store that the hot store has lost.
 
 use std::time::SystemTime;
 
@@ -60,7 +60,7 @@ impl Run<'_> {
         finish(change, tiered, &[]).await
     }
 
-    /// Repairs all damaged marks, and counts those whose value is missing.
+    /// Repairs all damaged stubs, and counts those whose value is missing.
     pub(super) async fn check_marks(&self) -> Result<()> {
         let check = async |entry: Entry| match entry.metadata.size == MARK_BYTES {
             true => self.check_mark(&entry.key).await,
@@ -137,7 +137,7 @@ impl Run<'_> {
         }
         match slot {
             Slot::Value(_) if !self.is_dry_run => self.keep(&value.key).await?,
-            // The value of an old mark may have been swept, and was counted as missing.
+            // The value of an old stub may have been swept, and was counted as missing.
             Slot::Mark(..) if self.tiers.is_missing(&value.key).await? => {
                 let mut report = self.report.lock();
                 report.missing = report.missing.saturating_sub(1);
@@ -164,12 +164,12 @@ impl Run<'_> {
         let Some(object) = self.tiers.hot.get(key, GetOptions::default()).await?.found() else {
             return Ok(());
         };
-        // Without a time in its name, a repeated recovery does not take it for the last version.
+        // Without a time in its name, a retried recovery does not take it for the last version.
         let name = ColdName::new(&self.tiers.owner, &Version::new(self.tiers.environment.random_id()), None);
         self.tiers.put_cold(&name.cold_key(key)?, object).await
     }
 
-    /// Writes the mark of `value`. Returns `false` if the value or the key has changed meanwhile.
+    /// Writes the stub of `value`. Returns `false` if the value or the key has changed meanwhile.
     async fn write_mark(&self, value: &ColdValue, precondition: Precondition) -> Result<bool> {
         if self.is_dry_run {
             return Ok(true);
@@ -190,7 +190,7 @@ impl Run<'_> {
 }
 
 impl Tiers {
-    /// Returns the cold value of a damaged mark with this content.
+    /// Returns the cold value of a damaged stub with this content.
     pub(super) async fn value_of_damaged(&self, key: &Key, content: &[u8]) -> Result<Option<ColdValue>> {
         let mut entries = self.cold.list(ListOptions::prefix(Prefix::new(format!("{key}/{PREFIX}"))?));
         let mut last_unowned: Option<ColdValue> = None;
@@ -206,7 +206,7 @@ impl Tiers {
                 last_unowned = Some(value);
             }
         }
-        // The content of a mark of format 1 is random. Its value is the one that was moved last.
+        // The content of a stub of format 1 is random. Its value is the one that was moved last.
         Ok(last_unowned.filter(|_| content.starts_with(b"leasehold-mark/1")))
     }
 }
