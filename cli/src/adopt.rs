@@ -1,4 +1,4 @@
-//! The commands `adopt` and `detach`: make a copy of a store the original, or independent.
+//! The commands `adopt` and `detach`: make a clone of a store the original, or independent.
 
 mod previous;
 
@@ -40,23 +40,23 @@ struct CopyArgs {
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
-A copy of a store deletes and overwrites nothing in the stores that it shares with its original, such \
-as a cold store. Adopt it if it has replaced the original, as after a move to another disk. Stop all \
-processes of the original first. To use both, see `leasehold detach`.
+A clone of a store deletes and overwrites nothing in the stores that it shares with its original, \
+such as a cold store. Adopt it if it has replaced the original, as after a move to another disk. \
+Stop all processes of the original first. To use both, see `leasehold detach`.
 
-The original may have allocated ids after the copy was made, so all sequences and counters skip some. \
-If it was stopped before, --skip-ids 0 prevents that. The store starts a new history of snapshots, and \
-those of the original stay.
+The original may have allocated ids after the clone was made, so all sequences and counters skip \
+some. If it was stopped before, --skip-ids 0 prevents that. The store starts a new history of \
+snapshots, and those of the original stay.
 
 Example:
   leasehold adopt stack.toml")]
 pub(crate) struct AdoptArgs {
     #[command(flatten)]
     copy: CopyArgs,
-    /// Adopt a copy that lacks later passes of the original
+    /// Adopt a clone that lacks later syncs or tier runs of the original
     ///
-    /// The values of later passes are deleted after the grace period. To receive them instead, run
-    /// `leasehold tier recover` or `leasehold mirror restore`.
+    /// The values of later syncs or runs are deleted after the grace period. To receive them
+    /// instead, run `leasehold tier recover` or `leasehold mirror restore`.
     #[arg(long)]
     accept_older: bool,
     #[command(flatten)]
@@ -65,10 +65,10 @@ pub(crate) struct AdoptArgs {
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
-The store is a copy, a home of a mirror, or a hot store. It keeps its values, and the stores that it \
-has shared are only read. With the stack file of a tiered store, the hot store receives all cold \
-values. Routes and partitions are detached if all their members are copies. The command refuses a store \
-that needs values of other stores.
+The store is a clone, the primary of a mirror, or a hot store. It keeps its values, and the stores \
+that it has shared are only read. With the stack file of a tiered store, the hot store receives \
+all cold values. Routes and partitions are detached if all their underlying stores are clones. The \
+command refuses a store that needs values of other stores.
 
 Stop the processes that use the store first. Afterwards, name it alone as `store` in the stack file, \
 and keep the layers.
@@ -78,7 +78,7 @@ Example:
 pub(crate) struct DetachArgs {
     #[command(flatten)]
     copy: CopyArgs,
-    /// Detach a store that is not known to be a copy; its other members never accept it again
+    /// Detach a store that is not known to be a clone; the other stores never accept it again
     #[arg(long)]
     force: bool,
 }
@@ -95,7 +95,7 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
     for store in own_stores(&stack).await? {
         let identity = Identity::read(&store).await?;
         copies.extend(identity.is_copy().then(|| store.to_string()));
-        // For an original, this ends a contest with a copy that could not be recognised.
+        // For an original, this ends a contest with a clone that could not be recognised.
         if (identity.is_copy() || identity.id().is_some()) && !dry_run {
             Identity::adopt(&store).await?;
         }
@@ -108,9 +108,9 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
             origin.record().await?;
         }
         Box::pin(take_over(&opened, &logs, accept_older)).await?;
-        // Also a copy that looks like its original must not continue the snapshots of that one.
+        // Also a clone that looks like its original must not continue the snapshots of that one.
         Identity::adopt(&opened.store).await?;
-        // Writes after the last pass leave no trace, so only the operator can rule them out.
+        // Writes after the last sync or run leave no trace, so only the operator can rule them out.
         let raised = skip_ids.raise_in(&stack).await;
         for tiered in opened.tiered.iter().filter(|_| accept_older) {
             Box::pin(check_cold_values(tiered)).await?;
@@ -122,28 +122,29 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
         return Ok(0);
     }
     for copy in &copies {
-        output::print_line(&format!("plan: make the copy {copy} the original"))?;
+        output::print_line(&format!("plan: make the clone {copy} the original"))?;
     }
     if is_older {
-        output::print_line("plan: delete the values of the later passes after the grace period")?;
+        output::print_line("plan: delete the values of the later syncs or runs after the grace period")?;
     }
     let result = format!("done: {} is the original", opened.store);
     output::print_line(if dry_run { "nothing was changed" } else { &result })?;
     Ok(0)
 }
 
-/// Names the next step after a recovery of `store`, if it is a member of another combined store.
+/// Names the next step after a recovery of `store`, if it is part of another combined store.
 pub(crate) async fn note_outer_store(store: &Store) {
     let Ok(Some(member)) = Membership::read(store).await else { return };
     let command = match member.role() {
         _ if !member.is_current() => return,
-        Role::Home | Role::Region(_) => "mirror restore --help`, because its copies can have more values",
+        Role::Home | Role::Region(_) => "mirror restore --help`, because its replicas can have more values",
         _ => "adopt --accept-older` with the outermost stack file",
     };
     output::print_note(&format!("the store is {member}; continue with `leasehold {command}"));
 }
 
-/// Refuses a member. Only its combined store can lock the previous original out of the others.
+/// Refuses an underlying store. Only its combined store can lock the previous original out of the
+/// others.
 async fn refuse_member(stack: &Stack, store: &Store) -> Result<(), CliError> {
     let below_layers = open(&stack.below_all_layers()).await?;
     for store in [store, &below_layers] {
@@ -160,7 +161,7 @@ async fn refuse_member(stack: &Stack, store: &Store) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Returns `true` for the result of a read-only `mirror restore`. It is a home without copies.
+/// Returns `true` for the result of a read-only `mirror restore`. It is a primary without replicas.
 async fn is_trial(store: &Store) -> bool {
     matches!(find_record(store, "restore").await.1, Ok(Some(_)))
 }
@@ -185,7 +186,7 @@ async fn check_ages(opened: &OpenStack, logs: &[Log], accepts_older: bool) -> Re
     }
 }
 
-/// Fails if a later pass has deleted cold values that the adopted hot store still refers to.
+/// Fails if a later run has deleted cold values that the adopted hot store still refers to.
 async fn check_cold_values(tiered: &TieredStore) -> Result<(), CliError> {
     match tiered.run_with(TierPassOptions::default().dry_run(true)).await?.stats.missing {
         0 => Ok(()),
@@ -193,14 +194,14 @@ async fn check_cold_values(tiered: &TieredStore) -> Result<(), CliError> {
             EXIT_FAILED,
             format!(
                 "the store was adopted, but the cold store lacks {}; run `leasehold tier recover` for the later \
-                 values, or restore the keys that `leasehold check` names, and repeat this command",
+                 values, or restore the keys that `leasehold check` names, and run this command again",
                 output::values(missing)
             ),
         )),
     }
 }
 
-/// Makes each shared store refuse all other copies from now on.
+/// Makes each shared store refuse all other clones from now on.
 async fn take_over(opened: &OpenStack, logs: &[Log], accepts_older: bool) -> Result<(), CliError> {
     for tiered in &opened.tiered {
         tiered.adopt(accepts_older).await?;
@@ -291,12 +292,12 @@ async fn refuse_original(store: &Store) -> Result<(), CliError> {
         return Ok(());
     }
     Err(CliError::usage(format!(
-        "{store} is not known to be a copy, so programs may use it, and nothing was changed; write the URL of \
-         the copy in its place, or use --force if this very store must leave its copies or its cold store for good"
+        "{store} is not known to be a clone, so programs may use it, and nothing was changed; write the URL of \
+         the clone in its place, or use --force if this very store must leave its replicas or its cold store for good"
     )))
 }
 
-/// Returns the members of a route or of partitions. Fails unless each one is a copy.
+/// Returns the underlying stores of a route or of partitions. Fails unless each one is a clone.
 async fn members_of_full_copy(stack: &Stack) -> Result<Vec<Store>, CliError> {
     let mut copies = Vec::new();
     for (_, member) in stack.members() {
@@ -316,13 +317,14 @@ async fn open(stack: &Stack) -> Result<Store, CliError> {
     Ok(opened_stores::add(stack.open_as_member().await?).store)
 }
 
-/// Returns `true` if the combined store opens, and is itself a member of another one.
+/// Returns `true` if the combined store opens, and is itself part of another one.
 async fn is_outer_member(stack: &Stack) -> bool {
     let Ok(opened) = stack.open_as_member().await else { return false };
     is_member(&opened.store).await.unwrap_or(false)
 }
 
-/// Opens `stack` and its members at any depth, without single stores that only follow another one.
+/// Opens `stack` and its underlying stores at any depth, without single stores that only follow
+/// another one.
 async fn own_stores(stack: &Stack) -> Result<Vec<Store>, CliError> {
     let (mut stores, mut remaining) = (Vec::new(), vec![stack]);
     while let Some(stack) = remaining.pop() {
@@ -339,7 +341,7 @@ async fn own_stores(stack: &Stack) -> Result<Vec<Store>, CliError> {
 
 /// The records in all namespaces of a store that refer to other stores.
 struct Records {
-    /// The origins that logs and shards have for themselves, if they show a copy.
+    /// The origins that logs and shards have for themselves, if they show a clone.
     copied_origins: Vec<Origin>,
     /// The logs that have block stores.
     logs: Vec<Log>,
@@ -371,9 +373,10 @@ impl Records {
     }
 }
 
-/// Refuses a copy whose logs would still need blocks that its original can delete.
+/// Refuses a clone whose logs would still need blocks that its original can delete.
 async fn refuse_shared_blocks(stack: &Stack) -> Result<(), CliError> {
-    // A former member may not open with the others, and may lack the layers of the programs.
+    // A former underlying store may not open with the others, and may lack the layers of the
+    // programs.
     let records = async { Records::find(&stack.open_as_member().await?.store).await };
     let Ok(Records { copied_origins, logs }) = records.await else { return Ok(()) };
     let Some(log) = logs.first().filter(|_| !copied_origins.is_empty()) else { return Ok(()) };

@@ -1,4 +1,4 @@
-//! The command `cert`: an authority, and certificates for members and clients.
+//! The command `cert`: a certificate authority (CA), and certificates for members and clients.
 
 mod authority;
 mod chain;
@@ -30,15 +30,15 @@ Example, for three hosts and a client:
 Each command writes NAME.crt and NAME.key. Only you can read a key, and none is ever overwritten.
 
 Copy ca.crt and its own two files to each host. Keep ca.key elsewhere: it can create certificates \
-with all rights. Use one authority for each group or server.";
+with all rights. Use one CA for each Raft cluster or server.";
 
 #[derive(Args, Debug)]
 #[command(after_help = HELP)]
 pub(crate) struct CertArgs {
-    /// The directory of the authority and the certificates
+    /// The directory of the CA and the certificates
     #[arg(long, value_name = "DIR", default_value = ".", global = true)]
     directory: PathBuf,
-    /// How long the certificate is valid [default: 1y, and 10y for an authority]
+    /// How long the certificate is valid [default: 1y, and 10y for a CA]
     #[arg(long, value_name = "DURATION", global = true, value_parser = parse_validity)]
     valid_for: Option<Duration>,
     #[command(subcommand)]
@@ -47,9 +47,9 @@ pub(crate) struct CertArgs {
 
 #[derive(Subcommand, Debug)]
 enum CertCommand {
-    /// Create an authority: ca.crt and ca.key
+    /// Create a certificate authority (CA): ca.crt and ca.key
     Init,
-    /// Create a certificate for a member of a group, or for `serve`
+    /// Create a certificate for a member of a Raft cluster, or for `serve`
     Member {
         /// The name of the files
         name: String,

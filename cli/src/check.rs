@@ -29,9 +29,9 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
-It compares the lists of all stores: cold values, copies, partitions, logs and their blocks. With \
---repository, it verifies the newest snapshot of this store. It prints how much it has checked, and \
-what it has not. It writes nothing, so it needs only the permission to read.
+It compares the lists of all stores: cold values, replicas, partitions, logs and their blocks. \
+With --repository, it verifies the newest snapshot of this store. It prints how much it has \
+checked, and what it has not. It writes nothing, so it needs only the permission to read.
 
 Exits with 4 if something is missing or could not be checked. Exits with 1 if there are only \
 warnings, such as an old snapshot.
@@ -49,10 +49,10 @@ pub(crate) struct CheckArgs {
     /// The --name of the snapshots of a read-only store, which have no identity
     #[arg(long, requires = "repository")]
     name: Option<String>,
-    /// Also read all values, copies, messages and blocks, and the data of the snapshot
+    /// Also read all values, replicas, messages and blocks, and the data of the snapshot
     #[arg(long)]
     read: bool,
-    /// Warn if the last snapshot or pass is older than this
+    /// Warn if the last snapshot, sync or tier run is older than this
     #[arg(long, value_name = "DURATION", default_value = "2d", value_parser = duration::parse)]
     max_age: Duration,
     /// Print one line of JSON
@@ -95,7 +95,10 @@ async fn open(stack: &Stack, part: &mut Part) -> Result<OpenStack, CliError> {
     });
     let opened = opened.await?;
     for error in &opened.failed_members {
-        part.problem("A combined member cannot be checked".to_owned(), CliError::from(error.clone()).message);
+        part.problem(
+            "An underlying combined store cannot be checked".to_owned(),
+            CliError::from(error.clone()).message,
+        );
     }
     part.checked(output::count(stack.stores().len() as u64, "store", "stores"));
     Ok(opened)

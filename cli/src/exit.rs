@@ -28,7 +28,7 @@ pub(crate) const HELP: &str = "\
 Exit codes:
   0        success
   1        negative result: a lost race, a deadlock, no such key, lock, leader or
-           node, a group without a leader, a failed conformance test or demo,
+           node, a Raft cluster without a leader, a failed conformance test or demo,
            a warning of check
   2        invalid arguments, key or value; there is no such store
   3        outcome unknown: the write may have been applied; read the value before

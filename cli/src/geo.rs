@@ -15,11 +15,11 @@ pub(crate) use conflicts::warn_of_conflicts;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
-The stack file names the keys that every region writes:
+The stack file names the multi-primary keys, which every region writes (setting `write-anywhere`):
 
   store = { region = \"eu\", write-anywhere = \"carts/**\", regions = [...] }
 
-Passes, comparisons and the replacement of a lost region are in `leasehold mirror`.")]
+Syncs, comparisons and the replacement of a lost region are in `leasehold mirror`.")]
 pub(crate) struct GeoArgs {
     #[command(subcommand)]
     command: GeoCommand,
@@ -29,7 +29,7 @@ pub(crate) struct GeoArgs {
 enum GeoCommand {
     /// List and resolve the keys that several regions have written at the same time
     Conflicts(conflicts::ConflictsArgs),
-    /// Add or remove write-anywhere patterns, as the stack file says
+    /// Add or remove patterns of multi-primary keys, as the stack file says
     SetPatterns(SetPatternsArgs),
 }
 
@@ -45,7 +45,7 @@ struct SetPatternsArgs {
     /// The stack file, instead of --config
     #[arg(value_name = "STACK")]
     file: Option<String>,
-    /// Allow removing a pattern that has keys; only their home region writes them afterwards
+    /// Allow removing a pattern that has keys; only their primary region writes them afterwards
     #[arg(long)]
     allow_removal: bool,
     /// Print the plan, and write nothing
@@ -69,7 +69,7 @@ impl SetPatternsArgs {
         };
         let change = Box::pin(geo.plan_patterns()).await?;
         let [added, removed] = [change.added, change.removed].map(|keys| output::count(keys, "key", "keys"));
-        output::print_line(&format!("make {added} writable in every region, and give {removed} a home"))?;
+        output::print_line(&format!("make {added} writable in every region, and give {removed} a primary"))?;
         if self.dry_run {
             return Ok(0);
         }

@@ -95,7 +95,7 @@ pub(crate) async fn run(arguments: IdsArgs, url: String) -> Result<u8, CliError>
     Ok(0)
 }
 
-/// Changes the sequence `name`, and waits until the copies of the store have the change, too.
+/// Changes the sequence `name`, and waits until the replicas of the store have the change, too.
 async fn with_ids<T>(
     url: &str,
     name: String,

@@ -33,10 +33,11 @@ Examples:
 CMD receives these environment variables:
   LEASEHOLD_LOCK   the name of the lock; of the first one, if there are several
   LEASEHOLD_TOKEN  its fencing token, a number that grows with every holder
-  LEASEHOLD_LOCKS  the names and tokens of all locks, as a JSON object
+  LEASEHOLD_LOCKS  the names and fencing tokens of all locks, as a JSON object
   LEASEHOLD_OWNER  identifies this holder to `leasehold lock` inside CMD
 
-Pass the token to the systems that CMD writes to, and let them reject writes with a smaller token.
+Pass the fencing token to the systems that CMD writes to, and let them reject writes with a \
+smaller token.
 
 If holders wait for each other's locks in a cycle, one of them exits with 1 after a second or two \
 and prints the cycle. This needs LEASEHOLD_OWNER. Unset the variable for background processes \

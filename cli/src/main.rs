@@ -90,7 +90,7 @@ struct CommandLine<C: Subcommand> {
     #[arg(short, long, global = true, help_heading = "Output options")]
     quiet: bool,
 
-    /// Print what happens inside, such as repeated requests
+    /// Print what happens inside, such as retries
     #[arg(short, long, global = true, help_heading = "Output options", conflicts_with = "quiet")]
     verbose: bool,
 
@@ -133,17 +133,17 @@ enum Command {
     Snapshot(snapshot::SnapshotArgs),
     /// Encrypt all values with the current key, and list what still needs an old one
     Rekey(rekey::RekeyArgs),
-    /// Make a copy of a store the original, as after a move to another disk
+    /// Make a clone of a store the original, as after a move to another disk
     Adopt(adopt::AdoptArgs),
-    /// Make a copy of a store, or a former member of a combined one, independent
+    /// Make a clone of a store, or a former part of a combined store, independent
     Detach(adopt::DetachArgs),
-    /// Move unused values to a cheaper store; move or recover the hot one
+    /// Move values that are rarely used to a cheaper store, where they stay readable
     Tier(tier::TierArgs),
     /// Replace a store with another one, also while processes use it
     Migrate(migrate::MigrateArgs),
-    /// Bring the copies of a store up to date, and compare them
+    /// Bring the replicas of a store up to date, and compare them
     Mirror(mirror::MirrorArgs),
-    /// Resolve conflicts of keys that every region writes, and change their patterns
+    /// Resolve conflicts of multi-primary keys, and change which keys these are
     Geo(geo::GeoArgs),
     /// Show and move the partitions of a store that consists of several
     Partitions(partitions::PartitionsArgs),
@@ -155,10 +155,10 @@ enum Command {
     Conformance(conformance::ConformanceArgs),
     /// Serve the store over another protocol
     Serve(serve::ServeArgs),
-    /// Replicate a store on several hosts that share nothing
+    /// Run and manage a Raft cluster, which replicates a store on several hosts
     #[cfg(feature = "raft")]
     Node(node::NodeArgs),
-    /// Create an authority, and certificates for members and clients
+    /// Create a certificate authority (CA), and certificates for servers and clients
     Cert(cert::CertArgs),
     /// Show that processes on one store survive failures without losing data
     Demo(leasehold_demo::DemoArgs),

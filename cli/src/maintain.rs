@@ -32,7 +32,7 @@ Run it once an hour, on one host or on all. It does what the store needs:
   workers     removes the records of long dead workers of a log
   partitions  finishes moves, and deletes what they have left; starts none
   tier        moves unused values to the cold store, and deletes old ones there
-  mirror      brings the copies and the regions up to date
+  mirror      brings the replicas and the regions up to date
 
 A part that fails does not stop the others. Exits with 4 if one has failed, with 75 if another \
 process maintains the store, and with 70 if one has taken over. It creates no snapshot.
@@ -47,7 +47,7 @@ pub(crate) struct MaintainArgs {
     /// Print what would change, and write nothing
     #[arg(short = 'n', long)]
     dry_run: bool,
-    /// Delete the values that the copies of a mirror keep when they are this old [default: 7d]
+    /// Delete the values in the trash of a mirror when they are this old [default: 7d]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     grace: Option<Duration>,
     /// Print one line of JSON for each part
@@ -61,7 +61,8 @@ pub(crate) async fn run(arguments: MaintainArgs, url: Option<String>) -> Result<
     let opened = opened_stores::add(stack.open_existing().await?);
     store::refuse_member(&stack).await?;
     if stack.divides_keys() && !arguments.dry_run {
-        // The members of an earlier release have no origin yet. The parts report a failed member.
+        // The underlying stores of an earlier release have no origin yet. The parts report a failed
+        // underlying store.
         for (_, member) in stack.members() {
             let Ok(member) = member.open_as_member().await else { continue };
             _ = Identity::record(&member.store).await;
@@ -84,7 +85,7 @@ impl MaintainArgs {
         printer: &mut Printer,
     ) -> Result<(), CliError> {
         // The parts are safe without the lease, which only avoids repeated work. And a full hot
-        // store accepts no lease until a pass has freed space.
+        // store accepts no lease until a tier run has freed space.
         let lease = match Box::pin(lease::acquire(stack, &opened.store)).await {
             Ok(Turn::Own(lease)) => lease,
             Ok(Turn::Taken(_)) if output::is_quiet() => return Err(CliError::silent(EXIT_NOT_ACQUIRED)),
@@ -127,7 +128,7 @@ impl MaintainArgs {
             let result = Box::pin(tier::run_pass(tiered, self.dry_run, false)).await;
             printer.part("tier", name(tiered.store(), &opened.tiered).as_deref(), result)?;
         }
-        // The mirrors come last, so that the copies receive the changes of the other parts.
+        // The mirrors come last, so that the replicas receive the changes of the other parts.
         let options = self.grace.map_or_else(MirrorOptions::default, |it| MirrorOptions::default().grace(it));
         let options = if self.dry_run { options.dry_run() } else { options };
         for mirror in &opened.mirrors {

@@ -25,15 +25,15 @@ sqlite:PATH: an SQLite database on this machine, with the same parameters. The c
 Cargo feature sqlite.
 
 etcd://HOST:PORT,HOST:PORT/PREFIX: an etcd cluster
-  tls=true                   use TLS, with the authorities that this machine trusts
-  ca=FILE                    use TLS, with the authority in this file [default: ETCDCTL_CACERT]
+  tls=true                   use TLS, with the CAs that this machine trusts
+  ca=FILE                    use TLS, with the CA in this file [default: ETCDCTL_CACERT]
   cert=FILE, key=FILE        the certificate of this client and its private key
                              [default: ETCDCTL_CERT, ETCDCTL_KEY]
   user=NAME                  the name of the user [default: ETCDCTL_USER]
 
 leasehold://HOST:PORT,HOST:PORT/NAMESPACE: a store that another machine serves with \
 leasehold serve store
-  ca=FILE                    the authority of the server's certificate
+  ca=FILE                    the CA of the server's certificate
   cert=FILE, key=FILE        the certificate of this client and its private key
   tls=false                  do not use TLS [default: false for this machine, true for others]
   zone=NAME                  prefer servers in this zone
@@ -47,7 +47,7 @@ commas.
   timeout=SECONDS            how long a call waits without progress [default: 15]
   sslmode=MODE               the use of TLS, as for psql
                              [default for other machines: verify-full]
-  sslrootcert=FILE           the certificate of the server's authority
+  sslrootcert=FILE           the certificate of the server's CA
 
 s3://BUCKET/PREFIX: a bucket on Amazon S3 or a compatible server
   region=NAME                the region of the bucket [default: AWS_REGION, or the
@@ -93,7 +93,7 @@ AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, a profile, or the identity of the m
 Google come from GOOGLE_APPLICATION_CREDENTIALS, those for Azure from AZURE_STORAGE_ACCOUNT_KEY, or \
 both from the identity of the machine. The \
 password for etcd comes from ETCDCTL_PASSWORD, or from ETCDCTL_USER as NAME:PASSWORD. The \
-password for PostgreSQL comes from PGPASSWORD or ~/.pgpass. The token for other machines \
+password for PostgreSQL comes from PGPASSWORD or ~/.pgpass. The access token for other machines \
  comes from LEASEHOLD_ACCESS_TOKEN.";
 
 /// Prints the help text of a command that has nothing else to do.

@@ -189,7 +189,7 @@ async fn migrate(
         report::check(report.verified.insert(migration.verify().await?), arguments.ignore_old_writes)?;
     }
     if arguments.finish || arguments.offline {
-        let progress = Progress::of_keys("marks deleted");
+        let progress = Progress::of_keys("tombstones deleted");
         progress.follow(Box::pin(migration.finish()), || migration.progress().deleted_marks).await?;
         report.has_ended = true;
         if arguments.ignore_old_writes && !arguments.verify {

@@ -1,4 +1,4 @@
-//! The command `mirror`: keeps the copies of a store complete, and restores values from them.
+//! The command `mirror`: keeps the replicas of a store complete, and restores values from them.
 
 mod kept;
 mod members;
@@ -25,16 +25,16 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
-The stack file combines a store with its copies:
+The stack file combines a primary (setting `home`) with its replicas (setting `copies`):
 
   store = { home = \"fs:/srv/data\", copies = [\"s3://backup\"] }
 
 Programs copy their own writes. Run `leasehold mirror run` once a day, so that writes of programs \
 that were killed are copied, too.
 
-To add, remove or replace a copy, change the stack file and run `leasehold mirror set-copies`. If \
-home or a region is lost, put a new store in its place and run `leasehold mirror restore`. To \
-change `write-anywhere`, see `leasehold geo set-patterns --help`.")]
+To add, remove or replace a replica, change the stack file and run `leasehold mirror set-copies`. \
+If the primary or a region is lost, put a new store in its place and run `leasehold mirror \
+restore`. To change `write-anywhere`, see `leasehold geo set-patterns --help`.")]
 pub(crate) struct MirrorArgs {
     #[command(subcommand)]
     command: MirrorCommand,
@@ -42,19 +42,19 @@ pub(crate) struct MirrorArgs {
 
 #[derive(Subcommand, Debug)]
 enum MirrorCommand {
-    /// Compare all keys, and copy those that differ
+    /// Sync the replicas (anti-entropy): compare all keys, and copy those that differ
     Run(pass::RunArgs),
     /// Print when all keys were last compared, and what was missed
     Status(StackArgs),
     /// Print the keys that differ
     Verify(verify::VerifyArgs),
-    /// List the deleted and overwritten values that the copies still keep
+    /// List the trash: the deleted and overwritten values that the replicas still keep
     Kept(kept::KeptArgs),
-    /// Make kept values the current ones
+    /// Make values in the trash the current ones
     Recover(kept::RecoverArgs),
-    /// Add, remove or replace copies, as the stack file says
+    /// Add, remove or replace replicas, as the stack file says
     SetCopies(members::SetCopiesArgs),
-    /// Copy all values from the copies to a new store, for a trial or after a loss
+    /// Copy all values from the replicas to a new store, for a trial or after a loss
     Restore(restore::RestoreArgs),
 }
 
@@ -63,26 +63,27 @@ struct StackArgs {
     /// The stack file, instead of --config
     #[arg(value_name = "STACK")]
     file: Option<String>,
-    /// Print JSON, one line for each mirror, copy or value
+    /// Print JSON, one line for each mirror, replica or value
     #[arg(long)]
     json: bool,
 }
 
-/// The options of the commands that delete and overwrite values in a copy.
+/// The options of the commands that delete and overwrite values in a replica.
 #[derive(Args, Debug)]
 struct ChangeArgs {
     /// Print what would change, and write nothing; with --verbose, also each key
     #[arg(short = 'n', long)]
     dry_run: bool,
-    /// Make the copies follow a home that was replaced by an older state; they keep their newer
-    /// values for the grace period
+    /// Make the replicas follow a primary that was replaced by an older state; they keep their
+    /// newer values for the grace period
     #[arg(long)]
     accept_older_home: bool,
-    /// The number of ids that each sequence and counter of an older home skips; see `adopt --help`
+    /// The number of ids that each sequence and counter of an older primary skips; see
+    /// `adopt --help`
     #[arg(long, value_name = "N", requires = "accept_older_home")]
     skip_ids: Option<u64>,
-    /// Replace values in the copies that lack the attribute of a copy; they are kept for the grace
-    /// period
+    /// Replace values in the replicas that lack the attribute of a replica; they stay in the trash
+    /// for the grace period
     #[arg(long)]
     replace_foreign: bool,
 }
@@ -110,7 +111,7 @@ impl StackArgs {
         let stack = Stack::from_url(&require_url(self.file.clone().or(url))?)?;
         let opened = opened_stores::add_complete(stack.open_existing().await?)?;
         if opened.mirrors.is_empty() {
-            return Err(CliError::usage("the store has no copies; see leasehold mirror --help"));
+            return Err(CliError::usage("the store has no replicas; see leasehold mirror --help"));
         }
         Ok((stack, opened))
     }
@@ -131,7 +132,7 @@ impl ChangeArgs {
         options
     }
 
-    /// Skips the ids that were allocated after the state of an accepted home.
+    /// Skips the ids that were allocated after the state of an accepted primary.
     async fn finish(&self, stack: &Stack, opened: &OpenStack) -> Result<(), CliError> {
         let margin = if self.accept_older_home && !self.dry_run { self.skip_ids } else { Some(0) };
         Box::pin(SkipIds { margin }.raise_above_kept(stack, opened)).await
@@ -163,10 +164,10 @@ fn print_kept(kept: u64, is_dry_run: bool) {
 fn describe_kept(kept: u64, is_dry_run: bool) -> Option<String> {
     let values = output::count(kept, "deleted or overwritten value is", "deleted or overwritten values are");
     (kept > 0 && !is_dry_run)
-        .then(|| format!("{values} kept for the grace period; see leasehold mirror kept"))
+        .then(|| format!("{values} in the trash for the grace period; see leasehold mirror kept"))
 }
 
-/// Prints the error for files or objects at home that have no copy.
+/// Prints the error for files or objects in the primary that no replica has.
 fn print_omitted(omitted: u64) {
     if let Some(error) = describe_omitted(omitted) {
         output::print_error(&error);
@@ -174,10 +175,14 @@ fn print_omitted(omitted: u64) {
 }
 
 fn describe_omitted(omitted: u64) -> Option<String> {
-    let names = output::count(omitted, "name at home is not a valid key", "names at home are not valid keys");
+    let names = output::count(
+        omitted,
+        "name in the primary is not a valid key",
+        "names in the primary are not valid keys",
+    );
     (omitted > 0).then(|| {
         format!(
-            "{names}, so the copy is not complete; move these files or objects out of the store, and add them \
+            "{names}, so the replica is not complete; move these files or objects out of the store, and add them \
              with leasehold import"
         )
     })

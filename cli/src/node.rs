@@ -1,4 +1,4 @@
-//! The command `node`: a member of a group of hosts that replicate a store.
+//! The command `node`: a member of a Raft cluster, which replicates a store.
 
 mod inspection;
 mod recover;
@@ -44,7 +44,7 @@ Each host has a file such as node.toml:
   key = \"a.key\"
   ca = \"ca.crt\"               # has signed the certificates of all members and clients
 
-On one host only, create the group. Then start all of them:
+On one host only, create the Raft cluster. Then start all of them:
   leasehold node init node.toml
   leasehold node run node.toml
 
@@ -52,13 +52,14 @@ Programs use the store at any member:
   leasehold ls --store 'leasehold://10.0.0.1,10.0.0.2,10.0.0.3?ca=ca.crt&cert=me.crt&key=me.key'
 
 `leasehold cert` creates certificates for members, administrators and clients. With \
-tokens = \"FILE\", callers need one of its tokens, as for `serve store`. Their access can also be \
-admin or member. Otherwise, if LEASEHOLD_ACCESS_TOKEN is set, all members and clients need the same one.
+tokens = \"FILE\", callers need one of its access tokens, as for `serve store`. Their access can \
+also be admin or member. Otherwise, if LEASEHOLD_ACCESS_TOKEN is set, all members and clients need \
+the same one.
 
-A member reads its tokens and certificates again when their files change, and on HUP.
+A member reads its access tokens and certificates again when their files change, and on HUP.
 
-A group of three works while one of them is down. New members vote as soon as their number is odd, \
-up to seven.";
+A cluster of three works while one of them is down. New members vote as soon as their number is \
+odd, up to seven.";
 
 #[derive(Args, Debug)]
 #[command(after_help = HELP)]
@@ -69,12 +70,12 @@ pub(crate) struct NodeArgs {
 
 #[derive(Subcommand, Debug)]
 enum NodeCommand {
-    /// Create a group whose only member is this one
+    /// Create a Raft cluster whose only member is this one
     Init {
         /// The settings of the member
         file: PathBuf,
     },
-    /// Run the member until interrupted; a new one joins the group of its peers
+    /// Run the member until interrupted; a new one joins the cluster of its peers
     Run {
         /// The settings of the member
         file: PathBuf,
@@ -84,17 +85,17 @@ enum NodeCommand {
         #[command(flatten)]
         monitoring: MonitoringArgs,
     },
-    /// Show the leader and the members of the group
+    /// Show the leader and the members of the Raft cluster
     Status {
         /// The settings of a running member, or of an administrator
         file: PathBuf,
         /// Print JSON
         #[arg(long)]
         json: bool,
-        /// Exit with 1 if the group needs attention, and not only if there is no leader
+        /// Exit with 1 if the cluster needs attention, and not only if there is no leader
         ///
         /// It does if a voter cannot be reached, if fewer than three members vote, if it is almost
-        /// full, or if a member or a peer belongs to another group.
+        /// full, or if a member or a peer belongs to another cluster.
         #[arg(long)]
         check: bool,
     },
@@ -114,7 +115,7 @@ enum NodeCommand {
         /// The name of the member that votes from now on
         new: String,
     },
-    /// Turn a stopped member into a new group, after the majority was lost permanently
+    /// Turn a stopped member into a new cluster, after the majority was lost permanently
     Recover(recover::RecoverArgs),
 }
 
@@ -130,7 +131,10 @@ pub(crate) async fn run(arguments: NodeArgs) -> Result<u8, CliError> {
     match arguments.command {
         NodeCommand::Init { file } => {
             read_settings(&file)?.create_group().await?;
-            output::print_note(&format!("created a group; now run: leasehold node run {}", file.display()));
+            output::print_note(&format!(
+                "created a Raft cluster; now run: leasehold node run {}",
+                file.display()
+            ));
         }
         NodeCommand::Run { file, json, monitoring } => {
             return run_member(&NodeFile::of_member(&file)?, json, &monitoring).await;
@@ -161,7 +165,7 @@ pub(crate) async fn run(arguments: NodeArgs) -> Result<u8, CliError> {
     Ok(0)
 }
 
-/// Reads the settings of a member, with its tokens and certificates.
+/// Reads the settings of a member, with its access tokens and certificates.
 pub(crate) fn read_settings(file: &Path) -> Result<NodeBuilder, CliError> {
     let file = NodeFile::of_member(file)?;
     file.builder(&file.texts)
@@ -184,7 +188,7 @@ async fn run_member(file: &NodeFile, json: bool, monitoring: &MonitoringArgs) ->
             Ok(node) => Ok(node?),
             Err(_) => {
                 tracing::info!(
-                    "waiting for another member of the group; on one host, create the group with: leasehold node init FILE"
+                    "waiting for another member of the cluster; on one host, create the cluster with: leasehold node init FILE"
                 );
                 Ok(start.await?)
             }
@@ -207,7 +211,7 @@ async fn run_member(file: &NodeFile, json: bool, monitoring: &MonitoringArgs) ->
     if json {
         output::print_json(&json!({"url": url, "address": address}))?;
     } else {
-        output::print_line(&format!("{name} serves the store of its group at {url}"))?;
+        output::print_line(&format!("{name} serves the store of its cluster at {url}"))?;
     }
     let apply = |texts: &AccessTexts| Ok(node.set_credentials(&file.builder(texts)?)?);
     tokio::select! {
@@ -223,7 +227,7 @@ async fn run_member(file: &NodeFile, json: bool, monitoring: &MonitoringArgs) ->
     signals.run_until_terminated(stop).await
 }
 
-/// Prints the findings about a group. Fails unless it works, and would after a failure.
+/// Prints the findings about a cluster. Fails unless it works, and would after a failure.
 fn check_group(inspection: &Inspection) -> Result<(), CliError> {
     let mut findings = inspection.section().findings;
     let is_good =
@@ -237,7 +241,7 @@ fn check_group(inspection: &Inspection) -> Result<(), CliError> {
 
 fn describe(status: &NodeStatus) -> String {
     let leader = match &status.leader {
-        Some(leader) => format!("The leader is {leader}, chosen in election {}.", status.term),
+        Some(leader) => format!("The leader is {leader}, elected in term {}.", status.term),
         None => "There is no leader. A majority of the voters must run.".to_owned(),
     };
     let mut members = Table::new(["MEMBER", "ROLE", "ADDRESS", "LAG", "LAST RESPONSE", "FORMAT"]);
@@ -245,7 +249,7 @@ fn describe(status: &NodeStatus) -> String {
         let unknown = || "-".to_owned();
         members.add_row([
             member.name.clone(),
-            if member.is_voter { "voter" } else { "observer" }.to_owned(),
+            if member.is_voter { "voter" } else { "learner" }.to_owned(),
             member.address.clone(),
             member.lag.zip(member.lag_ms).map_or_else(unknown, |(entries, ms)| {
                 format!("{}, {ms} ms", output::count(entries, "entry", "entries"))

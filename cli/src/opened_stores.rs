@@ -8,7 +8,7 @@ use tokio::time;
 
 use crate::exit::CliError;
 
-/// The time limit for a flush. A mirror waits 5 s for its copies.
+/// The time limit for a flush. A mirror waits 5 s for its replicas.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(6);
 
 static STORES: Mutex<Vec<Store>> = Mutex::new(Vec::new());
@@ -27,7 +27,7 @@ pub(crate) fn add(stack: OpenStack) -> OpenStack {
 /// Works like [`add`], for a command that must reach each combined store in `stack`.
 ///
 /// # Errors
-/// The error of a combined member that could not be opened. The command would skip it.
+/// The error of an underlying combined store that could not be opened. The command would skip it.
 pub(crate) fn add_complete(mut stack: OpenStack) -> Result<OpenStack, Error> {
     match stack.failed_members.pop() {
         Some(error) => Err(error),
@@ -54,6 +54,6 @@ async fn flush(store: &Store) -> Result<(), Error> {
         let message = "the last writes may not be stored; read them before you write again";
         Err(Error::new(ErrorKind::Timeout, message).with_store(store).indeterminate())
     });
-    // A durable store has stored all acknowledged writes. Only copies can be behind.
+    // A durable store has stored all acknowledged writes. Only replicas can be behind.
     if store.capabilities().supports(Capability::Durable) { Ok(()) } else { result }
 }

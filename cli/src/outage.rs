@@ -45,7 +45,7 @@ impl Deadline {
         }
     }
 
-    /// Repeats `attempt` during an outage, until the deadline. Reports the outage once.
+    /// Retries `attempt` during an outage, until the deadline. Reports the outage once.
     pub(crate) async fn retry<T>(
         self,
         mut attempt: impl AsyncFnMut() -> Result<T, CliError>,
@@ -113,7 +113,7 @@ impl Deadline {
         }
     }
 
-    /// Repeats `probe` after the deadline, until it takes longer than `limit`.
+    /// Retries `probe` after the deadline, until it takes longer than `limit`.
     async fn until_unresponsive(self, limit: Duration, probe: impl AsyncFn()) {
         let Some(end) = self.0 else { return future::pending().await };
         time::sleep(end.saturating_sub(SystemClock.monotonic())).await;
@@ -130,7 +130,7 @@ impl Deadline {
 
 /// Returns the single store without which no key of `stack` is available, if there is one.
 ///
-/// The command must run although another member is silent, such as a copy.
+/// The command must run although another underlying store is silent, such as a replica.
 fn essential_store(stack: &Stack) -> Option<&Stack> {
     let members = stack.members();
     if members.is_empty() {

@@ -23,7 +23,7 @@ use crate::{
 
 /// The note after the values were moved.
 const UNFINISHED: &str = "run `leasehold partitions move` again after 24 hours; until then, each deleted key \
-                          leaves a small mark";
+                          leaves a small tombstone";
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -236,11 +236,17 @@ pub(crate) async fn run_moves(
     let mut report = PassReport::new(format!("{moved} {}", output::values(stats.copied)), json);
     let lines = [
         (stats.deleted, format!("{deleted} {} from former stores", output::values(stats.deleted))),
-        (stats.kept, format!("kept {} of them for a week; see leasehold partitions kept", stats.kept)),
-        (stats.expired, format!("{deleted} {} that were kept for a week", output::values(stats.expired))),
+        (
+            stats.kept,
+            format!("kept {} of them in the trash for a week; see leasehold partitions kept", stats.kept),
+        ),
+        (
+            stats.expired,
+            format!("{deleted} {} that were in the trash for a week", output::values(stats.expired)),
+        ),
         (
             stats.deleted_marks,
-            format!("{deleted} the marks of {}", output::count(stats.deleted_marks, "key", "keys")),
+            format!("{deleted} the tombstones of {}", output::count(stats.deleted_marks, "key", "keys")),
         ),
     ];
     report.lines.extend(lines.into_iter().filter(|(count, _)| *count > 0).map(|(_, line)| line));

@@ -7,7 +7,7 @@ use crate::{
     output,
 };
 
-/// What a pass has done and missed.
+/// What a sync, a run or a scan has done and missed.
 #[derive(Debug, Default)]
 pub(crate) struct PassReport {
     /// The result as text.
@@ -16,7 +16,7 @@ pub(crate) struct PassReport {
     pub(crate) json: Value,
     /// The messages that are not errors.
     pub(crate) notes: Vec<String>,
-    /// The errors. A pass without any is complete.
+    /// The errors. A report without any is complete.
     pub(crate) problems: Vec<String>,
 }
 
@@ -36,7 +36,7 @@ impl PassReport {
     }
 }
 
-/// Prints the problems of a pass. Returns the exit code.
+/// Prints the problems of a sync, a run or a scan. Returns the exit code.
 pub(crate) fn print_problems(problems: &[String]) -> u8 {
     problems.iter().for_each(|problem| output::print_error(problem));
     if problems.is_empty() { 0 } else { EXIT_FAILED }

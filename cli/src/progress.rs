@@ -1,4 +1,4 @@
-//! Shows the progress of a large value or of a long pass on a terminal.
+//! Shows the progress of a large value or of a long scan on a terminal.
 
 use std::{pin::pin, time::Duration};
 

@@ -26,8 +26,9 @@ First put the new key at the start of `keys` in each stack file, and restart the
 continue while this command runs. If it is interrupted, run it again.
 
 It also encrypts locks, ids, logs and Leasehold's other records again. Each value receives a new version, \
-and cold values return to the hot store. Then it searches all members, and lists what still needs an old \
-key. Kept values and unused cold values stay until a pass deletes them after their grace period.
+and cold values return to the hot store. Then it searches all underlying stores, and lists what \
+still needs an old key. Values in the trash and unused cold values stay until a sync or a tier run \
+deletes them after their grace period.
 
 Exits with 1 if an old key is still needed, and with 4 if a value cannot be encrypted again.
 

@@ -49,9 +49,18 @@ pub(crate) async fn run(arguments: StackArgs, url: String) -> Result<u8, CliErro
             true => ("yes", String::new()),
             false => ("no", format!("  {}", reason(&levels, capability))),
         };
-        output::print_line(&format!("{:20} {answer}{reason}", capability.name()))?;
+        output::print_line(&format!("{:20} {answer}{reason}", label(capability)))?;
     }
     Ok(0)
+}
+
+/// Returns the name of `capability` in the text form. JSON has [`Capability::name`].
+fn label(capability: Capability) -> &'static str {
+    match capability {
+        Capability::Linearizable => "linearizable reads",
+        Capability::AtomicBatch => "atomic batches",
+        _ => capability.name(),
+    }
 }
 
 fn weakened_names(level: &Level) -> Vec<&'static str> {
@@ -63,7 +72,8 @@ fn weakened_names(level: &Level) -> Vec<&'static str> {
 fn level_lines(levels: &[Level], indent: usize) -> Vec<(String, Vec<&'static str>)> {
     let mut lines = Vec::new();
     for level in levels.iter().rev() {
-        lines.push((format!("{:indent$}{}", "", level.name), weakened_names(level)));
+        let weakened = level.weakened.iter().map(|capability| label(*capability)).collect();
+        lines.push((format!("{:indent$}{}", "", level.name), weakened));
         for member in &level.members {
             lines.push((format!("{:indent$}  {}", "", member.role), Vec::new()));
             lines.extend(level_lines(&member.levels, indent + 4));

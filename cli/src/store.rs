@@ -27,7 +27,7 @@ pub(crate) async fn open_existing(url: &str) -> Result<Store, CliError> {
     Ok(opened_stores::add(Stack::from_url(url)?.open_existing().await?).store)
 }
 
-/// Opens an existing store for a server. Its clients receive marks and tombstones as they are
+/// Opens an existing store for a server. Its clients receive stubs and tombstones as they are
 /// stored, because they can be the processes that combine it with other stores.
 pub(crate) async fn open_to_serve(url: &str) -> Result<Store, CliError> {
     Ok(opened_stores::add(Stack::from_url(url)?.open_as_member().await?).store)
@@ -68,7 +68,7 @@ pub(crate) async fn create_in_empty_directories(stack: &Stack) -> Result<Store, 
 
 /// Checks that no directory of a stack that is about to be created contains files.
 pub(crate) fn refuse_other_files(stack: &Stack) -> Result<(), CliError> {
-    // The directories of members that exist already are stores.
+    // The directories of underlying stores that exist already are stores.
     for path in stack.directories().into_iter().filter(|path| !is_store(path)) {
         let mut names =
             std::fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.file_name());
@@ -102,12 +102,13 @@ pub(crate) async fn create(stack: &Stack) -> Result<Store, CliError> {
     }
 }
 
-/// Refuses a member of a combined store, for a command whose result is about the whole store.
+/// Refuses an underlying store of a combined store, for a command whose result is about the whole
+/// store.
 pub(crate) async fn refuse_member(stack: &Stack) -> Result<(), CliError> {
     let store = stack.clone().without_writes().open_as_member().await?.store;
     let problem = match Membership::read(&store).await? {
         Some(member) if member.is_current() => {
-            "only a member of a combined store; use the stack file of that store"
+            "only a part of a combined store; use the stack file of that store"
         }
         Some(member) if member.is_replaced() => "the old store of a migration; use the new store",
         _ => return Ok(()),
@@ -115,16 +116,17 @@ pub(crate) async fn refuse_member(stack: &Stack) -> Result<(), CliError> {
     Err(CliError::usage(format!("{store} is {problem}")))
 }
 
-/// Refuses a stack with a copied member whose records may be in a store of the original.
+/// Refuses a stack with an underlying store that is a clone, if its records may be in a store of
+/// the original.
 ///
-/// A hot store and a home have all records themselves. Routes, partitions and regions divide them.
-/// If a member cannot be read, the command itself reports that.
+/// A hot store and a primary have all records themselves. Routes, partitions and regions divide
+/// them. If an underlying store cannot be read, the command itself reports that.
 pub(crate) async fn refuse_partial_copy(stack: &Stack) -> Result<(), CliError> {
     if !stack.divides_keys() || !stack.has_copy().await.unwrap_or(false) {
         return Ok(());
     }
     Err(CliError::usage(
-        "a member of the store is a copy, and the original may use the other members, so nothing was written; \
+        "an underlying store is a clone, and the original may use the other ones, so nothing was written; \
          run `leasehold adopt` if the original is never used again, or read the values with `leasehold export`",
     ))
 }

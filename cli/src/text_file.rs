@@ -2,7 +2,7 @@
 
 use std::{fs::File, io::Read, path::Path};
 
-/// The size of the largest file. The authorities of an operating system need less than 1 MiB.
+/// The size of the largest file. The CAs of an operating system need less than 1 MiB.
 const MAX_BYTES: u64 = 16 << 20;
 
 /// Returns the text of a file, without byte order marks. Files that were joined can have several.

@@ -141,7 +141,7 @@ pub(crate) async fn run_pass(
     Ok(report)
 }
 
-/// Prints the values in each store and the last pass. Returns the exit code.
+/// Prints the values in each store and the last run. Returns the exit code.
 async fn print_status(tiered: &TieredStore, json: bool) -> Result<u8, CliError> {
     let (usage, last_pass) = (tiered.usage().await?, tiered.last_pass().await?);
     if json {
@@ -172,7 +172,7 @@ async fn print_status(tiered: &TieredStore, json: bool) -> Result<u8, CliError> 
         }
     }
     if usage.damaged > 0 {
-        let damaged = output::count(usage.damaged, "mark has lost its", "marks have lost their");
+        let damaged = output::count(usage.damaged, "stub has lost its", "stubs have lost their");
         return Err(CliError::new(EXIT_FAILED, format!("{damaged} attributes; run leasehold tier repair")));
     }
     Ok(last_pass.as_ref().map_or(0, |pass| print_problems(&problems(pass))))
@@ -195,7 +195,7 @@ fn pass_json(pass: &TierPass) -> serde_json::Value {
     })
 }
 
-/// Returns the messages about what a pass has missed.
+/// Returns the messages about what a run has missed.
 fn problems(pass: &TierPass) -> Vec<String> {
     let mut problems = pass.problems.clone();
     let unreadable = pass.stats.damaged + pass.stats.missing;

@@ -39,9 +39,10 @@ Examples:
   leasehold ui --store ./data
   leasehold ui --config stack.toml --snapshots s3://backup/data
 
-An address that other machines can reach needs a token of at least 16 characters in the environment \
-variable LEASEHOLD_UI_TOKEN. The browser asks for it as the password, with any user name. The \
-connection is not encrypted, so use a proxy with TLS or an SSH tunnel on a network that you do not trust.";
+An address that other machines can reach needs an access token of at least 16 characters in the \
+environment variable LEASEHOLD_UI_TOKEN. The browser asks for it as the password, with any user \
+name. The connection is not encrypted, so use a proxy with TLS or an SSH tunnel on a network that \
+you do not trust.";
 
 #[derive(Args, Debug)]
 #[command(after_help = HELP)]
@@ -55,7 +56,7 @@ pub(crate) struct UiArgs {
     /// Also show the snapshots in this repository
     #[arg(long, value_name = "REPOSITORY")]
     snapshots: Option<String>,
-    /// Also show the group of the member that has these settings
+    /// Also show the Raft cluster of the member that has these settings
     #[cfg(feature = "raft")]
     #[arg(long, value_name = "FILE")]
     node: Option<std::path::PathBuf>,

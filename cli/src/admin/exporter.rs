@@ -23,7 +23,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("leasehold_reload_failed", "1 while changed credentials are invalid"),
     ("leasehold_group_has_leader", "1 if a leader with a majority responds"),
     ("leasehold_group_is_leader", "1 if this member is that leader"),
-    ("leasehold_group_term", "The number of elections"),
+    ("leasehold_group_term", "The Raft term, which grows with each election"),
     ("leasehold_group_applied_index", "The last applied log entry"),
     ("leasehold_group_sync_duration_seconds", "The time until log entries are on disk"),
     ("leasehold_group_values", "The number of values"),

@@ -1,4 +1,4 @@
-//! Looks for the store from which a recovery would take a cold store or copies over.
+//! Looks for the store from which a recovery would take a cold store or replicas over.
 
 use std::time::Duration;
 
@@ -42,7 +42,7 @@ async fn lacks_a_part(name: &str) -> bool {
     false
 }
 
-/// Finds a member whose path contains spaces, or is followed by a namespace.
+/// Finds an underlying store whose path contains spaces, or is followed by a namespace.
 async fn starts_with_local_member(text: &str) -> bool {
     let is_local = matches!(StoreUrl(text).scheme(), Some("fs" | "sqlite"));
     let ends = text.match_indices([' ', ',', '/']).map(|(end, _)| end).chain([text.len()]);

@@ -21,17 +21,17 @@ use crate::{exit::CliError, output};
 /// A certificate is valid this long before it is created, for hosts whose clocks are behind.
 const MAX_CLOCK_DIFFERENCE: Duration = Duration::from_secs(3_600);
 
-/// An authority with its private key. Its operations return the time at which the new certificate
-/// expires.
+/// A certificate authority (CA) with its private key. Its operations return the time at which the
+/// new certificate expires.
 pub(super) struct Authority {
     issuer: Issuer<'static, KeyPair>,
     end: SystemTime,
 }
 
 impl Authority {
-    /// Writes the files of a new authority.
+    /// Writes the files of a new CA.
     pub(super) fn create(directory: &Path, validity: Duration) -> Result<SystemTime, CliError> {
-        // During a rotation, hosts trust two authorities. Some programs distinguish them by name.
+        // During a rotation, hosts trust two CAs. Some programs distinguish them by name.
         let name = format!("Leasehold authority {:016x}", Environment::default().random.next_u64());
         let end = SystemClock.wall() + validity;
         let mut parameters = parameters(&name, Vec::new(), end)?;
@@ -39,11 +39,7 @@ impl Authority {
         parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let key = KeyPair::generate().map_err(cannot_sign)?;
         let certificate = parameters.self_signed(&key).map_err(cannot_sign)?.pem();
-        Pair::of_authority(directory).create(
-            &certificate,
-            &key,
-            "use this authority, or another --directory",
-        )?;
+        Pair::of_authority(directory).create(&certificate, &key, "use this CA, or another --directory")?;
         Ok(end)
     }
 
@@ -51,7 +47,7 @@ impl Authority {
         let pair = Pair::of_authority(directory);
         if !pair.key.exists() {
             return Err(CliError::usage(format!(
-                "{} does not exist; name the --directory of the authority, or create one with `leasehold cert init`",
+                "{} does not exist; name the --directory of the CA, or create one with `leasehold cert init`",
                 pair.key.display()
             )));
         }
@@ -59,7 +55,7 @@ impl Authority {
         let end = SystemTime::from(pem.parse_x509().map_err(cannot_sign)?.validity().not_after.to_datetime());
         if end <= SystemClock.wall() {
             return Err(CliError::usage(format!(
-                "the authority expired at {}; run `leasehold cert init` with another --directory",
+                "the CA expired at {}; run `leasehold cert init` with another --directory",
                 output::rfc3339(end)
             )));
         }

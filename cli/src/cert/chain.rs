@@ -16,7 +16,7 @@ use super::{
 };
 use crate::output;
 
-/// The certificate of a server, with those of its intermediate authorities.
+/// The certificate of a server, with those of its intermediate CAs.
 ///
 /// Each error is a sentence without its subject.
 pub(crate) struct Chain {
@@ -61,7 +61,7 @@ impl Chain {
         Ok(())
     }
 
-    /// Checks that an authority in the PEM text `ca` has signed the certificate. Returns the reason
+    /// Checks that a CA in the PEM text `ca` has signed the certificate. Returns the reason
     /// if a client would refuse it.
     pub(crate) fn verify(&self, ca: &str, now: SystemTime) -> Result<(), rustls::Error> {
         let mut roots = RootCertStore::empty();

@@ -15,7 +15,7 @@ use x509_parser::{extensions::GeneralName, pem::Pem};
 
 use crate::{exit::CliError, text_file};
 
-/// The name of the files of an authority.
+/// The name of the files of a CA.
 const AUTHORITY: &str = "ca";
 
 /// The files `NAME.crt` and `NAME.key`.
@@ -40,7 +40,7 @@ impl Pair {
             return Err(CliError::usage(format!("{name:?} is not a valid name; {advice}")));
         }
         if name.eq_ignore_ascii_case(AUTHORITY) {
-            return Err(CliError::usage(format!("{name:?} is the name of the authority; use another one")));
+            return Err(CliError::usage(format!("{name:?} is the name of the CA; use another one")));
         }
         Ok(Self::new(directory, name))
     }
@@ -67,7 +67,7 @@ impl Pair {
         };
         let certificate = certificates(&text).find(has_key).ok_or_else(|| {
             let advice = match self.name.as_str() {
-                AUTHORITY => "if the authority was replaced, name the --directory of the new one",
+                AUTHORITY => "if the CA was replaced, name the --directory of the new one",
                 _ => "use two files that were created together",
             };
             CliError::usage(format!("{self} do not belong together; {advice}"))

@@ -35,7 +35,7 @@ pub(crate) fn first_expiry(text: &str) -> Option<i64> {
 pub(crate) fn warnings(text: &str, usage: Usage, now: SystemTime) -> Vec<String> {
     let mut warnings = Vec::new();
     let renew = match usage {
-        Usage::Authority => "change to a new authority",
+        Usage::Authority => "change to a new CA",
         Usage::Server | Usage::Member => "replace it, for example with `leasehold cert renew`",
     };
     for pem in certificates(text) {

@@ -1,4 +1,4 @@
-//! Compares the members of tiered, mirrored and partitioned stores.
+//! Compares the underlying stores of tiered, mirrored and partitioned stores.
 
 use std::{collections::BTreeMap, slice, time::Duration};
 
@@ -14,7 +14,7 @@ use crate::{exit::CliError, health::composites, output, progress::Progress};
 /// The time in which a running program has copied its write.
 const COPY_DELAY: Duration = Duration::from_secs(2);
 
-/// Checks that each mark has its cold value, and that the hot store is not an old copy.
+/// Checks that each stub has its cold value, and that the hot store is not an old clone.
 pub(super) async fn tiers(part: &mut Part, tiered: &TieredStore, max_age: Duration) -> Result<(), CliError> {
     part.add(composites::tiers(slice::from_ref(tiered), max_age).await?);
     let pass = tiered.run_with(TierPassOptions::default().dry_run(true)).await?;
@@ -30,7 +30,7 @@ pub(super) async fn tiers(part: &mut Part, tiered: &TieredStore, max_age: Durati
     Ok(())
 }
 
-/// Checks that each copy has the current value of each key.
+/// Checks that each replica has the current value of each key.
 pub(super) async fn mirror(
     part: &mut Part,
     mirror: &MirrorStore,
@@ -43,7 +43,7 @@ pub(super) async fn mirror(
     part.checked(format!("compared the {what} of {}", output::count(compared, "copied key", "copied keys")));
     if omitted > 0 {
         let fact =
-            format!("{} no valid key, and so no copy", output::count(omitted, "name has", "names have"));
+            format!("{} no valid key, and so no replica", output::count(omitted, "name has", "names have"));
         part.problem(fact, "see leasehold mirror verify");
     }
     let mut count = different;
@@ -54,14 +54,14 @@ pub(super) async fn mirror(
         count = keys.len() as u64;
         if written > 0 {
             part.skip(format!(
-                "the copies of {} written during the check",
+                "the replicas of {} written during the check",
                 output::count(written, "key", "keys")
             ));
         }
     }
     if count > 0 {
         let fact = format!(
-            "A copy differs in {}: {}",
+            "A replica differs in {}: {}",
             output::count(count, "key", "keys"),
             output::first_keys(&keys, count)
         );
@@ -80,7 +80,7 @@ async fn compare(mirror: &MirrorStore, reads_all: bool) -> leasehold::Result<Mir
     Progress::of_keys("keys compared").follow(check, || mirror.check_progress().compared).await
 }
 
-/// Compares again, because copies follow a moment later.
+/// Compares again, because replicas follow a moment later.
 ///
 /// Returns those of `keys` that still differ although they were not written. Also returns the
 /// number of keys that differ because they were.

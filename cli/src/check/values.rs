@@ -53,7 +53,7 @@ pub(super) async fn check(
     let result = Progress::of_keys("keys checked").follow(walk, || listed.get()).await;
     part.checked(format!("listed {}", output::count(listed.get(), "key", "keys")));
     match (reads_all, reads.get()) {
-        (false, _) => part.skip("the contents of values, copies, logs and snapshots; add --read"),
+        (false, _) => part.skip("the contents of values, replicas, logs and snapshots; add --read"),
         (true, has_read_all) => {
             part.checked(format!("read {} ({})", output::values(values), HumanBytes(bytes)));
             if !has_read_all {

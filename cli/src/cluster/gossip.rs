@@ -146,7 +146,7 @@ impl ListenArgs {
     }
 }
 
-/// Repeats `attempt` while no seed responds, and reports that once.
+/// Retries `attempt` while no seed responds, and reports that once.
 pub(super) async fn until_a_seed_responds<T>(
     attempt: impl AsyncFn() -> leasehold::Result<T>,
 ) -> Result<T, CliError> {

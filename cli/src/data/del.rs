@@ -17,7 +17,7 @@ use crate::{
 
 /// The largest number of keys in memory.
 const MAX_BATCH: usize = 1000;
-/// The end of the key that each member of a combined store has.
+/// The end of the key that each underlying store of a combined store has.
 const MEMBER_RECORD: &str = "/_leasehold/composite";
 
 /// An argument: a key, the keys below it, or both.
@@ -33,7 +33,7 @@ Exits with 0 if a key does not exist, and with 1 if --if-match prevents the dele
 error, the remaining keys are not deleted.
 
 Without --force, --recursive leaves the internal records of a namespace, and exits with 2. It \
-deletes nothing if a member of a combined store is below KEY.
+deletes nothing if an underlying store of a combined store is below KEY.
 
 Examples:
   leasehold del users/42 users/43
@@ -83,7 +83,8 @@ impl DelArgs {
         Ok(Target { key, has_key: folder.is_none(), has_keys_below: self.recursive })
     }
 
-    /// Refuses a folder with a member of a combined store, whose values belong to that store.
+    /// Refuses a folder with an underlying store of a combined store, whose values belong to that
+    /// store.
     async fn refuse_members(&self, store: &Store, folder: &Key) -> Result<(), CliError> {
         if self.force.is_set() {
             return Ok(());
@@ -92,7 +93,7 @@ impl DelArgs {
         while let Some(entry) = entries.try_next().await? {
             if let Some(member) = entry.key.strip_suffix(MEMBER_RECORD) {
                 return Err(CliError::usage(format!(
-                    "{member:?} is a member of a combined store, such as its cold store, so nothing was deleted; \
+                    "{member:?} is part of a combined store, such as its cold store, so nothing was deleted; \
                      use the stack file of that store, or --force if it is never used again"
                 )));
             }

@@ -25,7 +25,7 @@ pub(crate) async fn open(url: &str, is_dry_run: bool) -> Result<Store, CliError>
 /// key could not read what the command writes, such as the records of ids.
 async fn check_key(store: &Store) -> Result<(), CliError> {
     let (mut entries, mut unreadable) = (store.list("").stream().take(MAX_SAMPLES), None);
-    // The command itself reports a member that has failed.
+    // The command itself reports an underlying store that has failed.
     while let Some(Ok(entry)) = entries.next().await {
         let first_part = match store.get(&entry.key).await {
             Ok(Some(object)) => object.body.into_stream().next().await.transpose(),

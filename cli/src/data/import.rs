@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{exit::CliError, output, store::is_store};
 
-/// The reason why the files of a store are not its values: they can be marks, frames and locks.
+/// The reason why the files of a store are not its values: they can be stubs, frames and locks.
 const IS_STORE: &str = "is a store; copy its values with leasehold export or leasehold snapshot";
 
 /// The reason why the directory `.leasehold` of a store is not copied.

@@ -11,7 +11,7 @@ use tokio::{
 
 use crate::exit::CliError;
 
-/// Three members that share nothing. Dropping it kills them, and deletes their directories.
+/// A Raft cluster of three members. Dropping it kills them, and deletes their directories.
 pub(super) struct Group {
     pub(super) url: String,
     _members: Vec<Child>,

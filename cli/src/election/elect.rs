@@ -27,7 +27,8 @@ CMD receives these environment variables:
   LEASEHOLD_TERM      the term, a number that grows with every leader
   LEASEHOLD_TOKEN     the same number, as a fencing token
 
-Pass the token to the systems that CMD writes to, and let them reject writes with a smaller token.";
+Pass the fencing token to the systems that CMD writes to, and let them reject writes with a \
+smaller token.";
 
 #[derive(Args, Debug)]
 #[command(

@@ -17,8 +17,9 @@ use crate::{
 #[derive(Args, Debug)]
 #[command(group = ArgGroup::new("action"), after_help = "\
 Each line has the id of a value, its state, region, time and size, and its key. Reads return the \
-value that is `current`. The list shows what this region has received, so run `leasehold mirror run` \
-first after an outage. Keys and values are shown as they are below the layers of the stack file.
+value that is `current`; a sibling has the state `loser`. The list shows what this region has \
+received, so run `leasehold mirror run` first after an outage. Keys and values are shown as they \
+are below the layers of the stack file.
 
 An id changes with each write of its key. The exit code is 1 if no value has the id any more.
 
@@ -43,7 +44,7 @@ pub(super) struct ConflictsArgs {
     /// Make the value with this id the only one of the key
     #[arg(long, value_name = "ID", group = "action", requires = "key", conflicts_with = "prefix")]
     keep: Option<String>,
-    /// Delete all losers of the listed keys permanently
+    /// Delete all siblings of the listed keys permanently
     #[arg(long, group = "action")]
     keep_current: bool,
     /// Print what would be kept and deleted, and write nothing
@@ -63,7 +64,9 @@ impl ConflictsArgs {
         let layers = (opened.levels[0].name == "geo").then_some(&stack);
         let stores: Vec<_> = opened.mirrors.iter().filter(|store| store.writes_anywhere()).collect();
         if stores.is_empty() {
-            return Err(CliError::usage("the store has no write-anywhere keys; see leasehold geo --help"));
+            return Err(CliError::usage(
+                "the store has no multi-primary keys (setting `write-anywhere`); see leasehold geo --help",
+            ));
         }
         let key = self.key.as_ref().map(Key::from_stored).transpose()?;
         let prefix = self.key.as_deref().or(self.prefix.as_deref()).unwrap_or_default();

@@ -11,23 +11,25 @@ use crate::{exit::CliError, output};
 
 pub(crate) async fn mirrors(mirrors: &[MirrorStore], max_age: Duration) -> Result<Section, CliError> {
     const NEXT_STEP: &str = "run leasehold maintain";
-    let mut section = Section::new("Mirrors", &["Copy", "State", "Home", "Last complete"]);
+    let mut section = Section::new("Mirrors", &["Replica", "State", "Primary", "Last complete"]);
     for status in join_all(mirrors.iter().map(MirrorStore::status)).await.into_iter().flatten() {
         let CopyStatus { home, copy, last_pass, error, missed, .. } = status;
         let age = last_pass.map(since);
         let (health, state) = match (error, missed, age) {
-            (Some(error), ..) => {
-                (section.problem(format!("Copy {copy} does not follow home"), error.to_string()), "failed")
-            }
+            (Some(error), ..) => (
+                section.problem(format!("Replica {copy} does not follow the primary"), error.to_string()),
+                "failed",
+            ),
             (_, Some(missed), _) => {
-                (section.problem(format!("Copy {copy} is incomplete"), missed), "incomplete")
+                (section.problem(format!("Replica {copy} is incomplete"), missed), "incomplete")
             }
             (.., None) => {
-                (section.warning(format!("Copy {copy} was never complete"), NEXT_STEP), "never complete")
+                (section.warning(format!("Replica {copy} was never complete"), NEXT_STEP), "never complete")
             }
-            (.., Some(age)) if age > max_age => {
-                (section.warning(format!("Copy {copy} was last compared {}", ago(age)), NEXT_STEP), "overdue")
-            }
+            (.., Some(age)) if age > max_age => (
+                section.warning(format!("Replica {copy} was last compared {}", ago(age)), NEXT_STEP),
+                "overdue",
+            ),
             _ => (Health::Good, "complete"),
         };
         section.row(health, [copy, state.to_owned(), home, age.map(ago).unwrap_or_default()]);
@@ -35,7 +37,7 @@ pub(crate) async fn mirrors(mirrors: &[MirrorStore], max_age: Duration) -> Resul
     Ok(section)
 }
 
-/// Reads the last pass of each tiered store. Its usage would need a list of all values.
+/// Reads the last run of each tiered store. Its usage would need a list of all values.
 pub(crate) async fn tiers(tiers: &[TieredStore], max_age: Duration) -> Result<Section, CliError> {
     const NEXT_STEP: &str = "run leasehold maintain";
     let mut section = Section::new("Tiers", &["Store", "State", "Last run", "Moved"]);

@@ -1,7 +1,7 @@
 //! Checks each store of a stack on its own, and whether the stack can be opened without a write.
 //!
-//! The first process that opens a combined store writes records into its members. For a migration,
-//! that makes the old store refuse writes. A check must never be that process.
+//! The first process that opens a combined store writes records into its underlying stores. For a
+//! migration, that makes the old store refuse writes. A check must never be that process.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ pub(crate) struct Survey {
     timeout: Duration,
 }
 
-/// The response of one member.
+/// The response of one underlying store.
 struct Probe {
     store: Store,
     is_member: bool,
@@ -48,7 +48,7 @@ impl Survey {
         for (role, member) in &members {
             Box::pin(self.add_members(member, &format!("{parent}{role} / "))).await;
         }
-        // The probe of a member that is combined itself would open it.
+        // The probe of an underlying store that is combined itself would open it.
         if self.open_may_write {
             return;
         }

@@ -77,9 +77,9 @@ impl SkipIds {
         self.raise(&stack.open_as_member().await.map_err(failed)?.store).await
     }
 
-    /// Works like [`raise`](Self::raise), but starts from the states that the copies keep.
+    /// Works like [`raise`](Self::raise), but starts from the states that the replicas keep.
     ///
-    /// An older home may not know a namespace at all.
+    /// An older primary may not know a namespace at all.
     pub(crate) async fn raise_above_kept(self, stack: &Stack, opened: &OpenStack) -> Result<(), CliError> {
         let caught_up = if self.skips() { Box::pin(catch_up(stack, opened)).await } else { Ok(()) };
         self.raise(&opened.store).await.and(caught_up.map_err(failed))
@@ -123,13 +123,14 @@ async fn catch_up(stack: &Stack, opened: &OpenStack) -> Result<()> {
         ready(Ok(record.map(|record| (record, kept))))
     };
     for mirror in &opened.mirrors {
-        // The writes below can add kept values.
+        // The writes below can add values to the trash.
         let sequences: Vec<(SequenceRecord, KeptCopy)> =
             mirror.kept().try_filter_map(&sequence).try_collect().await?;
         for (record, kept) in sequences {
             let saved = stack.decode(&kept.key, kept.read().await?.0).await?.bytes().await?;
             match record.raise(store, Some(&saved[..]), 0).await {
-                // The value has the header of the layer Atomic, or the form of a member's layer.
+                // The value has the header of the layer Atomic, or the form of a layer of an
+                // underlying store.
                 Err(error) if error.kind() == ErrorKind::Corrupt => record.raise(store, None, 0).await?,
                 result => result?,
             }

@@ -17,7 +17,8 @@ pub(crate) enum LocksCommand {
 #[derive(Args, Debug)]
 #[command(after_help = "\
 The holder is notified and ends its command. Then the lock is free, and the next holder gets a greater \
-token. This takes up to the TTL of the holder. A holder that died is replaced without this command.")]
+fencing token. This takes up to the TTL of the holder. A holder that died is replaced without this \
+command.")]
 pub(crate) struct BreakArgs {
     /// The name of the lock or semaphore
     name: String,

@@ -91,7 +91,7 @@ pub(super) async fn start(
         let by_hosts = last.age_by_hosts(SystemClock.wall(), period);
         let age = match age_by_store(store, &key, &metadata).await? {
             Some(age) => match by_hosts {
-                // The age is only a lower bound: in a group, it restarts with each member.
+                // The age is only a lower bound: in a Raft cluster, it restarts with each member.
                 Some(by_hosts) => {
                     let until_lock = time_until_lock(store, name, &metadata).await?.unwrap_or_default();
                     Some(age.max(until_lock).min(by_hosts))

@@ -50,7 +50,7 @@ pub(super) fn absolute(url: &str) -> Result<String, CliError> {
 /// Refuses a URL that can contain a secret, or that makes this process send one to a host.
 ///
 /// Each process that can write to the store of a log can change its addresses. S3 only signs
-/// requests, but the other protocols send a password or a token.
+/// requests, but the other protocols send a password or an access token.
 pub(crate) fn check(address: &str) -> Result<()> {
     let url = StoreUrl(address);
     let has_no_user = !address.contains('@') && !address.contains("%40");

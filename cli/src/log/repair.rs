@@ -45,7 +45,7 @@ pub(super) struct RepairArgs {
     /// Replace the block store although it had the only copy of a block
     #[arg(long, requires = "replace", conflicts_with = "cut")]
     accept_loss: bool,
-    /// Let this copy of the store delete blocks. The original must never be used again
+    /// Let this clone of the store delete blocks. The original must never be used again
     #[arg(long, conflicts_with = "cut")]
     adopt: bool,
 }
@@ -86,8 +86,8 @@ impl RepairArgs {
     }
 }
 
-/// Cuts the logs in all namespaces of a restored home at their gaps. A mirror copies single keys,
-/// so a copy can have a later part of a log without an earlier one.
+/// Cuts the logs in all namespaces of a restored primary at their gaps. A mirror copies single
+/// keys, so a replica can have a later part of a log without an earlier one.
 ///
 /// `stored` has the keys. `store` is the same store with its layers, which put `prefix` before each
 /// key. Returns `false` if a log was cut, or could not be checked.

@@ -10,9 +10,9 @@ use leasehold::{
 use crate::node_name;
 
 const NAME: &str = "leasehold-maintain";
-/// The namespace of the lease in a member of a combined store.
+/// The namespace of the lease in an underlying store of a combined store.
 const NAMESPACE: &str = "_leasehold/maintenance";
-/// The passes load the store, so a renewal can be slow.
+/// Syncs and tier runs load the store, so a renewal can be slow.
 const TTL: Duration = Duration::from_secs(60);
 
 /// The result of a request for the lease.
@@ -39,8 +39,9 @@ pub(super) async fn acquire(stack: &Stack, store: &Store) -> Result<Turn> {
 
 /// Returns the store of the lease.
 ///
-/// A combined store has it in its first member, beside the records that no pass copies or moves.
-/// The lease then does not depend on the copies, and also works for regions, which have no leases.
+/// A combined store has it in its first underlying store, beside the records that no sync or run
+/// copies or moves. The lease then does not depend on the replicas, and also works for regions,
+/// which have no leases.
 async fn place(stack: &Stack, store: &Store) -> Result<Store> {
     let Some(mut member) = first_member(stack) else { return Ok(store.clone()) };
     while let Some(inner) = first_member(member) {

@@ -57,7 +57,7 @@ impl Printer {
             return Err(CliError::new(EXIT_FAILED, format!("{} of {parts} failed", self.failed)));
         }
         if self.parts == 0 && !self.json {
-            output::print_line("nothing to do: the store has no log, tier, copy or partition")?;
+            output::print_line("nothing to do: the store has no log, tier, replica or partition")?;
         }
         Ok(0)
     }

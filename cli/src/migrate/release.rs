@@ -19,7 +19,7 @@ pub(super) async fn run(arguments: &MigrateArgs) -> Result<u8, CliError> {
     if cancels {
         output::print_error(match arguments.new {
             Some(_) => {
-                "warning: if the new store is an older copy, the old store lacks the writes since that copy; \
+                "warning: if the new store is an older clone, the old store lacks the writes since it was copied; \
                  keep the current one"
             }
             None => {

@@ -126,5 +126,5 @@ pub(super) fn check(result: &Verification, ignores_old_writes: bool) -> Result<(
 }
 
 fn marks(number: u64) -> String {
-    output::count(number, "mark of a deleted key", "marks of deleted keys")
+    output::count(number, "tombstone of a deleted key", "tombstones of deleted keys")
 }

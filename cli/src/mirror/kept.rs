@@ -1,4 +1,4 @@
-//! The commands `mirror kept` and `mirror recover`: the values that a copy has lost and keeps.
+//! The commands `mirror kept` and `mirror recover`: the trash of the replicas.
 
 use std::{
     cmp::Reverse,
@@ -33,8 +33,9 @@ pub(super) struct KeptArgs {
 
 #[derive(Args, Debug)]
 #[command(group = ArgGroup::new("values").required(true), after_help = "\
-Each value is written to home. The value that it replaces is kept in turn, so the command can be \
-undone. Existing records of locks and clusters are not replaced, and the exit code is 4 then.
+Each value is written to the primary. The value that it replaces goes to the trash in turn, so the \
+command can be undone. Existing records of locks and clusters are not replaced, and the exit code \
+is 4 then.
 
 Examples:
   leasehold mirror recover stack.toml --since 2h --dry-run
@@ -89,7 +90,7 @@ impl RecoverArgs {
             chosen.retain(|(_, value)| !value.key.starts_with(slots.as_str()));
             code = EXIT_FAILED;
             output::print_error(&format!(
-                "{slots:?} has other messages in the place of kept ones, so none of these was recovered; read them \
+                "{slots:?} has other messages in the place of those in the trash, so none of these was recovered; read them \
                  with leasehold mirror kept --get ID"
             ));
         }
@@ -100,7 +101,7 @@ impl RecoverArgs {
             } else {
                 code = EXIT_FAILED;
                 output::print_error(&format!(
-                    "{:?} was not replaced, because tokens or ids could be issued twice; skip the ids that may \
+                    "{:?} was not replaced, because fencing tokens or ids could be issued twice; skip the ids that may \
                      have been used with leasehold ids allocate NAME COUNT",
                     value.key
                 ));
@@ -111,7 +112,7 @@ impl RecoverArgs {
         Ok(code)
     }
 
-    /// Returns the kept values of `mirror` that the arguments select.
+    /// Returns the values in the trash of `mirror` that the arguments select.
     async fn choose(&self, mirror: &MirrorStore) -> Result<Vec<KeptCopy>, CliError> {
         let is_chosen = |value: &KeptCopy| match self.since {
             Some(since) => SystemClock.wall().duration_since(value.removed).unwrap_or_default() <= since,
@@ -123,7 +124,7 @@ impl RecoverArgs {
     }
 }
 
-/// Returns the folders with the slots of logs in which home has the key of a `chosen` slot.
+/// Returns the folders with the slots of logs in which the primary has the key of a `chosen` slot.
 ///
 /// That slot is not replaced, and the later ones would be damaged without it.
 async fn continued_logs(chosen: &[(&MirrorStore, KeptCopy)]) -> Result<BTreeSet<String>, CliError> {
@@ -140,10 +141,13 @@ async fn continued_logs(chosen: &[(&MirrorStore, KeptCopy)]) -> Result<BTreeSet<
 }
 
 fn unknown(id: &str) -> CliError {
-    CliError::new(EXIT_NEGATIVE, format!("no kept value has the id {id:?}; see leasehold mirror kept"))
+    CliError::new(
+        EXIT_NEGATIVE,
+        format!("no value in the trash has the id {id:?}; see leasehold mirror kept"),
+    )
 }
 
-/// Takes the value of each key that each copy has removed first, and of these the newest.
+/// Takes the value of each key that each replica has removed first, and of these the newest.
 fn first_of_each_key(mut values: Vec<KeptCopy>) -> Vec<KeptCopy> {
     values.sort_by_cached_key(|value| {
         (value.key.clone(), value.copy.clone(), value.removed, Reverse(value.written))

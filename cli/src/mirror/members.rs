@@ -1,4 +1,4 @@
-//! The command `mirror set-copies`, and the opening of members that may be new.
+//! The command `mirror set-copies`, and the opening of underlying stores that may be new.
 
 use clap::Args;
 use leasehold::{CopiedStores, ErrorKind, Stack, Store, layers::MirrorOptions};
@@ -12,8 +12,8 @@ use crate::{
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Change `copies` in the stack file first. A new copy must be empty, and the command fills it. A copy \
-that is left out keeps its values. Restart all programs with the new file afterwards.
+Change `copies` in the stack file first. A new replica must be empty, and the command fills it. A \
+replica that is left out keeps its values. Restart all programs with the new file afterwards.
 
 Example:
   leasehold mirror set-copies stack.toml --dry-run")]
@@ -32,7 +32,7 @@ impl SetCopiesArgs {
         let stores = open_members(&stack, |role| role.starts_with("copy "), self.dry_run).await?;
         let CopiedStores::Mirror(mirror) = stack.copied_stores(&stores)? else {
             return Err(CliError::usage(
-                "each region has copies of all others; to replace one, run leasehold mirror restore",
+                "each region is a replica of all others; to replace one, run leasehold mirror restore",
             ));
         };
         let plan = mirror.plan_copies().await?;
@@ -54,14 +54,15 @@ impl SetCopiesArgs {
 /// The URL of the empty store that a dry run uses in place of one that it would create.
 const STAND_IN: &str = "mem:";
 
-/// Opens the members of `stack`. Those whose role `can_be_new` are created if they are missing.
+/// Opens the underlying stores of `stack`. Those whose role `can_be_new` are created if they are
+/// missing.
 pub(crate) async fn open_members(
     stack: &Stack,
     can_be_new: impl Fn(&str) -> bool,
     is_dry_run: bool,
 ) -> Result<Vec<Store>, CliError> {
     let (members, mut stores) = (stack.members(), Vec::new());
-    // A mistyped URL of another member must not leave a new store behind.
+    // A mistyped URL of another underlying store must not leave a new store behind.
     for (_, member) in members.iter().filter(|(role, _)| !can_be_new(role)) {
         stores.push(open_member(member).await?);
     }

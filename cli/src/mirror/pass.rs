@@ -1,4 +1,4 @@
-//! The command `mirror run`: brings the copies up to date.
+//! The command `mirror run`: brings the replicas up to date.
 
 use std::time::Duration;
 
@@ -11,20 +11,20 @@ use crate::{duration, exit::CliError, output, pass_report::PassReport};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
-The copies keep each value that this command deletes or overwrites. `leasehold mirror kept` lists \
-them, and `leasehold mirror recover` writes them back.
+Values that this command deletes or overwrites go to the trash of the replica. `leasehold mirror \
+kept` lists them, and `leasehold mirror recover` writes them back.
 
-The command stops if home is another store than before, a clone, or has gone back in time. If you \
-have put an older state of home in place on purpose, run it once with --accept-older-home. If you \
-have moved home to another disk, run `leasehold adopt`.
+The command stops if the primary is another store than before, a clone, or has gone back in time. \
+If you have put an older state of the primary in place on purpose, run it once with \
+--accept-older-home. If you have moved the primary to another disk, run `leasehold adopt`.
 
-The exit code is 4 if a key, or a file that is not a key, has no copy.")]
+The exit code is 4 if a key, or a file that is not a key, is missing in a replica.")]
 pub(super) struct RunArgs {
     #[command(flatten)]
     stack: StackArgs,
     #[command(flatten)]
     change: ChangeArgs,
-    /// Delete the kept values that are older than this [default: 7d]
+    /// Delete the values in the trash that are older than this [default: 7d]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     grace: Option<Duration>,
 }
@@ -89,7 +89,7 @@ fn describe(stats: MirrorStats, is_dry_run: bool) -> String {
         text += &format!(", {deleted} {}", stats.deleted);
     }
     if stats.expired > 0 {
-        let expired = output::count(stats.expired, "kept value", "kept values");
+        let expired = output::count(stats.expired, "value in the trash", "values in the trash");
         text += &format!(", {deleted} {expired} after the grace period");
     }
     text

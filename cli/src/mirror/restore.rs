@@ -1,4 +1,4 @@
-//! The command `mirror restore`: restores the copies into a new store, and can take them over.
+//! The command `mirror restore`: restores the replicas into a new store, and can take them over.
 
 use std::future::ready;
 
@@ -34,14 +34,15 @@ cannot promise whole transactions; check the values that were written last";
 #[command(
     override_usage = "leasehold mirror restore [OPTIONS] [STACK]\n       leasehold mirror restore [OPTIONS] <HOME> <COPY>...",
     after_help = "\
-With URLs or --read-only, the command only reads the copies, so you can try it at any time.
+With URLs or --read-only, the command only reads the replicas, so you can try it at any time.
 
-With a stack file, the new store also takes the copies over, and they refuse the old home from then \
-on. Stop all programs that use the mirror. In the stack file, replace the URL of the lost store \
-with that of a new, empty one. Then run this command. If it is interrupted, run it again.
+With a stack file, the new store also takes the replicas over, and they refuse the old primary \
+from then on. Stop all programs that use the mirror. In the stack file, replace the URL of the \
+lost store with that of a new, empty one. Then run this command. If it is interrupted, run it \
+again.
 
-Each key receives the newest value that a copy has. Writes that were not copied before the loss are \
-lost. If a log has a gap, it is cut there, and the command exits with 4.
+Each key receives the newest value that a replica has. Writes that were not copied before the loss \
+are lost. If a log has a gap, it is cut there, and the command exits with 4.
 
 Examples:
   leasehold mirror restore stack.toml --dry-run
@@ -49,22 +50,22 @@ Examples:
   leasehold mirror restore fs:/srv/trial s3://backup"
 )]
 pub(super) struct RestoreArgs {
-    /// The stack file, instead of --config; or the URL of the new home, if copies follow
+    /// The stack file, instead of --config; or the URL of the new primary, if replicas follow
     #[arg(value_name = "STACK|HOME")]
     first: Option<String>,
-    /// The URLs of all copies
+    /// The URLs of all replicas
     #[arg(value_name = "COPY")]
     copies: Vec<String>,
     /// The name of the lost region; can be repeated
     #[arg(long = "region", value_name = "NAME", conflicts_with = "copies")]
     regions: Vec<String>,
-    /// Only read the copies, so that they continue to follow their home
+    /// Only read the replicas, so that they continue to follow their primary
     #[arg(long)]
     read_only: bool,
-    /// Take the copies over although their home still exists, or cannot be checked
+    /// Take the replicas over although their primary still exists, or cannot be checked
     #[arg(long, conflicts_with_all = ["copies", "read_only"])]
     force: bool,
-    /// Restore what the copies have, although values may be missing
+    /// Restore what the replicas have, although values may be missing
     #[arg(long)]
     allow_incomplete: bool,
     #[command(flatten)]
@@ -100,7 +101,7 @@ impl RestoreArgs {
             let has_whole_logs =
                 !self.regions.is_empty() || Box::pin(self.repair(&first, members[0].clone())).await?;
             output::print_note(
-                "the new store has no copies; if the old one is lost, name the new one and the copies in a stack \
+                "the new store has no replicas; if the old one is lost, name the new one and the replicas in a stack \
                  file, and run leasehold mirror restore STACK",
             );
             (0, has_whole_logs)
@@ -109,7 +110,7 @@ impl RestoreArgs {
             let has_whole_logs = Box::pin(self.repair(&first, mirror.store().clone())).await?;
             if mirror.kept().try_next().await?.is_some() {
                 output::print_note(
-                    "the copies also keep values that were deleted or overwritten; see leasehold mirror kept",
+                    "the replicas also keep values that were deleted or overwritten; see leasehold mirror kept",
                 );
             }
             note_outer_store(mirror.store()).await;
@@ -149,14 +150,14 @@ impl RestoreArgs {
         raised.map(|()| has_whole_logs)
     }
 
-    /// Opens the stores, and also returns each member. `first` is the new home if the arguments
-    /// have copies.
+    /// Opens the stores, and also returns each underlying store. `first` is the new primary if the
+    /// arguments have replicas.
     async fn open(&self, first: &Stack) -> Result<(CopiedStores, Vec<Store>), CliError> {
         if self.copies.is_empty() {
             let has_regions = first.has_regions();
             if has_regions && self.regions.is_empty() {
                 return Err(CliError::usage(
-                    "the store has no single home; name the lost region with --region",
+                    "the store has no single primary; name the lost region with --region",
                 ));
             }
             let is_lost = |role: &str| match has_regions {
@@ -186,14 +187,14 @@ impl RestoreArgs {
 
     fn print_plan(&self, plan: &RestorePlan) -> Result<(), CliError> {
         let last_pass =
-            plan.last_pass.map(|time| format!("; the last complete pass was at {}", output::rfc3339(time)));
+            plan.last_pass.map(|time| format!("; the last complete sync was at {}", output::rfc3339(time)));
         let (values, size) = (output::values(plan.values), HumanBytes(plan.bytes));
-        output::print_line(&format!("the copies have {values} ({size}){}", last_pass.unwrap_or_default()))?;
+        output::print_line(&format!("the replicas have {values} ({size}){}", last_pass.unwrap_or_default()))?;
         let old =
-            if plan.old_homes.is_empty() { "their home".to_owned() } else { plan.old_homes.join(" and ") };
+            if plan.old_homes.is_empty() { "their primary".to_owned() } else { plan.old_homes.join(" and ") };
         output::print_line(&match self.read_only {
-            true => format!("plan: only read the copies, which continue to follow {old}"),
-            false => format!("plan: take the copies over from {old}; for a trial, use --read-only"),
+            true => format!("plan: only read the replicas, which continue to follow {old}"),
+            false => format!("plan: take the replicas over from {old}; for a trial, use --read-only"),
         })?;
         for gap in &plan.gaps {
             output::print_error(&format!("warning: {gap}"));

@@ -1,4 +1,4 @@
-//! The command `mirror status`: prints whether each copy is complete.
+//! The command `mirror status`: prints whether each replica is complete.
 
 use leasehold::layers::CopyStatus;
 use serde_json::json;
@@ -38,7 +38,7 @@ fn print(status: &CopyStatus, json: bool) -> Result<(), CliError> {
         return Ok(());
     }
     let state = match (&status.error, &status.missed, last_pass) {
-        (Some(_), ..) => "not following home".to_owned(),
+        (Some(_), ..) => "not following the primary".to_owned(),
         (_, Some(missed), _) => format!("incomplete: {missed}"),
         (.., Some(time)) => format!("complete {time}"),
         (.., None) => "never complete".to_owned(),

@@ -1,4 +1,4 @@
-//! The command `mirror verify`: compares home with its copies, and repairs differences.
+//! The command `mirror verify`: compares the primary with its replicas, and repairs differences.
 
 use clap::Args;
 use leasehold::layers::MirrorCheck;
@@ -19,7 +19,7 @@ pub(super) struct VerifyArgs {
     /// Read and compare all values, not only their versions
     #[arg(long)]
     contents: bool,
-    /// Also replace damaged and old values, and delete those that home lacks
+    /// Also replace damaged and old values, and delete those that the primary lacks
     #[arg(long)]
     heal: bool,
     #[command(flatten)]

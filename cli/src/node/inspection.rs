@@ -1,4 +1,5 @@
-//! [`Inspection`]: asks all members and peers for their status, and finds the problems of a group.
+//! [`Inspection`]: asks all members and peers for their status, and finds the problems of a Raft
+//! cluster.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -17,9 +18,9 @@ use crate::{
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// The lag from which a member gives a warning, in milliseconds.
 const MAX_LAG_MS: u64 = 5_000;
-/// The number of voters from which a group tolerates a failure.
+/// The number of voters from which a cluster tolerates a failure.
 const MIN_VOTERS: usize = 3;
-/// The part of `max_state` from which a group counts as full, as in the documented alert.
+/// The part of `max_state` from which a cluster counts as full, as in the documented alert.
 const FULL_PERCENT: u64 = 80;
 /// The size that a key with one letter adds to its value, for releases that report no state size.
 const MIN_KEY_BYTES: u64 = 65;
@@ -35,7 +36,7 @@ pub(crate) struct Inspection {
 }
 
 impl Inspection {
-    /// Inspects the group of the member in `file`, or that of a peer if the member is down.
+    /// Inspects the cluster of the member in `file`, or that of a peer if the member is down.
     pub(crate) async fn of(file: &NodeFile) -> Result<Self, CliError> {
         let own = within(TIMEOUT, async { Ok(file.current_builder()?.client()?.status().await?) });
         let (own, peers) = tokio::join!(own, ask_all(file, &file.peers));
@@ -47,7 +48,7 @@ impl Inspection {
         Ok(Self { own_failure, ..Self::complete(file, status, peers).await })
     }
 
-    /// Inspects the group of the member in `file`, which has reported `status`.
+    /// Inspects the cluster of the member in `file`, which has reported `status`.
     pub(super) async fn with_status(file: &NodeFile, status: NodeStatus) -> Self {
         Self::complete(file, status, BTreeMap::new()).await
     }
@@ -64,16 +65,16 @@ impl Inspection {
         Self { status, responses, own_failure: None, max_state_bytes: file.max_state_bytes }
     }
 
-    /// Returns `true` if the group has enough voters to continue without one of them.
+    /// Returns `true` if the cluster has enough voters to continue without one of them.
     pub(super) fn tolerates_a_failure(&self) -> bool {
         self.voters() >= MIN_VOTERS
     }
 
     /// Returns the findings, and a row for each member.
     pub(crate) fn section(&self) -> Section {
-        let mut section = Section::new("Group", &["Member", "State", "Role", "Address", "Lag"]);
+        let mut section = Section::new("Raft cluster", &["Member", "State", "Role", "Address", "Lag"]);
         if self.status.leader.is_none() {
-            section.problem("The group has no leader".to_owned(), "a majority of the voters must run");
+            section.problem("The Raft cluster has no leader".to_owned(), "a majority of the voters must run");
         }
         if let Some(error) = &self.own_failure {
             section.problem("The member in the settings cannot be read".to_owned(), &error.message);
@@ -81,12 +82,12 @@ impl Inspection {
         let NodeStatus { name, leader, members, .. } = &self.status;
         if self.own_failure.is_none() && leader.is_some() && members.iter().all(|member| member.name != *name)
         {
-            section.problem(format!("Member “{name}” was removed from the group"), "ask another member");
+            section.problem(format!("Member “{name}” was removed from the cluster"), "ask another member");
         }
         for (address, response) in &self.responses {
             if response.as_ref().is_ok_and(|other| is_another_group(&self.status, other)) {
                 section.problem(
-                    format!("The member at {address} belongs to another group"),
+                    format!("The member at {address} belongs to another cluster"),
                     "check the addresses, and whether `leasehold node init` has run twice",
                 );
             }
@@ -105,7 +106,7 @@ impl Inspection {
 
     fn add_member(&self, section: &mut Section, member: &MemberStatus) {
         let name = member.name.as_str();
-        // The group does not depend on an observer.
+        // The cluster does not depend on a learner.
         let mut report = |fact: String, detail: &str| match member.is_voter {
             true => section.problem(fact, detail),
             false => section.warning(fact, detail),
@@ -130,7 +131,7 @@ impl Inspection {
         let lag = member.lag.zip(member.lag_ms).map_or_else(String::new, |(entries, ms)| {
             format!("{}, {ms} ms", output::count(entries, "entry", "entries"))
         });
-        let role = if member.is_voter { "voter" } else { "observer" };
+        let role = if member.is_voter { "voter" } else { "learner" };
         section.row(health, [name, state, role, &member.address, &lag]);
     }
 
@@ -140,7 +141,7 @@ impl Inspection {
         }
         let voters = output::count(self.voters() as u64, "voter", "voters");
         let (fact, detail) =
-            (format!("The group has {voters}, and tolerates no failure"), "add members until three vote");
+            (format!("The cluster has {voters}, and tolerates no failure"), "add members until three vote");
         // A single member can be intended. Two are less available than one.
         match self.voters() {
             1 => section.warning(fact, detail),
@@ -159,8 +160,8 @@ impl Inspection {
         let fullest = others.chain([&self.status]).filter_map(usage).max();
         if let Some((percent, max_bytes)) = fullest.filter(|(percent, _)| *percent >= FULL_PERCENT) {
             section.problem(
-                format!("The group uses at least {percent} % of its {}", ByteSize(max_bytes)),
-                "a full group refuses new keys; increase `max_state` on all members",
+                format!("The cluster uses at least {percent} % of its {}", ByteSize(max_bytes)),
+                "a full cluster refuses new keys; increase `max_state` on all members",
             );
         }
     }
@@ -174,7 +175,7 @@ async fn ask_all(file: &NodeFile, addresses: &[String]) -> BTreeMap<String, Resu
     addresses.iter().cloned().zip(join_all(addresses.iter().map(ask)).await).collect()
 }
 
-/// Returns `true` if two members have different group ids. Without ids, returns `true` if they do
+/// Returns `true` if two members have different cluster ids. Without ids, returns `true` if they do
 /// not know each other, or know no common address.
 fn is_another_group(one: &NodeStatus, other: &NodeStatus) -> bool {
     if let Some((one, other)) = one.group_id.as_ref().zip(other.group_id.as_ref()) {

@@ -1,4 +1,4 @@
-//! The command `node recover`: turns the directory of a remaining member into a new group.
+//! The command `node recover`: turns the directory of a remaining member into a new Raft cluster.
 
 use std::path::PathBuf;
 
@@ -14,9 +14,9 @@ use crate::{
 const HELP: &str = "\
 Stop all remaining members, and make sure that the lost ones cannot return. Without --accept-loss, \
 the command only prints what may be lost. If several members remain, recover the one with the latest \
-election, and among those the one with the greatest log entry.
+term, and among those the one with the greatest log entry.
 
-Exits with 1 if the group was recovered, but some ids could not be raised.";
+Exits with 1 if the cluster was recovered, but some ids could not be raised.";
 
 #[derive(Args, Debug)]
 #[command(after_help = HELP)]
@@ -37,12 +37,12 @@ pub(super) async fn run(RecoverArgs { file, accept_loss, skip_ids }: RecoverArgs
     let summary = recovery.summary().clone();
     output::require_printed(output::print_line(&describe(&summary)))?;
     if !accept_loss {
-        let advice = "keep a copy of the directory, and repeat the command with --accept-loss";
+        let advice = "keep a copy of the directory, and run the command again with --accept-loss";
         return Err(CliError::usage(format!("nothing was changed; {advice}")));
     }
     recovery.finish().await?;
     output::print_note(&format!(
-        "recovered the group; when the ttl of all locks has passed, run: leasehold node run {}",
+        "recovered the cluster; when the ttl of all locks has passed, run: leasehold node run {}",
         file.display()
     ));
     output::print_note("then start the other members with new directories, and restart all clients");
@@ -56,10 +56,10 @@ fn describe(summary: &RecoverySummary) -> String {
         None => "All writes".to_owned(),
     };
     let mut lines = vec![
-        format!("{name} has {}, up to log entry {entry} of election {term}.", output::values(summary.values)),
+        format!("{name} has {}, up to log entry {entry} of term {term}.", output::values(summary.values)),
         format!("{lost} may be lost, also if they were acknowledged."),
         "A lock that was acquired by a lost write can be granted again before its ttl has passed.".to_owned(),
-        format!("The new group skips {skipped_versions} versions."),
+        format!("The new cluster skips {skipped_versions} versions."),
         format!(
             "It raises each sequence of ids and each `Counter` of the library by {skipped_ids} (--skip-ids)."
         ),

@@ -22,7 +22,7 @@ const DEFAULT_MAX_STATE: ByteSize = ByteSize::gib(2);
 
 /// The settings in a file. Relative paths start at its directory.
 pub(crate) struct NodeFile {
-    /// The settings without tokens and certificates.
+    /// The settings without access tokens and certificates.
     builder: NodeBuilder,
     /// `false` for the file of an administrator, which has no name and no directory.
     is_member: bool,
@@ -37,7 +37,7 @@ pub(crate) struct NodeFile {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Settings {
-    /// The name of the member, which is unique in its group.
+    /// The name of the member, which is unique in its cluster.
     name: Option<String>,
     /// The directory for the log and the snapshots of the member.
     directory: Option<PathBuf>,
@@ -45,15 +45,15 @@ struct Settings {
     listen: Option<String>,
     /// The address under which others reach the member. The default is that of `listen`.
     address: Option<String>,
-    /// The addresses of other members, through which the member finds its group.
+    /// The addresses of other members, through which the member finds its cluster.
     #[serde(default)]
     peers: Vec<String>,
-    /// Whether the member has all values, but no vote. Writes do not wait for it.
+    /// Whether the member is a learner: it has all values, but no vote. Writes do not wait for it.
     #[serde(default)]
     observer: bool,
     /// The zone of the member. Clients in the same zone prefer it.
     zone: Option<String>,
-    /// A file with the tokens that callers need.
+    /// A file with the access tokens that callers need.
     tokens: Option<PathBuf>,
     /// The certificates.
     tls: Option<TlsSettings>,
@@ -73,7 +73,7 @@ struct TlsSettings {
     certificate: PathBuf,
     /// Its private key.
     key: PathBuf,
-    /// The authorities whose certificates are accepted.
+    /// The CAs whose certificates are accepted.
     ca: PathBuf,
 }
 
@@ -148,12 +148,13 @@ impl NodeFile {
         Ok(Self { builder, is_member, peers: settings.peers, max_state_bytes, access, texts })
     }
 
-    /// Returns the settings with the tokens and certificates that their files have at this time.
+    /// Returns the settings with the access tokens and certificates that their files have at this
+    /// time.
     pub(crate) fn current_builder(&self) -> Result<NodeBuilder, CliError> {
         self.builder(&self.access.read_again(&self.texts).map_err(CliError::usage)?)
     }
 
-    /// Returns the settings with these tokens and certificates.
+    /// Returns the settings with these access tokens and certificates.
     pub(super) fn builder(&self, texts: &AccessTexts) -> Result<NodeBuilder, CliError> {
         let tokens = texts.tokens()?;
         if let Some(path) = &self.access.tokens
@@ -161,7 +162,7 @@ impl NodeFile {
         {
             let advice = "add one with access = \"member\"";
             return Err(CliError::usage(format!(
-                "{} has no token for the members; {advice}",
+                "{} has no access token for the members; {advice}",
                 path.display()
             )));
         }

@@ -1,4 +1,4 @@
-//! The command `partitions kept`: the values that a move has deleted without proof.
+//! The command `partitions kept`: the trash, with the values that a move has deleted without proof.
 
 use clap::Args;
 use futures_util::stream::TryStreamExt;
@@ -14,9 +14,9 @@ use crate::{
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
-A move keeps a value for a week if its new store has another one. Usually a process has written the \
-key during the move. If the new store was replaced by an old copy, the kept value is the newer one. \
-Print it with --get, and put it again.")]
+A move keeps a value in the trash for a week if its new store has another one. Usually a process \
+has written the key during the move. If the new store was replaced by an old clone, the value in \
+the trash is the newer one. Print it with --get, and put it again.")]
 pub(super) struct KeptArgs {
     #[command(flatten)]
     pub(super) options: PartitionsOptions,
@@ -60,7 +60,7 @@ pub(super) async fn run(
         }
     }
     match &arguments.get {
-        Some(id) => Err(CliError::new(EXIT_NEGATIVE, format!("no kept value has the id {id:?}"))),
+        Some(id) => Err(CliError::new(EXIT_NEGATIVE, format!("no value in the trash has the id {id:?}"))),
         None => Ok(()),
     }
 }

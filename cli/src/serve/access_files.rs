@@ -1,4 +1,4 @@
-//! [`AccessFiles`]: the files with the tokens and certificates of a server.
+//! [`AccessFiles`]: the files with the access tokens and certificates of a server.
 
 use std::path::PathBuf;
 
@@ -24,12 +24,12 @@ pub(super) struct TlsArgs {
     /// The private key of the certificate
     #[arg(long, value_name = "FILE", requires = "cert")]
     key: Option<PathBuf>,
-    /// Accept only clients with a certificate of this authority
+    /// Accept only clients with a certificate of this CA
     #[arg(long, value_name = "FILE", requires = "cert")]
     client_ca: Option<PathBuf>,
 }
 
-/// The paths of the tokens and certificates of a server.
+/// The paths of the access tokens and certificates of a server.
 pub(crate) struct AccessFiles {
     /// For `serve s3`, the file with the key pairs.
     pub(crate) tokens: Option<PathBuf>,
@@ -98,7 +98,7 @@ impl AccessFiles {
 
     /// Checks that callers that accept the certificate in `old` can also accept that in `new`.
     pub(super) fn check_change(&self, old: &AccessTexts, new: &AccessTexts) -> Result<(), String> {
-        // An expired certificate must not prevent the removal of a token.
+        // An expired certificate must not prevent the removal of an access token.
         if new.has_same_tls(old) {
             return Ok(());
         }
@@ -106,7 +106,7 @@ impl AccessFiles {
         let (Some((old_chain, _)), Some((chain, subject))) = (old.chain(), new.chain()) else {
             return Ok(());
         };
-        // Without a known host and authority, only the old certificate shows what callers expect.
+        // Without a known host and CA, only the old certificate shows what callers expect.
         let advice = "if this change is intended, restart the server";
         if self.host.is_none() && !chain.keeps_a_host_of(&old_chain) {
             return Err(format!("{subject} has none of the hosts of the old one; {advice}"));
@@ -119,7 +119,7 @@ impl AccessFiles {
 }
 
 impl AccessTexts {
-    /// Returns the tokens in the file, or the one in the environment if there is no file.
+    /// Returns the access tokens in the file, or the one in the environment if there is no file.
     pub(crate) fn tokens(&self) -> Result<Vec<AccessToken>, CliError> {
         let Some(FileText { path, text }) = &self.tokens else {
             return Ok(tokens::from_environment().into_iter().collect());
@@ -168,11 +168,11 @@ impl AccessTexts {
         Some((Chain::parse(text)?, format!("the certificate in {}", path.display())))
     }
 
-    /// Checks that an authority in `ca` has signed the certificate, if there are both.
+    /// Checks that a CA in `ca` has signed the certificate, if there are both.
     fn check_authority(&self) -> Result<(), String> {
         let (Some((chain, subject)), Some(ca)) = (self.chain(), &self.ca) else { return Ok(()) };
         chain.verify(&ca.text, SystemClock.wall()).map_err(|error| {
-            let advice = "first add its authority to that file on all servers and clients";
+            let advice = "first add its CA to that file on all servers and clients";
             format!("{subject} is not trusted by {} ({error}); {advice}", ca.path.display())
         })
     }

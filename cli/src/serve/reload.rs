@@ -1,4 +1,4 @@
-//! Applies changed tokens and certificates to a running server.
+//! Applies changed access tokens and certificates to a running server.
 
 use std::time::Duration;
 
@@ -57,7 +57,7 @@ impl<'a> Reloader<'a> {
             };
             let read = self.files.read_again(&self.current);
             let is_new = is_requested || read != last_tried;
-            // A change must be read twice: half of a file can have a token without its
+            // A change must be read twice: half of a file can have an access token without its
             // restrictions. A refused change is tried again, because a certificate can become
             // valid.
             if is_requested || read == last_read && (is_new || has_failed) {
@@ -66,8 +66,10 @@ impl<'a> Reloader<'a> {
                 has_failed = result.is_err();
                 gauge!("leasehold_reload_failed").set(u8::from(has_failed));
                 match result {
-                    Ok(()) => tracing::info!("reloaded the tokens and certificates"),
-                    Err(error) if is_new => tracing::error!(error, "keeping the old tokens and certificates"),
+                    Ok(()) => tracing::info!("reloaded the access tokens and certificates"),
+                    Err(error) if is_new => {
+                        tracing::error!(error, "keeping the old access tokens and certificates")
+                    }
                     Err(_) => {}
                 }
             }

@@ -30,8 +30,8 @@ Other machines can connect only with TLS:
   leasehold serve store --store ./data --listen 0.0.0.0:7400 --cert server.crt --key server.key
   leasehold ls --store leasehold://HOST?ca=ca.crt
 
-Clients need the token in the environment variable LEASEHOLD_ACCESS_TOKEN of this command, or a \
-token in the file of --tokens:
+Clients need the access token in the environment variable LEASEHOLD_ACCESS_TOKEN of this command, \
+or a token in the file of --tokens:
 
   [[token]]
   secret = \"...\"
@@ -40,7 +40,7 @@ token in the file of --tokens:
 
 With --client-ca, they need a certificate. `leasehold cert` creates certificates.
 
-The server reads its tokens and certificates again when their files change, and on HUP.
+The server reads its access tokens and certificates again when their files change, and on HUP.
 
 INT and TERM stop the server after the current calls, or after 5 s. A second signal stops it at once.";
 
@@ -50,7 +50,7 @@ pub(crate) struct StoreArgs {
     /// The address to listen on; port 0 selects a free port
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:7400")]
     listen: String,
-    /// Read the tokens of the clients from this file, instead of the environment
+    /// Read the access tokens of the clients from this file, instead of the environment
     #[arg(long, value_name = "FILE")]
     tokens: Option<PathBuf>,
     #[command(flatten)]

@@ -28,15 +28,15 @@ enum TokenAccess {
     Member,
 }
 
-/// Returns the token in `LEASEHOLD_ACCESS_TOKEN`, or `None` if it is not set.
+/// Returns the access token in `LEASEHOLD_ACCESS_TOKEN`, or `None` if it is not set.
 pub(super) fn from_environment() -> Option<AccessToken> {
     let text = std::env::var("LEASEHOLD_ACCESS_TOKEN").ok().filter(|text| !text.is_empty())?;
     // `$(cat FILE)` keeps a byte order mark and a carriage return.
     Some(AccessToken::new(text.trim_start_matches('\u{feff}').trim_ascii()))
 }
 
-/// Returns the tokens in the text of a file. Errors contain no text of the file, because any of it
-/// can be a secret.
+/// Returns the access tokens in the text of a file. Errors contain no text of the file, because any
+/// of it can be a secret.
 pub(super) fn parse(text: &str) -> Result<Vec<AccessToken>, String> {
     let file: TokenFile = toml::from_str(text).map_err(|error| {
         let line = error.span().map_or(1, |span| text[..span.start].lines().count().max(1));

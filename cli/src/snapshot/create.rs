@@ -32,7 +32,8 @@ ran. So the snapshot can contain a part of a transaction that ran at the same ti
 Ids, counters and the locations of shard data are saved. Locks and the other records of clusters are \
 not, because an old state of them must never return.
 
-Exits with 2 for one member of a combined store, the old store of a migration, or a repository.
+Exits with 2 for one underlying store of a combined store, the old store of a migration, or a \
+repository.
 
 Exits with 4 if a value cannot be read or needs a layer that is missing, or the store has files or \
 objects that are not keys. The snapshot is then stored as incomplete: restore does not choose it, \
@@ -116,7 +117,7 @@ impl CreateArgs {
         }
         if snapshot.is_of_a_copy() {
             output::print_error(
-                "warning: the store is a copy, so its snapshots are kept apart from those of the original; if it \
+                "warning: the store is a clone, so its snapshots are kept apart from those of the original; if it \
                  has replaced the original, run `leasehold adopt`",
             );
         }
@@ -156,7 +157,7 @@ fn is_on_this_machine(url: &str) -> bool {
 /// The library refuses a repository whose keys are in the source. Another directory below that of a
 /// store has no keys there, but would be lost together with the store.
 fn check_not_inside(source: &Stack, repository: &Stack) -> Result<(), CliError> {
-    // The source hides the keys of a copy or of a cold store, so the library cannot find these.
+    // The source hides the keys of a replica or of a cold store, so the library cannot find these.
     let is_below = |url: &&str| source.stores().into_iter().any(|member| is_below_prefix(url, member));
     if let Some(url) = repository.stores().into_iter().find(is_below).filter(|_| !source.members().is_empty())
     {

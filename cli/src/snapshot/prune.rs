@@ -29,7 +29,7 @@ Periods are in UTC, and weeks start on Monday. Except with --keep, N can be 0 or
 
 The rules count only complete snapshots whose data exists, and also keep the last one with values of a \
 store that is empty. Nothing is deleted if the catalog lacks a stored snapshot. If --store names a \
-copy of a store, the rules delete only snapshots of copies.
+clone of a store, the rules delete only snapshots of clones.
 
 Exits with 4 if a snapshot is found to be damaged.
 
@@ -98,7 +98,7 @@ impl PruneArgs {
             && Identity::read(&store).await.is_ok_and(|identity| identity.is_copy())
         {
             output::print_note(
-                "the store is a copy, so the snapshots of its original are kept; see leasehold adopt",
+                "the store is a clone, so the snapshots of its original are kept; see leasehold adopt",
             );
             prune = prune.only_copies();
         }

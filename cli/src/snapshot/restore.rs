@@ -18,7 +18,8 @@ use crate::{
 #[command(after_help = "\
 If the command is interrupted, run it again. It does not write values that are equal already.
 
-The store can be a stack file, which is created with all its members. Stop its programs first.
+The store can be a stack file, which is created with all its underlying stores. Stop its programs \
+first.
 
 Ids may have been used after the snapshot. So every sequence of ids and every counter is raised, also \
 those that the snapshot does not know. Locks are not restored.

@@ -64,7 +64,7 @@ pub(super) struct RecoverArgs {
     skip_ids: SkipIds,
     /// Use the last cold value also if the hot store has one with a later time
     ///
-    /// Use it for an old copy whose files have the time of the copy.
+    /// Use it for an old clone whose files have the time at which they were copied.
     #[arg(long)]
     prefer_cold: bool,
     /// Accept an empty store in place of the cold store, whose values are lost
@@ -225,7 +225,7 @@ impl<'a> Pair<'a> {
     }
 }
 
-/// Opens a member. Returns `None` if it is missing and may be created.
+/// Opens an underlying store. Returns `None` if it is missing and may be created.
 async fn open(stack: &Stack, may_create: bool) -> Result<Option<OpenStack>, CliError> {
     // Opening a bucket sends no request.
     let opened = async {
@@ -248,7 +248,7 @@ fn steps(report: &TierChangeReport) -> Vec<String> {
     let keys = |count| output::count(count, "key", "keys");
     let steps = [
         (report.copied, format!("copy {} ({})", keys(report.copied), HumanBytes(report.copied_bytes))),
-        (report.repaired, format!("repair {}", output::count(report.repaired, "mark", "marks"))),
+        (report.repaired, format!("repair {}", output::count(report.repaired, "stub", "stubs"))),
         (report.restored, format!("restore {} from the cold store", keys(report.restored))),
         (report.replaced, format!("replace {} with the last cold one", output::values(report.replaced))),
         (report.unchanged, format!("keep {} instead of the last cold one", output::values(report.unchanged))),
@@ -284,7 +284,7 @@ fn print_result(report: &TierChangeReport, options: &ChangeOptions) -> Result<u8
         return Ok(0);
     }
     let message = format!(
-        "the cold store lacks {}, such as {missing_keys:?}; check that it is not an old copy, or restore the keys from \
+        "the cold store lacks {}, such as {missing_keys:?}; check that it is not an old clone, or restore the keys from \
          a backup",
         output::values(report.missing)
     );

@@ -13,7 +13,7 @@ use crate::exit::CliError;
 
 const MIN_TOKEN_BYTES: usize = 16;
 
-/// The host names and the token that requests must have.
+/// The host names and the access token that requests must have.
 pub(super) struct Access {
     token: Option<String>,
     host_names: Vec<String>,
@@ -23,14 +23,15 @@ impl Access {
     /// Returns the rules for a server that listens on `address`.
     ///
     /// # Errors
-    /// Exit code 2 if the token is short, or if it is missing and other machines can connect.
+    /// Exit code 2 if the access token is short, or if it is missing and other machines can
+    /// connect.
     pub(super) fn new(
         address: IpAddr,
         token: Option<String>,
         host_names: Vec<String>,
     ) -> Result<Self, CliError> {
         let fact = match &token {
-            Some(token) if token.len() < MIN_TOKEN_BYTES => "the token is too short".to_owned(),
+            Some(token) if token.len() < MIN_TOKEN_BYTES => "the access token is too short".to_owned(),
             None if !address.is_loopback() => format!("other machines can connect to {address}"),
             _ => return Ok(Self { token, host_names }),
         };
@@ -52,7 +53,8 @@ impl Access {
             || self.host_names.iter().any(|name| host.eq_ignore_ascii_case(name))
     }
 
-    /// Returns `true` if there is no token, or if it is the password of the request (RFC 7617).
+    /// Returns `true` if there is no access token, or if it is the password of the request (RFC
+    /// 7617).
     pub(super) fn is_authorized(&self, headers: &HeaderMap) -> bool {
         let Some(token) = &self.token else { return true };
         password(headers).is_some_and(|password| equal_in_constant_time(&password, token))

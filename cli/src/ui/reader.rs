@@ -29,7 +29,7 @@ pub(super) struct Sources {
     pub(super) snapshots: Option<Stack>,
     #[cfg(feature = "raft")]
     pub(super) group: Option<crate::node::NodeFile>,
-    /// The age from which a snapshot or a pass gives a warning.
+    /// The age from which a snapshot, a sync or a tier run gives a warning.
     pub(super) max_age: Duration,
     /// The time between two updates of an open page.
     pub(super) interval: Duration,
@@ -112,7 +112,7 @@ impl StatusReader {
             section("Leaders", cluster::leaders(store, cache)).boxed_local(),
             section("Locks", locks::read(store, cache)).boxed_local(),
         ];
-        // Logs need current reads, so other stores have none that could be shown.
+        // Logs need linearizable reads, so other stores have none that could be shown.
         if store.capabilities().supports(leasehold::Capability::Linearizable) {
             reads.push(section("Logs", super::parts::logs::read(store, &opened.store)).boxed_local());
         }
@@ -142,7 +142,8 @@ impl StatusReader {
         if let Some(file) = &self.sources.group {
             // Each request of an inspection has its own time limit.
             let read = crate::node::Inspection::of(file).map(|inspection| {
-                inspection.map_or_else(|error| Section::failed("Group", error), |group| group.section())
+                inspection
+                    .map_or_else(|error| Section::failed("Raft cluster", error), |group| group.section())
             });
             reads.push(read.boxed_local());
         }

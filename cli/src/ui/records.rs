@@ -94,7 +94,7 @@ impl RecordCache {
     }
 
     async fn read(&self, inner: &dyn StorageAdapter, key: &Key) -> Result<Option<(Metadata, Bytes)>> {
-        // Otherwise no time limit could end a reader that repeats its reads.
+        // Otherwise no time limit could end a reader that retries its reads.
         tokio::task::coop::consume_budget().await;
         if let Some(value) = self.state().unchanged(key) {
             return Ok(value);

@@ -53,7 +53,7 @@ impl Server {
             return refuse(StatusCode::MISDIRECTED_REQUEST, text);
         }
         if !self.access.is_authorized(request.headers()) {
-            let text = "the token is missing or wrong; give LEASEHOLD_UI_TOKEN as the password\n";
+            let text = "the access token is missing or wrong; give LEASEHOLD_UI_TOKEN as the password\n";
             let mut refusal = refuse(StatusCode::UNAUTHORIZED, text);
             let challenge = HeaderValue::from_static("Basic realm=\"Leasehold\", charset=\"UTF-8\"");
             refusal.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);

@@ -162,7 +162,7 @@ fn detached_home_can_join_other_stores() {
     machine.run("--store mirror.toml put report 42").expect(0);
     machine.run("mirror run mirror.toml").expect(0);
     machine.run("detach copy").expect_error(2, "mirror restore");
-    machine.run("detach home").expect_error(2, "not known to be a copy");
+    machine.run("detach home").expect_error(2, "not known to be a clone");
     machine.run("detach home --force").expect(0);
     machine.run("init tiered.toml").expect(0);
     machine.run("tier run tiered.toml").expect(0);

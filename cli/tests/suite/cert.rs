@@ -36,7 +36,7 @@ fn mistakes_are_named_and_write_nothing() {
     cert(directory, "init").expect(0);
     cert(directory, "member a localhost:7400").expect_error(2, "without a port");
     cert(directory, "client a/b").expect_error(2, "not a valid name");
-    cert(directory, "renew ca").expect_error(2, "name of the authority");
+    cert(directory, "renew ca").expect_error(2, "name of the CA");
     assert_eq!(fs::read_dir(directory).unwrap().count(), 2);
     cert(directory, "init --directory other").expect(0);
     fs::copy(directory.join("other/ca.crt"), directory.join("ca.crt")).unwrap();

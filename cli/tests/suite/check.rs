@@ -78,7 +78,7 @@ fn check_finds_each_lost_file() {
     let workspace = Workspace::new(&format!("{NESTED}seq 3 | $LH log append plain; {SAVE}"));
     for (files, words) in [
         ("cold1 cold2 -size +4k", "1 cold value is missing"),
-        ("copy/b", "A copy differs in 1 key: \"b\""),
+        ("copy/b", "A replica differs in 1 key: \"b\""),
         ("blocks1/_cluster%", "1 copy is missing"),
         ("blocks1/_cluster% blocks2/_cluster%", "no usable store has 1 block"),
         ("hot/_cluster%/logs%/plain% -path '*segments*'", "Log “plain” lacks messages"),
@@ -107,7 +107,7 @@ fn check_with_read_finds_damaged_contents() {
     workspace.run(damage).expect(0);
     workspace.run("$LH check --repository backup").expect(0);
     let found = workspace.run("$LH check --repository backup --read").expect(4).stderr;
-    for words in ["A copy differs in 1 key", "1 copy is missing", "cannot restore"] {
+    for words in ["A replica differs in 1 key", "1 copy is missing", "cannot restore"] {
         assert!(found.contains(words), "{found}");
     }
 }

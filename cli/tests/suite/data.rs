@@ -279,8 +279,9 @@ fn stack_file_is_used_and_printed() {
     assert_eq!(store.run(["--store", file, "get", "k"]).expect(0).stdout, "v");
 
     let stack = store.run(["--config", file, "stack"]).expect(0).stdout;
-    assert!(stack.starts_with("batch") && stack.contains("weakens linearizable"), "{stack}");
-    assert!(stack.contains("linearizable         no  because of batch"), "{stack}");
+    assert!(stack.starts_with("batch") && stack.contains("weakens linearizable reads"), "{stack}");
+    assert!(stack.contains("linearizable reads   no  because of batch"), "{stack}");
+    assert!(stack.contains("\natomic batches       "), "{stack}");
     let stack = store.run(["--config", file, "stack", "--json"]).expect(0).json();
     assert_eq!(stack["levels"][0]["name"], "batch");
     assert_eq!(stack["levels"][0]["weakens"], json!(["linearizable"]));
@@ -318,7 +319,7 @@ fn stack_of_several_stores_is_used_and_printed() {
         "  wal/**",
         "    batch",
         "  other keys",
-        "linearizable         no  because of batch, for wal/**",
+        "linearizable reads   no  because of batch, for wal/**",
     ] {
         assert!(stack.lines().any(|printed| printed.starts_with(line)), "{line:?} is not in\n{stack}");
     }

@@ -121,7 +121,7 @@ fn snapshot_warns_of_conflicts_and_restores_with_replace() {
 fn geo_set_patterns_adds_and_removes_a_pattern() {
     let regions = Regions::new("");
     regions.run("us", "put carts/ada tea").expect(0);
-    regions.run("us", "geo conflicts").expect_error(2, "no write-anywhere keys");
+    regions.run("us", "geo conflicts").expect_error(2, "no multi-primary keys");
     regions.configure(r#"write-anywhere = "carts/**", read-missing-from = ["asia"],"#);
     regions.run("us", "get carts/ada").expect_error(2, "\"asia\" is not one of the regions");
     regions.configure(r#"write-anywhere = ["carts/**"], read-missing-from = ["eu", "us"],"#);

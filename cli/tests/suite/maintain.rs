@@ -135,7 +135,7 @@ fn maintain_without_its_lease_still_works_and_fails() {
 fn maintain_and_check_refuse_a_member_or_a_missing_store() {
     let workspace = Workspace::new(REGIONS);
     for command in ["maintain", "check"] {
-        workspace.run(&format!("$LH {command} fs:us")).expect_error(2, "only a member of a combined store");
+        workspace.run(&format!("$LH {command} fs:us")).expect_error(2, "only a part of a combined store");
         workspace.run(&format!("$LH {command} fs:none")).expect_error(2, "none");
     }
     assert!(workspace.run("$LH init new -q; $LH maintain new").expect(0).stdout.contains("nothing to do"));

@@ -44,7 +44,7 @@ fn mirror_commands_copy_and_compare_all_keys() {
     assert_eq!(command(&["mirror", "verify", "--contents"]).expect(0).stdout, "");
     let status = run(&mut leasehold(["mirror", "status", file, "--json"])).expect(0).json();
     assert!(status["last_pass"].is_string() && status["error"].is_null(), "{status}");
-    run(&mut leasehold(["mirror", "run", &home])).expect_error(2, "has no copies");
+    run(&mut leasehold(["mirror", "run", &home])).expect_error(2, "has no replicas");
 
     // The directory with the home store is lost.
     let new = path("new");
@@ -114,7 +114,7 @@ fn restore_mistyped_copy_changes_nothing() {
     site.run("mirror restore new missing c2").expect_error(2, "check the URL");
     site.run("mirror restore c1 c2").expect_error(2, "use a new, empty store");
     site.set(&mirror("other", &["c1", "c2"]));
-    assert!(site.run("mirror restore --dry-run").expect(0).stdout.starts_with("the copies have 1 value"));
+    assert!(site.run("mirror restore --dry-run").expect(0).stdout.starts_with("the replicas have 1 value"));
     assert!(!site.0.path().join("other").exists());
     site.run("mirror restore stack.toml").expect(0);
     assert_eq!(site.run("get a").expect(0).stdout, "old");
@@ -231,13 +231,13 @@ fn trial_restore_leaves_production_working() {
     let site = Site::new();
     site.shell("cp -a c1 before");
     let plan = site.run("mirror restore drill c1").expect(0).stdout;
-    assert!(plan.contains("only read the copies"), "{plan}");
+    assert!(plan.contains("only read the replicas"), "{plan}");
     site.shell(&format!("cat > trial.toml <<'END'\nstore = {}\nEND", mirror("trial", &["c1", "c2"])));
     for command in ["mirror restore trial.toml", "mirror restore trial.toml --dry-run"] {
         assert!(site.run(command).expect(2).stderr.contains("still exists"));
     }
     let plan = site.run("mirror restore trial.toml --force --dry-run").expect(0).stdout;
-    assert!(plan.contains("take the copies over from fs:"), "{plan}");
+    assert!(plan.contains("take the replicas over from fs:"), "{plan}");
     site.run("mirror restore trial.toml --read-only").expect(0);
     assert_eq!((site.get("drill", "a"), site.get("trial.toml", "a")), ("old".into(), "old".into()));
     site.shell("diff -r before c1");

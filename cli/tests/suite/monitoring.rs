@@ -367,7 +367,7 @@ fn check_uses_the_id_and_the_sizes_of_the_group() {
     site.write("a.toml", &site.read("a.toml").replace("peers = []", &peers));
     site.run("node remove a.toml c").expect(0);
     let check = site.run("node status a.toml --check").expect(1);
-    assert!(!check.stderr.contains("another group"), "{check:?}");
+    assert!(!check.stderr.contains("another cluster"), "{check:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

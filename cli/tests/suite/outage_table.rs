@@ -140,7 +140,7 @@ impl World {
 
     fn mix_two_groups(&mut self) {
         let mut other = None;
-        self.expect("a peer is in another group", "belongs to another group", |world| {
+        self.expect("a peer is in another group", "belongs to another cluster", |world| {
             // The other group has a member with the same name.
             let own = format!("name = 'a'\ndirectory = 'other'\nlisten = '{}'", world.other_peer.address());
             world.site.write("other.toml", &format!("{own}\n{}", tls("a")));
@@ -148,7 +148,7 @@ impl World {
             other = Some(world.site.start("node run other.toml"));
         });
         drop(other);
-        self.expect("a member was initialised again", "belongs to another group", |world| {
+        self.expect("a member was initialised again", "belongs to another cluster", |world| {
             world.group.members.clear();
             fs::remove_dir_all(world.site.path("a")).unwrap();
             world.site.run("node init a.toml").expect(0);

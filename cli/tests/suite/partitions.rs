@@ -55,7 +55,7 @@ fn status_and_plan_print_partitions() {
     let command = ["partitions", "move", file, "--partitions", "0-16383", "--to", "2", "--dry-run"];
     let plan = run(&mut leasehold(command)).expect(0).stdout;
     assert_eq!(plan, "would move 1 value\nwould delete 1 value from former stores\n");
-    run(&mut leasehold(["partitions", "kept", file, "--get", "1"])).expect_error(1, "no kept value");
+    run(&mut leasehold(["partitions", "kept", file, "--get", "1"])).expect_error(1, "no value in the trash");
     let move_to =
         |to: &str| run(&mut leasehold(["partitions", "move", file, "--partitions", "0-9", "--to", to]));
     move_to("0").expect(2);

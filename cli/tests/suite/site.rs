@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 use crate::support::{Outcome, Running, leasehold, run, wait_for};
 
-pub(crate) const RELOADED: &str = "reloaded the tokens and certificates";
+pub(crate) const RELOADED: &str = "reloaded the access tokens and certificates";
 pub(crate) const TOKEN: &str = "LEASEHOLD_ACCESS_TOKEN";
 
 /// A directory with the files of an operator.

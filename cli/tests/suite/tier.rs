@@ -122,7 +122,7 @@ fn copy_without_attributes_is_reported_and_repaired() {
     assert_eq!(used.run(&["tier", "status", "--json"]).expect(4).json()["last_pass"]["complete"], false);
     assert_eq!(
         used.run(&["tier", "repair", "--dry-run"]).expect(0).stdout,
-        "plan: repair 1 mark\nnothing was changed\n"
+        "plan: repair 1 stub\nnothing was changed\n"
     );
     used.run(&["tier", "repair"]).expect(0);
     used.assert_complete();

@@ -182,7 +182,7 @@ fn ui_with_missing_copy_shows_the_rest() {
     let (copy, unmounted) = (combined.0.path().join("b"), combined.0.path().join("unmounted"));
     fs::rename(&copy, &unmounted).unwrap();
     let ui = Ui::start(combined.command(&["ui"]));
-    ui.wait_for(&["Store “copy 1” cannot be read", "does not follow home", ">scheduler<"]);
+    ui.wait_for(&["Store “copy 1” cannot be read", "does not follow the primary", ">scheduler<"]);
     fs::rename(&unmounted, &copy).unwrap();
     ui.wait_for(&["<h1>1 warning</h1>", ">complete<"]);
 }
@@ -267,7 +267,7 @@ fn ui_shows_group_until_its_member_ends() {
     ui.wait_for(&[">abandoned<", ">expired<"]);
 
     drop(member);
-    ui.wait_for(&["Group cannot be read", "Locks cannot be read"]);
+    ui.wait_for(&["Raft cluster cannot be read", "Locks cannot be read"]);
 }
 
 #[cfg(feature = "raft")]
