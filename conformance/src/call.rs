@@ -21,7 +21,7 @@ pub struct Call {
     pub start: u64,
     /// The time of the response on the same scale, or `None` if there was no response.
     pub end: Option<u64>,
-    /// The time of day of the request on this machine, if it is known.
+    /// The wall-clock time of the request on this machine, if it is known.
     pub time: Option<SystemTime>,
     /// The key, or the prefix of a list, with the namespace of the case. `None` if it is not known.
     pub key: Option<String>,

@@ -61,7 +61,7 @@ pub fn test_case_with(subject: &Subject, name: &str, options: &Options) {
     panic!("{name} on {subject}: {why}{evidence}\nset {SEED_VARIABLE}={seed} to repeat this run");
 }
 
-/// Runs one case until it ends or `stop` is ready. Also returns its cleanup, which can be repeated.
+/// Runs one case until it ends or `stop` is ready. Also returns its cleanup, which can be retried.
 pub(crate) async fn run_and_clean_up(
     subject: &Subject,
     case: &Case,

@@ -59,7 +59,7 @@ pub enum Use {
     Locks,
     /// Listing keys.
     Lists,
-    /// Being a member of a mirror, a migration or another composite.
+    /// Being an underlying store of a mirror, a migration or another combined store.
     Combined,
 }
 
@@ -97,7 +97,7 @@ impl Use {
                     && !case.requires.iter().any(is_condition)
                     && !matches!(case.promise, Promise::C3 | Promise::C14 | Promise::C15)
             }
-            // Composites pass on every call. Notifications only save polling.
+            // Combined stores pass on every call. Notifications only save polling.
             Self::Combined => case.promise != Promise::C14,
         }
     }

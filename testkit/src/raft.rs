@@ -1,4 +1,4 @@
-//! [`Cluster`]: the members of a group in this process.
+//! [`Cluster`]: the members of a Raft cluster in this process.
 
 use std::{path::PathBuf, thread, time::Duration};
 
@@ -11,10 +11,10 @@ use tokio::runtime::Runtime;
 /// The time after which a call fails. A busy machine can need many elections to find a leader.
 const RETRY_TIME: Duration = Duration::from_secs(120);
 
-/// The members of a group. Each has its own directory.
+/// The members of a cluster. Each has its own directory.
 ///
 /// A busy machine can cause an election at any time. A test that needs the same leader throughout
-/// uses observers, or belongs to the simulation.
+/// uses learners, or belongs to the simulation.
 pub struct Cluster {
     /// The members. A member that is not running is `None`.
     pub nodes: Vec<Option<Node>>,
@@ -28,12 +28,12 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts a group, and waits until all members vote.
+    /// Starts a cluster, and waits until all members vote.
     pub async fn start(count: usize) -> Self {
         Self::start_with(count, 0, |builder| builder).await
     }
 
-    /// Starts a group with other settings. The voters are the first members.
+    /// Starts a cluster with other settings. The voters are the first members.
     pub async fn start_with(
         voters: usize,
         observers: usize,

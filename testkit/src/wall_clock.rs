@@ -1,4 +1,4 @@
-//! A clock whose time of day a test decides.
+//! A clock whose wall-clock time a test decides.
 
 use std::{
     fmt,
@@ -8,7 +8,7 @@ use std::{
 
 use leasehold_core::{BoxFuture, Clock, Environment, SystemClock};
 
-/// Returns an environment whose clock calls `wall` for the time of day. Timers use real time.
+/// Returns an environment whose clock calls `wall` for the wall-clock time. Timers use real time.
 pub fn with_wall_time(wall: impl Fn() -> SystemTime + Send + Sync + 'static) -> Environment {
     Environment { clock: Arc::new(WallClock(Box::new(wall))), ..Environment::default() }
 }

@@ -37,7 +37,7 @@ pub(crate) struct Client {
     pub(crate) login: Option<Login>,
     /// The time limit for one request.
     pub(crate) timeout: Duration,
-    /// The time during which a failed request is repeated.
+    /// The time during which a failed request is retried.
     pub(crate) retry_time: Duration,
     pub(crate) environment: Environment,
 }
@@ -67,7 +67,8 @@ impl Client {
         Self { members, login, timeout, retry_time, environment }
     }
 
-    /// Sends a request once. If the token of the user has expired, sends it again with a new one.
+    /// Sends a request once. If the access token of the user has expired, sends it again with a new
+    /// one.
     pub(crate) async fn call<R: Request + Clone>(&self, request: R) -> Result<R::Response, Failure> {
         let token = self.token(None).await?;
         match self.call_as(token.clone(), request.clone()).await {
@@ -78,7 +79,7 @@ impl Client {
         }
     }
 
-    /// Sends a request that can be repeated, until it succeeds or another attempt is useless.
+    /// Sends a request that can be retried, until it succeeds or another attempt is useless.
     pub(crate) async fn call_idempotent<R: Request + Clone>(
         &self,
         request: R,
@@ -137,13 +138,13 @@ impl Client {
         Failure::NoResponse(Error::new(ErrorKind::Timeout, message))
     }
 
-    /// Returns a timer for a loop that repeats a request.
+    /// Returns a timer for a loop that retries a request.
     pub(crate) fn retry(&self) -> RetryTimer<'_> {
         BACKOFF.timer(self.retry_time, &self.environment)
     }
 
-    /// Returns the token of the user, or a new one if it is `rejected`. Returns `None` without a
-    /// user.
+    /// Returns the access token of the user, or a new one if it is `rejected`. Returns `None`
+    /// without a user.
     async fn token(&self, rejected: Option<Token>) -> Result<Option<Token>, Failure> {
         match &self.login {
             Some(login) => login.token(self, rejected).await.map(Some),
@@ -151,7 +152,7 @@ impl Client {
         }
     }
 
-    /// Sends a request once, with this token.
+    /// Sends a request once, with this access token.
     pub(crate) async fn call_as<R: Request>(
         &self,
         token: Option<Token>,

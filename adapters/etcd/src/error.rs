@@ -16,7 +16,7 @@ pub(crate) enum Failure {
     Full(Error),
     /// There was no usable response. The call may have been applied, and may still be.
     NoResponse(Error),
-    /// The server does not accept the token of the user. The call was not applied.
+    /// The server does not accept the access token of the user. The call was not applied.
     InvalidToken(Error),
     /// The server has deleted the history that the call needs.
     Compacted,
@@ -33,7 +33,7 @@ impl Failure {
         // The reason is a whole status as text: "rpc error: code = Unauthenticated desc =
         // etcdserver: …".
         match reason.split_once("etcdserver: ").map(|(_, message)| from_server(Code::Unknown, message)) {
-            // Old versions also return this if the token has expired.
+            // Old versions also return this if the access token has expired.
             Some(Self::Rejected(error)) if error.kind() == ErrorKind::PermissionDenied => {
                 Self::InvalidToken(error)
             }

@@ -37,7 +37,7 @@
 //! # Time limits
 //!
 //! A request waits 3 seconds for a member, and is then sent to the next one. Reads, and writes that
-//! were not applied, are repeated for 15 seconds. See [`timeout`](EtcdBuilder::timeout) and
+//! were not applied, are retried for 15 seconds. See [`timeout`](EtcdBuilder::timeout) and
 //! [`retry_time`](EtcdBuilder::retry_time).
 //!
 //! # Cost
@@ -46,7 +46,7 @@
 //! - A read or a write is one request. The first write needs one or two more.
 //! - `head` and `list` transfer the values, because etcd has no request for their sizes. A list
 //!   sends one request for up to 256 keys.
-//! - An atomic batch with reads or preconditions sends two requests. It repeats them if another
+//! - An atomic batch with reads or preconditions sends two requests. It retries them if another
 //!   writer changes one of these values in between.
 //! - A watch is a stream on the connection that all requests share. etcd sends the new values, too.
 //! - A value is in memory while it is read or written.
@@ -64,8 +64,8 @@
 //! # For operators
 //!
 //! - **Restore a backup** with `etcdutl snapshot restore --bump-revision 1000000000
-//!   --mark-compacted`. Otherwise versions and tokens repeat, and a client could overwrite a value
-//!   that it has never read.
+//!   --mark-compacted`. Otherwise versions and fencing tokens repeat, and a client could overwrite
+//!   a value that it has never read.
 //! - **`etcdctl make-mirror`** copies the values without their attributes. Use a snapshot of etcd,
 //!   or `leasehold migrate`.
 //! - **Upgrade etcd** 3.4.20 to 3.4.41, 3.5.0 to 3.5.27 and 3.6.0 to 3.6.8. After its process was

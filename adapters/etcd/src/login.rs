@@ -1,4 +1,5 @@
-//! Authenticates a user by name and password, and keeps the token until the server rejects it.
+//! Authenticates a user by name and password, and keeps the access token until the server rejects
+//! it.
 
 use std::fmt;
 
@@ -8,10 +9,10 @@ use tonic::metadata::{Ascii, MetadataValue};
 
 use crate::{client::Client, error::Failure, messages::AuthenticateRequest};
 
-/// A token that etcd has issued for a user.
+/// An access token that etcd has issued for a user.
 pub(crate) type Token = MetadataValue<Ascii>;
 
-/// The name and the password of a user, with the current token.
+/// The name and the password of a user, with the current access token.
 pub(crate) struct Login {
     name: String,
     password: String,
@@ -23,9 +24,10 @@ impl Login {
         Self { name, password, token: Mutex::new(None) }
     }
 
-    /// Returns the current token. Requests a new one if there is none, or if it is `rejected`.
+    /// Returns the current access token. Requests a new one if there is none, or if it is
+    /// `rejected`.
     ///
-    /// The token of one request is also used by all calls that wait meanwhile.
+    /// The access token of one request is also used by all calls that wait meanwhile.
     pub(crate) async fn token(&self, client: &Client, rejected: Option<Token>) -> Result<Token, Failure> {
         // Without a limit, each call would wait for the timeouts of all calls before it.
         let current = tokio::time::timeout(client.timeout, self.token.lock()).await;
@@ -37,12 +39,15 @@ impl Login {
         }
         let request = AuthenticateRequest { name: self.name.clone(), password: self.password.clone() };
         let response = client.call_as(None, request).await.map_err(|failure| match failure {
-            // The call for which the token is needed was not sent.
+            // The call for which the access token is needed was not sent.
             Failure::NoResponse(error) => Failure::NotApplied(error),
             failure => failure,
         })?;
         let mut token: Token = response.token.parse().map_err(|_| {
-            Failure::Rejected(Error::new(ErrorKind::Unexpected, "etcd returned a token that is not text"))
+            Failure::Rejected(Error::new(
+                ErrorKind::Unexpected,
+                "etcd returned an access token that is not text",
+            ))
         })?;
         token.set_sensitive(true);
         *current = Some(token.clone());

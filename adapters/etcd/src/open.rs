@@ -102,8 +102,8 @@ impl EtcdBuilder {
         self
     }
 
-    /// Sets the certificate of the authority that signed those of the servers, as PEM text, and
-    /// enables TLS. The default is the authorities that the operating system trusts.
+    /// Sets the certificate authority (CA) that signed the servers' certificates, as PEM text, and
+    /// enables TLS. The default is the CAs that the operating system trusts.
     pub fn ca(mut self, pem: impl AsRef<[u8]>) -> Self {
         self.members.ca = Some(Pem::Text(pem.as_ref().to_vec()));
         self.tls(true)
@@ -146,7 +146,7 @@ impl EtcdBuilder {
         self
     }
 
-    /// Sets how long a failed request is repeated. The default is 15 seconds.
+    /// Sets how long a failed request is retried. The default is 15 seconds.
     ///
     /// It should be longer than the election of a new leader, which takes one to three seconds. A
     /// write whose response was lost can take twice as long.
@@ -182,7 +182,7 @@ impl EtcdBuilder {
         }
         if self.user.is_some() && !tls && !addresses.iter().all(|member| is_loopback(member)) {
             return Err(Error::invalid_input(
-                "the password would be sent without encryption; use TLS, for example with the certificate of the authority",
+                "the password would be sent without encryption; use TLS, for example with the CA certificate",
             ));
         }
         let url = self.url();

@@ -22,7 +22,7 @@ use crate::{
     },
 };
 
-/// The number of slots of a store. Clients that share one work correctly, but repeat more writes.
+/// The number of slots of a store. Clients that share one work correctly, but retry more writes.
 const SLOTS: u64 = 256;
 /// The time after which the slot is read again before a write.
 ///
@@ -96,7 +96,7 @@ impl Slot {
                 self.state.lock().epoch = Some(epoch);
                 return Ok(epoch);
             }
-            // Can be repeated, because only the first one creates the slot.
+            // Can be retried, because only the first one creates the slot.
             client.call_idempotent(create.clone()).await?;
         }
     }
@@ -128,7 +128,7 @@ impl Slot {
         epoch: Epoch,
         id: &Bytes,
     ) -> Result<Option<i64>, Failure> {
-        // Can be repeated, because a new slot is created by another revision.
+        // Can be retried, because a new slot is created by another revision.
         let delete = TxnRequest {
             compare: vec![Compare::created_by(self.name.clone(), epoch.created)],
             success: vec![Op::Delete(DeleteRangeRequest { key: self.name.clone() }).into()],

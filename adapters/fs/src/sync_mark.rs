@@ -2,7 +2,7 @@
 //!
 //! A process sets the mark, an extended attribute of the directory, after it has synced all
 //! directories above it. The mark itself is not synced, because a lost one only costs these syncs
-//! again. It contains the identity of the directory, so a copy has no valid mark. It also contains
+//! again. It contains the identity of the directory, so a clone has no valid mark. It also contains
 //! the last change of the root's parent, so a store that was moved has none either.
 
 use std::os::fd::BorrowedFd;

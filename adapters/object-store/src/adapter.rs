@@ -141,7 +141,7 @@ impl ObjectStoreAdapter {
         self
     }
 
-    /// Sets how often and after which delays a conditional put is repeated or read back.
+    /// Sets how often and after which delays a conditional put is retried or read back.
     ///
     /// This happens if its outcome is uncertain, or if it is refused with status 429. By default a
     /// write is sent at most 6 times, and the outcome stays unknown after 6 failed reads of the

@@ -83,7 +83,7 @@ pub(crate) fn check_signable(encoded: &ObjectAttributes) -> Result<()> {
     match names.windows(2).find(|pair| pair[0].replace('_', " ") > pair[1].replace('_', " ")) {
         None => Ok(()),
         Some(pair) => Err(Error::invalid_input(format!(
-            "an account key cannot sign the attributes {:?} and {:?} together; rename one, or use a token",
+            "an account key cannot sign the attributes {:?} and {:?} together; rename one, or use an access token",
             unescape(pair[0]),
             unescape(pair[1])
         ))),

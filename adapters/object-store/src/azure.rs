@@ -37,7 +37,7 @@ const SYSTEM_CONTAINERS: [&str; 3] = ["$root", "$web", "$logs"];
 /// - the account: `AZURE_STORAGE_ACCOUNT_NAME`
 /// - the credentials: `AZURE_STORAGE_ACCOUNT_KEY`, or `AZURE_STORAGE_SAS_KEY`, or
 ///   `AZURE_CLIENT_ID` with `AZURE_TENANT_ID` and either `AZURE_CLIENT_SECRET` or
-///   `AZURE_FEDERATED_TOKEN_FILE`, which is read for each new token and after a refusal
+///   `AZURE_FEDERATED_TOKEN_FILE`, which is read for each new access token and after a refusal
 ///
 /// Without credentials in the environment, the managed identity of the machine is used.
 ///
@@ -46,7 +46,7 @@ const SYSTEM_CONTAINERS: [&str; 3] = ["$root", "$web", "$logs"];
 /// A read, a part of an upload, or a request without a connection is sent up to 5 times. A write
 /// that is refused with status 429 or the code `ServerBusy` is sent up to 6 times with a
 /// precondition, and up to 61 times without one. The delays are at most one second. A request that
-/// timed out is not repeated, and neither is a write that may have been applied, unless its
+/// timed out is not retried, and neither is a write that may have been applied, unless its
 /// precondition still holds.
 ///
 /// This type and [`StoreProfile::azure`], which it uses, have not been tested against the real
@@ -57,7 +57,7 @@ const SYSTEM_CONTAINERS: [&str; 3] = ["$root", "$web", "$logs"];
 /// [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) is returned if:
 ///
 /// - the name of the container or account is invalid, or no account is set
-/// - the endpoint is not a URL, or would receive a token without encryption
+/// - the endpoint is not a URL, or would receive an access token without encryption
 /// - a timeout is under one millisecond
 /// - the environment has invalid settings
 ///
@@ -109,7 +109,8 @@ impl Azure {
     /// Azurite.
     ///
     /// With an account key, requests contain only a signature. With other credentials, they contain
-    /// a token. The URL must then start with `https://`, unless the server is on this machine.
+    /// an access token. The URL must then start with `https://`, unless the server is on this
+    /// machine.
     pub fn endpoint(mut self, url: impl Into<String>) -> Self {
         self.options.endpoint = Some(url.into());
         self
@@ -182,7 +183,8 @@ impl Azure {
         } else if builder.get_config_value(&AzureConfigKey::AccessKey).is_none()
             || builder.get_config_value(&AzureConfigKey::Token).is_some()
         {
-            // With an account key, requests are signed. All other credentials are sent as a token.
+            // With an account key, requests are signed. All other credentials are sent as an access
+            // token.
             self.options.check_confidential()?;
             builder = with_renewal(builder, connector).map_err(build_error)?;
         } else {
@@ -201,7 +203,7 @@ fn with_renewal(
     connector: Connector,
 ) -> object_store::Result<MicrosoftAzureBuilder> {
     let file = builder.get_config_value(&AzureConfigKey::FederatedTokenFile).map(PathBuf::from);
-    // `object_store` reads the file for each token, and reports if it is missing.
+    // `object_store` reads the file for each access token, and reports if it is missing.
     let content = file.as_ref().and_then(|file| fs::read_to_string(file).ok()).unwrap_or_default();
     let original = builder.clone();
     let credentials =

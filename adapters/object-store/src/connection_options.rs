@@ -65,7 +65,7 @@ impl ConnectionOptions {
         Ok((builder, endpoint.map(str::to_owned)))
     }
 
-    /// Checks that the endpoint can receive a token.
+    /// Checks that the endpoint can receive an access token.
     ///
     /// # Errors
     /// [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if others in the network could
@@ -76,7 +76,7 @@ impl ConnectionOptions {
             return Ok(());
         }
         Err(Error::invalid_input(
-            "a token would be sent over the network without encryption; use an https:// URL or a server on \
+            "an access token would be sent over the network without encryption; use an https:// URL or a server on \
              this machine, or send no credentials",
         ))
     }

@@ -1,4 +1,4 @@
-//! Renews tokens in the background, and reads their file again after a refusal.
+//! Renews access tokens in the background, and reads their file again after a refusal.
 
 use std::{
     fmt, fs,
@@ -15,7 +15,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::transport::TokenSource;
 
-/// The time for which a token is used after its provider has last returned it.
+/// The time for which an access token is used after its provider has last returned it.
 ///
 /// Providers do not reveal the expiry, but start to renew a token at least four minutes before it.
 /// If a token expires earlier, the refused request waits for the new one.
@@ -26,7 +26,7 @@ type Load<T> = dyn Fn(&str) -> Result<Provider<T>> + Send + Sync;
 
 /// A credential that requests can contain in the header `Authorization`.
 pub(crate) trait Bearer: Send + Sync + 'static {
-    /// Returns `None` if the credential is not a token.
+    /// Returns `None` if the credential is not an access token.
     fn token(&self) -> Option<&str>;
 }
 
@@ -71,7 +71,7 @@ impl<T: Bearer> Credentials<T> {
         if state.renewal.as_ref().is_none_or(AbortOnDropHandle::is_finished) {
             let provider = state.provider.clone();
             let mut request = async move { provider.get_credential().await }.boxed();
-            // A provider responds immediately unless it renews its token.
+            // A provider responds immediately unless it renews its access token.
             match (&mut request).now_or_never() {
                 Some(result) => return Some(result.map_or(last, |credential| state.remember(credential))),
                 None => state.renewal = Some(AbortOnDropHandle::new(tokio::spawn(request))),

@@ -28,7 +28,7 @@ pub(crate) enum WriteError {
 impl WriteError {
     /// Interprets the error of a write.
     ///
-    /// If the store repeats requests, every rejection is indeterminate: an earlier copy of the
+    /// If the store retries requests, every rejection is indeterminate: an earlier copy of the
     /// request may have been applied.
     pub(crate) fn new(source: ObjectStoreError, has_internal_retries: bool) -> Self {
         if matches!(source, ObjectStoreError::AlreadyExists { .. } | ObjectStoreError::Precondition { .. }) {
@@ -52,7 +52,7 @@ impl WriteError {
 
     /// Interprets the error of a write that has no precondition.
     ///
-    /// If the store repeats requests, an earlier copy may have caused the failed precondition.
+    /// If the store retries requests, an earlier copy may have caused the failed precondition.
     pub(crate) fn unconditional(source: ObjectStoreError, has_internal_retries: bool) -> Self {
         match Self::new(source, has_internal_retries) {
             Self::PreconditionFailed if has_internal_retries => {

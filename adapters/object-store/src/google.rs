@@ -43,7 +43,7 @@ use crate::{
 /// A read, a part of an upload, or a request without a connection is sent up to 5 times. A write
 /// that is refused with status 429 is sent up to 6 times with a precondition, and up to 61 times
 /// without one. After status 503 with the code `SlowDown` or `ServiceUnavailable`, a write is sent
-/// up to 6 times. The delays are at most one second. A request that timed out is not repeated, and
+/// up to 6 times. The delays are at most one second. A request that timed out is not retried, and
 /// neither is any other write that may have been applied, unless its precondition still holds.
 ///
 /// This type and [`StoreProfile::google`], which it uses, have not been tested against the real
@@ -54,7 +54,7 @@ use crate::{
 /// [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) is returned if:
 ///
 /// - the name of the bucket is invalid
-/// - the endpoint is not a URL, or would receive a token without encryption
+/// - the endpoint is not a URL, or would receive an access token without encryption
 /// - a timeout is under one millisecond
 /// - the environment has invalid settings
 ///
@@ -86,8 +86,8 @@ impl Google {
 
     /// Sets the URL of an emulator or a proxy, such as `http://127.0.0.1:4443`.
     ///
-    /// Requests contain a token. So the URL must start with `https://`, unless the server is on
-    /// this machine or the requests are [`anonymous`](Self::anonymous).
+    /// Requests contain an access token. So the URL must start with `https://`, unless the server
+    /// is on this machine or the requests are [`anonymous`](Self::anonymous).
     pub fn endpoint(mut self, url: impl Into<String>) -> Self {
         self.options.endpoint = Some(url.into());
         self

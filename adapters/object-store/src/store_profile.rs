@@ -94,7 +94,7 @@ impl StoreProfile {
     ///
     /// The store can read, write, delete and list, and it identifies versions by their ETag. The
     /// adapter expects ascending lists and fails if a list has another order. It assumes that the
-    /// store [repeats requests](Self::with_internal_retries).
+    /// store [retries requests](Self::with_internal_retries).
     pub const fn unknown() -> Self {
         Self {
             capabilities: Capabilities::none(Limits {
@@ -280,7 +280,7 @@ impl StoreProfile {
         Self { has_internal_retries: false, ..self }
     }
 
-    /// States that the store may repeat a request, as the stores of `object_store` do by default.
+    /// States that the store may retry a request, as the stores of `object_store` do by default.
     ///
     /// A precondition can then fail because an earlier copy of the same write was applied. So the
     /// adapter reads the key after a failed write. If the key has another value, the write may have

@@ -1,6 +1,6 @@
-//! The HTTP client for Google and Azure: it repeats requests that are safe to repeat.
+//! The HTTP client for Google and Azure: it retries requests if that is safe.
 //!
-//! The retries of `object_store` are disabled, because they also repeat writes that were applied.
+//! The retries of `object_store` are disabled, because they also resend writes that were applied.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -29,7 +29,7 @@ const CONDITIONS: [&str; 3] = ["if-match", "if-none-match", "x-goog-if-generatio
 /// Credentials that can change while the store is open.
 #[async_trait]
 pub(crate) trait TokenSource: fmt::Debug + Send + Sync {
-    /// Returns the token for the next request, after the service has refused one.
+    /// Returns the access token for the next request, after the service has refused one.
     async fn token_after_refusal(&self) -> Option<String>;
 }
 
@@ -71,7 +71,7 @@ impl HttpConnector for Connector {
 impl HttpService for Transport {
     async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let is_list = has_parameter(&request, &["list-type=2", "comp=list"]);
-        // Requests for the token of the machine use this client, too.
+        // Requests for the access token of the machine use this client, too.
         let is_for_token = request.headers().contains_key("metadata-flavor");
         if self.accepts_gzip && is_read(&request) && !is_list && !is_for_token {
             let gzip = "gzip".try_into().expect("a word is valid in a header");
@@ -101,7 +101,8 @@ impl HttpService for Transport {
 }
 
 impl Transport {
-    /// Sends a request. If its token is refused and has been replaced, sends it with the new one.
+    /// Sends a request. If its access token is refused and has been replaced, sends it with the new
+    /// one.
     async fn send(&self, request: &mut HttpRequest) -> Result<HttpResponse, HttpError> {
         let response = self.client.execute(request.clone()).await?;
         if matches!(response.status().as_u16(), 401 | 403)
@@ -133,7 +134,7 @@ fn max_attempts(request: &HttpRequest, result: &Result<HttpResponse, HttpError>)
         }
         // An upload can be completed only once.
         Ok(500 | 502..=504) if is_completion(request) => MAX_ATTEMPTS,
-        // The adapter repeats a conditional write itself, because it reads the key in between.
+        // The adapter retries a conditional write itself, because it reads the key in between.
         Ok(429) if !is_conditional => MAX_RATE_LIMITED_ATTEMPTS,
         Ok(503) if is_busy && !is_conditional => MAX_RATE_LIMITED_ATTEMPTS,
         _ => 1,

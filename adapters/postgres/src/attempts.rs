@@ -1,4 +1,4 @@
-//! The limits for repeating a statement that has changed nothing.
+//! The limits for retrying a statement that has changed nothing.
 
 use std::time::Duration;
 

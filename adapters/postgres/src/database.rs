@@ -19,7 +19,7 @@ const FORMAT: &str = "Leasehold store, format 1";
 /// The columns by which the table is recognised if a dump has omitted its comment.
 const COLUMNS: &str =
     "key text, value text, bytes bytea, attributes jsonb, version uuid, modified timestamptz";
-/// The time for which creating the missing parts is repeated while others use the table.
+/// The time for which creating the missing parts is retried while others use the table.
 const CREATE_TIME: Duration = Duration::from_secs(3);
 
 /// Returns the fields of [`Database`].

@@ -82,16 +82,16 @@
 //!
 //! The default of `sslmode` is `verify-full` if a host is another machine: the connection is
 //! encrypted, and the server must have a certificate for its name. This is stricter than libpq. Set
-//! `sslrootcert` to the certificate of the authority if the machine does not trust it. It can also
-//! be the self-signed certificate of the server.
+//! `sslrootcert` to the file of the certificate authority (CA) if the machine does not trust it. It
+//! can also be the self-signed certificate of the server.
 //!
 //! With such a file, the server's certificate can have only a common name, or X.509 version 1, as
-//! in libpq. A certificate of version 1 must be signed directly by an authority in the file.
+//! in libpq. A certificate of version 1 must be signed directly by a CA in the file.
 //!
 //! # Time limits
 //!
 //! - Each address of each host has 10 seconds to connect (`connect_timeout`). After 2 seconds
-//!   without a result, the next one is tried beside it. Failures to connect are repeated for 2
+//!   without a result, the next one is tried beside it. Failures to connect are retried for 2
 //!   seconds.
 //! - A connection is closed if a call has waited for `timeout` and no byte was transferred. A large
 //!   value on a slow network can take longer.

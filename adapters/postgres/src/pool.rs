@@ -37,7 +37,7 @@ use crate::{
 
 /// The time after which an idle connection is closed when another one becomes idle.
 const MAX_IDLE: Duration = Duration::from_secs(60);
-/// The time for which opening a connection is repeated, so that callers do not notice a short
+/// The time for which opening a connection is retried, so that callers do not notice a short
 /// restart of the server.
 const RESTART_TIME: Duration = Duration::from_secs(2);
 /// The number of finished writes whose records are deleted together.

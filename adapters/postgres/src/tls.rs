@@ -26,7 +26,7 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Check {
     Nothing,
-    /// A trusted authority has signed it.
+    /// A trusted CA has signed it.
     Authority,
     /// It also belongs to the host.
     AuthorityAndHost,
@@ -36,7 +36,7 @@ enum Check {
 pub(crate) struct TlsSettings {
     pub(crate) mode: SslMode,
     check: Check,
-    /// `None` selects the authorities of the system.
+    /// `None` selects the CAs of the system.
     root_file: Option<PathBuf>,
     system_roots: OnceLock<Arc<RootCertStore>>,
     certificate_file: Option<PathBuf>,
@@ -143,8 +143,7 @@ impl TlsSettings {
             }
         };
         if roots.store.is_empty() {
-            let message =
-                "there are no root certificates; name the file of the server's authority in sslrootcert";
+            let message = "there are no root certificates; name the file of the server's CA in sslrootcert";
             return Err(Error::new(ErrorKind::Unavailable, message));
         }
         Ok(roots)

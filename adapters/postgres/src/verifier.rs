@@ -15,13 +15,13 @@ use rustls::{
 
 use crate::certificate::Certificate;
 
-/// The trusted authorities.
+/// The trusted CAs.
 #[derive(Debug)]
 pub(crate) struct Roots {
     pub(crate) store: Arc<RootCertStore>,
     /// Their certificates, if they come from a file of the user and not from the system.
     ///
-    /// Only these get the exceptions of libpq, which no public authority needs.
+    /// Only these get the exceptions of libpq, which no public CA needs.
     pub(crate) own: Vec<CertificateDer<'static>>,
 }
 
@@ -50,7 +50,7 @@ impl ServerCertVerifier for Verifier {
         let is_issuer = |root: &Certificate<'_>| {
             !root.has_name_constraints() && root.has_issued(&certificate, self.algorithms.all)
         };
-        // `rustls` refuses a server's certificate that is its own authority, or has version 1.
+        // `rustls` refuses a server's certificate that is its own CA, or has version 1.
         if certificate.is_self_issued() && roots.own.iter().any(|root| root[..] == der[..])
             || certificate.is_version_1() && own.iter().any(is_issuer)
         {
@@ -68,7 +68,7 @@ impl ServerCertVerifier for Verifier {
         if !self.checks_host {
             return Ok(ServerCertVerified::assertion());
         }
-        // `rustls` applies the constraints of an authority only to alternative names.
+        // `rustls` applies the constraints of a CA only to alternative names.
         let is_constrained = own.iter().any(Certificate::has_name_constraints)
             || intermediates
                 .iter()

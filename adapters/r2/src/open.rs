@@ -41,7 +41,7 @@ pub struct R2Builder {
     bucket_name: String,
     jurisdiction: Jurisdiction,
     endpoint: Option<String>,
-    /// The URL and the token of the Worker.
+    /// The URL and the access token of the Worker.
     edge: Option<(String, String)>,
     max_edge_age: Duration,
     environment: Environment,
@@ -108,8 +108,8 @@ impl R2Builder {
         self
     }
 
-    /// Reads values through the edge cache at `url`, with its secret `token`. The default is no
-    /// edge cache.
+    /// Reads values through the edge cache at `url`, with its access token `token`. The default is
+    /// no edge cache.
     ///
     /// `url` must start with `https://`, unless the server is on this machine. The token also
     /// allows writes, and others could read it in a request without TLS.

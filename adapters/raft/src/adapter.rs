@@ -1,4 +1,4 @@
-//! [`GroupStore`]: the store of a group as a [`StorageAdapter`].
+//! [`GroupStore`]: the store of a cluster as a [`StorageAdapter`].
 
 use std::{
     fmt,
@@ -33,7 +33,7 @@ const MAX_BATCH_BYTES: u64 = 16 << 20;
 /// The number of keys for which a large batch runs commands at the same time.
 const MAX_CONCURRENT_KEYS: usize = 16;
 
-/// The store of a group, at one of its members.
+/// The store of a cluster, at one of its members.
 #[derive(Clone, Debug)]
 pub(crate) struct GroupStore {
     pub(crate) group: Arc<Group>,
@@ -258,7 +258,7 @@ impl StorageAdapter for GroupStore {
         // Reads need no command.
         let has_reads = operations.iter().any(|operation| matches!(operation, Operation::Get(..)));
         let has_writes = operations.iter().any(|operation| !matches!(operation, Operation::Get(..)));
-        // Further commands with the id of a client would count as repetitions of the first.
+        // Further commands with the id of a client would count as retries of the first.
         let has_one_id = has_writes && self.write_id.is_some();
         let needs_one_command = options.atomic || has_one_id || !has_reads && fits_into_request(&operations);
         if !needs_one_command {

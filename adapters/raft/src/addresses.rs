@@ -1,6 +1,6 @@
 //! Members find each other after their addresses have changed.
 //!
-//! The log has the address of each member. To change it, the group needs a leader and the member
+//! The log has the address of each member. To change it, the cluster needs a leader and the member
 //! must know that leader. Both can be impossible until the others know the new address. So a member
 //! first announces it to them directly.
 

@@ -40,7 +40,7 @@ impl Group {
     /// Performs a command if this member is the leader. `kind` and `format` are those in `request`.
     ///
     /// Refuses the command unless all members support its `format`, because the others would stop
-    /// at it. Also refuses it if the group has no capacity for it. A refusal has the index 0.
+    /// at it. Also refuses it if the cluster has no capacity for it. A refusal has the index 0.
     pub(crate) async fn perform_as_leader(
         &self,
         request: WriteRequest,
@@ -71,7 +71,7 @@ impl Group {
     /// Waits until a command fits beside those in flight. Returns `None` if the leadership is lost.
     ///
     /// Without `max_state_bytes`, the sender is an earlier release. It would take the refusal of a
-    /// repeated command for its outcome, so its commands are only counted.
+    /// retried command for its outcome, so its commands are only counted.
     ///
     /// # Errors
     /// Returns [`StorageFull`](ErrorKind::StorageFull) if the command does not fit alone.
@@ -102,7 +102,7 @@ impl Group {
             // Commands in flight can fail or replace each other, so they are no reason to refuse.
             self.check_capacity(kind, Growth::default(), max_bytes)?;
             if in_flight.growth.bytes > 0 {
-                changes.changed().await.expect("the group has the sender");
+                changes.changed().await.expect("the cluster has the sender");
             }
         }
         Ok(Some(self.admission.reserve(Growth::at_most(kind), outcome_bytes.unwrap_or(MAX_OUTCOME_BYTES))))
@@ -115,7 +115,7 @@ impl Group {
         }
         self.check_format(format::OUTCOME_LIMIT).map_err(|error| {
             let message = format!(
-                "the group cannot remember the outcome of another batch with reads: {}",
+                "the cluster cannot remember the outcome of another batch with reads: {}",
                 error.message()
             );
             Error::new(ErrorKind::StorageFull, message)

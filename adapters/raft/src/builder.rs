@@ -85,7 +85,7 @@ impl NodeBuilder {
         self
     }
 
-    /// Adds the address of a member of the group. A new member asks its peers to accept it. A
+    /// Adds the address of a member of the cluster. A new member asks its peers to accept it. A
     /// member with a new address reports it to them.
     #[must_use]
     pub fn peer(mut self, address: impl Into<String>) -> Self {
@@ -93,7 +93,8 @@ impl NodeBuilder {
         self
     }
 
-    /// Makes the member an observer: it has all values, but writes do not wait for it.
+    /// Makes the member a learner: it has all values but no vote, so writes do not wait for it.
+    #[doc(alias = "learner")]
     #[must_use]
     pub fn observer(mut self) -> Self {
         self.is_observer = true;
@@ -116,8 +117,8 @@ impl NodeBuilder {
         self
     }
 
-    /// Sets the certificate of the member, its private key, and the authority that has signed the
-    /// certificates of all members and clients, as PEM text.
+    /// Sets the certificate of the member, its private key, and the certificate authority (CA) that
+    /// has signed the certificates of all members and clients, as PEM text.
     ///
     /// A certificate has the rights of its [`Role`](leasehold_remote::Role), or all rights without
     /// one.
@@ -139,7 +140,7 @@ impl NodeBuilder {
         self
     }
 
-    /// Also accepts callers with this token. Call it again to accept several.
+    /// Also accepts callers with this access token. Call it again to accept several.
     ///
     /// Without [`token`](Self::token), the member sends the first one that has the rights of a
     /// member.
@@ -160,7 +161,7 @@ impl NodeBuilder {
     /// are in memory.
     ///
     /// Each key counts with 64 more bytes. Writes that replace values can use an eighth more.
-    /// Locks, elections and ids have their own reserve, so that a full group still grants locks.
+    /// Locks, elections and ids have their own reserve, so that a full cluster still grants locks.
     #[must_use]
     pub fn max_state_bytes(mut self, bytes: u64) -> Self {
         self.max_state_bytes = bytes;

@@ -22,7 +22,7 @@ const NUMBER_BYTES: u64 = 20;
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Usage {
     /// The size of the keys, without those that the first release has created. They could make a
-    /// group full when it is upgraded.
+    /// cluster full when it is upgraded.
     pub(crate) key_bytes: u64,
     /// The size of the records of locks, elections and ids, with their keys.
     record_bytes: u64,
@@ -79,7 +79,7 @@ impl Usage {
         self.record_bytes = (self.record_bytes + after.record_bytes).saturating_sub(before.record_bytes);
     }
 
-    /// Checks that the group has the capacity for a command, beside those `in_flight`.
+    /// Checks that the cluster has the capacity for a command, beside those `in_flight`.
     ///
     /// # Errors
     /// Returns [`StorageFull`](ErrorKind::StorageFull) if it does not.
@@ -101,7 +101,7 @@ impl Usage {
             creates_key |= old.is_none();
             growth += old.map_or(key_bytes(key) + bytes, |old| bytes.saturating_sub(old));
         }
-        // Without a reserve, the values of a full group could not even grow by a digit.
+        // Without a reserve, the values of a full cluster could not even grow by a digit.
         let reserve = if creates_key { 0 } else { max_bytes / 8 };
         let fits =
             values.bytes() + self.key_bytes + in_flight.bytes + growth <= max_bytes.saturating_add(reserve);
@@ -112,7 +112,7 @@ impl Usage {
             return Ok(());
         }
         let message = format!(
-            "the group is limited to {max_bytes} bytes of keys and values; delete something first, or \
+            "the cluster is limited to {max_bytes} bytes of keys and values; delete something first, or \
              increase `max_state`"
         );
         Err(Error::new(ErrorKind::StorageFull, message))

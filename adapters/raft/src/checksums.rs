@@ -36,7 +36,7 @@ impl Checksums {
 
 /// Returns the hash of a key, its version and its content.
 ///
-/// The result must never change, because the members of a group can have different versions.
+/// The result must never change, because the members of a cluster can have different versions.
 pub(crate) fn hash(key: &Key, value: &StoredValue) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     for part in [key.as_bytes(), b"\0", value.version.as_str().as_bytes(), b"\0", &value.bytes] {

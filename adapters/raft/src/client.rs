@@ -1,4 +1,4 @@
-//! [`NodeClient`]: asks a running member for its status, and changes its group.
+//! [`NodeClient`]: asks a running member for its status, and changes its cluster.
 
 use leasehold_core::{Error, ErrorKind, Result};
 use leasehold_grpc::{Calls, Request};
@@ -27,7 +27,7 @@ impl NodeClient {
         })
     }
 
-    /// Removes a member from the group. It need not be running.
+    /// Removes a member from the cluster. It need not be running.
     ///
     /// The others continue with one member less. To keep their number, use
     /// [`replace`](Self::replace).
@@ -41,7 +41,7 @@ impl NodeClient {
     }
 
     /// Removes the member `old`, and makes `new` a voter instead, in one step. `new` must have
-    /// joined the group.
+    /// joined the cluster.
     ///
     /// # Errors
     /// The same as [`remove`](Self::remove).

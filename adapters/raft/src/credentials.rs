@@ -1,4 +1,4 @@
-//! The tokens and certificates of a member, which can change while it runs.
+//! The access tokens and certificates of a member, which can change while it runs.
 
 use std::sync::Arc;
 
@@ -13,14 +13,14 @@ use crate::{
 };
 
 impl Node {
-    /// Replaces the tokens and certificates of the member with those of `settings`. Ignores the
-    /// other settings.
+    /// Replaces the access tokens and certificates of the member with those of `settings`. Ignores
+    /// the other settings.
     ///
     /// Callers whose credentials remain valid are not interrupted. The others lose their access,
     /// also on open connections.
     ///
     /// # Errors
-    /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if a token or a
+    /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if an access token or a
     /// certificate is invalid, or if the change turns tokens or TLS on or off. Nothing is changed
     /// then.
     pub fn set_credentials(&self, settings: &NodeBuilder) -> Result<()> {
@@ -46,7 +46,7 @@ impl NodeBuilder {
         }
     }
 
-    /// Returns `true` if callers need neither a token nor a certificate.
+    /// Returns `true` if callers need neither an access token nor a certificate.
     pub(crate) fn is_anonymous(&self) -> bool {
         self.tls.is_none() && self.tokens().next().is_none()
     }
@@ -68,7 +68,8 @@ impl NodeBuilder {
             header.set_sensitive(true);
             credentials.token = Some(header);
         } else if !self.accepted_tokens.is_empty() {
-            let message = "the members have no token for each other; add one with the access of a member";
+            let message =
+                "the members have no access token for each other; add one with the access of a member";
             return Err(Error::invalid_input(message));
         }
         Ok(credentials)

@@ -31,13 +31,13 @@ impl NodeBuilder {
         Error::new(ErrorKind::Corrupt, format!("{:?} is damaged: {fact}; {}", self.directory, self.cure()))
     }
 
-    /// Returns the steps that replace this member. The group refuses each one that is too early.
+    /// Returns the steps that replace this member. The cluster refuses each one that is too early.
     pub(crate) fn cure(&self) -> String {
         format!(
             "keep this directory, start the other members, run `leasehold node remove FILE {}` with the \
              file of one of them, then start this member with a new `directory` and their addresses in \
              `peers`; if the others are no majority, use `leasehold node recover` with an intact one, or \
-             restore a backup into a new group",
+             restore a backup into a new cluster",
             self.name
         )
     }

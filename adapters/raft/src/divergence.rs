@@ -31,7 +31,7 @@ impl Group {
         };
         let message = format!(
             "the values of this member differ from those of the majority at log entry {index}; remove it \
-             from the group, and let it join with a new directory"
+             from the cluster, and let it join with a new directory"
         );
         // With this kind of error, clients change to another member.
         self.stop_with(Error::new(ErrorKind::Unavailable, message)).await;

@@ -1,4 +1,4 @@
-//! The format of a group: one version number for its files, its messages and their effects.
+//! The format of a cluster: one version number for its files, its messages and their effects.
 //!
 //! | part of format 1 | definition |
 //! |---|---|

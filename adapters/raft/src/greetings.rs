@@ -26,7 +26,7 @@ impl Group {
         addresses.sort_unstable();
         addresses.dedup();
         let calls = addresses.iter().filter_map(|address| self.peers.calls_to_any_member(address).ok());
-        // If the others recorded a copy that is refused, they would refuse the original, too.
+        // If the others recorded a clone that is refused, they would refuse the original, too.
         self.greet(calls.collect(), Greeting { sender: None, ..self.incarnations.greeting() }).await
     }
 
@@ -52,7 +52,7 @@ impl Group {
         if greeting.group != self.id {
             metrics::counter!("leasehold_refusals_total", "reason" => "group").increment(1);
             tracing::warn!(
-                "a member of another group calls this address, so clients can reach two different stores; \
+                "a member of another cluster calls this address, so clients can reach two different stores; \
                  compare `leasehold node status` on all members"
             );
         }
@@ -92,17 +92,17 @@ impl Group {
         let name = &self.name;
         let message = match refusal {
             Refusal::Duplicate => {
-                "another process runs as this member, with a copy of its directory; to add a \
+                "another process runs as this member, with a clone of its directory; to add a \
                                    member, use another `name` and a new `directory`"
                     .to_owned()
             }
             Refusal::OldDirectory => format!(
-                "the directory of {name} is older than the group has seen it, so it can lack votes and \
+                "the directory of {name} is older than the cluster has seen it, so it can lack votes and \
                  writes; use the current directory, or if that is lost, run `leasehold node remove FILE \
                  {name}` with the file of another member and start this one with a new `directory`"
             ),
             Refusal::FormerGroup => format!(
-                "the group of {name} was replaced with `leasehold node recover`; keep this directory, and \
+                "the cluster of {name} was replaced with `leasehold node recover`; keep this directory, and \
                  start the member with a new `directory` and the recovered member in `peers`"
             ),
         };

@@ -1,4 +1,4 @@
-//! [`Group`]: reads and writes through the consensus of the members.
+//! [`Group`]: reads and writes through the consensus of a Raft cluster.
 
 use std::{
     sync::{Arc, OnceLock, atomic::AtomicBool},
@@ -36,7 +36,7 @@ pub(crate) const BACKOFF: Backoff = Backoff {
 /// The size of the largest command. It must fit into a message between members.
 const MAX_COMMAND_BYTES: usize = MAX_MESSAGE_BYTES - (1 << 20);
 
-/// This member's view of its group.
+/// This member's view of its cluster.
 #[derive(Debug)]
 pub(crate) struct Group {
     pub(crate) id: u64,
@@ -53,7 +53,7 @@ pub(crate) struct Group {
     pub(crate) incarnations: Incarnations,
     pub(crate) max_value_bytes: u64,
     pub(crate) max_state_bytes: u64,
-    /// The time during which a call is repeated, for example during an election.
+    /// The time during which a call is retried, for example during an election.
     pub(crate) retry_time: Duration,
     pub(crate) environment: Environment,
     /// The session of the writes in this process.
@@ -84,7 +84,7 @@ impl Group {
     ///
     /// # Errors
     /// - [`InvalidInput`](ErrorKind::InvalidInput) if the command is too large.
-    /// - [`StorageFull`](ErrorKind::StorageFull) if the group has no capacity for it. The outcome
+    /// - [`StorageFull`](ErrorKind::StorageFull) if the cluster has no capacity for it. The outcome
     ///   is unknown if an earlier attempt may have been accepted.
     /// - [`Unavailable`](ErrorKind::Unavailable) if no majority of the members responds in time.
     ///   The outcome is unknown if the command may have been performed.

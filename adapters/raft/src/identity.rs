@@ -1,4 +1,4 @@
-//! [`Identity`]: the file that says to which member and group a directory belongs.
+//! [`Identity`]: the file that says to which member and cluster a directory belongs.
 
 use leasehold_core::{Error, ErrorKind, Result, Store};
 use serde::{Deserialize, Serialize};
@@ -9,12 +9,12 @@ const KEY: &str = "identity";
 
 /// The numbers of a member. They are random, and belong to its directory.
 ///
-/// A member that has lost its log must not return under the same number: it could vote again in an
-/// election in which it has voted already.
+/// A member that has lost its log must not return under the same number: it could vote again in a
+/// term in which it has voted already.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Identity {
     pub(crate) member: u64,
-    /// `None` until the group has accepted the member.
+    /// `None` until the cluster has accepted the member.
     pub(crate) group: Option<u64>,
     /// Whether the directory has a log.
     pub(crate) has_log: bool,

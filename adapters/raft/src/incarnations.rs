@@ -1,6 +1,6 @@
-//! [`Incarnations`]: recognizes a process that runs with a copy of a member's directory.
+//! [`Incarnations`]: recognizes a process that runs with a clone of a member's directory.
 //!
-//! A copy lacks the votes and entries that the member has stored since. The log of a member only
+//! A clone lacks the votes and entries that the member has stored since. The log of a member only
 //! grows. So each run must start at a position that is not before one that an earlier run has
 //! reported. The other members keep the latest report, and return it in their greetings.
 
@@ -32,7 +32,7 @@ pub(crate) enum Refusal {
     Duplicate,
     /// Another process of this member had a longer log.
     OldDirectory,
-    /// A recovery has replaced the group.
+    /// A recovery has replaced the cluster.
     FormerGroup,
 }
 
@@ -89,7 +89,7 @@ impl Incarnations {
     /// Records the sender of a greeting, and checks this process against its content.
     ///
     /// Of two processes of a member, the one that has received the greeting as a response is the
-    /// duplicate: the other one has the address that the group knows.
+    /// duplicate: the other one has the address that the cluster knows.
     pub(crate) fn receive(&self, greeting: &Greeting, is_response: bool) -> Result<(), Refusal> {
         if greeting.group != self.group {
             let is_replaced = greeting.former_groups.contains(&self.group);
@@ -146,7 +146,7 @@ mod tests {
         let peer = run(1, 1, 0, 0);
         greet(&run(2, 2, 0, 100), &peer).unwrap();
         assert_eq!(greet(&run(2, 3, 99, 500), &peer), Err(Refusal::OldDirectory));
-        // The copy has no effect on the original.
+        // The clone has no effect on the original.
         greet(&run(2, 4, 100, 100), &peer).unwrap();
     }
 

@@ -1,8 +1,8 @@
-//! A Leasehold store that several hosts replicate by consensus.
+//! A Leasehold store that a Raft cluster replicates.
 //!
-//! The hosts share nothing. Each runs a [`Node`], and a write is acknowledged when a majority of
-//! them has it on disk. All values are in memory, so this is for small values: locks, leases,
-//! configuration.
+//! The hosts need no shared storage. Each runs a [`Node`], and a write is acknowledged when a
+//! majority of them has it on disk. All values are in memory, so this is for small values: locks,
+//! leases, configuration.
 
 // The members, and how they work together.
 mod addresses;

@@ -14,7 +14,7 @@ use crate::{
     messages::{Change, ChangeRequest, ChangeResponse, Member, NewMember, Replacement},
 };
 
-/// The largest number of voters that the group chooses itself. More make writes slower.
+/// The largest number of voters that the cluster chooses itself. More make writes slower.
 const MAX_VOTERS: usize = 7;
 /// The number of log entries that a new voter can lack.
 const MAX_LAG: u64 = 100;
@@ -52,7 +52,7 @@ impl Group {
             // openraft does not expect changes by a leader that has removed itself. The caller asks
             // the next one.
             self.transfer_leadership().await;
-            let message = "another member must lead the group first; try again";
+            let message = "another member must lead the cluster first; try again";
             return Err(Error::new(ErrorKind::Unavailable, message));
         }
         // A member that was cut off could know old members only.
@@ -63,7 +63,11 @@ impl Group {
             }
             Some(Change::Remove(name)) => self.remove(&name).await?,
             Some(Change::Replace(Replacement { old, new })) => self.replace(&old, &new).await?,
-            _ => return Err(Error::invalid_input("the group does not know this change; update its members")),
+            _ => {
+                return Err(Error::invalid_input(
+                    "the cluster does not know this change; update its members",
+                ));
+            }
         }
         Ok(ChangeResponse { group: self.id })
     }
@@ -85,14 +89,14 @@ impl Group {
         {
             let name = &member.name;
             return Err(Error::invalid_input(format!(
-                "the group has a member {name:?} already; use another name, or first run `leasehold node remove FILE {name}`"
+                "the cluster has a member {name:?} already; use another name, or first run `leasehold node remove FILE {name}`"
             )));
         }
         match members.iter().find(|(known, _)| *known == id) {
             // The member has moved to another address, or does not know yet that it has joined.
             Some(_) => self.propose(MemberChange::SetNodes(BTreeMap::from([(id, member)]))).await,
             None if has_joined => {
-                let message = "the member was removed from the group; use a new directory to join again";
+                let message = "the member was removed from the cluster; use a new directory to join again";
                 Err(Error::invalid_input(message))
             }
             None => self.propose(MemberChange::AddNodes(BTreeMap::from([(id, member)]))).await,
@@ -117,8 +121,8 @@ impl Group {
     /// Checks that a majority of these members responds, before they become the only voters.
     ///
     /// # Errors
-    /// Returns [`Unavailable`](ErrorKind::Unavailable) if it does not. The group would then accept
-    /// neither writes nor other changes of its members.
+    /// Returns [`Unavailable`](ErrorKind::Unavailable) if it does not. The cluster would then
+    /// accept neither writes nor other changes of its members.
     async fn check_majority(&self, voters: &BTreeSet<u64>) -> Result<()> {
         let clock = &self.environment.clock;
         let started = clock.monotonic();
@@ -189,7 +193,7 @@ impl Group {
         self.raft.view().membership.voter_ids().collect()
     }
 
-    /// Changes the members. Voters that the change removes leave the group. Waits while another
+    /// Changes the members. Voters that the change removes leave the cluster. Waits while another
     /// change is running.
     async fn propose(&self, change: MemberChange) -> Result<()> {
         let _turn = self.change.lock().await;
@@ -217,7 +221,7 @@ impl Group {
         }
         let voters = self.voters();
         let last = progress.last;
-        // The group depends on a new voter at once. If it does not run, all writes can end.
+        // The cluster depends on a new voter at once. If it does not run, all writes can end.
         let has_caught_up = |id: &u64| {
             let stored = replication.get(id).copied().flatten();
             responding.contains(id) && stored.is_some_and(|stored| stored + MAX_LAG >= last)
@@ -245,7 +249,7 @@ impl Group {
                 _ = self.change_members(Self::address_request(self.member, member.clone())).await;
             }
             if let Some(ready) = self.new_voters() {
-                // If it fails, the next check repeats it.
+                // If it fails, the next check retries it.
                 _ = self.propose(MemberChange::AddVoterIds(ready)).await;
             }
         }

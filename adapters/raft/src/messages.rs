@@ -1,7 +1,7 @@
 //! The messages between members, and the form of log entries and snapshots.
 //!
-//! They are part of the [format](crate::format) of a group. Numbers and types never change, because
-//! the members of a group can have different versions.
+//! They are part of the [format](crate::format) of a cluster. Numbers and types never change,
+//! because the members of a cluster can have different versions.
 
 mod consensus;
 mod entries;

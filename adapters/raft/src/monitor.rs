@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use self::contacts::Contacts;
 use crate::{Node, group::Group, sessions::MAX_OUTCOME_BYTES};
 
-/// An observer of a member that logs events of its group, and exports its state as metrics.
+/// An observer of a member that logs events of its cluster, and exports its state as metrics.
 ///
 /// Clones share their state. `docs/monitoring.md` lists the events and the metrics.
 #[derive(Clone, Debug)]

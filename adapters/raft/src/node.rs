@@ -1,4 +1,4 @@
-//! [`Node`]: a running member of a group.
+//! [`Node`]: a running member of a Raft cluster.
 
 use std::{fmt, pin::pin, sync::Arc, time::Duration};
 
@@ -16,9 +16,9 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time in which the calls of clients can complete at a stopping member.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// A member of a group of hosts that store the same values.
+/// A member of a Raft cluster, whose hosts store the same values.
 ///
-/// A write is stored when a majority of the voters has it on disk. So a group of three members
+/// A write is stored when a majority of the voters has it on disk. So a cluster of three members
 /// works while one of them is down, and no acknowledged write is lost while a majority keeps its
 /// disks.
 ///
@@ -35,6 +35,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
 /// node.stop().await;
 /// # Ok(()) }
 /// ```
+#[doc(alias = "cluster")]
 #[must_use = "dropping it stops the member"]
 pub struct Node {
     pub(crate) group: Arc<Group>,
@@ -63,14 +64,14 @@ impl Drop for Consensus {
 }
 
 impl Node {
-    /// Returns the store of the group. It has all capabilities.
+    /// Returns the store of the cluster. It has all capabilities.
     ///
     /// Reads and writes wait for a majority of the members.
     pub fn store(&self) -> Store {
         self.store_with(ReadConsistency::Latest)
     }
 
-    /// Returns the store of the group, with reads that can be faster and return old values.
+    /// Returns the store of the cluster, with reads that can be faster and return old values.
     ///
     /// Writes are the same as with [`store`](Self::store). Coordinators refuse the store unless
     /// `consistency` is [`Latest`](ReadConsistency::Latest).
@@ -84,7 +85,7 @@ impl Node {
         self.group.status()
     }
 
-    /// Returns the URL with which clients open the store of the group at this member.
+    /// Returns the URL with which clients open the store of the cluster at this member.
     pub fn url(&self) -> &str {
         &self.url
     }
@@ -94,7 +95,7 @@ impl Node {
         self.server.address()
     }
 
-    /// Waits until the member fails, for example because its disk is full, or until the group has
+    /// Waits until the member fails, for example because its disk is full, or until the cluster has
     /// removed it. It does nothing after that. The error says how to continue.
     pub async fn failure(&self) -> Error {
         let failure = self.group.raft.failure().await;

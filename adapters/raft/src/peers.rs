@@ -12,7 +12,7 @@ use tower::ServiceExt;
 
 use crate::{format::MemberFormats, messages::Member};
 
-/// The metadata with the id of the group. A member rejects calls for another group.
+/// The metadata with the id of the cluster. A member rejects calls for another cluster.
 pub(crate) const GROUP: &str = "leasehold-group";
 /// The metadata with the id of the member that must receive a call.
 pub(crate) const RECEIVER: &str = "leasehold-receiver";
@@ -105,13 +105,13 @@ impl Peers {
         Ok(new)
     }
 
-    /// Returns a new connection to the member of this group that runs at an address.
+    /// Returns a new connection to the member of this cluster that runs at an address.
     pub(crate) fn calls_to_any_member(&self, address: &str) -> Result<Calls> {
         let _runtime = self.0.runtime.enter();
         Ok((self.0.connect)(address)?.with_metadata(GROUP, to_metadata(self.0.group)))
     }
 
-    /// Ends the calls that are sending log entries. The leader repeats them.
+    /// Ends the calls that are sending log entries. The leader retries them.
     pub(crate) fn cancel_appends(&self) {
         self.0.cancellation.notify_waiters();
     }
@@ -152,10 +152,10 @@ pub(crate) fn connect(address: &str, credentials: &SharedCredentials) -> Result<
 /// Checks that a call is meant for this member.
 ///
 /// # Errors
-/// Returns [`InvalidInput`](ErrorKind::InvalidInput) if another member or group now has the address
-/// that the caller knows.
+/// Returns [`InvalidInput`](ErrorKind::InvalidInput) if another member or cluster now has the
+/// address that the caller knows.
 pub(crate) fn check_receiver(headers: &http::HeaderMap, group: u64, id: u64) -> Result<()> {
-    for (name, expected, what) in [(GROUP, group, "group"), (RECEIVER, id, "member")] {
+    for (name, expected, what) in [(GROUP, group, "cluster"), (RECEIVER, id, "member")] {
         if headers.get(name).is_some_and(|value| value.as_bytes() != to_text(expected).as_bytes()) {
             let message =
                 format!("this address belongs to another {what}; check the addresses of the members");

@@ -1,4 +1,4 @@
-//! [`Recovery`]: turns the directory of a member into a new group, after the majority was lost.
+//! [`Recovery`]: turns the directory of a member into a new cluster, after the majority was lost.
 
 mod numbers;
 mod record;
@@ -34,7 +34,7 @@ pub struct Recovery {
     state: Store,
     files: Files,
     record: RecoveryRecord,
-    /// The identity with the id of the new group.
+    /// The identity with the id of the new cluster.
     identity: Identity,
     member: Member,
     replica: Replica,
@@ -46,7 +46,7 @@ pub struct Recovery {
 pub struct RecoverySummary {
     /// The name of the member.
     pub name: String,
-    /// The election in which the last log entry was written. Of several remaining members, recover
+    /// The term in which the last log entry was written. Of several remaining members, recover
     /// the one with the greatest term, and among those the one with the greatest entry.
     pub term: u64,
     /// The number of the last log entry.
@@ -58,7 +58,7 @@ pub struct RecoverySummary {
     pub values: u64,
     /// The names of the other members, in alphabetical order. Their directories become invalid.
     pub other_members: Vec<String>,
-    /// The number of versions that the new group skips.
+    /// The number of versions that the new cluster skips.
     pub skipped_versions: u64,
     /// The number by which each sequence of ids and each counter is raised.
     pub skipped_ids: u64,
@@ -68,15 +68,15 @@ pub struct RecoverySummary {
 }
 
 impl NodeBuilder {
-    /// Reads the directory of this stopped member, to turn it into a new group of one member.
+    /// Reads the directory of this stopped member, to turn it into a new cluster of one member.
     ///
-    /// This is for a group whose majority is lost permanently. Writes that have reached only the
-    /// other members are lost, also if they were acknowledged. So the new group skips `skip_ids`
+    /// This is for a cluster whose majority is lost permanently. Writes that have reached only the
+    /// other members are lost, also if they were acknowledged. So the new cluster skips `skip_ids`
     /// ids. `None` means a billion, and a million for each second since the last write.
     ///
     /// # Errors
     /// - [`InvalidInput`](ErrorKind::InvalidInput) if the directory has no values of this member,
-    ///   if its group has no other members, or if a member responds.
+    ///   if its cluster has no other members, or if a member responds.
     /// - [`Corrupt`](ErrorKind::Corrupt) if a file of the member is damaged.
     /// - [`Unexpected`](ErrorKind::Unexpected) if a process uses the directory.
     pub async fn prepare_recovery(&self, skip_ids: Option<u64>) -> Result<Recovery> {
@@ -98,7 +98,7 @@ impl NodeBuilder {
             return Err(Error::invalid_input(message));
         }
         if others.is_empty() && !record.is_incomplete {
-            let fact = format!("{} is the only member of its group, so it needs no recovery", self.name);
+            let fact = format!("{} is the only member of its cluster, so it needs no recovery", self.name);
             return Err(Error::invalid_input(format!("{fact}; start it with `leasehold node run`")));
         }
         let addresses = own.iter().chain(&others).map(|member| &member.address).chain(&self.peers);
@@ -146,7 +146,7 @@ impl NodeBuilder {
         Ok((state, identity, record, files))
     }
 
-    /// Checks that no member runs. It could have later writes, or be a group that was recovered.
+    /// Checks that no member runs. It could have later writes, or be a cluster that was recovered.
     async fn check_all_stopped(&self, addresses: Vec<&String>) -> Result<()> {
         let responses = join_all(addresses.iter().map(|address| self.has_group(address))).await;
         for (address, response) in addresses.iter().zip(responses) {
@@ -172,7 +172,7 @@ impl Recovery {
         &self.summary
     }
 
-    /// Turns the directory into a new group. Then [`start`](NodeBuilder::start) the member.
+    /// Turns the directory into a new cluster. Then [`start`](NodeBuilder::start) the member.
     ///
     /// # Errors
     /// Fails if the directory cannot be written.
@@ -183,7 +183,7 @@ impl Recovery {
     pub async fn finish(self) -> Result<()> {
         let Self { state, files, record, identity, member, replica, .. } = self;
         RecoveryRecord { is_incomplete: true, ..record.clone() }.write(&state).await?;
-        // The first release does not read the record. The new id separates it from the old group.
+        // The first release does not read the record. The new id separates it from the old cluster.
         identity.write(&state).await?;
         offline::replace_all(files.log.clone(), &files.snapshots, replica, (identity.member, member)).await?;
         RecoveryRecord { is_incomplete: false, ..record }.write(&state).await

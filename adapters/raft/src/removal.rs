@@ -1,4 +1,4 @@
-//! Stops a member that was removed from its group.
+//! Stops a member that was removed from its cluster.
 //!
 //! The leader sends nothing to such a member, perhaps not even the log entry that removes it. If it
 //! continued to run, each call of its clients would wait for the whole retry time.
@@ -27,7 +27,7 @@ impl Group {
                 break;
             }
         }
-        let message = "the member was removed from the group; use a new directory to join again";
+        let message = "the member was removed from the cluster; use a new directory to join again";
         self.stop_with(Error::new(ErrorKind::Unavailable, message)).await;
     }
 

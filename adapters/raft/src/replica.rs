@@ -1,4 +1,4 @@
-//! [`Replica`]: the state of a group, which is the same on all members.
+//! [`Replica`]: the state of a cluster, which is the same on all members.
 
 use std::time::{Duration, SystemTime};
 
@@ -46,10 +46,10 @@ impl Default for Replica {
 }
 
 impl Replica {
-    /// Creates the state of a new group. Its first leader has the random id `first_leader`.
+    /// Creates the state of a new cluster. Its first leader has the random id `first_leader`.
     ///
     /// The versions of the values start at a number that depends on it. So a client does not
-    /// confuse them with the versions of an earlier group at the same addresses.
+    /// confuse them with the versions of an earlier cluster at the same addresses.
     pub(crate) fn new(first_leader: u64) -> Self {
         Self {
             // Members reject writes above the limit before they are in the log.
@@ -102,7 +102,7 @@ impl Replica {
             CommandKind::Write(OperationRequest { operation, .. }) => {
                 self.perform_once(write, |replica| replica.write(operation.unwrap_or_default(), &mut changed))
             }
-            // It can be repeated, so its results need no memory in a session.
+            // It can be retried, so its results need no memory in a session.
             CommandKind::Batch(batch) | CommandKind::ConditionalBatch(batch)
                 if batch.operations.iter().all(BatchOperation::is_read) =>
             {
@@ -189,7 +189,7 @@ impl Replica {
 
 /// Removes the id from a write. Returns it, and the fingerprint of the rest.
 ///
-/// The id is not part of the fingerprint, because a repetition can have a later `first_open`.
+/// The id is not part of the fingerprint, because a retry can have a later `first_open`.
 fn take_identity(command: &mut CommandKind) -> (WriteId, u32) {
     let id = match command {
         CommandKind::Write(OperationRequest { id, .. })

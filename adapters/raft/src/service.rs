@@ -26,7 +26,7 @@ use crate::{
 impl Group {
     /// Returns the response to a call of another member.
     pub(crate) fn answer(self: Arc<Self>, call: IncomingCall) -> BoxFuture<'static, Answer> {
-        // A member of a group that was recovered must receive the response, too.
+        // A member of a cluster that was recovered must receive the response, too.
         if call.path() != Greeting::PATH
             && let Err(error) = check_receiver(call.headers(), self.id, self.member)
         {
@@ -68,7 +68,8 @@ impl Group {
         if let Some(Change::Remove(_) | Change::Replace(_)) = request.change {
             return self.change(request).await;
         }
-        let message = "only members can join the group; use the certificate and the token of a member";
+        let message =
+            "only members can join the cluster; use the certificate and the access token of a member";
         Err(to_status(&Error::new(ErrorKind::PermissionDenied, message)))
     }
 

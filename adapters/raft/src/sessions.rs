@@ -27,7 +27,7 @@ const MAX_IDLE_MILLIS: u64 = 10 * 60 * 1_000;
 /// is deleted.
 const MAX_SESSIONS: usize = 10_000;
 
-/// The sessions of all clients of a group.
+/// The sessions of all clients of a cluster.
 ///
 /// All members have the same ones, because the time is that of the commands.
 #[derive(Clone, Debug, Default)]

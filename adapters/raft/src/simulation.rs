@@ -1,4 +1,4 @@
-//! Simulates groups whose network, disks and machines fail.
+//! Simulates clusters whose network, disks and machines fail.
 //!
 //! Everything runs in one thread with a simulated clock, so a run of 15 seconds takes about four.
 //! The network loses, delays and repeats messages. Members join and leave, and clients check that
@@ -50,11 +50,11 @@ use crate::{
 };
 
 const MACHINES: usize = 4;
-/// The number of machines whose members create the group.
+/// The number of machines whose members create the cluster.
 const FIRST_MEMBERS: usize = 3;
 /// The number of faults in a run.
 const FAULTS: usize = 12;
-/// The time in which a group must work again when there are no more faults.
+/// The time in which a cluster must work again when there are no more faults.
 const MAX_RECOVERY: Duration = Duration::from_secs(60);
 
 /// Injects a random fault.
@@ -103,7 +103,7 @@ async fn run(seed: u64) {
         }
     }
     let lists = tokio::time::timeout(MAX_RECOVERY, read_everywhere(&world, &mut machines)).await;
-    let lists = lists.expect("the group works again");
+    let lists = lists.expect("the cluster works again");
     assert!(lists.windows(2).all(|pair| pair[0] == pair[1]), "the members have different values: {lists:#?}");
     let result = check(&recorder.records());
     assert!(result == CheckResult::Linearizable, "{result}");
@@ -126,7 +126,7 @@ async fn read_everywhere(world: &World, machines: &mut [Machine]) -> Vec<Vec<lea
         assert_eq!(voters(world, machine).len(), 1, "a change of the voters is not complete");
     }
     for machine in &*machines {
-        lists.push(machine.store().list("").await.expect("the group works again"));
+        lists.push(machine.store().list("").await.expect("the cluster works again"));
     }
     lists
 }
@@ -189,7 +189,7 @@ fn restarted_leader_needs_a_new_election() {
         Machine::create_group(&mut machines).await;
         let term = |machine| world.process(machine).expect("it runs").status().term;
         let leader = wait_for_leader(&world).await;
-        machines[leader].store().put("key", "value").await.expect("the group works");
+        machines[leader].store().put("key", "value").await.expect("the cluster works");
         let old_term = term(leader);
         machines[leader].stop().await;
         machines[leader].start().await;
@@ -209,7 +209,7 @@ fn next_leader_completes_a_change_of_the_voters() {
         let (other, leaving) = ((leader + 1) % MACHINES, (leader + 2) % MACHINES);
         let group = world.process(leader).expect("it leads");
         // The voters can change when the leader has committed an entry.
-        machines[leader].store().put("key", "value").await.expect("the group works");
+        machines[leader].store().put("key", "value").await.expect("the cluster works");
         let removed = BTreeSet::from([world.process(leaving).expect("it runs").member]);
         {
             // The first call sends the first step. Without another one, there is no second step.
@@ -222,7 +222,7 @@ fn next_leader_completes_a_change_of_the_voters() {
     });
 }
 
-/// The response of the leader is lost, and the leader refuses the format of the repeated command.
+/// The response of the leader is lost, and the leader refuses the format of the retried command.
 #[test]
 fn transaction_whose_repetition_is_refused_is_applied_once() {
     for seed in 0..4 {
@@ -232,7 +232,7 @@ fn transaction_whose_repetition_is_refused_is_applied_once() {
             let mut machines: Vec<_> =
                 (0..FIRST_MEMBERS).map(|number| Machine::new(&world, &recorder, number)).collect();
             Machine::create_group(&mut machines).await;
-            machines[0].store().put("config", "1").await.expect("the group works");
+            machines[0].store().put("config", "1").await.expect("the cluster works");
             let leader = wait_for_leader(&world).await;
             let [sender, third] = [1, 2].map(|distance| (leader + distance) % FIRST_MEMBERS);
             let group = |machine| world.process(machine).expect("it runs");
@@ -240,7 +240,7 @@ fn transaction_whose_repetition_is_refused_is_applied_once() {
                 group(sender).peers.formats().set(group(other).member, crate::format::SUPPORTED);
             }
             let store = machines[sender].store();
-            store.put("count", "0").await.expect("the group works");
+            store.put("count", "0").await.expect("the cluster works");
             let (runs, has_read) = (AtomicU32::new(0), Notify::new());
             let count = store.transaction(async |tx| {
                 tx.get("config").await?;
@@ -264,7 +264,7 @@ fn transaction_whose_repetition_is_refused_is_applied_once() {
             let result = tokio::select! { result = count => result, never = refuse => never };
             world.network().cuts.clear();
             match result {
-                Ok(()) => assert_eq!(store.get_json("count").await.expect("the group works"), Some(1)),
+                Ok(()) => assert_eq!(store.get_json("count").await.expect("the cluster works"), Some(1)),
                 // The member can wait for the lost response until its time is over.
                 Err(error) => assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}"),
             }
@@ -285,7 +285,7 @@ fn cancelled_write_counts_towards_the_capacity() {
             machine.stop_client().await;
         }
         let store = machines[wait_for_leader(&world).await].store();
-        store.put("key", "value").await.expect("the group works");
+        store.put("key", "value").await.expect("the cluster works");
         let large = || vec![7; MAX_STATE_BYTES as usize * 2 / 3];
         // A message to another member and its response need at least 2 ms.
         tokio::time::timeout(Duration::from_millis(1), store.put("a", large())).await.unwrap_err();
@@ -301,7 +301,7 @@ fn removed_member_does_not_return() {
         let mut machines: Vec<_> =
             (0..FIRST_MEMBERS).map(|number| Machine::new(&world, &recorder, number)).collect();
         Machine::create_group(&mut machines).await;
-        machines[0].store().put("key", "value").await.expect("the group works");
+        machines[0].store().put("key", "value").await.expect("the cluster works");
         let (first, last) = (world.process(0).expect("it runs"), world.process(2).expect("it runs"));
         machines[2].stop().await;
         let remove = Change::Remove(last.name.clone());
@@ -325,7 +325,7 @@ fn member_with_different_values_stops_alone() {
             Machine::create_group(&mut machines).await;
             let write = async |store: Store, count| {
                 let puts = (0..count).map(|number| store.put(format!("n/{number}"), "1").into_future());
-                try_join_all(puts).await.expect("the group works");
+                try_join_all(puts).await.expect("the cluster works");
             };
             write(machines[damaged].store(), 100).await;
             let restarted = (damaged + 1) % FIRST_MEMBERS;
@@ -362,7 +362,7 @@ fn new_members_that_do_not_run_do_not_vote() {
         for machine in &mut machines[1..] {
             machine.join().await;
         }
-        // The group checks regularly whether its members can vote.
+        // The cluster checks regularly whether its members can vote.
         tokio::time::sleep(Duration::from_secs(5)).await;
         assert_eq!(voters(&world, 0), [1]);
         machines[0].store().put("key", "value").await.expect("the only voter runs");
@@ -424,7 +424,7 @@ fn leader_without_a_majority_reports_an_unknown_outcome() {
         let mut machines: Vec<_> =
             (0..FIRST_MEMBERS).map(|number| Machine::new(&world, &recorder, number)).collect();
         Machine::create_group(&mut machines).await;
-        machines[0].store().put("a", "1").await.expect("the group works");
+        machines[0].store().put("a", "1").await.expect("the cluster works");
         let leader = wait_for_leader(&world).await;
         let (store, others) = (machines[leader].store(), [1, 2].map(|step| (leader + step) % FIRST_MEMBERS));
         for other in others {
@@ -439,6 +439,6 @@ fn leader_without_a_majority_reports_an_unknown_outcome() {
         assert_eq!(status.members.iter().filter(|member| member.lag.is_some()).count(), 1, "{status:?}");
         machines[others[0]].start().await;
         tokio::time::sleep(Duration::from_secs(5)).await;
-        assert!(store.get("b").await.expect("the group works").is_some());
+        assert!(store.get("b").await.expect("the cluster works").is_some());
     });
 }

@@ -1,4 +1,4 @@
-//! Creates a group, joins one, and starts its members.
+//! Creates a cluster, joins one, and starts its members.
 
 use std::{
     collections::BTreeMap,
@@ -41,7 +41,7 @@ use crate::{
 
 /// The longest time that a new member waits for a peer.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
-/// The longest time in which a peer shows that it has a group.
+/// The longest time in which a peer shows that it has a cluster.
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 /// With shorter ones, the messages between idle members would need much of a processor.
 const MIN_HEARTBEAT: Duration = Duration::from_millis(10);
@@ -49,17 +49,17 @@ const MIN_HEARTBEAT: Duration = Duration::from_millis(10);
 const BACKLOG: u32 = 1_024;
 
 impl NodeBuilder {
-    /// Creates a group whose only member is this one. Then [`start`](Self::start) it.
+    /// Creates a cluster whose only member is this one. Then [`start`](Self::start) it.
     ///
     /// # Errors
     /// - [`InvalidInput`](ErrorKind::InvalidInput) if the directory belongs to a member already, or
-    ///   if a peer responds, because it belongs to another group.
+    ///   if a peer responds, because it belongs to another cluster.
     /// - Other kinds if the directory cannot be written.
     pub async fn create_group(&self) -> Result<()> {
         self.check_settings()?;
         let with_cure = |error| self.with_cure(error);
         let state = self.open_state().await.map_err(with_cure)?;
-        // A member that still waits for a group can create it.
+        // A member that still waits for a cluster can create it.
         if Identity::read(&state).await.map_err(with_cure)?.is_some_and(|identity| identity.group.is_some()) {
             let message = format!(
                 "{:?} belongs to a member already; start it, or use another directory",
@@ -77,17 +77,17 @@ impl NodeBuilder {
         parts.raft.create_group(members).await?;
         parts.raft.stop().await;
         parts.log_end.update().await?;
-        // Until the identity exists, the group has not been used.
+        // Until the identity exists, the cluster has not been used.
         identity.write(&state).await
     }
 
-    /// Starts the member. If its directory is new, it first joins the group of its peers.
+    /// Starts the member. If its directory is new, it first joins the cluster of its peers.
     ///
     /// # Errors
     /// - [`InvalidInput`](ErrorKind::InvalidInput) if a setting is invalid, if a new member has no
-    ///   peers, if the group has a member with this name, or if a recovery was interrupted.
+    ///   peers, if the cluster has a member with this name, or if a recovery was interrupted.
     /// - [`Unavailable`](ErrorKind::Unavailable) if no peer accepts the new member within a minute,
-    ///   if the address cannot be used, or if another member reports that the directory is a copy.
+    ///   if the address cannot be used, or if another member reports that the directory is a clone.
     /// - [`PermissionDenied`](ErrorKind::PermissionDenied) if all peers refuse its credentials.
     /// - [`Corrupt`](ErrorKind::Corrupt) if a file of the member is damaged or missing. The message
     ///   says how to replace the member.
@@ -106,7 +106,7 @@ impl NodeBuilder {
         let state = self.open_state().await.map_err(with_cure)?;
         let former_groups = self.former_groups(&state).await.map_err(with_cure)?;
         let identity = self.join(&state, &member).await.map_err(with_cure)?;
-        let (id, group) = (identity.member, identity.group.expect("the member has joined its group"));
+        let (id, group) = (identity.member, identity.group.expect("the member has joined its cluster"));
         let peers = connect_peers(group, credentials.clone());
         let parts = self.open_raft(&state, id, identity.has_log, &peers).await;
         let Parts { raft, replica, log, log_end, snapshots } = parts.map_err(with_cure)?;
@@ -168,7 +168,7 @@ impl NodeBuilder {
         }
         if self.max_value_bytes > MAX_VALUE_BYTES {
             let message =
-                format!("values of a group have at most {MAX_VALUE_BYTES} bytes; set a smaller maximum");
+                format!("values of a cluster have at most {MAX_VALUE_BYTES} bytes; set a smaller maximum");
             return Err(Error::invalid_input(message));
         }
         if self.heartbeat < MIN_HEARTBEAT {
@@ -185,7 +185,7 @@ impl NodeBuilder {
         Err(Error::invalid_input(message))
     }
 
-    /// Returns the ids of the groups from which the directory was recovered.
+    /// Returns the ids of the clusters from which the directory was recovered.
     async fn former_groups(&self, state: &Store) -> Result<Vec<u64>> {
         let record = RecoveryRecord::read(state).await?;
         if record.is_incomplete {
@@ -195,7 +195,7 @@ impl NodeBuilder {
         Ok(record.former_groups)
     }
 
-    /// Returns the ids of the member and of its group. A new member first joins it.
+    /// Returns the ids of the member and of its cluster. A new member first joins it.
     ///
     /// # Errors
     /// Returns [`InvalidInput`](ErrorKind::InvalidInput) if the directory has lost a part. The
@@ -211,7 +211,7 @@ impl NodeBuilder {
             Some(identity) if identity.group.is_some() => return Ok(identity),
             Some(identity) => identity,
             None if self.peers.is_empty() => {
-                let message = "the member is new; create a group with `leasehold node init`, or set the addresses of its peers";
+                let message = "the member is new; create a cluster with `leasehold node init`, or set the addresses of its peers";
                 return Err(Error::invalid_input(message));
             }
             None => {
@@ -227,22 +227,22 @@ impl NodeBuilder {
         Ok(identity)
     }
 
-    /// Checks that no peer belongs to a group already. Clients would otherwise use two groups as
-    /// one store.
+    /// Checks that no peer belongs to a cluster already. Clients would otherwise use two clusters
+    /// as one store.
     async fn check_peers_have_no_group(&self) -> Result<()> {
         for peer in &self.peers {
             if self.has_group(peer).await? {
                 let advice = "start this member to join it, or remove that peer";
-                return Err(Error::invalid_input(format!("{peer} belongs to a group already; {advice}")));
+                return Err(Error::invalid_input(format!("{peer} belongs to a cluster already; {advice}")));
             }
         }
         Ok(())
     }
 
-    /// Returns whether a member of any group responds at an address.
+    /// Returns whether a member of any cluster responds at an address.
     pub(crate) async fn has_group(&self, address: &str) -> Result<bool> {
         let calls = peers::connect(address, &self.credentials()?)?;
-        // The member responds itself, also if its group has no leader.
+        // The member responds itself, also if its cluster has no leader.
         let status = calls.unary(StatusRequest { is_forwarded: true });
         let Ok(status) = tokio::time::timeout(PEER_TIMEOUT, status).await else { return Ok(false) };
         match status.map_err(to_error) {

@@ -1,20 +1,20 @@
-//! [`NodeStatus`]: what a member knows of its group.
+//! [`NodeStatus`]: what a member knows of its cluster.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{format, group::Group, messages::StatusRequest};
 
-/// The state of a member, and what it knows of its group.
+/// The state of a member, and what it knows of its cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct NodeStatus {
     /// The name of this member.
     pub name: String,
-    /// The id of the group, as 16 hexadecimal digits. Preview 3 and earlier do not report it.
+    /// The id of the cluster, as 16 hexadecimal digits. Preview 3 and earlier do not report it.
     pub group_id: Option<String>,
     /// The name of the leader. `None` if there is none, or if no majority responds to it.
     pub leader: Option<String>,
-    /// The number of elections so far.
+    /// The Raft term, which grows with each election.
     pub term: u64,
     /// The number of the last log entry that this member has applied.
     pub applied: u64,
@@ -34,7 +34,7 @@ pub struct NodeStatus {
     pub state_bytes: Option<u64>,
     /// The limit of that size on this member, in bytes. Preview 3 and earlier do not report it.
     pub max_state_bytes: Option<u64>,
-    /// The members of the group, ordered by name.
+    /// The members of the cluster, ordered by name.
     pub members: Vec<MemberStatus>,
 }
 
@@ -97,7 +97,7 @@ impl Group {
             MemberStatus {
                 name: member.name.clone(),
                 address: member.address.clone(),
-                // While voters are changed, the group still depends on the former ones.
+                // While voters are changed, the cluster still depends on the former ones.
                 is_voter: members.get_joint_config().iter().all(|voters| voters.contains(id)),
                 lag: stored.map(|stored| last.saturating_sub(stored)),
                 lag_ms: stored

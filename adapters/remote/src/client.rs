@@ -1,4 +1,4 @@
-//! Sends calls to the servers, repeats them, and finds out the outcomes of writes.
+//! Sends calls to the servers, retries them, and finds out the outcomes of writes.
 
 use std::{
     collections::VecDeque,
@@ -44,11 +44,11 @@ pub(crate) struct Client {
     pub(crate) router: Mutex<Router>,
     /// What the store claimed when it was opened.
     pub(crate) capabilities: OnceLock<Capabilities>,
-    /// The id of the group to which all servers belong.
+    /// The id of the Raft cluster to which all servers belong.
     pub(crate) group: Arc<OnceLock<u64>>,
     /// Whether the server that was last asked for its properties accepts conditions.
     pub(crate) accepts_conditions: AtomicBool,
-    /// The time during which a failed call is repeated.
+    /// The time during which a failed call is retried.
     pub(crate) retry_time: Duration,
     pub(crate) environment: Environment,
 }
@@ -59,7 +59,7 @@ pub(crate) struct Server {
     calls: Calls,
     /// The session, and when it was used last.
     session: Mutex<Option<(Arc<Session>, Duration)>>,
-    /// Whether it has reported its group, its zone and its capabilities.
+    /// Whether it has reported its cluster, its zone and its capabilities.
     is_known: AtomicBool,
 }
 
@@ -90,7 +90,7 @@ impl Client {
 
     /// Returns the error if another attempt may succeed.
     ///
-    /// A server can be cut off from its store, or from the other members of its group. So each
+    /// A server can be cut off from its store, or from the other members of its cluster. So each
     /// server is asked once.
     ///
     /// # Errors
@@ -107,7 +107,7 @@ impl Client {
         }
     }
 
-    /// Performs a read, and repeats it until a server responds.
+    /// Performs a read, and retries it until a server responds.
     pub(crate) async fn read<T, E, F>(&self, call: impl Fn(Calls) -> F) -> Result<T>
     where
         F: Future<Output = Result<T, E>>,
@@ -118,7 +118,7 @@ impl Client {
             let server = self.choose_server(failed);
             let call = async {
                 if !self.servers[server].is_known.load(Ordering::Relaxed) {
-                    // An earlier release does not compare the group that a call names.
+                    // An earlier release does not compare the cluster that a call names.
                     self.introduce(server, false).await?;
                 }
                 Ok(call(self.servers[server].calls.clone()).await?)
@@ -189,7 +189,7 @@ impl Client {
             };
             let is_limited = is_small && failed.is_none() && self.is_group();
             let result = match self.send_to(server, is_limited, call).await {
-                // Another member of the group may know the outcome.
+                // Another member of the cluster may know the outcome.
                 Err(Failure::Rejected(error))
                     if error.is_indeterminate()
                         && self.servers.len() > 1

@@ -1,21 +1,21 @@
-//! Keeps a client with the group of servers that it has opened.
+//! Keeps a client with the Raft cluster that it has opened.
 //!
-//! Another group can take over an address at any time. So the client names its group in the
+//! Another cluster can take over an address at any time. So the client names its cluster in the
 //! metadata of its calls, and the server compares it.
 
 use http::{HeaderMap, HeaderValue};
 use leasehold_core::{Error, Result};
 
-/// The metadata with the id of the group, as 16 hexadecimal digits.
+/// The metadata with the id of the cluster, as 16 hexadecimal digits.
 const METADATA: &str = "leasehold-group";
 
-/// Adds the id of a group to the metadata of a call.
+/// Adds the id of a cluster to the metadata of a call.
 pub(crate) fn add(headers: &mut HeaderMap, group: u64) {
     let value = HeaderValue::try_from(format!("{group:016x}")).expect("digits are a valid header");
     headers.insert(METADATA, value);
 }
 
-/// Checks that a call names this group, or none.
+/// Checks that a call names this cluster, or none.
 ///
 /// # Errors
 /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if it names another one.

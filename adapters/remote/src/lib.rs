@@ -68,10 +68,10 @@ const ATTRIBUTE_BYTES: usize = 8;
 /// The size of the largest message. This is more than an estimated batch can have.
 const MAX_MESSAGE_BYTES: usize = 64 << 20;
 
-/// The messages of the protocol, and what a server of a replicated store needs.
+/// The messages of the protocol, and what a member of a Raft cluster needs.
 ///
 /// These Rust items are not part of the public interface. The encoded messages never change: they
-/// are version 1 of the protocol, and the logs of groups contain them.
+/// are version 1 of the protocol, and the logs of clusters contain them.
 #[doc(hidden)]
 pub mod protocol {
     pub use crate::{

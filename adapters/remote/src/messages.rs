@@ -7,8 +7,8 @@
 //! This is version 1 of the protocol. The path of each call contains the version, so a server
 //! refuses a call of another one by name.
 //!
-//! Groups store the public messages in their logs and snapshots. A new field in one of them also
-//! needs a new format of groups, which `format.rs` in `leasehold-raft` describes.
+//! Raft clusters store the public messages in their logs and snapshots. A new field in one of them
+//! also needs a new format of clusters, which `format.rs` in `leasehold-raft` describes.
 
 use std::collections::BTreeMap;
 
@@ -42,8 +42,8 @@ calls! {
 /// Starts a session. The client sends it once for each server.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct ConnectRequest {
-    /// Whether the client needs no session yet. A member of a group then returns the session 0, and
-    /// writes no log entry. Other servers ignore this.
+    /// Whether the client needs no session yet. A member of a Raft cluster then returns the session
+    /// 0, and writes no log entry. Other servers ignore this.
     #[prost(bool, tag = "1")]
     pub without_session: bool,
 }
@@ -70,7 +70,7 @@ pub(crate) struct ConnectResponse {
     /// Whether all servers of the store know the outcomes of the writes.
     #[prost(bool, tag = "8")]
     pub is_shared: bool,
-    /// Identifies the group of servers that replicate the store. 0 if there is none.
+    /// Identifies the Raft cluster that replicates the store. 0 if there is none.
     #[prost(fixed64, tag = "9")]
     pub group: u64,
     /// Whether atomic batches may contain conditions.

@@ -58,11 +58,11 @@ impl Remote {
     /// `.await` returns:
     ///
     /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if there is no server or an
-    ///   address is invalid, if a certificate cannot be parsed, or if the token would be sent
-    ///   without TLS to another machine.
+    ///   address is invalid, if a certificate cannot be parsed, or if the access token would be
+    ///   sent without TLS to another machine.
     /// - [`Unavailable`](leasehold_core::ErrorKind::Unavailable) if no server responds.
     /// - [`PermissionDenied`](leasehold_core::ErrorKind::PermissionDenied) if the server rejects
-    ///   the token.
+    ///   the access token.
     pub fn connect<S: Into<String>>(servers: impl IntoIterator<Item = S>) -> RemoteBuilder {
         RemoteBuilder {
             servers: servers.into_iter().map(Into::into).collect(),
@@ -91,8 +91,8 @@ impl RemoteBuilder {
         self
     }
 
-    /// Sets the certificate of the authority that signed those of the servers, as PEM text, and
-    /// enables TLS. The default is the authorities that the operating system trusts.
+    /// Sets the certificate authority (CA) that signed the servers' certificates, as PEM text, and
+    /// enables TLS. The default is the CAs that the operating system trusts.
     pub fn ca(mut self, pem: impl AsRef<[u8]>) -> Self {
         self.certificates.set_ca(pem);
         self.files.ca = None;
@@ -106,7 +106,7 @@ impl RemoteBuilder {
         self.tls(true)
     }
 
-    /// Sets the authority like [`ca`](Self::ca), from a file.
+    /// Sets the CA like [`ca`](Self::ca), from a file.
     ///
     /// The client reads the file again after a connection has failed or was refused.
     pub fn ca_file(mut self, path: impl Into<PathBuf>) -> Self {
@@ -140,7 +140,7 @@ impl RemoteBuilder {
         self
     }
 
-    /// Sets how long a failed call is repeated. The default is 30 seconds.
+    /// Sets how long a failed call is retried. The default is 30 seconds.
     pub fn retry_time(mut self, time: Duration) -> Self {
         self.retry_time = time;
         self
@@ -186,8 +186,8 @@ impl RemoteBuilder {
             .zip(self.servers)
             .map(|(channel, address)| {
                 let group = group.clone();
-                // Only the first stream lacks the group, and it ends with the process that reports
-                // it.
+                // Only the first stream lacks the cluster, and it ends with the process that
+                // reports it.
                 let channel = channel.map_request(move |mut request: http::Request<tonic::body::Body>| {
                     if let Some(group) = group.get() {
                         group_id::add(request.headers_mut(), *group);

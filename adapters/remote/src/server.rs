@@ -90,7 +90,7 @@ impl StoreServer {
         }
     }
 
-    /// Accepts clients with this token. Call it again to accept several.
+    /// Accepts clients with this access token. Call it again to accept several.
     pub fn token(mut self, token: AccessToken) -> Self {
         self.credentials = self.credentials.token(token);
         self
@@ -108,15 +108,16 @@ impl StoreServer {
         self
     }
 
-    /// Accepts only clients with a certificate that this authority has signed, as PEM text.
+    /// Accepts only clients with a certificate that this certificate authority (CA) has signed, as
+    /// PEM text.
     ///
-    /// Requires [`certificate`](Self::certificate). If there are tokens, clients need both.
+    /// Requires [`certificate`](Self::certificate). If there are access tokens, clients need both.
     pub fn client_ca(mut self, pem: impl AsRef<[u8]>) -> Self {
         self.credentials = self.credentials.client_ca(pem);
         self
     }
 
-    /// Replaces all tokens and certificates that were set before.
+    /// Replaces all access tokens and certificates that were set before.
     pub fn credentials(mut self, credentials: ServerCredentials) -> Self {
         self.credentials = credentials;
         self
@@ -165,7 +166,7 @@ impl StoreServer {
             return Err(Error::invalid_input(if self.is_anonymous {
                 "an anonymous server checks no credentials; call anonymous() or set credentials, not both"
             } else {
-                "the server needs credentials; set an access token, or an authority for client certificates"
+                "the server needs credentials; set an access token, or a CA for client certificates"
             }));
         }
         let policy = self.credentials.parse()?;
@@ -190,7 +191,7 @@ impl StoreServer {
         );
         let task = tokio::spawn(async move {
             let stopped = async move { _ = shutdown.wait_for(|is_stopping| *is_stopping).await };
-            // It fails only if accepting connections fails, and `accept` repeats that.
+            // It fails only if accepting connections fails, and `accept` retries that.
             _ = server.serve_with_incoming_shutdown(service, connections, stopped).await;
             sessions.finish_writes().await;
         });
@@ -239,14 +240,15 @@ impl StoreServerHandle {
         self.address
     }
 
-    /// Replaces the tokens and certificates of the server.
+    /// Replaces the access tokens and certificates of the server.
     ///
     /// Clients whose credentials remain valid are not interrupted. The others lose their access,
     /// also on open connections. Their calls in flight complete, and their watches end.
     ///
     /// # Errors
-    /// Returns [`InvalidInput`](ErrorKind::InvalidInput) if a token or a certificate is invalid, or
-    /// if the change turns tokens, TLS or client certificates on or off. Nothing is changed then.
+    /// Returns [`InvalidInput`](ErrorKind::InvalidInput) if an access token or a certificate is
+    /// invalid, or if the change turns tokens, TLS or client certificates on or off. Nothing is
+    /// changed then.
     pub fn set_credentials(&self, credentials: &ServerCredentials) -> Result<()> {
         let policy = credentials.parse()?;
         policy.check_replaces(&self.policy.borrow())?;

@@ -1,4 +1,4 @@
-//! The S3 client: signs and sends requests, and repeats those that are idempotent.
+//! The S3 client: signs and sends requests, and retries those that are idempotent.
 
 use std::{sync::atomic::AtomicBool, time::Duration};
 
@@ -229,7 +229,7 @@ impl S3Client {
         Ok(S3Response { head, content })
     }
 
-    /// Repeats a read whose response had no length, so that the server does not decompress the
+    /// Retries a read whose response had no length, so that the server does not decompress the
     /// value.
     ///
     /// The first request must not accept an encoding, because R2 would then compress plain text.

@@ -59,7 +59,7 @@ impl HttpClient {
         Ok(Self { connector: network.connector(server)?, pool: Arc::default() })
     }
 
-    /// Checks that the server can receive a secret, such as a token.
+    /// Checks that the server can receive a secret, such as an access token.
     ///
     /// # Errors
     /// [`InvalidInput`](ErrorKind::InvalidInput) if others in the network could read it.
@@ -68,7 +68,7 @@ impl HttpClient {
             return Ok(());
         }
         Err(Error::invalid_input(
-            "a token would be sent over the network without encryption; use an https:// URL, or a server on \
+            "an access token would be sent over the network without encryption; use an https:// URL, or a server on \
              this machine",
         ))
     }

@@ -21,14 +21,14 @@ pub enum Mode {
 pub enum LockAction {
     /// Acquires the lock in this mode. The call may wait for the lock or only try once.
     Acquire(Mode),
-    /// Releases the grant with this token.
+    /// Releases the grant with this fencing token.
     Release(u64),
-    /// Records that the grant with this token can expire.
+    /// Records that the grant with this fencing token can expire.
     ///
     /// This is not a call. Begin it when the lease can expire for the first time, and then drop it.
     /// From that time on, the grant may end once, at any time, or never.
     Expire(u64),
-    /// Renews the grant with this token, or checks that it is still valid.
+    /// Renews the grant with this fencing token, or checks that it is still valid.
     Renew(u64),
     /// Reads which grant holds the lock exclusively.
     Observe,
@@ -38,7 +38,7 @@ pub enum LockAction {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub enum LockReply {
-    /// The client holds the lock with this token.
+    /// The client holds the lock with this fencing token.
     Granted(u64),
     /// The client does not hold the lock, because another client does.
     Refused,
@@ -48,14 +48,14 @@ pub enum LockReply {
     Held,
     /// The client had already lost the lock.
     Lost,
-    /// The grant with this token holds the lock exclusively, or `None` if no grant does.
+    /// The grant with this fencing token holds the lock exclusively, or `None` if no grant does.
     Leader(Option<u64>),
     /// The outcome is unknown.
     #[default]
     Unknown,
 }
 
-/// The model of a lock whose tokens grow with each grant.
+/// The model of a lock whose fencing tokens grow with each grant.
 ///
 /// An election is a lock that is only held exclusively, and its terms are the tokens.
 ///
@@ -93,13 +93,13 @@ impl Default for Lock {
 /// lock, or it may have ended.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct LockState {
-    /// The largest token so far. For unconfirmed grants it is the smallest possible one.
+    /// The largest fencing token so far. For unconfirmed grants it is the smallest possible one.
     last_token: u64,
-    /// The confirmed grants with their tokens.
+    /// The confirmed grants with their fencing tokens.
     confirmed: Vec<(u64, Mode)>,
     /// The number of unconfirmed shared grants.
     unconfirmed_shared: u32,
-    /// The unconfirmed exclusive grant, with its token if a client has observed it.
+    /// The unconfirmed exclusive grant, with its fencing token if a client has observed it.
     unconfirmed_exclusive: Option<Option<u64>>,
 }
 
@@ -112,14 +112,14 @@ enum LockEvent {
     Granted {
         token: u64,
         mode: Mode,
-        /// The largest smaller token that a client was granted, or 0.
+        /// The largest smaller fencing token that a client was granted, or 0.
         previous: u64,
     },
     Refused(Mode),
     Released(u64),
     Held(u64),
     Lost(u64),
-    /// The token of the leader, and whether a client was granted this token.
+    /// The fencing token of the leader, and whether a client was granted this token.
     Leader(Option<u64>, bool),
     PendingAcquire(Mode),
     PendingRelease(u64),
@@ -201,7 +201,7 @@ impl Model for Lock {
     type Reply = LockReply;
     type Step = LockStep;
     type State = LockState;
-    /// The token of a current grant.
+    /// The fencing token of a current grant.
     type Fact = u64;
 
     fn steps(&self, calls: &[(&LockAction, &LockReply)]) -> Vec<LockStep> {
@@ -234,7 +234,7 @@ impl Model for Lock {
     fn apply(&self, step: &LockStep, state: &LockState) -> Option<LockState> {
         match step.0 {
             LockEvent::Granted { token, mode, previous } => {
-                // All smaller tokens must have been granted before this one.
+                // All smaller fencing tokens must have been granted before this one.
                 let is_next = token > state.last_token && previous <= state.last_token;
                 let mut after = state.make_room(mode, self.permits).filter(|_| is_next)?;
                 after.last_token = token;
@@ -275,8 +275,8 @@ impl Model for Lock {
         matches!(step.0, LockEvent::PendingAcquire(_) | LockEvent::PendingRelease(_) | LockEvent::PendingRead)
     }
 
-    /// Observing a token that no client was granted assigns it to the unconfirmed grant, so it is
-    /// not read-only.
+    /// Observing a fencing token that no client was granted assigns it to the unconfirmed grant, so
+    /// it is not read-only.
     fn is_read_only(&self, step: &LockStep) -> bool {
         matches!(
             step.0,
@@ -287,7 +287,7 @@ impl Model for Lock {
         )
     }
 
-    /// Releases are sorted by their tokens.
+    /// Releases are sorted by their fencing tokens.
     fn may_follow(&self, last: &LockStep, next: &LockStep) -> bool {
         match (&last.0, &next.0) {
             (LockEvent::PendingRelease(last), LockEvent::PendingRelease(next)) => last < next,
@@ -296,7 +296,7 @@ impl Model for Lock {
     }
 
     fn may_enable(&self, pending: &LockStep, before: &LockState, after: &LockState, goal: &LockStep) -> bool {
-        // If all grants have to end, the one with the smallest token ends first.
+        // If all grants have to end, the one with the smallest fencing token ends first.
         let is_first = |token: &u64| before.confirmed.first().is_none_or(|(first, _)| first == token);
         match (&goal.0, &pending.0) {
             // A release helps only if confirmed grants prevent the new one. A pending grant matters

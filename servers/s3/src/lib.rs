@@ -17,7 +17,7 @@
 //! # Multipart uploads
 //!
 //! `CompleteMultipartUpload` writes the object in one step. If the response is lost, the client can
-//! repeat the request to any server of the same store. It gets the first result, unless the object
+//! retry the request to any server of the same store. It gets the first result, unless the object
 //! has been replaced since. For this, the store must support attributes. With other stores, only
 //! the server that completed the upload can repeat its response.
 //!
@@ -30,8 +30,8 @@
 //! available through `partNumber` and `GetObjectAttributes`. They have a record under `_s3/`, which
 //! a later upload deletes after the object was replaced or deleted.
 //!
-//! After a response with an unknown outcome (500 `InternalError`), read the object before repeating
-//! the request. If the upload was applied and another client then replaced the object, the repeated
+//! After a response with an unknown outcome (500 `InternalError`), read the object before retrying
+//! the request. If the upload was applied and another client then replaced the object, the retried
 //! request overwrites that newer object.
 //!
 //! # Timeouts

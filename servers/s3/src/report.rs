@@ -103,7 +103,7 @@ impl Drop for RunningRequest<'_> {
 pub(crate) fn handshake_failed(client: Option<SocketAddr>, error: &io::Error) {
     match error.get_ref().and_then(|source| source.downcast_ref()) {
         Some(rustls::Error::AlertReceived(alert)) => {
-            let advice = "check the certificate of this server, and the authority that the client trusts";
+            let advice = "check the certificate of this server, and the CA that the client trusts";
             refused(client, "tls", &format!("the client has ended the handshake ({alert:?}); {advice}"));
         }
         Some(rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType)) => {

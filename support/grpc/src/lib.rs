@@ -46,9 +46,9 @@ pub struct Certificates {
 }
 
 impl Certificates {
-    /// Sets the certificate of the authority that signed those of the servers, as PEM text.
+    /// Sets the certificate authority (CA) that signed the servers' certificates, as PEM text.
     ///
-    /// The default is the authorities that the operating system trusts.
+    /// The default is the CAs that the operating system trusts.
     pub fn set_ca(&mut self, pem: impl AsRef<[u8]>) {
         self.ca = Some(without_byte_order_marks(pem));
     }

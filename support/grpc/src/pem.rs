@@ -16,7 +16,7 @@ pub fn without_byte_order_marks(pem: impl AsRef<[u8]>) -> Vec<u8> {
 /// Checks that `pem` has a certificate. Without one, a client would silently trust no server.
 pub(crate) fn to_authority(pem: &[u8]) -> Result<Certificate> {
     if !String::from_utf8_lossy(pem).contains("-----BEGIN CERTIFICATE-----") {
-        return Err(Error::invalid_input("the authority has no certificate; check that it is PEM text"));
+        return Err(Error::invalid_input("the CA has no certificate; check that it is PEM text"));
     }
     Ok(Certificate::from_pem(pem))
 }

@@ -193,7 +193,7 @@ impl ProfiledStore {
             Err(WriteError::NotApplied(error)) => SendOutcome::Rejected(error),
             Err(WriteError::Overloaded(error)) => SendOutcome::Throttled(error),
             // Status 503 without a proof. An earlier copy of the request could still be applied if
-            // the client repeats requests.
+            // the client retries requests.
             Err(WriteError::Indeterminate(error))
                 if error.kind() == ErrorKind::Throttled && !self.profile.has_internal_retries =>
             {

@@ -35,7 +35,7 @@ pub(super) fn config(settings: &NodeBuilder) -> Config {
         // It could then help to elect a leader without the other entries, so it must receive
         // them again at once. Without this setting, it never does.
         allow_log_reversion: Some(true),
-        // A member first checks that its directory is not a copy.
+        // A member first checks that its directory is not a clone.
         enable_elect: false,
         ..Config::default()
     }

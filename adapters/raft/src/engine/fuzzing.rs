@@ -1,4 +1,4 @@
-//! Reads logs and snapshots without a group, for the fuzz targets. Not part of the public
+//! Reads logs and snapshots without a cluster, for the fuzz targets. Not part of the public
 //! interface.
 
 use std::{convert::Infallible, io, path::Path};

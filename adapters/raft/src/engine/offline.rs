@@ -41,7 +41,7 @@ pub(crate) async fn read_all(mut log: Log, snapshots: &SnapshotFiles) -> Result<
     }
 }
 
-/// Replaces the log and the snapshot with `replica`, as the state of a group with one member.
+/// Replaces the log and the snapshot with `replica`, as the state of a cluster with one member.
 ///
 /// After an interruption, [`read_all`] returns either the old state or the new one.
 pub(crate) async fn replace_all(

@@ -62,14 +62,14 @@ impl Raft {
         Ok(Self(raft))
     }
 
-    /// Writes the first entry of a new group.
+    /// Writes the first entry of a new cluster.
     pub(crate) async fn create_group(&self, members: BTreeMap<u64, Member>) -> Result<()> {
         self.0.initialize(members).await.map_err(|error| {
             let cause = match error {
                 RaftError::APIError(_) => "the directory has a log".to_owned(),
                 RaftError::Fatal(error) => describe(&error),
             };
-            Error::invalid_input(format!("the group cannot be created: {cause}; use an empty directory"))
+            Error::invalid_input(format!("the cluster cannot be created: {cause}; use an empty directory"))
         })
     }
 
@@ -143,7 +143,7 @@ impl Raft {
         self.0.wait(Some(timeout)).applied_index_at_least(Some(index), "a read").await.is_ok()
     }
 
-    /// Changes the members. Voters that the change removes leave the group.
+    /// Changes the members. Voters that the change removes leave the cluster.
     pub(crate) async fn change_members(&self, change: MemberChange) -> Result<(), FailedChange> {
         self.0.change_membership(change, false).await.map(drop).map_err(|error| {
             let is_busy = matches!(

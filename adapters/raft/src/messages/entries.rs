@@ -6,7 +6,7 @@ use leasehold_core::Bytes;
 use leasehold_remote::protocol::{BatchOperation, BatchRequest, IncrementRequest, OutcomeRequest, WriteId};
 use prost::{Message, Oneof};
 
-/// A member of a group.
+/// A member of a cluster.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(crate) struct Member {
     #[prost(string, tag = "1")]

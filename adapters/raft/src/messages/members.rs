@@ -47,14 +47,14 @@ pub(crate) struct Replacement {
 
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct ChangeResponse {
-    /// The id of the group.
+    /// The id of the cluster.
     #[prost(fixed64, tag = "1")]
     pub group: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(crate) struct CheckMemberRequest {
-    /// The id of the member that asks whether it still belongs to the group.
+    /// The id of the member that asks whether it still belongs to the cluster.
     #[prost(fixed64, tag = "1")]
     pub id: u64,
 }
@@ -108,7 +108,7 @@ pub(crate) struct AnnounceResponse {}
 /// What a member knows of all processes. Members of the first release do not know this call.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Greeting {
-    /// The id of the sender's group.
+    /// The id of the sender's cluster.
     #[prost(fixed64, tag = "1")]
     pub group: u64,
     /// The sender. It is missing while the sender checks whether it can start.
@@ -117,7 +117,7 @@ pub(crate) struct Greeting {
     /// The latest incarnations of the other members.
     #[prost(message, repeated, tag = "3")]
     pub seen: Vec<Incarnation>,
-    /// The ids of the groups from which the sender's group was recovered.
+    /// The ids of the clusters from which the sender's cluster was recovered.
     #[prost(fixed64, repeated, tag = "4")]
     pub former_groups: Vec<u64>,
     /// The newest format that the sender supports. 0 means 1.

@@ -36,7 +36,7 @@ fn report_members(old: &Members, new: &Members) {
     if old.is_empty() && !new.is_empty() {
         let members: Vec<_> =
             new.iter().map(|(name, (role, address))| format!("{name} ({role}, {address})")).collect();
-        return info!(members = members.join(", "), "the group has these members");
+        return info!(members = members.join(", "), "the cluster has these members");
     }
     for (member, current @ (role, address)) in new {
         match old.get(member) {

@@ -8,7 +8,7 @@ const KEY: &str = "recovery";
 /// The content of the file, as JSON.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct RecoveryRecord {
-    /// The ids of the groups to which the directory has belonged.
+    /// The ids of the clusters to which the directory has belonged.
     pub(crate) former_groups: Vec<u64>,
     /// Whether a recovery has changed only some of the files.
     pub(crate) is_incomplete: bool,

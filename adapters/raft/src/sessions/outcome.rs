@@ -70,7 +70,7 @@ impl KeptOutcome {
 
 /// Returns a copy without the large values that a batch has read.
 ///
-/// The response to a repeated request then says only that the write was applied.
+/// The response to a retried request then says only that the write was applied.
 pub(super) fn without_large_values(outcome: &OutcomeResponse) -> OutcomeResponse {
     let mut kept = outcome.clone();
     let mut remaining_bytes = MAX_KEPT_BYTES;

@@ -97,7 +97,7 @@ impl Machine {
         Store::new(GroupStore::new(group, ReadConsistency::Latest)).with_environment(self.world.environment())
     }
 
-    /// Makes the machines the first members of the group.
+    /// Makes the machines the first members of the cluster.
     pub(super) async fn create_group(machines: &mut [Self]) {
         let members: BTreeMap<_, _> = machines.iter().map(|machine| (machine.id, machine.member())).collect();
         for machine in &mut *machines {
@@ -105,10 +105,10 @@ impl Machine {
             machine.start().await;
         }
         let first = machines[0].process.as_ref().expect("it was started");
-        first.group.raft.create_group(members).await.expect("the group is new");
+        first.group.raft.create_group(members).await.expect("the cluster is new");
     }
 
-    /// Adds a new member to the group, if that is possible now.
+    /// Adds a new member to the cluster, if that is possible now.
     pub(super) async fn join(&mut self) {
         if !self.has_joined {
             let join = Group::join_request(self.id, self.member());
@@ -116,7 +116,7 @@ impl Machine {
         }
     }
 
-    /// Starts the member, with a client. A new member first joins the group, if that is possible
+    /// Starts the member, with a client. A new member first joins the cluster, if that is possible
     /// now.
     pub(super) async fn start(&mut self) {
         self.join().await;
@@ -207,7 +207,7 @@ impl Machine {
         self.snapshots = copy(&self.snapshots, &self.world).await;
     }
 
-    /// Removes the member from the group, and gives the machine a new disk.
+    /// Removes the member from the cluster, and gives the machine a new disk.
     pub(super) async fn replace(&mut self) {
         // If no response arrives, the member may have been removed, so `repair` tries it again.
         self.is_leaving = true;

@@ -79,7 +79,7 @@ async fn old_directory_is_refused_also_after_restarts() {
     fs::rename(&directory, &newest).unwrap();
     fs::rename(&copy, &directory).unwrap();
     let error = refusal(&mut cluster, 1).await;
-    assert!(error.message().contains("is older than the group has seen it"), "{error}");
+    assert!(error.message().contains("is older than the cluster has seen it"), "{error}");
     cluster.kill(1);
     copy_directory(&newest, &directory);
     cluster.restart(1).await;

@@ -104,7 +104,7 @@ async fn second_group_is_not_created_beside_the_first() {
     let directory = tempfile::tempdir().unwrap();
     let builder = Node::builder("b", directory.path().join("b")).listen("127.0.0.1:0").peer(address);
     let error = builder.create_group().await.unwrap_err();
-    assert!(error.message().contains("belongs to a group already"), "{error}");
+    assert!(error.message().contains("belongs to a cluster already"), "{error}");
     // Other users of the machine cannot read the values.
     let metadata = fs::metadata(directory.path().join("b")).unwrap();
     assert_eq!(metadata.permissions().mode() & 0o777, 0o700);

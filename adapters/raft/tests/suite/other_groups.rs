@@ -70,5 +70,5 @@ async fn member_warns_when_another_group_calls_it() {
             node => break node.unwrap(),
         }
     };
-    wait_until("the member warns", || log.text().contains("a member of another group calls")).await;
+    wait_until("the member warns", || log.text().contains("a member of another cluster calls")).await;
 }

@@ -16,7 +16,7 @@ pub struct AccessToken {
 }
 
 impl AccessToken {
-    /// Creates a token that allows everything. The secret is any text of printable ASCII
+    /// Creates an access token that allows everything. The secret is any text of printable ASCII
     /// characters without spaces. Use at least 20 random ones.
     pub fn new(secret: impl Into<String>) -> Self {
         Self { secret: secret.into(), access: Access::default() }
@@ -39,7 +39,7 @@ impl AccessToken {
         Ok(self)
     }
 
-    /// Limits the rights of the token in a group of servers.
+    /// Limits the rights of the access token in a Raft cluster.
     ///
     /// A token that allows only reads or only one namespace is always that of a client.
     #[must_use]
@@ -48,13 +48,13 @@ impl AccessToken {
         self
     }
 
-    /// Returns the secret if the token has the rights of a member of a group.
+    /// Returns the secret if the access token has the rights of a Raft member.
     #[doc(hidden)]
     pub fn member_secret(&self) -> Option<&str> {
         (self.access.role() == Role::Member).then_some(&self.secret)
     }
 
-    /// Returns why clients could not use this token.
+    /// Returns why clients could not use this access token.
     fn invalid_reason(&self) -> Option<&'static str> {
         match self.secret.as_bytes() {
             [] => Some("an access token is empty; use a long random text"),
@@ -83,7 +83,7 @@ pub(super) struct Access {
 }
 
 impl Access {
-    /// Returns the rights of the client in a group.
+    /// Returns the rights of the client in a Raft cluster.
     pub(super) fn role(&self) -> Role {
         // The other roles could read or destroy all values.
         match self.is_read_only || !self.prefix.is_empty() {
@@ -130,15 +130,15 @@ impl Access {
 pub(super) enum Clients {
     /// All clients that can connect have access.
     All,
-    /// Clients need a token. The keys are the SHA-256 of the secrets, so the time of a search does
-    /// not depend on how much of a secret was guessed.
+    /// Clients need an access token. The keys are the SHA-256 of the secrets, so the time of a
+    /// search does not depend on how much of a secret was guessed.
     WithToken(HashMap<[u8; 32], Access>),
 }
 
 impl Clients {
     /// # Errors
-    /// Returns [`InvalidInput`](ErrorKind::InvalidInput) if a token is invalid, or if one secret
-    /// has two kinds of access.
+    /// Returns [`InvalidInput`](ErrorKind::InvalidInput) if an access token is invalid, or if one
+    /// secret has two kinds of access.
     pub(super) fn with_tokens(tokens: &[AccessToken]) -> Result<Self> {
         if let Some(reason) = tokens.iter().find_map(AccessToken::invalid_reason) {
             return Err(Error::invalid_input(reason));

@@ -13,8 +13,8 @@ const MAX_READS: usize = 64;
 
 /// Performs a batch, and returns a result for each operation.
 ///
-/// The values of a replicated store are in memory already. It receives the whole batch, because it
-/// would take the second part for a repetition of the first.
+/// The values of a Raft cluster are in memory already. It receives the whole batch, because it
+/// would take the second part for a retry of the first.
 ///
 /// # Errors
 /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if an atomic batch reads too

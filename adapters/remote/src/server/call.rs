@@ -76,7 +76,7 @@ impl Call {
     }
 
     pub(super) async fn connect(self, request: ConnectRequest) -> Result<ConnectResponse, Status> {
-        // A session is a write of a group, and can displace the session of another client.
+        // A session is a write of a Raft cluster, and can displace the session of another client.
         let can_write = self.caller.access.check_writer().is_ok();
         let session = match &self.shared.replicated {
             Some(_) if request.without_session || !can_write => {
@@ -231,7 +231,7 @@ impl Call {
         Ok(operation)
     }
 
-    /// Returns the fingerprint of a request. A replicated store compares requests itself.
+    /// Returns the fingerprint of a request. A Raft cluster compares requests itself.
     fn fingerprint(&self, request: impl Hash) -> Fingerprint {
         if self.shared.replicated.is_some() { Fingerprint::default() } else { Fingerprint::of(request) }
     }

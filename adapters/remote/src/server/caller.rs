@@ -12,7 +12,7 @@ use crate::errors::to_status;
 /// A client whose request was accepted.
 pub(super) struct Caller {
     pub(super) access: Access,
-    /// The header with the token.
+    /// The header with the access token.
     headers: HeaderMap,
     connection: Arc<ConnectionState>,
     /// The policy that has given the access is marked as seen.
@@ -20,7 +20,7 @@ pub(super) struct Caller {
 }
 
 impl Caller {
-    /// Checks the token and the certificate of a request against the current policy.
+    /// Checks the access token and the certificate of a request against the current policy.
     pub(super) fn authenticate<B>(
         request: &http::Request<B>,
         mut policies: watch::Receiver<Arc<Policy>>,
@@ -41,7 +41,8 @@ impl Caller {
 
     /// Waits until a new policy gives the caller another access, or none.
     ///
-    /// A stream must end then. Otherwise a removed token would work for as long as it stays open.
+    /// A stream must end then. Otherwise a removed access token would work for as long as it stays
+    /// open.
     pub(super) async fn access_changed(&self) {
         let mut policies = self.policies.clone();
         while policies.changed().await.is_ok() {

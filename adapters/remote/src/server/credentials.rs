@@ -1,4 +1,5 @@
-//! [`ServerCredentials`]: the tokens and certificates of a server, which can change while it runs.
+//! [`ServerCredentials`]: the access tokens and certificates of a server, which can change while it
+//! runs.
 
 use std::fmt;
 
@@ -10,7 +11,7 @@ use super::{
     tls::ServerTls,
 };
 
-/// The tokens and certificates of a [`StoreServer`](crate::StoreServer).
+/// The access tokens and certificates of a [`StoreServer`](crate::StoreServer).
 ///
 /// [`set_credentials`](crate::StoreServerHandle::set_credentials) replaces those of a running
 /// server.
@@ -24,7 +25,7 @@ pub struct ServerCredentials {
 }
 
 impl ServerCredentials {
-    /// Accepts clients with this token. Call it again to accept several.
+    /// Accepts clients with this access token. Call it again to accept several.
     pub fn token(mut self, token: AccessToken) -> Self {
         self.tokens.push(token);
         self
@@ -36,13 +37,13 @@ impl ServerCredentials {
         self
     }
 
-    /// Accepts only clients with a certificate that an authority in this PEM text has signed.
+    /// Accepts only clients with a certificate that a CA in this PEM text has signed.
     pub fn client_ca(mut self, pem: impl AsRef<[u8]>) -> Self {
         self.client_ca = Some(without_byte_order_marks(pem));
         self
     }
 
-    /// Returns `true` if clients need a token or a certificate.
+    /// Returns `true` if clients need an access token or a certificate.
     pub(super) fn checks_clients(&self) -> bool {
         !self.tokens.is_empty() || self.client_ca.is_some()
     }
@@ -84,11 +85,11 @@ impl Policy {
             return Ok(());
         }
         Err(Error::invalid_input(
-            "tokens, TLS and client certificates cannot be turned on or off in a running server; restart it",
+            "access tokens, TLS and client certificates cannot be turned on or off in a running server; restart it",
         ))
     }
 
-    /// Returns whether clients need a token, and with TLS whether they need a certificate.
+    /// Returns whether clients need an access token, and with TLS whether they need a certificate.
     fn checks(&self) -> (bool, Option<bool>) {
         (matches!(self.clients, Clients::WithToken(_)), self.tls.as_ref().map(ServerTls::checks_clients))
     }

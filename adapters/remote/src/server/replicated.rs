@@ -12,7 +12,7 @@ use crate::messages::{OutcomeResponse, WriteId};
 /// So a client can ask any server for the outcome of a write.
 #[async_trait]
 pub trait ReplicatedStore: fmt::Debug + Send + Sync + 'static {
-    /// Returns the id of the group of servers.
+    /// Returns the id of the Raft cluster.
     fn group(&self) -> u64;
 
     /// Starts a session, and returns its number.

@@ -1,22 +1,22 @@
-//! [`Role`]: the rights of a caller in a group.
+//! [`Role`]: the rights of a caller in a Raft cluster.
 
 use x509_parser::parse_x509_certificate;
 
 /// The start of each organizational unit that names a role.
 const UNIT_PREFIX: &str = "leasehold-";
 
-/// The rights of a caller in a group of servers. Each role has the rights of the earlier ones.
+/// The rights of a caller in a Raft cluster. Each role has the rights of the earlier ones.
 ///
-/// A caller with a certificate and a token has the lower of their roles. A certificate or a token
-/// without a role has all rights.
+/// A caller with a certificate and an access token has the lower of their roles. A certificate or a
+/// token without a role has all rights.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Role {
     /// Reads and writes values.
     Client,
-    /// Also reads the status of the group, and removes and replaces members.
+    /// Also reads the status of the cluster, and removes and replaces members.
     Administrator,
-    /// Also joins the group, votes and replicates its log.
+    /// Also joins the cluster, votes and replicates its log.
     Member,
 }
 

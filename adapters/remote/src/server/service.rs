@@ -74,7 +74,7 @@ impl Service<http::Request<tonic::body::Body>> for StoreService {
     }
 }
 
-/// Answers a call that concerns the group of servers, if the caller may make it.
+/// Answers a call that concerns the Raft cluster, if the caller may make it.
 fn answer_for_group(
     store: &dyn ReplicatedStore,
     caller: &Caller,
@@ -84,11 +84,13 @@ fn answer_for_group(
         Role::Member => return store.answer(call),
         Role::Administrator => match store.answer_administrator(call) {
             Ok(answer) => return answer,
-            Err(call) => (*call, "only members can do this; use the certificate and the token of a member"),
+            Err(call) => {
+                (*call, "only members can do this; use the certificate and the access token of a member")
+            }
         },
         Role::Client => (
             call,
-            "clients cannot do this; use the certificate and the token of an administrator or a member",
+            "clients cannot do this; use the certificate and the access token of an administrator or a member",
         ),
     };
     report::refused(caller.address(), "permission", message);

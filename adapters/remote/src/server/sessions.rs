@@ -129,7 +129,7 @@ impl Sessions {
             }
             Some(Write::Received(..)) if fingerprint.is_partial => {
                 let message = "the write number was used before, and a put of several messages cannot be \
-                               repeated; call `GetOutcome`";
+                               retried; call `GetOutcome`";
                 return Err(errors::to_status(&Error::invalid_input(message).indeterminate()));
             }
             // The network has delivered the request twice.

@@ -1,4 +1,5 @@
-//! [`ServerTls`]: the certificate of a server, and the authorities of its clients.
+//! [`ServerTls`]: the certificate of a server, and the certificate authorities (CAs) of its
+//! clients.
 
 use std::{fmt, sync::Arc};
 
@@ -14,7 +15,7 @@ use tokio_rustls::{
     },
 };
 
-/// The certificate of a server, and the authorities of its clients.
+/// The certificate of a server, and the CAs of its clients.
 pub(super) struct ServerTls {
     pub(super) acceptor: TlsAcceptor,
     verifier: Arc<dyn ClientCertVerifier>,
@@ -29,9 +30,9 @@ impl ServerTls {
         let verifier = match client_ca {
             Some(pem) => {
                 let mut roots = RootCertStore::empty();
-                roots.add_parsable_certificates(parse_certificates(pem, "the authority")?);
+                roots.add_parsable_certificates(parse_certificates(pem, "the CA")?);
                 let builder = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());
-                builder.build().map_err(|_| not_pem("the authority"))?
+                builder.build().map_err(|_| not_pem("the CA"))?
             }
             None => WebPkiClientVerifier::no_client_auth(),
         };

@@ -53,7 +53,7 @@ struct Failures {
 impl Failures {
     /// Returns the time from the start of the last call in which callers receive its error.
     fn pause(self) -> Duration {
-        // The client repeats a request at once. Each attempt would wait for the whole time limit.
+        // The client retries a request at once. Each attempt would wait for the whole time limit.
         if self.last == ErrorKind::Timeout {
             return PROVIDER_TIMEOUT + MIN_RENEWAL_INTERVAL;
         }

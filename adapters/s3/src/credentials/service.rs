@@ -49,7 +49,7 @@ pub(super) fn request(builder: Builder, body: Bytes) -> Result<Request<Bytes>, F
     request.ok_or_else(|| Failure::new(Cause::Invalid, "its URL or its token is not valid; correct it"))
 }
 
-/// Sends a request once. The client of the bucket repeats a call after an outage.
+/// Sends a request once. The client of the bucket retries a call after an outage.
 pub(super) async fn send(network: &Network, request: Request<Bytes>) -> Result<Response<Bytes>, Failure> {
     let timeout = if is_link_local(request.uri()) { METADATA_TIMEOUT } else { TIMEOUT };
     Ok(network.fetch(request, timeout).await?)

@@ -1,4 +1,4 @@
-//! Loads credentials from IAM Identity Center, with the token of `aws sso login`.
+//! Loads credentials from IAM Identity Center, with the access token of `aws sso login`.
 
 use std::time::SystemTime;
 

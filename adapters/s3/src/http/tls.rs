@@ -9,12 +9,12 @@ use rustls::{
     pki_types::{CertificateDer, pem::PemObject},
 };
 
-/// Creates a configuration that trusts the authorities of this machine, and those in the file that
+/// Creates a configuration that trusts the CAs of this machine, and those in the file that
 /// `AWS_CA_BUNDLE` names. Without this variable, the file is `default_bundle`.
 ///
 /// # Errors
 /// - [`InvalidInput`](ErrorKind::InvalidInput) if that file cannot be read or holds no certificate.
-/// - [`Unavailable`](ErrorKind::Unavailable) if there are no authorities.
+/// - [`Unavailable`](ErrorKind::Unavailable) if there are no CAs.
 pub(super) fn client_config(default_bundle: Option<&str>) -> Result<ClientConfig> {
     let mut roots = RootCertStore::empty();
     let native = rustls_native_certs::load_native_certs();
@@ -45,7 +45,7 @@ pub(super) fn explain(error: &(dyn StdError + 'static)) -> Option<&'static str> 
         }
         rustls::Error::InvalidCertificate(_) => Some(
             "the certificate of the server is not trusted; check the endpoint, or name the file of its \
-             authority in AWS_CA_BUNDLE",
+             CA in AWS_CA_BUNDLE",
         ),
         _ => None,
     }

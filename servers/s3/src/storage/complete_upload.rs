@@ -42,7 +42,7 @@ impl Uploads {
     /// This is one write to the key of the object, so the object is never partly visible. Then the
     /// parts are deleted.
     ///
-    /// A client can repeat the request. If the first request is still running, the second one waits
+    /// A client can retry the request. If the first request is still running, the second one waits
     /// for it. Both return the same version, even on different servers: the object contains the id
     /// of the upload that created it. This ends when the object is replaced.
     ///

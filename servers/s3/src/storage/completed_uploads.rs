@@ -1,4 +1,4 @@
-//! Remembers recently completed uploads, so that a repeated completion gets the same response.
+//! Remembers recently completed uploads, so that a retried completion gets the same response.
 
 use std::collections::{HashMap, VecDeque};
 

@@ -139,7 +139,7 @@ impl Uploads {
     /// Aborts an upload and deletes its parts.
     ///
     /// If the record does not exist, this still deletes remaining parts. A client can therefore
-    /// repeat an abort that failed halfway.
+    /// retry an abort that failed halfway.
     ///
     /// # Errors
     /// Returns `NoSuchUpload` if the record does not exist, or is for another key.
