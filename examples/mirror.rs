@@ -1,7 +1,7 @@
-//! Shows a store with a copy, and reads from the copy while the store is away.
+//! Shows a store with a replica, and reads from the replica while the store is away.
 //!
 //! ```sh
-//! cargo run -p leasehold --features composites --example mirror -- HOME COPY
+//! cargo run -p leasehold --features composites --example mirror -- PRIMARY REPLICA
 //! ```
 
 use leasehold::{
@@ -24,10 +24,10 @@ async fn main() -> Result<()> {
 
     network.set_disconnected(true);
     if let Some(report) = store.get("reports/2026").await? {
-        println!("read from the copy: {}", report.text().await?);
+        println!("read from the replica: {}", report.text().await?);
     }
     if let Err(error) = store.put("reports/2026", "43 orders").await {
-        println!("writes need the home store: {error}");
+        println!("writes need the primary: {error}");
     }
     Ok(())
 }

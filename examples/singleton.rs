@@ -29,7 +29,7 @@ async fn main() -> Result<()> {
         println!("{name}: another process has held the lease for a minute");
         return Ok(());
     };
-    println!("{name}: acquired the lease with token {}", lease.token());
+    println!("{name}: acquired the lease with fencing token {}", lease.token());
 
     // Writes through `reports` fail as soon as another process has acquired the lease and written
     // here.

@@ -57,7 +57,12 @@ async fn machine(shards: LeaseCoordinator, store: Store) -> Result<()> {
     while let Some(event) = shards.next_event().await {
         match event {
             ShardEvent::Assigned(guard) => {
-                println!("{}: shard {} with token {}", shards.node().name(), guard.shard(), guard.token());
+                println!(
+                    "{}: shard {} with fencing token {}",
+                    shards.node().name(),
+                    guard.shard(),
+                    guard.token()
+                );
                 workers.spawn(work(guard, store.clone()));
             }
             ShardEvent::Revoked(shard) => println!("{}: releasing shard {shard}", shards.node().name()),

@@ -86,10 +86,11 @@ const MAX_FILE_BYTES: u64 = 1 << 20;
 /// `store = { partitions = [URL, URL] }` divides the keys by the layer `Partitioned`, which has the
 /// setting `segments`.
 ///
-/// `store = { home = URL, copies = [URL] }` copies a store by the layer `Mirror`, which has the
-/// settings `wait-for-copies`, `failover-reads` and `read-timeout`. The layer `Geo` copies stores
-/// in several regions to each other. `region` is the region of the process, and one of the regions
-/// has no `keys`. Further settings are `write-anywhere`, `read-missing-from` and `read-timeout`:
+/// `store = { home = URL, copies = [URL] }` replicates a store by the layer `Mirror`, which has the
+/// settings `wait-for-copies`, `failover-reads` and `read-timeout`. The layer `Geo` replicates
+/// stores in several regions to each other. `region` is the region of the process, and one of the
+/// regions has no `keys`. Further settings are `write-anywhere`, `read-missing-from` and
+/// `read-timeout`:
 ///
 /// ```toml
 /// store = { region = "eu", regions = [
@@ -162,13 +163,13 @@ pub struct OpenStack {
     /// All tiered stores in the stack. A program must [run](TieredStore::run) them, so that they
     /// move values.
     pub tiered: Vec<TieredStore>,
-    /// All stores in the stack that have copies. A program should [run](MirrorStore::run) them once
-    /// a day, so that the copies are complete.
+    /// All stores in the stack that have replicas. A program should [run](MirrorStore::run) them
+    /// once a day, so that the replicas are complete.
     pub mirrors: Vec<MirrorStore>,
     /// All stores in the stack whose keys are divided between several stores.
     pub partitioned: Vec<PartitionedStore>,
-    /// The errors of the members that are themselves combined and could not be opened. The three
-    /// lists above lack their stores.
+    /// The errors of the underlying stores that are themselves combined and could not be opened.
+    /// The three lists above lack their stores.
     pub failed_members: Vec<Error>,
     /// The stores between which the keys are divided, for
     /// [`Tiered::hot_parts`](crate::layers::Tiered::hot_parts).
@@ -355,7 +356,7 @@ impl Stack {
     /// Opens the store and adds the layers. Creates the store if it does not exist, as
     /// [`open`](crate::open) does.
     ///
-    /// A member of a combined store is created only if it is new. A member that is missing or down
+    /// An underlying store is created only if it is new. One that is missing or down
     /// is opened by the first call that needs it.
     ///
     /// # Errors

@@ -59,16 +59,16 @@ pub(crate) use role::RoleChecks;
 /// # Ok(()) }
 /// ```
 ///
-/// # Members of combined stores
+/// # Underlying stores of combined stores
 ///
 /// A store knows its role in a combined store, also if it is opened alone:
 ///
 /// - A hot store returns an error for a value that is in the cold store.
-/// - A copy has no key that was deleted at home.
+/// - A replica has no key that was deleted in the primary.
 /// - The old store of a migration refuses writes and locks.
 ///
-/// The role costs one read, before the first write or the first value that could be a mark. A
-/// combined store that receives the returned store as a member sees it as it is stored.
+/// The role costs one read, before the first write or the first value that could be a stub. A
+/// combined store that receives the returned store as an underlying store sees it as it is stored.
 ///
 /// # Stores with the layer `Atomic`
 ///
@@ -86,8 +86,8 @@ pub(crate) use role::RoleChecks;
 /// | `fs:` | `durable=false` | Acknowledges writes before they are on the disk. |
 /// | | `single_host=true` | Accepts NFS, SMB, FUSE and similar, if only this machine uses the store. |
 /// | `sqlite:` | | The same parameters as `fs:`. |
-/// | `etcd:` | `tls=true` | Uses TLS, with the authorities that the operating system trusts. |
-/// | | `ca=PATH` | Uses TLS, with the authority whose certificate is in this PEM file. |
+/// | `etcd:` | `tls=true` | Uses TLS, with the certificate authorities (CAs) that the operating system trusts. |
+/// | | `ca=PATH` | Uses TLS, with the CA whose certificate is in this PEM file. |
 /// | | `cert=PATH`, `key=PATH` | Sends this client certificate, which has this private key. |
 /// | | `user=NAME` | Authenticates as this user. Default: `ETCDCTL_USER`. |
 /// | | | The defaults of the files are `ETCDCTL_CACERT`, `ETCDCTL_CERT` and `ETCDCTL_KEY`. |
@@ -115,7 +115,7 @@ pub(crate) use role::RoleChecks;
 /// | `r2:` | `jurisdiction=eu`, `=us`, `=fedramp` | Selects the jurisdiction of the bucket. |
 /// | | `throttling_backoff=TIME` | Waits this long after the first refusal. Default: `1s`. |
 /// | | `endpoint=URL` | Uses a simulator. |
-/// | | `edge=URL` | Reads through the Worker at this URL, with the token in `LEASEHOLD_R2_EDGE_TOKEN`. |
+/// | | `edge=URL` | Reads through the Worker at this URL, with the access token in `LEASEHOLD_R2_EDGE_TOKEN`. |
 /// | `gs:` | `endpoint=URL` | Uses an emulator. |
 /// | | `anonymous=true` | Sends requests without credentials. |
 /// | `az:` | `account=NAME` | Selects the storage account. Default: `AZURE_STORAGE_ACCOUNT_NAME`. |

@@ -25,7 +25,7 @@ pub(crate) fn confirmed_age(stored: &Metadata, written_ms: u64, now: SystemTime)
     let by_store = stored.age?;
     let by_machines = Duration::from_millis(unix_millis(now)).saturating_sub(written);
     let is_near = |one: Duration, other: Duration| one.abs_diff(other) <= MAX_AGE_ERROR;
-    // The ages differ if the clock of the reader is wrong, or if a member of a group has restarted.
+    // The ages differ if the clock of the reader is wrong, or if a Raft member has restarted.
     let modified = stored.modified.map(|time| Duration::from_millis(unix_millis(time)));
     let agrees = is_near(by_store, by_machines) || modified.is_some_and(|time| is_near(time, written));
     agrees.then(|| by_store.min(by_machines))

@@ -90,7 +90,7 @@ pub(crate) async fn remove(store: &Store, key: &Key) -> Result<()> {
     retry_transient(store.environment(), delete).await
 }
 
-/// Repeats `call` until it succeeds or fails with an error that is not transient, for at most 10 s.
+/// Retries `call` until it succeeds or fails with an error that is not transient, for at most 10 s.
 /// `call` must be idempotent.
 pub(crate) async fn retry_transient<T, F>(environment: &Environment, mut call: impl FnMut() -> F) -> Result<T>
 where

@@ -31,7 +31,7 @@ pub(crate) trait State:
     /// Returns an error if no sequence of transitions leads to this state.
     fn check(&self) -> Result<(), &'static str>;
 
-    /// Sets the time of day for a transition, and removes it afterwards.
+    /// Sets the wall-clock time for a transition, and removes it afterwards.
     fn set_time(&mut self, _now: Option<SystemTime>) {}
 }
 

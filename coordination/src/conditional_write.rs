@@ -23,9 +23,9 @@ type HistoryOf<'a> = &'a (dyn Fn(&Bytes) -> Result<History> + Sync);
 
 /// A conditional write of a whole record.
 ///
-/// Each repetition has the same bytes and the same precondition, so the write is applied at most
-/// once. If an earlier copy is applied first, the repetition conflicts, and the next read finds the
-/// operation ID in the record. If the repetition is applied first, the earlier copy can never be
+/// Each retry has the same bytes and the same precondition, so the write is applied at most
+/// once. If an earlier copy is applied first, the retry conflicts, and the next read finds the
+/// operation ID in the record. If the retry is applied first, the earlier copy can never be
 /// applied, because the version it expects does not return.
 pub(crate) struct ConditionalWrite<'a> {
     pub(crate) store: &'a Store,

@@ -1,4 +1,4 @@
-//! Leader election. An election is a lease whose token is the term.
+//! Leader election. An election is a lease whose fencing token is the term.
 
 mod campaign;
 mod elections;

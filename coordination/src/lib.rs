@@ -26,13 +26,14 @@
 //! # Guarantees
 //!
 //! - **L1:** The [`Token`] increases with each new holder and never restarts.
-//! - **L2:** Each token belongs to one run of one node. After a restart, a node gets a new token.
+//! - **L2:** Each fencing token belongs to one run of one node. After a restart, a node gets a new
+//!   token.
 //! - **L3:** A record is only changed by a conditional write over the version that was read.
 //! - **L4:** Two holders are never valid at the same time, if the rates of all clocks are within
-//!   1 % of real time. The time of day that the clocks of the nodes show does not matter. The clock
+//!   1 % of real time. The time that the wall clocks of the nodes show does not matter. The clock
 //!   of the store must not be set forward while a lease is held.
 //! - **L5:** After a new holder has read or written a key through its [`FencedStore`], no fenced
-//!   write with an older token changes that key. This does not depend on clocks.
+//!   write with an older fencing token changes that key. This does not depend on clocks.
 //!
 //! L4 prevents wasted work. It does not protect data: a process can be paused between checking its
 //! lease and writing. L5 protects data, so write through a [`FencedStore`].

@@ -22,7 +22,7 @@ use crate::call::{CALL_WITHIN, read_with_timeout, retry_transient, write_with_ti
 /// The key of the saved result. Another test, or another format of the result, needs another name.
 const RESULT_KEY: &str = "_locks/.preflight/result-1";
 
-/// The key of an empty value. In a copy of the store, it has another version.
+/// The key of an empty value. In a clone of the store, it has another version.
 const MARKER_KEY: &str = "_locks/.preflight/marker";
 
 /// The largest number of places in the saved result.
@@ -46,7 +46,7 @@ struct SavedResult {
 struct Place {
     /// The name of the store, which contains its path or the address of the server.
     store: String,
-    /// The version of the marker. `None` if versions are not unique, so that a copy can have the
+    /// The version of the marker. `None` if versions are not unique, so that a clone can have the
     /// same.
     marker: Option<Version>,
 }

@@ -7,7 +7,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-/// The largest token that the clock can lead to. JSON numbers are exact up to here.
+/// The largest fencing token that the clock can lead to. JSON numbers are exact up to here.
 const MAX_TIME_TOKEN: u64 = 1 << 53;
 
 /// A fencing token: a number that increases with each new holder of a lease or lock.
@@ -20,10 +20,11 @@ const MAX_TIME_TOKEN: u64 = 1 << 53;
 /// lost or restored from a backup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
+#[doc(alias = "fencing token")]
 pub struct Token(u64);
 
 impl Token {
-    /// Creates a token from its number, for example one that was stored elsewhere.
+    /// Creates a fencing token from its number, for example one that was stored elsewhere.
     pub const fn new(number: u64) -> Self {
         Self(number)
     }
@@ -33,7 +34,7 @@ impl Token {
         self.0
     }
 
-    /// Returns the token of the next holder, at the time `now`.
+    /// Returns the fencing token of the next holder, at the time `now`.
     ///
     /// It does not overflow, because records with the last possible token are rejected when they
     /// are read.
@@ -41,7 +42,7 @@ impl Token {
         Self(self.0.saturating_add(1)).max(Self::at(now))
     }
 
-    /// Returns the smallest token that can be granted at the time `now`.
+    /// Returns the smallest fencing token that can be granted at the time `now`.
     fn at(now: SystemTime) -> Self {
         let millis = now.duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis());
         // A clock can be wrong. Tokens must remain for later holders.

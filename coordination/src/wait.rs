@@ -25,13 +25,13 @@ pub enum Wait {
 }
 
 impl Wait {
-    /// Repeats `call` while the store is unavailable, for at most this time.
+    /// Retries `call` while the store is unavailable, for at most this time.
     ///
     /// Opening a store, `connect` and `join` fail after some seconds of an outage, so that a wrong
     /// address is noticed. Wrap them in this method if your program must also start during an
     /// outage.
     ///
-    /// `call` must be idempotent, because it is also repeated after an unknown outcome. A running
+    /// `call` must be idempotent, because it is also retried after an unknown outcome. A running
     /// call is not cancelled at the time limit.
     ///
     /// # Errors

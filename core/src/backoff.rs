@@ -1,4 +1,4 @@
-//! The number of attempts of a repeated call, and the delays between them.
+//! The number of attempts of a retried call, and the delays between them.
 
 use std::time::Duration;
 
@@ -49,7 +49,7 @@ impl Backoff {
         environment.clock.sleep(environment.jitter(self.delay(attempt))).await;
     }
 
-    /// Returns a timer for a loop that repeats a call for `time`.
+    /// Returns a timer for a loop that retries a call for `time`.
     ///
     /// The number of attempts is not limited by [`max_attempts`](Self::max_attempts).
     pub fn timer<'a>(&self, time: Duration, environment: &'a Environment) -> RetryTimer<'a> {

@@ -23,7 +23,7 @@ pub trait Clock: fmt::Debug + Send + Sync + 'static {
     /// A lease holder uses it to decide whether its lease is still valid.
     fn boottime(&self) -> Duration;
 
-    /// Returns the time of day. It can go back, and differs between machines.
+    /// Returns the wall-clock time. It can go back, and differs between machines.
     ///
     /// It is used for people and as a lower bound of version numbers. No expiry depends on it.
     fn wall(&self) -> SystemTime;

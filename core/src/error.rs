@@ -240,7 +240,7 @@ impl Error {
         self.kind() == ErrorKind::Conflict
     }
 
-    /// Returns `true` if it is safe to repeat the same call.
+    /// Returns `true` if it is safe to retry the same call.
     ///
     /// By default, this is the case for [`Throttled`](ErrorKind::Throttled),
     /// [`Timeout`](ErrorKind::Timeout) and [`Unavailable`](ErrorKind::Unavailable), unless the
@@ -255,7 +255,7 @@ impl Error {
     /// Returns `true` if the outcome of the write is unknown: it may have been applied, or may
     /// still be applied.
     ///
-    /// Read the value to find out before you repeat the write.
+    /// Read the value to find out before you retry the write.
     pub fn is_indeterminate(&self) -> bool {
         self.0.indeterminate
     }
@@ -331,7 +331,7 @@ impl error::Error for Error {
 
 /// Wraps the error, which [`io::Error::downcast`] returns again.
 ///
-/// An unknown outcome has the kind [`Other`](io::ErrorKind::Other), so that callers do not repeat
+/// An unknown outcome has the kind [`Other`](io::ErrorKind::Other), so that callers do not retry
 /// the write as they would after a timeout. A missing store has it, too, so that callers do not
 /// mistake it for a missing value.
 impl From<Error> for io::Error {

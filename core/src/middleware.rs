@@ -23,7 +23,7 @@ use crate::{
 ///
 /// # Cost
 /// A batch sends one request for each operation, 16 at a time. An increment is a read and a
-/// conditional write, which are repeated after a conflict.
+/// conditional write, which are retried after a conflict.
 ///
 /// # Examples
 /// ```

@@ -3,11 +3,11 @@
 //! Combined stores, snapshots and the command share this code. Applications do not need it, and it
 //! is outside of the promise of compatibility. The records that it stores are inside.
 //!
-//! - [`Identity`] identifies a store, and shows whether it is a copy. A URL can do neither.
+//! - [`Identity`] identifies a store, and shows whether it is a clone. A URL can do neither.
 //! - [`Membership`] is the role of a store in a combined store.
 //! - [`Encoding`] names the layers that change its values, and their keys.
 //! - [`check_outlasts`] keeps values out of stores that end with their process.
-//! - [`Gate`] performs all deletions and overwrites that no caller has asked for.
+//! - [`Gate`], the deletion guard, deletes and overwrites in one store because of another one.
 //! - [`InternalFolder`] defines the keys in which Leasehold stores its own state.
 
 mod announcement;

@@ -41,7 +41,7 @@ use crate::{
 /// # Cancel safety
 /// Each call can be dropped, for example at a deadline. A write that was dropped is applied once or
 /// not at all, and can still be applied later. So treat it like an
-/// [indeterminate](Error::is_indeterminate) error: repeat it only with a precondition.
+/// [indeterminate](Error::is_indeterminate) error: retry it only with a precondition.
 ///
 /// # Examples
 /// ```

@@ -172,7 +172,7 @@ impl WriteResolver {
         self
     }
 
-    /// Declares that the client repeats requests by itself.
+    /// Declares that the client retries requests by itself.
     ///
     /// A failed precondition can then be caused by an earlier copy of the same write, so a conflict
     /// is never certain. Neither is any other error response: the adapter must pass it as

@@ -63,7 +63,7 @@ pub(crate) enum Event {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Entry {
     pub(crate) path: String,
-    /// The token of the node that wrote it.
+    /// The fencing token of the node that wrote it.
     pub(crate) token: u64,
     /// `None` if the file could not be read.
     pub(crate) summary: Option<Summary>,

@@ -26,7 +26,8 @@ pub(crate) struct Shard {
     pub(crate) token: u64,
 }
 
-/// A write that the store acknowledged: the shard, the token, and the number of processed files.
+/// A write that the store acknowledged: the shard, the fencing token, and the number of processed
+/// files.
 pub(crate) type Acknowledged = (usize, u64, usize);
 
 #[derive(Clone, Debug, Default)]

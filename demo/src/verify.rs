@@ -11,7 +11,7 @@ use crate::{
     state::Acknowledged,
 };
 
-/// The record of a shard: its entries, and the token of the last owner.
+/// The record of a shard: its entries, and the fencing token of the last owner.
 pub(crate) type Record = (Vec<Entry>, u64);
 
 /// The errors in the results of a run, each with a description.
@@ -23,7 +23,7 @@ pub(crate) struct Findings {
     pub(crate) duplicated: Vec<String>,
     /// Results that differ from the file.
     pub(crate) mismatched: Vec<String>,
-    /// Entries with a smaller token than the entry before.
+    /// Entries with a smaller fencing token than the entry before.
     pub(crate) token_regressions: Vec<String>,
     /// Files that changed before a node read them, so that their results cannot be verified. This
     /// is no error.

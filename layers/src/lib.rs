@@ -13,7 +13,7 @@
 //! - [`Metrics`] counts requests, errors and bytes.
 //! - [`Namespace`] adds a prefix to all keys.
 //! - [`ReadOnly`] refuses writes.
-//! - [`Retry`] repeats failed calls that are safe to repeat, within a budget.
+//! - [`Retry`] retries failed calls that are safe to retry, within a budget.
 //! - [`Timeout`] ends calls that take too long.
 //! - [`Trace`] creates a `tracing` span for every call.
 

@@ -1,4 +1,4 @@
-//! The `Retry` layer: repeats failed calls that are safe to repeat.
+//! The `Retry` layer: retries failed calls that are safe to retry.
 
 mod adapter;
 mod budget;
@@ -11,10 +11,10 @@ use leasehold_core::{Backoff, Environment, Error, Layer, StorageAdapter};
 
 use budget::Budget;
 
-/// Repeats calls that failed with a [retryable](Error::is_retryable) error, after a growing random
+/// Retries calls that failed with a [retryable](Error::is_retryable) error, after a growing random
 /// wait.
 ///
-/// Some calls are not repeated, because that could change their effect:
+/// Some calls are not retried, because that could change their effect:
 ///
 /// - a conditional write or an increment whose outcome is unknown. A second attempt could conflict
 ///   with the first one or count twice.

@@ -1,6 +1,6 @@
 //! The catalog: the record with all snapshots of a repository.
 //!
-//! Every change is one conditional write, and can be repeated if its outcome is unknown.
+//! Every change is one conditional write, and can be retried if its outcome is unknown.
 
 use std::{collections::HashSet, time::SystemTime};
 
@@ -11,7 +11,7 @@ use crate::{Snapshot, UnfinishedSnapshot, format};
 
 /// The key of the catalog. Its name sorts before those of the other keys of a repository.
 pub(crate) const CATALOG: &str = "_snapshots/catalog";
-/// The number of times that a change with an unknown outcome is repeated.
+/// The number of times that a change with an unknown outcome is retried.
 const MAX_REPEATS: u32 = 5;
 /// The number of incremental snapshots after which a full one follows.
 ///

@@ -36,7 +36,7 @@ const ID_DIGITS: usize = 16;
 /// The request writes the key `_snapshots/source` of the source, which gives it an identity. If
 /// that fails, for example because the source is read-only, the snapshot has no
 /// [`source_id`](Snapshot::source_id). Two records below `_leasehold/` show later whether a
-/// directory is [a copy](Snapshot::is_of_a_copy) of the source.
+/// directory is [a clone](Snapshot::is_of_a_copy) of the source.
 ///
 /// # Errors
 /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the repository is the source, or

@@ -2,9 +2,9 @@
 //!
 //! The name of the history is stored in the source. It is not the store id, because a history
 //! continues if the values migrate to another store. [`Identity`] shows whether the source is a
-//! copy, which must not continue it. Not every copy can be recognised. So each snapshot also raises
-//! a number in the source, and a source whose number is too low starts a new history. So does an
-//! adopted source, because nothing shows that its original has stopped.
+//! clone, which must not continue it. Not every clone can be recognised. So each snapshot also
+//! raises a number in the source, and a source whose number is too low starts a new history. So
+//! does an adopted source, because nothing shows that its original has stopped.
 
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
@@ -30,7 +30,7 @@ pub(crate) struct Origin {
     /// Whether the caller has chosen the name, and so promised that no other store has it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) is_named: bool,
-    /// Whether the source was a copy of another store.
+    /// Whether the source was a clone of another store.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) is_copy: bool,
     /// `None` if a preview has written the snapshot, or the catalog after it.
@@ -190,7 +190,7 @@ async fn delete_if_written_below_layers(source: &Store) -> Result<()> {
     Ok(())
 }
 
-/// Returns `true` if `source` has created a snapshot with `origin`. A copy has its own identity.
+/// Returns `true` if `source` has created a snapshot with `origin`. A clone has its own identity.
 pub(crate) async fn has_created(source: &Store, origin: &Origin) -> Result<bool> {
     if if_readable(Identity::read(source).await)?.is_some_and(|identity| identity.is_copy()) {
         return Ok(origin.id.is_some() && read_id_of_copy(source).await? == origin.id);
@@ -200,7 +200,7 @@ pub(crate) async fn has_created(source: &Store, origin: &Origin) -> Result<bool>
     Ok(read_record(source).await?.is_some_and(is_own))
 }
 
-/// The record of a copy stays as it is, for an adoption. Only its version is the copy's own.
+/// The record of a clone stays as it is, for an adoption. Only its version is the clone's own.
 async fn read_id_of_copy(source: &Store) -> Result<Option<String>> {
     let stamp = |record: Metadata| format!("{} {:?}", record.version, record.modified);
     let stamp = source.head(SOURCE).await?.map(stamp).zip(read_id(source).await?);

@@ -61,9 +61,9 @@ impl Prune {
     }
 
     /// Lets [`keep`](Self::keep) and [`keep_by`](Self::keep_by) delete only snapshots
-    /// [of copies](Snapshot::is_of_a_copy).
+    /// [of clones](Snapshot::is_of_a_copy).
     ///
-    /// Use it in a copy of a store that shares the repository with its original.
+    /// Use it in a clone of a store that shares the repository with its original.
     pub fn only_copies(mut self) -> Self {
         self.is_for_copy = true;
         self

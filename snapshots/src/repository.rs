@@ -82,11 +82,11 @@ impl SnapshotRepository {
     /// Checks that a snapshot of `source` would have all values of its programs.
     ///
     /// [`create`](Self::create) does this itself. But a layer such as `Encrypt` or `Namespace` can
-    /// hide that the store below it is a member, so check that store, too.
+    /// hide that the store below it is an underlying store, so check that store, too.
     ///
     /// # Errors
-    /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if `source` is a member of a
-    ///   combined store other than the home of a mirror, the old store of a migration, or a
+    /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if `source` is part of a
+    ///   combined store other than the primary of a mirror, the old store of a migration, or a
     ///   repository without other values.
     /// - The error of the store.
     pub async fn check_source(source: &Store) -> Result<()> {
@@ -162,7 +162,7 @@ impl SnapshotRepository {
     /// Restores all values of a snapshot to `destination`.
     ///
     /// Existing values are not changed, unless [`Restore::replace`] is called. If the restore is
-    /// interrupted, repeat the call. Values that are equal already are not written again.
+    /// interrupted, retry the call. Values that are equal already are not written again.
     ///
     /// # Errors
     /// - [`Corrupt`](leasehold_core::ErrorKind::Corrupt) if the saved data of some values is

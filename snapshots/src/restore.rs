@@ -100,8 +100,8 @@ impl Restore {
 
     /// Replaces existing values. Keys that are not in the snapshot keep their values.
     ///
-    /// A fenced value keeps its newer token, so that former holders still cannot write it. A log
-    /// that exists is never replaced.
+    /// A fenced value keeps its newer fencing token, so that former holders still cannot write it.
+    /// A log that exists is never replaced.
     pub fn replace(mut self) -> Self {
         self.replaces = true;
         self

@@ -58,7 +58,7 @@ impl Snapshot {
         self.origin.as_ref()?.id.as_deref()
     }
 
-    /// Returns `true` if the store was a copy of another one, and so has a history of its own.
+    /// Returns `true` if the store was a clone of another one, and so has a history of its own.
     pub fn is_of_a_copy(&self) -> bool {
         self.origin.as_ref().is_some_and(|origin| origin.is_copy)
     }

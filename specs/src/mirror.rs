@@ -1,30 +1,30 @@
-//! A model of one key at home and in a copy, which `stateright` explores completely.
+//! A model of one key in the primary and in a replica, which `stateright` explores completely.
 //!
-//! Callers write at home. Two processes copy the key after each write, and can be paused between
-//! any two calls. Their last call can arrive late, after the process has ended.
+//! Callers write in the primary. Two processes copy the key after each write, and can be paused
+//! between any two calls. Their last call can arrive late, after the process has ended.
 
 use stateright::{Checker, Model, Property};
 
-/// The number of a state of home, starting at 1. Each write or delete creates a new one.
+/// The number of a state of the primary, starting at 1. Each write or delete creates a new one.
 type Moment = u8;
 
 /// A known mistake in the algorithm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mutation {
     None,
-    /// The value at home is read before the copy.
+    /// The value in the primary is read before the replica.
     HomeFirst,
-    /// The copy is written without a condition.
+    /// The replica is written without a condition.
     Unconditional,
-    /// Nothing is written if the key exists neither at home nor in the copy.
+    /// Nothing is written if the key exists neither in the primary nor in the replica.
     NoNewTombstone,
-    /// The copy is deleted instead of replaced by a tombstone.
+    /// The replica is deleted instead of replaced by a tombstone.
     Delete,
     /// A process ends after the first conflict, because another one has copied the key.
     EndAfterConflict,
 }
 
-/// The copy: its version in its store, and the state of home that it shows.
+/// The replica: its version in its store, and the state of the primary that it shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Copied {
     version: u8,
@@ -39,14 +39,14 @@ enum Copier {
     /// The number of conflicts so far. After two, another process has copied the key since the
     /// start.
     Start(u8),
-    /// The copy that was read.
+    /// The replica that was read.
     CopyRead(u8, Option<Copied>),
-    /// The state of home that was read.
+    /// The state of the primary that was read.
     HomeRead(u8, Moment),
     Write(u8, Write),
 }
 
-/// A write to the copy, on the condition that it still has a version.
+/// A write to the replica, on the condition that it still has a version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Write {
     expected: Option<u8>,
@@ -55,12 +55,12 @@ struct Write {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct State {
-    /// Whether the key exists, for each state of home.
+    /// Whether the key exists, for each state of the primary.
     home: Vec<bool>,
     copy: Option<Copied>,
     last_version: u8,
     copiers: [Copier; 2],
-    /// The newest state of home that the copy has shown.
+    /// The newest state of the primary that the replica has shown.
     newest: Moment,
     went_back: bool,
     late: Option<Write>,
@@ -91,14 +91,14 @@ impl State {
         self.home[usize::from(moment) - 1]
     }
 
-    /// Returns the state of home that the copy shows. A missing copy shows the start.
+    /// Returns the state of the primary that the replica shows. A missing replica shows the start.
     fn shown(&self) -> Moment {
         self.copy.map_or(1, |copy| copy.moment)
     }
 }
 
 impl MirrorModel {
-    /// Performs a write to the copy. Returns `false` if it conflicts.
+    /// Performs a write to the replica. Returns `false` if it conflicts.
     fn write_copy(&self, state: &mut State, write: Write) -> bool {
         let is_unconditional = self.mutation == Mutation::Unconditional;
         if state.copy.map(|copy| copy.version) != write.expected && !is_unconditional {
@@ -111,13 +111,13 @@ impl MirrorModel {
             moment: write.moment,
             is_tombstone,
         });
-        // A deleted copy shows the state that it was deleted for.
+        // A deleted replica shows the state that it was deleted for.
         state.went_back |= write.moment < state.newest;
         state.newest = state.newest.max(write.moment);
         true
     }
 
-    /// Decides about a copy after both stores were read.
+    /// Decides about a replica after both stores were read.
     fn decide(&self, state: &State, conflicts: u8, copy: Option<Copied>, moment: Moment) -> Copier {
         let is_current = match copy {
             Some(copy) if !copy.is_tombstone => copy.moment == moment,

@@ -1,6 +1,6 @@
-//! A model of one key whose home can be replaced by an old copy that no generation reveals.
+//! A model of one key whose primary can be replaced by an old copy that no generation reveals.
 //!
-//! If the copy has had the last acknowledged value, a store must still have it or keep it.
+//! If the replica has had the last acknowledged value, a store must still have it or keep it.
 
 use stateright::{Checker, Model, Property};
 
@@ -13,11 +13,11 @@ const MAX_WRITES: Write = 3;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mutation {
     None,
-    /// A key that home lacks is deleted without keeping it.
+    /// A key that the primary lacks is deleted without keeping it.
     AbsenceIsProof,
-    /// A value with a later time replaces the copy without keeping it.
+    /// A value with a later time replaces the replica without keeping it.
     LaterTimeIsProof,
-    /// A write of this process stays a proof during an outage of the copy.
+    /// A write of this process stays a proof during an outage of the replica.
     ProofOutlastsFailure,
 }
 
@@ -30,16 +30,16 @@ struct Value {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct State {
     home: Option<Value>,
-    /// The state of home in a backup, if one was made.
+    /// The state of the primary in a backup, if one was made.
     backup: Option<Option<Value>>,
     copy: Option<Value>,
     kept: Vec<Write>,
     last_write: Write,
-    /// Whether the last write has stored a value, and that value has reached the copy.
+    /// Whether the last write has stored a value, and that value has reached the replica.
     is_protected: bool,
     /// Whether a process has written the key, and has not tried to copy it yet.
     is_untried: bool,
-    /// Whether that process has a proof that home is newer.
+    /// Whether that process has a proof that the primary is newer.
     has_proof: bool,
 }
 
@@ -52,7 +52,7 @@ enum Action {
     FailToCopy,
     Pass,
     Backup,
-    /// Home is replaced by the backup. `cp -r` gives the value a new time.
+    /// The primary is replaced by the backup. `cp -r` gives the value a new time.
     Rollback {
         has_new_time: bool,
     },

@@ -1,7 +1,7 @@
 //! A model of one key in a tiered store, which `stateright` explores completely.
 //!
 //! Callers write, two processes move the value, and one deletes values from the cold store. Each of
-//! them can be paused between any two calls. Some calls are repeated or arrive late.
+//! them can be paused between any two calls. Some calls are retried or arrive late.
 
 use std::collections::BTreeMap;
 
@@ -16,13 +16,13 @@ enum Mutation {
     None,
     /// All versions of a key have the same name in the cold store.
     OneNameForAllVersions,
-    /// A mark replaces whatever is in the hot store.
+    /// A stub replaces whatever is in the hot store.
     UnconditionalMark,
     /// A conflict is returned without a look whether the value was moved.
     NoLookAfterConflict,
-    /// A mover whose mark conflicts deletes the value that it stored.
+    /// A mover whose stub conflicts deletes the value that it stored.
     LoserDeletes,
-    /// The sweep deletes all values that have no mark.
+    /// The sweep deletes all values that have no stub.
     SweepWithoutMark,
 }
 
@@ -30,12 +30,12 @@ enum Mutation {
 enum Hot {
     Absent,
     Value(Version),
-    /// The version of the mark, and the one of the value.
+    /// The version of the stub, and the one of the value.
     Mark(Version, Version),
 }
 
 impl Hot {
-    /// Returns the version of the value or of its mark that a condition is compared with.
+    /// Returns the version of the value or of its stub that a condition is compared with.
     fn stored(self) -> Option<Version> {
         match self {
             Self::Absent => None,
@@ -66,7 +66,7 @@ enum Caller {
     Idle,
     First(Version),
     Look(Version),
-    /// The version that callers see, and the one of the mark.
+    /// The version that callers see, and the one of the stub.
     Second(Version, Version),
 }
 

@@ -1,4 +1,4 @@
-//! A model of one key whose hot store an operator replaces with a copy, which `stateright`
+//! A model of one key whose hot store an operator replaces with a clone, which `stateright`
 //! explores.
 //!
 //! The model in `tiering.rs` has the races between processes. Here each call is one step.
@@ -19,11 +19,11 @@ const MAX_GENERATION: u8 = 5;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mutation {
     None,
-    /// The pass does not compare the generations.
+    /// The run does not compare the generations.
     NoGate,
     /// Unused values are deleted immediately.
     NoGrace,
-    /// A mark without attributes counts as a value.
+    /// A stub without attributes counts as a value.
     DamagedMarkIsValue,
     /// The sweep ignores the owner in the name.
     AnyOwner,
@@ -143,7 +143,8 @@ impl Model for MistakesModel {
                 state.hot.slot = Slot::Mark(version);
             }
             (Action::Sweep, _) => self.sweep(&mut state)?,
-            // The limit of the promise: an old copy that the gate accepts must be noticed in time.
+            // The limit of the promise: an old copy that the deletion guard accepts must be noticed
+            // in time.
             (Action::EndGrace, slot)
                 if slot.version() >= last.expected || last.hot.generation < last.generation =>
             {

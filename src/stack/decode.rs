@@ -12,7 +12,7 @@ impl Stack {
     ///
     /// Use it for values that a combined store keeps aside, such as those of a conflict. It
     /// reverses the layers `compress`, `encrypt` and `verify` of this stack, but not `atomic`, and
-    /// not the layers of its members.
+    /// not the layers of its underlying stores.
     ///
     /// # Errors
     /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if `key` is outside of the

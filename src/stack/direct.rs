@@ -8,7 +8,8 @@ use leasehold_core::{
 use super::{Stack, settings::LayerSettings, source::Source};
 
 impl Stack {
-    /// Removes the layers `cache` and the setting `failover-reads`, also from all members.
+    /// Removes the layers `cache` and the setting `failover-reads`, also from all underlying
+    /// stores.
     ///
     /// Reads then return what the stores contain, or fail.
     #[must_use]

@@ -1,4 +1,5 @@
-//! Opens the members of a combined store, also while some of them are down or not mounted.
+//! Opens the underlying stores of a combined store, also while some of them are down or not
+//! mounted.
 
 use leasehold_composites::{Deferred, Partitioned, is_member};
 use leasehold_core::{
@@ -25,7 +26,8 @@ impl Stack {
         self.source.members().into_iter().enumerate().map(|(index, stack)| (role(index), stack)).collect()
     }
 
-    /// Returns `true` if this stack, or one of its members, has no single store with all keys.
+    /// Returns `true` if this stack, or one of its underlying stores, has no single store with all
+    /// keys.
     #[doc(hidden)]
     pub fn divides_keys(&self) -> bool {
         matches!(self.source, Source::Route(_) | Source::Partitioned(_))
@@ -33,7 +35,7 @@ impl Stack {
             || self.source.members().into_iter().any(Self::divides_keys)
     }
 
-    /// Returns `true` if the members of this stack are regions.
+    /// Returns `true` if the underlying stores of this stack are regions.
     #[doc(hidden)]
     pub fn has_regions(&self) -> bool {
         matches!(&self.source, Source::Copied(source) if source.has_regions())
@@ -48,8 +50,8 @@ impl Stack {
     /// Works like [`open_existing`](Self::open_existing), but ignores the role that the store has
     /// in a combined store.
     ///
-    /// Reads return marks and tombstones as they are stored. Use it in programs that repair a
-    /// combined store, or serve a member to other hosts.
+    /// Reads return stubs and tombstones as they are stored. Use it in programs that repair a
+    /// combined store, or serve an underlying store to other hosts.
     ///
     /// # Errors
     /// The errors of [`open_existing`](Self::open_existing).
@@ -66,10 +68,10 @@ impl Stack {
     }
 }
 
-/// Opens `built`, the members of `stack`. Returns each with its role.
+/// Opens `built`, the underlying stores of `stack`. Returns each with its role.
 ///
-/// A member that has failed is opened by its first call. A missing one is created only if the
-/// combined store does not have it yet.
+/// An underlying store that has failed is opened by its first call. A missing one is created only
+/// if the combined store does not have it yet.
 pub(super) async fn open_members(
     stack: &Stack,
     built: Vec<BuiltStack<'_>>,
@@ -95,7 +97,7 @@ pub(super) async fn open_members(
                 let mut opened = member.build().await?.over(deferred(member, stack, &role));
                 if !matches!(member.source, Source::Url(_)) {
                     let message = format!(
-                        "a member ({role}) is itself combined, and cannot be opened; check that its stores are \
+                        "an underlying store ({role}) is itself combined, and cannot be opened; check that its stores are \
                          running and mounted"
                     );
                     opened
@@ -117,7 +119,7 @@ fn is_old(stack: &Stack, role: &str) -> bool {
     matches!(stack.source, Source::Migration(_)) && role == "old"
 }
 
-/// Returns for each member whether the combined store may have it already.
+/// Returns for each underlying store whether the combined store may have it already.
 ///
 /// Opening a bucket sends no request, so this also replaces the attempts of missing buckets.
 async fn find_known(stack: &Stack, attempts: &mut [Result<OpenStack>]) -> Result<Vec<bool>> {
@@ -158,7 +160,7 @@ fn deferred(member: &Stack, stack: &Stack, role: &str) -> Store {
         Source::Partitioned(_) => "partitions",
     };
     let missing = format!(
-        "this member of the combined store ({role}) is missing; check its URL, and that its file system is \
+        "this underlying store ({role}) is missing; check its URL, and that its file system is \
          mounted (if it is lost, see `leasehold {command} --help`)"
     );
     let urls = member.stores().into_iter().map(StoreUrl);
@@ -167,7 +169,7 @@ fn deferred(member: &Stack, stack: &Stack, role: &str) -> Store {
     let mut capabilities =
         expected.into_iter().reduce(Capabilities::intersection).expect("a stack has a store");
     if !matches!(member.source, Source::Url(_)) {
-        // Marks, and the layers of the inner members, change the sizes in lists.
+        // Stubs, and the layers of the inner underlying stores, change the sizes in lists.
         capabilities = capabilities.without(Capability::ExactListSizes);
     }
     if reads_copies(member) {

@@ -16,7 +16,7 @@ use super::{
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum CopiedStores {
-    /// A home store and its copies.
+    /// A primary (setting `home`) and its replicas (setting `copies`).
     Mirror(Mirror),
     /// Stores in several regions.
     Geo(Geo),
@@ -37,28 +37,29 @@ impl CopiedStores {
 
 impl Stack {
     /// Applies the settings of this stack to `stores`, which are its opened
-    /// [members](Self::members).
+    /// [underlying stores](Self::members).
     ///
-    /// Use it to restore a lost member or to change the copies. The stack cannot be opened then.
+    /// Use it to restore a lost underlying store or to change the replicas. The stack cannot be
+    /// opened then.
     ///
     /// # Errors
     /// Returns [`InvalidInput`](crate::ErrorKind::InvalidInput) if the stack has neither `copies`
-    /// nor `regions`, or another number of members.
+    /// nor `regions`, or another number of underlying stores.
     pub fn copied_stores(&self, stores: &[Store]) -> Result<CopiedStores> {
         match &self.source {
             Source::Copied(source) if source.members.len() == stores.len() => source.configure(stores),
             Source::Copied(_) => {
-                Err(Error::invalid_input("the stack has another number of members; open each one"))
+                Err(Error::invalid_input("the stack has another number of underlying stores; open each one"))
             }
             _ => Err(Error::invalid_input(
-                "the store has no copies; use the stack file that has `copies` or `regions`",
+                "the store has no replicas; use the stack file that has `copies` or `regions`",
             )),
         }
     }
 
     /// Adds the layers of this stack to `store`, which takes the place of its own store.
     ///
-    /// Use it for a store that was restored from a member.
+    /// Use it for a store that was restored from an underlying store.
     ///
     /// # Errors
     /// Returns [`InvalidInput`](crate::ErrorKind::InvalidInput) if a setting is not valid.
@@ -84,13 +85,13 @@ pub(super) struct MirrorSettings {
     home: String,
     /// The stores that follow it.
     copies: Vec<String>,
-    /// Whether a write returns only when all copies have it. The default is `false`.
+    /// Whether a write returns only when all replicas have it. The default is `false`.
     #[serde(default)]
     wait_for_copies: bool,
-    /// Whether reads use a copy while home fails. The default is `false`.
+    /// Whether reads use a replica while the primary fails. The default is `false`.
     #[serde(default)]
     failover_reads: bool,
-    /// The time after which a read asks a copy. The default is 2 seconds.
+    /// The time after which a read asks a replica. The default is 2 seconds.
     read_timeout: Option<DurationText>,
 }
 
@@ -101,7 +102,7 @@ pub(super) struct GeoSettings {
     region: String,
     /// All regions.
     regions: Vec<RegionSettings>,
-    /// The keys that every region writes. They have no home and no conditions.
+    /// The keys that every region writes. They have no primary and no conditions.
     write_anywhere: Option<Patterns>,
     /// The regions that a read asks for such a key if its own has never seen it, the nearest first.
     #[serde(default)]
@@ -117,7 +118,7 @@ struct RegionSettings {
     name: String,
     /// Its store.
     url: String,
-    /// The keys whose home it is.
+    /// The keys whose primary it is.
     keys: Option<Patterns>,
 }
 
@@ -132,9 +133,10 @@ pub(super) struct CopiedSource {
 
 #[derive(Clone, Debug)]
 enum Kind {
-    /// The first member is home.
+    /// The first underlying store is the primary.
     Mirror { wait_for_copies: bool, failover_reads: bool },
-    /// The region of this process, and the patterns of each member. The first member has none.
+    /// The region of this process, and the patterns of each underlying store. The first one
+    /// has none.
     Geo { region: String, patterns: Vec<Vec<String>>, anywhere: Vec<String>, read_missing_from: Vec<String> },
 }
 
@@ -163,13 +165,13 @@ impl GeoSettings {
         }
         if anywhere.is_empty() && !self.read_missing_from.is_empty() {
             return Err(Error::invalid_input(
-                "read-missing-from applies only to write-anywhere keys; remove it",
+                "read-missing-from applies only to multi-primary keys; remove it",
             ));
         }
         let others = self.regions.iter().filter(|region| region.keys.is_none()).count();
         if others != 1 || self.regions.len() < 2 {
             return Err(Error::invalid_input(
-                "regions has at least two entries, and one of them has no keys: it is the home of all others",
+                "regions has at least two entries, and one of them has no keys: it is the primary of all others",
             ));
         }
         let is_unknown = |name: &&String| !self.regions.iter().any(|region| region.name == **name);
@@ -198,7 +200,7 @@ impl GeoSettings {
 }
 
 impl CopiedSource {
-    /// Returns `true` if a read can return the value of a copy, which can be outdated.
+    /// Returns `true` if a read can return the value of a replica, which can be outdated.
     pub(super) fn reads_copies(&self) -> bool {
         !matches!(self.kind, Kind::Mirror { failover_reads: false, .. })
     }
@@ -208,7 +210,7 @@ impl CopiedSource {
         matches!(self.kind, Kind::Geo { .. })
     }
 
-    /// Returns `true` if the regions have write-anywhere keys.
+    /// Returns `true` if the regions have multi-primary keys.
     pub(super) fn writes_anywhere(&self) -> bool {
         matches!(&self.kind, Kind::Geo { anywhere, .. } if !anywhere.is_empty())
     }
@@ -228,7 +230,7 @@ impl CopiedSource {
         }
     }
 
-    /// Combines the opened members.
+    /// Combines the opened underlying stores.
     pub(super) async fn open(&self, stores: &[Store]) -> Result<MirrorStore> {
         self.configure(stores)?.open().await
     }

@@ -44,20 +44,20 @@ impl Stack {
 }
 
 impl<'a> BuiltStack<'a> {
-    /// Opens the stack as a member of a combined store.
+    /// Opens the stack as part of a combined store.
     pub(super) fn open(self, if_missing: IfMissing) -> BoxFuture<'a, Result<OpenStack>> {
         Box::pin(async move {
             Ok(open_source(self.stack, self.members, if_missing).await?.add_layers(self.layers))
         })
     }
 
-    /// Opens the stack for a program. If it is a member of a combined store, its role applies.
+    /// Opens the stack for a program. If it is part of a combined store, its role applies.
     pub(super) async fn open_alone(self, if_missing: IfMissing) -> Result<OpenStack> {
         if self.stack.stores().iter().all(|url| *url == "mem:") {
             return self.open(if_missing).await;
         }
         let checks = RoleChecks::new(!self.members.is_empty());
-        // If the whole stack is a member, its record was written through these layers.
+        // If the whole stack is an underlying store, its record was written through these layers.
         let changes_records = self.layers.iter().any(|(name, _)| CHANGING_LAYERS.contains(name));
         let mut stack = open_source(self.stack, self.members, if_missing).await?;
         stack.store = checks.add_to(stack.store);

@@ -10,7 +10,7 @@ use super::{
 
 /// Pairs of layers in the wrong order: the upper layer, the lower layer, and the reason.
 const WRONG_ORDERS: [(&str, &str, &str); 10] = [
-    ("atomic", "bounded-staleness", "transactions need current reads: use the mode \"revalidate\""),
+    ("atomic", "bounded-staleness", "transactions need linearizable reads: use the mode \"revalidate\""),
     ("atomic", "write-behind", "transactions need stored writes: use the mode \"group-commit\""),
     ("atomic", "read-only", "atomic needs a store with conditional writes: put read-only above atomic"),
     ("encrypt", "compress", "encrypted data cannot be compressed: put compress above encrypt"),

@@ -65,27 +65,27 @@ struct EncryptedLevel<'a> {
 impl Stack {
     /// Encrypts each value that has an old key with the first key of its layer `encrypt`.
     ///
-    /// This includes Leasehold's own records, the snapshots of a repository, and members with a
-    /// layer of their own. Then all members are searched for values that still need an old key.
-    /// `checked` counts the values whose key was read.
+    /// This includes Leasehold's own records, the snapshots of a repository, and underlying stores
+    /// with a layer of their own. Then all underlying stores are searched for values that still
+    /// need an old key. `checked` counts the values whose key was read.
     ///
     /// Programs can continue if they have the new key. Each write is conditional, so none of their
     /// writes is lost. But a value receives a new version, and a cold value returns to the hot
     /// store. A program that still encrypts with an old key is not detected unless it has written.
     ///
     /// # Errors
-    /// - [`InvalidInput`](ErrorKind::InvalidInput) if the stack is one member of a combined store,
-    ///   or a copy that may share members with its original, or if the first key does not decrypt
-    ///   the values that have its id.
+    /// - [`InvalidInput`](ErrorKind::InvalidInput) if the stack is only one part of a combined
+    ///   store, or a clone that may share underlying stores with its original, or if the first key
+    ///   does not decrypt the values that have its id.
     /// - The errors of [`open_existing`](Self::open_existing), and the first one of a store.
     ///
     /// # Cancel safety
     /// The next call continues. If the future is dropped between the two records that recognise
-    /// copies, the store counts as a copy until it is adopted.
+    /// copies, the store counts as a clone until it is adopted.
     ///
     /// # Cost
-    /// Two or three reads of the first bytes of each value, and one in each copy. A whole read and
-    /// a write of each value that has an old key.
+    /// Two or three reads of the first bytes of each value, and one in each replica. A whole read
+    /// and a write of each value that has an old key.
     pub async fn rekey(&self, is_dry_run: bool, checked: &AtomicU64) -> Result<RekeyReport> {
         let mut report = RekeyReport::default();
         let mut levels = Vec::new();
@@ -96,7 +96,7 @@ impl Stack {
         self.check_is_whole().await?;
         if !is_dry_run && !self.source.members().is_empty() && self.has_copy().await? {
             return Err(Error::invalid_input(
-                "the store is a copy, and its original may use the same members, so nothing was written; see \
+                "the store is a clone, and its original may use the same underlying stores, so nothing was written; see \
                  `leasehold adopt --help`",
             ));
         }
@@ -117,7 +117,8 @@ impl Stack {
         Self { layers: Vec::new(), ..self.clone() }
     }
 
-    /// Adds the layers `encrypt` of this stack and its members to `found`, the outer ones first.
+    /// Adds the layers `encrypt` of this stack and its underlying stores to `found`, the outer ones
+    /// first.
     fn find_encrypted<'a>(&'a self, is_frozen: bool, found: &mut Vec<EncryptedLevel<'a>>) {
         let is_frozen =
             is_frozen || self.layers.iter().any(|(_, layer)| matches!(layer, LayerSettings::ReadOnly(_)));
@@ -139,7 +140,7 @@ impl Stack {
         [self].into_iter().chain(self.source.members().into_iter().flat_map(Self::with_descendants)).collect()
     }
 
-    /// Refuses a member, because writes to it alone would bypass its combined store.
+    /// Refuses an underlying store, because writes to it alone would bypass its combined store.
     ///
     /// # Errors
     /// Also the errors of [`open_existing`](Self::open_existing).
@@ -157,13 +158,13 @@ impl Stack {
         Ok(())
     }
 
-    /// Returns `true` if a store of this stack is a copy that was neither adopted nor detached.
+    /// Returns `true` if a store of this stack is a clone that was neither adopted nor detached.
     ///
     /// # Errors
     /// The errors of [`open_existing`](Self::open_existing), and the first one of a store.
     #[doc(hidden)]
     pub async fn has_copy(&self) -> Result<bool> {
-        // The single stores come first, because a combined store may refuse a copy.
+        // The single stores come first, because a combined store may refuse a clone.
         for member in self.with_descendants().into_iter().rev() {
             for stack in [&member.below_all_layers(), member] {
                 let store = stack.open_as_member().await?.store;
@@ -194,7 +195,7 @@ impl EncryptedLevel<'_> {
         Ok(Rewriter { below, encrypted, current, prefix, is_dry_run, checked })
     }
 
-    /// Searches each store below the layer, because a combined store hides its copies.
+    /// Searches each store below the layer, because a combined store hides its replicas.
     async fn find_remaining(&self, checked: &AtomicU64, report: &mut RekeyReport) -> Result<()> {
         let old_keys: Vec<&str> = self.settings.keys.iter().skip(1).map(|key| &*key.id).collect();
         for id in &old_keys {
@@ -231,7 +232,8 @@ impl EncryptedLevel<'_> {
 }
 
 impl Stack {
-    /// Names the values in the members of a combined store whose own encryption cannot be seen.
+    /// Names the values in the underlying stores of a combined store whose own encryption cannot be
+    /// seen.
     fn hidden_values(&self) -> Option<String> {
         let wraps = |(_, layer): &(usize, LayerSettings)| {
             matches!(layer, LayerSettings::Atomic(_) | LayerSettings::Encrypt(_))

@@ -39,7 +39,7 @@ impl Stack {
 impl Place<'_> {
     /// Fails if `url` is a relative path that leads to a store only from the working directory.
     ///
-    /// Otherwise a program would continue with an empty store, and its ids and tokens would
+    /// Otherwise a program would continue with an empty store, and its ids and fencing tokens would
     /// restart.
     #[cfg(unix)]
     pub(super) fn check_store_is_beside_file(self, url: &str) -> Result<()> {

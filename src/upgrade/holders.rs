@@ -1,7 +1,7 @@
 //! The evidence that a value is an old fenced value, and does not only look like one.
 //!
-//! A fenced value can have any key. But its lease exists permanently, has at least its token, and
-//! was used by an old program.
+//! A fenced value can have any key. But its lease exists permanently, has at least its fencing
+//! token, and was used by an old program.
 
 use std::collections::{HashMap, HashSet};
 
@@ -31,7 +31,7 @@ impl Holders {
         self.trusted.insert(lease);
     }
 
-    /// Adds the tokens in a record.
+    /// Adds the fencing tokens in a record.
     pub(super) fn add(&mut self, kind: Kind<'_>, record: &[u8]) {
         match kind {
             Kind::Preflight { namespace } => drop(self.old_namespaces.insert(namespace.to_owned())),
@@ -57,7 +57,7 @@ impl Holders {
             return Ok(());
         }
         Err(Error::invalid_input(format!(
-            "the value looks like an old fenced value, but this store has no old lease {lease:?} with token \
+            "the value looks like an old fenced value, but this store has no old lease {lease:?} with fencing token \
              {token}; if that lease is in another store, repeat with --lease {lease:?}"
         )))
     }

@@ -97,7 +97,8 @@ impl<'a> Kind<'a> {
         matches!(self, Self::Preflight { .. } | Self::Lease { .. } | Self::ShardMap { .. })
     }
 
-    /// Returns the last token of each lease in a record, which has the old or the current format.
+    /// Returns the last fencing token of each lease in a record, which has the old or the current
+    /// format.
     pub(super) fn tokens(self, record: &[u8]) -> Option<Vec<(String, u64)>> {
         if let Self::Lease { name, .. } = self {
             let record = parse(record)?;

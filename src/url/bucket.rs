@@ -146,7 +146,7 @@ pub(super) async fn r2(url: StoreUrl<'_>) -> Result<Store> {
     }
     if let Some(edge) = parameters.text("edge") {
         let token = std::env::var(TOKEN).map_err(|_| {
-            Error::invalid_input(format!("{TOKEN} is not set; set it to the token of the Worker"))
+            Error::invalid_input(format!("{TOKEN} is not set; set it to the access token of the Worker"))
         })?;
         builder = builder.edge(edge, token);
     }

@@ -12,7 +12,7 @@ use super::{IfMissing, parameters::Parameters, servers::servers};
 const USER: &str = "ETCDCTL_USER";
 /// The variable of `etcdctl` with the password.
 const PASSWORD: &str = "ETCDCTL_PASSWORD";
-/// The variable of `etcdctl` with a token that replaces the user.
+/// The variable of `etcdctl` with an access token that replaces the user.
 const TOKEN: &str = "ETCDCTL_AUTH_JWT_TOKEN";
 
 pub(super) async fn open(url: StoreUrl<'_>, if_missing: IfMissing) -> Result<Store> {

@@ -9,7 +9,7 @@ use super::{parameters::Parameters, servers::servers};
 const TOKEN: &str = "LEASEHOLD_ACCESS_TOKEN";
 
 pub(super) async fn open(url: StoreUrl<'_>) -> Result<Store> {
-    let advice = format!("put the token into {TOKEN}");
+    let advice = format!("put the access token into {TOKEN}");
     let servers = servers(url, "leasehold://127.0.0.1:7400", &advice)?;
     let known = ["tls", "ca", "cert", "key", "routing", "zone"];
     let mut parameters = Parameters::parse("a store on another host", &known, url)?;

@@ -1,7 +1,7 @@
 //! The role that a store has in a combined store, for programs that open it alone.
 //!
 //! These checks are not in `leasehold-composites`, because programs that are built without that
-//! crate open members, too.
+//! crate open underlying stores, too.
 
 mod adapter;
 
@@ -27,7 +27,7 @@ const CHECK_RESULT: &str = "_locks/.preflight/result-1";
 enum Effect {
     /// The store has only values of callers, and accepts writes.
     Plain,
-    /// The store has marks in place of the values that are in a cold store.
+    /// The store has stubs in place of the values that are in a cold store.
     Hot,
     /// The store can have tombstones in place of deleted keys.
     WithTombstones,
@@ -50,10 +50,10 @@ impl Effect {
 /// Makes the stores of one stack behave as their roles demand.
 ///
 /// The role is read once: by the first write, by the check of the store for leases, or by the first
-/// read of a value that could be a mark.
+/// read of a value that could be a stub.
 ///
-/// A combined store needs its members as they are stored. Its [`Announcement`] ends all checks for
-/// this handle.
+/// A combined store needs its underlying stores as they are stored. Its [`Announcement`] ends all
+/// checks for this handle.
 #[derive(Debug)]
 pub(crate) struct RoleChecks {
     is_ended: Arc<AtomicBool>,
@@ -91,7 +91,7 @@ impl RoleChecks {
     }
 }
 
-/// A store that may be a member of a combined store.
+/// A store that may be part of a combined store.
 struct Member {
     store: Store,
     /// The adapter of `store`.
@@ -157,7 +157,7 @@ impl Member {
         if let Some(guard) = self.guard() {
             guard.notice_read(key);
         }
-        // A combined store would wait for a silent member here.
+        // A combined store would wait for a silent underlying store here.
         if self.role.get().is_none() && !self.is_combined && key.as_str().ends_with(CHECK_RESULT) {
             // This saves the next write a round trip. That write reports a failure of the role.
             return Box::pin(join(read, self.role())).await.0;
@@ -224,7 +224,7 @@ impl Member {
         } else if names().next().is_some() || content.is_none() && !self.has_content_of_mark(key).await? {
             Stored::Value
         } else if role == Effect::Hot {
-            // A copy of the files has lost the attributes.
+            // A clone of the files has lost the attributes.
             Stored::Mark
         } else {
             Stored::Tombstone
@@ -239,7 +239,7 @@ impl Member {
     }
 }
 
-/// The meaning of a value in a member.
+/// The meaning of a value in an underlying store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stored {
     Value,

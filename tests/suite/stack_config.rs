@@ -188,7 +188,7 @@ fn parse_invalid_file_fails_with_line_and_reason() {
         (
             "store = 'mem:'\n[[layer]]\ncache = { mode = 'bounded-staleness', capacity = '1MiB', disk = '/c' }\n[[layer]]\natomic = {}",
             4,
-            "transactions need current reads",
+            "transactions need linearizable reads",
         ),
         (
             "store = 'mem:'\n[[layer]]\nbatch = { mode = 'write-behind' }\n[[layer]]\natomic = {}",

@@ -75,7 +75,7 @@ impl Gossip {
     /// Waits until the node no longer takes part, and returns the reason.
     ///
     /// # Cancel safety
-    /// The call can be cancelled and repeated at any time.
+    /// The call can be cancelled and retried at any time.
     pub async fn left(&self) -> LeaveReason {
         self.wait_for(|_| false).await.left.expect("nothing else ends the wait")
     }

@@ -90,16 +90,18 @@ impl Blocks {
             put.await.map_err(|error| member.unusable(error)).map(|()| store)
         };
         let store = retry(&self.home, write).await?;
-        // This makes all earlier copies of the home old, so that they cannot delete the block.
+        // This makes all earlier clones of the log's store old, so that they cannot delete the
+        // block.
         match self.gate_of_original(&store, GateOptions::default()).await {
             Ok(_) => {}
-            // The gate accepts another copy of the home, which must not delete the block either.
+            // The deletion guard accepts another clone of the log's store, which must not delete
+            // the block either.
             Err(error) if error.kind() == ErrorKind::InvalidInput => {
                 let mark =
                     || async { store.put(self.fork_key(), Bytes::new()).await.and(store.flush().await) };
                 retry(&self.home, mark).await.map_err(|error| member.unusable(error))?;
             }
-            Err(error) => tracing::debug!(%error, "the gate has no new checkpoint"),
+            Err(error) => tracing::debug!(%error, "the deletion guard has no new checkpoint"),
         }
         Ok(())
     }
@@ -141,7 +143,8 @@ impl Blocks {
         }
     }
 
-    /// Returns the key that exists in a block store if two copies of the home have written to it.
+    /// Returns the key that exists in a block store if two clones of the log's store have written
+    /// to it.
     fn fork_key(&self) -> String {
         format!("{}forked", self.folder())
     }

@@ -69,7 +69,7 @@ impl Consumer {
     ///
     /// # Errors
     /// Those of [`Reader::next`](crate::Reader::next), and permanent errors of the leases. An error
-    /// skips nothing, and the call can be repeated.
+    /// skips nothing, and the call can be retried.
     ///
     /// # Cancel safety
     /// The call can be cancelled and repeated at any time. With

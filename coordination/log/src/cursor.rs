@@ -14,7 +14,7 @@ pub(crate) struct Cursor {
     pub(crate) offset: u64,
     /// The id of the last valid slot, or 0.
     pub(crate) last: u64,
-    /// The token of the last takeover, or 0.
+    /// The fencing token of the last takeover, or 0.
     pub(crate) token: u64,
     /// The id of the fence of the last takeover, or 0.
     pub(crate) owner: u64,

@@ -23,7 +23,7 @@ pub(crate) async fn take_over(partition: &Partition, token: u64) -> Result<Optio
             return Ok(Some(fencer.tail));
         } else if cursor.token > token {
             let message = format!(
-                "{partition} has an owner with token {}, which is greater than {token}; acquire the lease again",
+                "{partition} has an owner with fencing token {}, which is greater than {token}; acquire the lease again",
                 cursor.token
             );
             return Err(Error::new(ErrorKind::Fenced, message));

@@ -38,7 +38,7 @@ use crate::{
 /// appends faster, through [`take_over`](Self::take_over).
 ///
 /// # Errors
-/// All operations repeat requests for 30 s after a transient error, and then return it. They fail
+/// All operations retry requests for 30 s after a transient error, and then return it. They fail
 /// with [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the log was deleted or has a
 /// newer format, and with [`Corrupt`](leasehold_core::ErrorKind::Corrupt) if it is damaged.
 #[derive(Clone)]
@@ -179,7 +179,7 @@ impl Log {
             State::Open | State::Resizing(_) => return Ok(settings),
             State::Restoring => "is not completely restored; wait for the restore, or run it again",
             State::Deleting => {
-                "is being deleted; if this error remains, the deletion was interrupted and must be repeated"
+                "is being deleted; if this error remains, the deletion was interrupted and must be retried"
             }
             State::Deleted => "was deleted; create it again, or restore it from a snapshot",
         };

@@ -91,7 +91,8 @@ pub struct StoredMessage {
     pub value: Bytes,
     /// The time of the append on the clock of the writer, in whole milliseconds.
     pub time: SystemTime,
-    /// The token of the exclusive writer that appended the message. It is 0 in a shared log.
+    /// The fencing token of the exclusive writer that appended the message. It is 0 in a shared
+    /// log.
     pub token: Token,
     /// The origin and the cause, if a consumer group has moved the message to this log.
     pub dead_letter: Option<Box<DeadLetter>>,

@@ -55,7 +55,7 @@ pub(crate) struct FencedProgress {
 }
 
 impl FencedProgress {
-    /// Reads a record without changing its token. Returns `None` if it has no offset.
+    /// Reads a record without changing its fencing token. Returns `None` if it has no offset.
     pub(crate) async fn read(store: &Store, key: &str) -> Result<Option<Self>> {
         let Some((bytes, _)) = retry::read(store, key).await? else { return Ok(None) };
         Self::decode(key, &bytes)
@@ -77,8 +77,8 @@ impl FencedProgress {
         retry(store, || store.put(key, self.encode())).await.map(drop)
     }
 
-    /// Writes the record if it is absent, with the lowest token. The leases are not restored, so
-    /// the saved token could fence their next holders.
+    /// Writes the record if it is absent, with the lowest fencing token. The leases are not
+    /// restored, so the saved token could fence their next holders.
     pub(crate) async fn restore(mut self, store: &Store, key: &str) -> Result<()> {
         let fields =
             self.header.split(' ').map(|field| if field.starts_with("token=") { "token=1" } else { field });

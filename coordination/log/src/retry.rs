@@ -1,11 +1,11 @@
-//! Repeats requests after transient errors.
+//! Retries requests after transient errors.
 
 use std::time::Duration;
 
 use futures_util::TryFutureExt;
 use leasehold_core::{Backoff, Bytes, Error, Result, RetryTimer, Store, Version};
 
-/// The time after the first failure for which a request is repeated.
+/// The time after the first failure for which a request is retried.
 const RETRY_FOR: Duration = Duration::from_secs(30);
 
 const BACKOFF: Backoff = Backoff {
@@ -37,7 +37,7 @@ impl<'a> Retries<'a> {
     }
 }
 
-/// Repeats an idempotent request until it succeeds, as [`Retries`] allows.
+/// Retries an idempotent request until it succeeds, as [`Retries`] allows.
 pub(crate) async fn retry<T, F>(store: &Store, mut request: impl FnMut() -> F) -> Result<T>
 where
     F: IntoFuture<Output = Result<T>>,

@@ -45,7 +45,7 @@ pub(crate) struct SegmentId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BlockId {
     pub(crate) size: u64,
-    /// The id of the last slot. Two copies of a log can have other messages at the same offsets.
+    /// The id of the last slot. Two clones of a log can have other messages at the same offsets.
     pub(crate) last: u64,
 }
 

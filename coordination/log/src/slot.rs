@@ -6,7 +6,7 @@
 //! | 8 each | number, id, id of the previous slot, first offset, time |
 //! | 8 each | the writer's confirmed cursor: slot, offset, last id, token, owner |
 //! | 4 | number of messages |
-//! | any | the messages, or the token of a takeover |
+//! | any | the messages, or the fencing token of a takeover |
 //! | any | optional, after a single message: the note of a dead letter |
 //! | 4 | CRC-32C of all bytes before |
 //!
@@ -31,7 +31,8 @@ const MAGIC: [u8; 4] = *b"LHSL";
 const HAS_KEY: u8 = 1;
 /// The bytes that a message needs besides its key and its value.
 pub(crate) const MESSAGE_OVERHEAD: usize = 17;
-/// The limit of the messages in one slot. With its header, a slot fits into etcd and a Raft group.
+/// The limit of the messages in one slot. With its header, a slot fits into etcd and a Raft
+/// cluster.
 pub(crate) const MAX_BODY_BYTES: usize = 960 << 10;
 
 /// What a slot does.
@@ -39,7 +40,7 @@ pub(crate) const MAX_BODY_BYTES: usize = 960 << 10;
 pub(crate) enum Kind {
     /// Appends this number of messages.
     Messages(u32),
-    /// A fence that makes its writer the owner, with this token.
+    /// A fence that makes its writer the owner, with this fencing token.
     TakeOver(u64),
     /// A fence that closes the partition.
     Close,

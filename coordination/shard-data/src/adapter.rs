@@ -25,8 +25,8 @@ const KEY_LOCKS: usize = 64;
 
 /// The store of one shard.
 ///
-/// Reads and writes use the data at *home*. If there is a second copy, it has every value that a
-/// caller has seen: those of acknowledged writes, and those that were read.
+/// Reads and writes use the data in the active location (`home`). If there is a second copy, it has
+/// every value that a caller has seen: those of acknowledged writes, and those that were read.
 #[derive(Debug)]
 pub(crate) struct ShardAdapter {
     capabilities: Capabilities,

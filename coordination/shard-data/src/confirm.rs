@@ -1,7 +1,7 @@
 //! Finds the data of a shard whose record comes from a snapshot, and can be outdated.
 //!
 //! Each host remembers to which hosts the data went from there. So the search starts at the hosts
-//! in the record, and follows these notes to the last home.
+//! in the record, and follows these notes to the last active location.
 
 use std::collections::BTreeSet;
 
@@ -72,7 +72,7 @@ impl Search {
         }
     }
 
-    /// Returns the location that was the home last, and its number as the home.
+    /// Returns the location that was active last, and its number as the active one.
     pub(crate) fn last_home(&self, record: Option<&DataRecord>) -> Option<(Location, u64)> {
         let homes = self.found.iter().filter_map(|found| Some((found.location.clone(), found.home_number?)));
         let last = homes.max_by_key(|(_, number)| *number);

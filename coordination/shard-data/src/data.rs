@@ -17,19 +17,21 @@ use crate::record::Location;
 /// The namespace in the store of a host that contains the data of all shards.
 pub(crate) const NAMESPACE: &str = InternalFolder::Shards.name();
 
-/// The key that contains the token of the current owner.
+/// The key that contains the fencing token of the current owner.
 pub(crate) const OWNER: &str = "owner";
 
 /// The key with the number of a location in the record of its shard.
 pub(crate) const NUMBER: &str = "number";
 
-/// The start of the keys that show since which number of the record a location is the home.
+/// The start of the keys that show since which number of the record a location is the active
+/// location.
 pub(crate) const HOME: &str = "home/";
 
 /// The namespace of a location that contains the values.
 pub(crate) const VALUES: &str = "data";
 
-/// The number of attempts to write the token of a new owner, or the number of a home.
+/// The number of attempts to write the fencing token of a new owner, or the number of an active
+/// location.
 const MAX_ATTEMPTS: u32 = 10;
 
 /// The number of values that are copied or deleted at the same time.
@@ -37,9 +39,9 @@ pub(crate) const MAX_CONCURRENT_KEYS: usize = 32;
 
 /// The data of a shard at one location.
 ///
-/// The key `owner` contains the token of the current owner. Each call reads it afterwards: if there
-/// is a newer owner, it may have copied the data before the call changed it. So the call fails, and
-/// the outcome of a write is unknown. This does not depend on clocks.
+/// The key `owner` contains the fencing token of the current owner. Each call reads it afterwards:
+/// if there is a newer owner, it may have copied the data before the call changed it. So the call
+/// fails, and the outcome of a write is unknown. This does not depend on clocks.
 pub(crate) struct OwnedData {
     pub(crate) location: Location,
     /// The whole store of the host.
@@ -95,8 +97,8 @@ impl OwnedData {
         self.store.put(NUMBER, number.to_string()).await.map(drop)
     }
 
-    /// Stores that the record with this number has made the location the home. Call this before the
-    /// first write.
+    /// Stores that the record with this number has made the location the active location. Call this
+    /// before the first write.
     ///
     /// The number is in the key, so that a late write of a former owner cannot lower it.
     pub(crate) async fn mark_as_home(&self, number: u64) -> Result<()> {
@@ -204,7 +206,7 @@ pub(crate) fn location_folder(shard: ShardId, Location { token, id, .. }: &Locat
     format!("{shard}/{token}-{id}")
 }
 
-/// Writes the token of a new owner, and returns the version of the key.
+/// Writes the fencing token of a new owner, and returns the version of the key.
 ///
 /// Returns `None` if the location does not exist and may not be created.
 async fn write_owner(location: &Store, token: Token, can_create: bool) -> Result<Option<Version>> {
@@ -220,7 +222,7 @@ async fn write_owner(location: &Store, token: Token, can_create: bool) -> Result
                     return Ok(Some(version));
                 }
                 if current > token {
-                    let message = format!("a node with token {current} owns the shard now");
+                    let message = format!("a node with fencing token {current} owns the shard now");
                     return Err(Error::new(ErrorKind::Fenced, message).with_store(location));
                 }
                 Precondition::Matches(version)

@@ -24,7 +24,7 @@ pub(crate) struct Found {
     pub(crate) location: Location,
     /// The highest number under which a record has named it, or `None` if none ever has.
     pub(crate) number: Option<u64>,
-    /// The number of the record when the location last became the home of the shard.
+    /// The number of the record when the location last became the active location of the shard.
     ///
     /// The location with the highest one has all acknowledged writes.
     pub(crate) home_number: Option<u64>,

@@ -22,10 +22,10 @@ use crate::{
     unused::delete_location,
 };
 
-/// The number of passes over changed keys before the last one, which stops writes.
+/// The number of scans of changed keys before the last one, which stops writes.
 const MAX_PASSES: u32 = 5;
 
-/// The last pass should be shorter than this.
+/// The last scan should be shorter than this.
 const MAX_PAUSE: Duration = Duration::from_millis(100);
 
 /// The time between two updates of the published progress.
@@ -182,7 +182,7 @@ impl Mover {
             }
             return Err(error);
         }
-        // The record names the location, so it must not be deleted. `open` repeats this write.
+        // The record names the location, so it must not be deleted. `open` retries this write.
         if role == Role::Home
             && let Err(error) = target.mark_as_home(number).await
         {

@@ -54,7 +54,7 @@ impl NewOwner<'_> {
     async fn continue_with(&self, stored: &DataRecord) -> Result<(Placement, DataRecord)> {
         match self.take_over(stored).await {
             Ok(placement) => {
-                // Each new home has a higher number than all before it.
+                // Each new active location has a higher number than all before it.
                 let last_number = stored.last_number + u64::from(placement.home.location != stored.location);
                 Ok((placement, stored.with_last_number(last_number)))
             }
@@ -66,7 +66,8 @@ impl NewOwner<'_> {
         }
     }
 
-    /// Continues with the last home that the hosts know, because the record was restored.
+    /// Continues with the last active location that the hosts know, because the record was
+    /// restored.
     async fn confirm(&self, stored: Option<&DataRecord>) -> Result<(Placement, DataRecord)> {
         let mut search = Search::run(self.cluster, self.hosts, self.shard(), stored).await?;
         let mut home = search.last_home(stored);

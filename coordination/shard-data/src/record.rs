@@ -20,7 +20,7 @@ const FORMAT: u64 = 1;
 pub(crate) struct Location {
     /// The name of the host.
     pub(crate) host: String,
-    /// The token of the owner that created the location.
+    /// The fencing token of the owner that created the location.
     pub(crate) token: Token,
     /// A random text.
     pub(crate) id: String,
@@ -135,8 +135,8 @@ fn loss_key(shard: ShardId) -> Result<Key> {
 
 /// The record of one shard, as its owner uses it.
 ///
-/// The first access seals the record under the token of the owner. From then on, no former owner
-/// can change it.
+/// The first access seals the record under the fencing token of the owner. From then on, no former
+/// owner can change it.
 #[derive(Clone, Debug)]
 pub(crate) struct OwnRecord {
     pub(crate) shard: ShardId,
@@ -171,7 +171,7 @@ impl OwnRecord {
     }
 }
 
-/// Reads the record of a shard, and the token of the last owner that has accessed it.
+/// Reads the record of a shard, and the fencing token of the last owner that has accessed it.
 ///
 /// Returns `None` for the record if the shard never had data.
 pub(crate) async fn read_record(cluster: &Store, shard: ShardId) -> Result<Option<(DataRecord, Token)>> {

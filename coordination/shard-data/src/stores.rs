@@ -26,7 +26,7 @@ use crate::{
 ///
 /// Each host has a store of its own, and serves it to the others, for example with
 /// `leasehold::remote::StoreServer`. All hosts share one small store for the coordination. It has
-/// the owner of each shard, and the location of its data. It can be a group that
+/// the owner of each shard, and the location of its data. It can be a Raft cluster that
 /// `leasehold::raft` replicates.
 ///
 /// # How a shard moves

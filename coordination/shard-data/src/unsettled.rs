@@ -1,4 +1,4 @@
-//! Keys whose value may be newer at home than in the second copy.
+//! Keys whose value may be newer in the active location than in the second copy.
 
 use std::collections::HashMap;
 

@@ -15,8 +15,8 @@ use crate::{
     record::{Location, read_record},
 };
 
-/// The namespace with the records of the gates in the store of the cluster. Unlike `_leasehold/`,
-/// a migration of that store copies it.
+/// The namespace with the records of the deletion guards in the store of the cluster. Unlike
+/// `_leasehold/`, a migration of that store copies it.
 const GATES: &str = "_cluster/shard-data-gates";
 
 /// Deletes the locations on this host that are no longer used: copies that were interrupted, and
@@ -36,7 +36,7 @@ pub(crate) async fn delete_unused(cluster: &Store, hosts: &Hosts, shard: Option<
 /// Returns whether this host has values of a shard.
 pub(crate) async fn has_values(local: &Store, shard: ShardId) -> Result<bool> {
     let keys = local.list(format!("{NAMESPACE}/{shard}/")).stream();
-    // An owner that failed before it wrote the record has left only its token.
+    // An owner that failed before it wrote the record has left only its fencing token.
     let is_value = |entry: Entry| ready(entry.key.segments().nth(3) == Some(VALUES));
     keys.try_any(is_value).await
 }
@@ -53,7 +53,7 @@ async fn is_unused(cluster: &Store, found: &Found) -> Result<bool> {
     let is_used = record.location == *location
         || record.copy.as_ref() == Some(location)
         || record.lost.contains(location);
-    // The current owner may be copying the data to a location with its own token.
+    // The current owner may be copying the data to a location with its own fencing token.
     if is_used || location.token >= owner {
         return Ok(false);
     }
@@ -67,7 +67,7 @@ pub(crate) async fn delete_location(
     shard: ShardId,
     location: &Location,
 ) -> Result<()> {
-    // After a restore, the hosts have confirmed the record in place of the old gate.
+    // After a restore, the hosts have confirmed the record in place of the old deletion guard.
     let name = last_restore(cluster).await?.unwrap_or_else(|| "shards".to_owned());
     let (decider, target) = (cluster.namespace(GATES)?, host.namespace(NAMESPACE)?);
     let gate = Gate::open(&decider, &target, &name, GateOptions::default()).await?;

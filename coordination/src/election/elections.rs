@@ -16,7 +16,8 @@ use crate::{
 /// The elections of a store, for one node. Clones share one connection.
 ///
 /// Each election has at most one leader at a time. It is a [`Lease`](crate::Lease) under
-/// `_cluster/elections/<name>/`, and its token is the term, which increases with each leader.
+/// `_cluster/elections/<name>/`, and its fencing token is the term, which increases with each
+/// leader.
 ///
 /// A leader that was replaced may not know it yet. Write all data through
 /// [`Leadership::fenced`](crate::Leadership::fenced), which rejects its late writes.

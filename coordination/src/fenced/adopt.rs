@@ -13,7 +13,7 @@ impl FencedStore {
     /// of this lease, and returns it. Returns `None` if the key has no value.
     ///
     /// All other methods reject such a value. A record of this lease is read as by
-    /// [`get`](FencedStore::get), so an interrupted conversion can be repeated. The attributes of
+    /// [`get`](FencedStore::get), so an interrupted conversion can be retried. The attributes of
     /// the value are lost.
     ///
     /// First stop all programs that write the key to the plain store. If one of their writes

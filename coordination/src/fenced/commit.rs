@@ -1,4 +1,4 @@
-//! One fenced write: replaces a record by one that carries this token.
+//! One fenced write: replaces a record by one that carries this fencing token.
 
 use leasehold_core::{Body, Bytes, Error, Key, Result, Version};
 

@@ -43,8 +43,8 @@ impl FencedStore {
     ///
     /// # Cost
     /// One list, and one read for each key, including deleted ones. The first access to a key under
-    /// this token costs one conditional put more. Awaiting the list keeps all values in memory,
-    /// [`stream`](FencedList::stream) at most 16.
+    /// this fencing token costs one conditional put more. Awaiting the list keeps all values in
+    /// memory, [`stream`](FencedList::stream) at most 16.
     ///
     /// # Examples
     ///

@@ -20,10 +20,11 @@ use super::store::FencedStore;
 ///
 /// # Cancel safety
 /// If the future is dropped, the write may have been applied. After that, or after an indeterminate
-/// error, it may still be applied until the key is written again, or used under a newer token.
+/// error, it may still be applied until the key is written again, or used under a newer fencing
+/// token.
 ///
 /// # Cost
-/// One conditional put. The first access to a key under this token costs one read more.
+/// One conditional put. The first access to a key under this fencing token costs one read more.
 #[must_use = "nothing is sent before .await"]
 #[derive(Debug)]
 pub struct FencedPut<'a> {

@@ -14,7 +14,7 @@ use crate::{
 pub struct FencedRecord {
     /// The name of the lease that the record belongs to.
     pub lease: String,
-    /// The token of the last holder that wrote or sealed the record.
+    /// The fencing token of the last holder that wrote or sealed the record.
     pub token: Token,
     /// The number of times the record was written, including seals.
     pub sequence: u64,

@@ -1,4 +1,4 @@
-//! Restores a fenced value without lowering its token.
+//! Restores a fenced value without lowering its fencing token.
 
 use leasehold_core::{Bytes, ErrorKind, Key, Result, Store};
 
@@ -33,8 +33,9 @@ impl FencedStore {
 
     /// Returns the record with which a program that restores backups must replace `stored`.
     ///
-    /// It has the value of `saved`, and the greater of both tokens. With the saved token, a former
-    /// holder could write the key again. Returns `saved` unless both are records of one lease.
+    /// It has the value of `saved`, and the greater of both fencing tokens. With the saved
+    /// token, a former holder could write the key again. Returns `saved` unless both are records of
+    /// one lease.
     pub fn restored_record(saved: &Bytes, stored: &Bytes) -> Bytes {
         match (Header::decode(saved), Header::decode(stored)) {
             (Ok((old, value)), Ok((new, _))) if old.lease == new.lease && old.token < new.token => {
@@ -46,7 +47,8 @@ impl FencedStore {
 
     /// Returns the record with `value` that follows `stored`, for a program that holds no lease.
     ///
-    /// It keeps the token. A new record belongs to `lease`, and accepts each of its holders.
+    /// It keeps the fencing token. A new record belongs to `lease`, and accepts each of its
+    /// holders.
     ///
     /// # Errors
     /// [`Corrupt`](ErrorKind::Corrupt) if `stored` is not a fenced record.

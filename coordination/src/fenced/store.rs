@@ -12,7 +12,7 @@ use crate::{Token, call::read_with_timeout, lease::validity::Validity};
 /// The maximum number of attempts of a write, if other tasks of the same holder write the same key.
 pub(super) const MAX_ATTEMPTS: u32 = 100;
 
-/// The time limit of one call to the store. A call that hangs is repeated.
+/// The time limit of one call to the store. A call that hangs is retried.
 const MAX_CALL_TIME: Duration = Duration::from_secs(10);
 
 /// The maximum number of cached keys. Beyond it the cache is cleared, which costs one read for
@@ -25,10 +25,10 @@ const MAX_KEYS: usize = 65_536;
 /// or [`Leadership::fenced`](crate::Leadership::fenced). Clones share one cache.
 ///
 /// # Guarantee
-/// After a holder has read or written a key, no holder with an older token can change that key
-/// through its own `FencedStore`. This includes writes that were delayed in the network, and writes
-/// of a process that was paused for a day. The guarantee does not depend on clocks. The local clock
-/// only avoids requests that would be rejected.
+/// After a holder has read or written a key, no holder with an older fencing token can change that
+/// key through its own `FencedStore`. This includes writes that were delayed in the network, and
+/// writes of a process that was paused for a day. The guarantee does not depend on clocks. The
+/// local clock only avoids requests that would be rejected.
 ///
 /// The first access to a key under a new token *seals* the key: it writes the token into the
 /// record. This also applies to reads, and to keys that do not exist. Every older write is
@@ -63,7 +63,7 @@ pub struct FencedStore {
     pub(super) token: Token,
     /// `None` disables the local expiry check.
     pub(super) validity: Option<Arc<Validity>>,
-    /// The last known version of each key that carries this token.
+    /// The last known version of each key that carries this fencing token.
     pub(super) sealed: Arc<Mutex<HashMap<Key, RecordVersion>>>,
 }
 
@@ -90,7 +90,7 @@ impl FencedStore {
         Self { store, lease: lease.into(), token, validity: Some(validity), sealed: Arc::default() }
     }
 
-    /// Returns the token that every write carries.
+    /// Returns the fencing token that every write carries.
     pub fn token(&self) -> Token {
         self.token
     }
@@ -106,8 +106,8 @@ impl FencedStore {
 
     /// Reads a value. Returns `None` if the key has no value.
     ///
-    /// Seals the key first if it does not carry this token yet. For a missing key this writes a
-    /// tombstone, so the key exists for plain readers afterwards.
+    /// Seals the key first if it does not carry this fencing token yet. For a missing key this
+    /// writes a tombstone, so the key exists for plain readers afterwards.
     /// [`read_unfenced`](FencedStore::read_unfenced) writes nothing.
     ///
     /// # Errors
@@ -160,8 +160,8 @@ impl FencedStore {
     /// Reads the value, passes it to `decide`, and writes the result. Starts over if the record has
     /// changed meanwhile. Returns the value that is stored afterwards.
     ///
-    /// A value that is kept is also written if it does not carry this token yet. Otherwise an older
-    /// holder could still change it after this call has returned it.
+    /// A value that is kept is also written if it does not carry this fencing token yet. Otherwise
+    /// an older holder could still change it after this call has returned it.
     pub(super) fn change<'a>(
         &'a self,
         key: Key,
@@ -187,7 +187,7 @@ impl FencedStore {
         })
     }
 
-    /// Reads a record. Fails if it belongs to another lease or carries a newer token.
+    /// Reads a record. Fails if it belongs to another lease or carries a newer fencing token.
     pub(super) async fn read_current(&self, key: &Key) -> Result<CurrentValue> {
         let limit = self.time_left().map_err(|error| self.with_context(error, key))?;
         let read = read_with_timeout(&*self.store.environment().clock, limit, Box::pin(self.read(key))).await;
@@ -218,7 +218,7 @@ impl FencedStore {
         Ok(Some((header, value, version)))
     }
 
-    /// Caches the version of a record that carries this token.
+    /// Caches the version of a record that carries this fencing token.
     pub(super) fn cache(&self, key: &Key, version: RecordVersion) {
         let mut sealed = self.sealed.lock();
         if sealed.len() >= MAX_KEYS && !sealed.contains_key(key) {
@@ -252,7 +252,7 @@ impl FencedStore {
             Some(reason) => Err(Error::new(
                 ErrorKind::Fenced,
                 format!(
-                    "the lease {:?} with token {} has ended: {reason}; stop the work that depends on it",
+                    "the lease {:?} with fencing token {} has ended: {reason}; stop the work that depends on it",
                     self.lease, self.token
                 ),
             )),
@@ -279,7 +279,7 @@ fn fenced(own: Token, newer: Token) -> Error {
     Error::new(
         ErrorKind::Fenced,
         format!(
-            "a holder with token {newer} has taken over from token {own}; nothing was written, \
+            "a holder with fencing token {newer} has taken over from token {own}; nothing was written, \
              stop the work that depends on the lease"
         ),
     )

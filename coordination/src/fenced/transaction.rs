@@ -28,8 +28,8 @@ impl FencedStore {
     /// If the future is dropped, all writes or none are applied. Keys may have been sealed.
     ///
     /// # Cost
-    /// That of a plain transaction. The first read of a key under this token costs one conditional
-    /// put and one read more.
+    /// That of a plain transaction. The first read of a key under this fencing token costs one
+    /// conditional put and one read more.
     ///
     /// # Examples
     /// ```
@@ -57,7 +57,7 @@ impl FencedStore {
         self.store.clone().layer(records.into_layer()).transaction(body).await
     }
 
-    /// Reads a record that carries this token. Seals it first if necessary.
+    /// Reads a record that carries this fencing token. Seals it first if necessary.
     async fn read_sealed(&self, key: &Key) -> Result<CurrentValue> {
         for _ in 0..MAX_ATTEMPTS {
             let current = self.read_current(key).await?;

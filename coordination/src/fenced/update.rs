@@ -21,7 +21,7 @@ impl FencedStore {
     ///
     /// # Cost
     /// One read and one conditional put. [`Change::Keep`] costs no put if the key carries this
-    /// token already.
+    /// fencing token already.
     pub async fn update(
         &self,
         key: impl IntoKey + Send,

@@ -126,8 +126,8 @@ impl Lease {
         Arc::clone(&self.validity).ended(self.ttl.poll())
     }
 
-    /// Returns a view of `store` in which every write carries the token of this lease and is
-    /// conditional.
+    /// Returns a view of `store` in which every write carries the fencing token of this lease and
+    /// is conditional.
     ///
     /// `store` may be another store than the one that contains the lease. See [`FencedStore`] for
     /// what it guarantees.
@@ -157,7 +157,7 @@ impl Lease {
     /// Ends the lease with a delete of its record, or else releases it. Returns whether the record
     /// was deleted. Only a store with conditional deletes notices if the lease was taken over.
     ///
-    /// The token is lost with the record, so the name must never be used again.
+    /// The fencing token is lost with the record, so the name must never be used again.
     pub(crate) async fn delete_or_release(self) -> Result<bool> {
         let record = self.end(LeaseState::Released, EndReason::Released, true).await?;
         Ok(record == RecordAfterRelease::Deleted)

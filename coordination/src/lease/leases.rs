@@ -223,7 +223,7 @@ fn lease_key(prefix: &str, name: &str) -> Result<(String, Key)> {
 pub struct LeaseView {
     /// The name of the lease.
     pub name: String,
-    /// The token of the last holder.
+    /// The fencing token of the last holder.
     pub token: Token,
     /// The last holder.
     pub holder: Node,

@@ -62,8 +62,8 @@ pub(crate) struct Record {
     pub(crate) operation: String,
     /// The IDs of the writes before it, newest first.
     pub(crate) recent: Vec<String>,
-    /// The time of day at which the holder has sent this write, in milliseconds since 1970. Preview
-    /// 3 and earlier releases ignore it, and omit it from their writes.
+    /// The wall-clock time at which the holder has sent this write, in milliseconds since 1970.
+    /// Preview 3 and earlier releases ignore it, and omit it from their writes.
     pub(crate) written_ms: Option<u64>,
 }
 

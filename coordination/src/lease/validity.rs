@@ -13,12 +13,12 @@ use crate::Token;
 pub enum EndReason {
     /// No renewal was acknowledged in time. Another node may acquire the lease.
     Expired,
-    /// Another holder has written its token into the record.
+    /// Another holder has written its fencing token into the record.
     Superseded {
-        /// The token of that holder.
+        /// The fencing token of that holder.
         by: Token,
     },
-    /// The record was deleted from the store. Tokens may restart.
+    /// The record was deleted from the store. Fencing tokens may restart.
     Removed,
     /// The lease was released or dropped.
     Released,
@@ -33,7 +33,7 @@ impl fmt::Display for EndReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Expired => f.write_str("it could not be renewed in time"),
-            Self::Superseded { by } => write!(f, "token {by} holds it now"),
+            Self::Superseded { by } => write!(f, "fencing token {by} holds it now"),
             Self::Removed => f.write_str("its record was deleted from the store"),
             Self::Released => f.write_str("it was released"),
             Self::Transferred { to } => write!(f, "it was transferred to {to}"),

@@ -197,7 +197,7 @@ impl BarrierState {
 enum WaitResult {
     Opened,
     TimedOut,
-    /// The arrival was removed because its session has ended. It must be repeated.
+    /// The arrival was removed because its session has ended. It must be retried.
     Removed,
 }
 

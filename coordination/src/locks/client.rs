@@ -273,7 +273,7 @@ impl Locks {
     /// of each holder, and thereby all other locks of that process. A holder notices it at its next
     /// renewal, and at the latest when its time to live has passed. `wait` limits how long this
     /// method waits for that. After this time the lock is free in any case, and the old holder may
-    /// still be working. Its token is smaller than that of the next holder.
+    /// still be working. Its fencing token is smaller than that of the next holder.
     ///
     /// # Errors
     /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the name is not valid, or is

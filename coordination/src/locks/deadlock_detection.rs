@@ -24,7 +24,7 @@ const OWN_LOCK_WARNING_DELAY: Duration = Duration::from_secs(10);
 /// Without an owner this cannot be an error, because another task may release the lock.
 #[derive(Default)]
 pub(super) struct OwnLockWarning {
-    /// The last token of the lock, and the time since which it is unchanged.
+    /// The last fencing token of the lock, and the time since which it is unchanged.
     unchanged: Option<(Token, Duration)>,
     is_logged: bool,
 }

@@ -11,7 +11,7 @@ use crate::cas_record::{CasRecord, State, Transition};
 
 /// The claims of dropped requests that may still be in their records.
 ///
-/// A caller with a deadline repeats its request at once. That request removes these claims with its
+/// A caller with a deadline retries its request at once. That request removes these claims with its
 /// own write. Otherwise it would wait behind them, and a barrier would count one party twice.
 #[derive(Clone, Default)]
 pub(super) struct DroppedClaims(Arc<Mutex<HashMap<Key, ClaimsOfRecord>>>);

@@ -103,7 +103,7 @@ impl Lock {
         Arc::clone(&self.validity).ended(self.poll)
     }
 
-    /// Returns a view of `store` in which every write carries the token of this lock and is
+    /// Returns a view of `store` in which every write carries the fencing token of this lock and is
     /// conditional. See [`FencedStore`] for what it guarantees.
     ///
     /// # Errors

@@ -8,13 +8,13 @@ use crate::{Token, ttl::LONG_WAIT};
 /// The shortest interval between two reads that no reported change causes.
 const MIN_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The last token of a lock, and the monotonic time at which this process first saw it.
+/// The last fencing token of a lock, and the monotonic time at which this process first saw it.
 pub(super) type LastGrant = (Token, Duration);
 
 /// How long the lock has had its holder, as far as a waiting request knows.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pace {
-    /// The last token that was granted.
+    /// The last fencing token that was granted.
     token: Token,
     /// The monotonic time at which this process first saw it.
     since: Duration,
@@ -40,7 +40,7 @@ impl Pace {
         (self.token, self.since)
     }
 
-    /// Updates the pace after a read that returned the last token `token`.
+    /// Updates the pace after a read that returned the last fencing token `token`.
     pub(super) fn update(&mut self, token: Token, status: ClaimStatus, now: Duration) {
         let was_outside = std::mem::replace(&mut self.is_outside, status == ClaimStatus::Out);
         if !self.is_outside {

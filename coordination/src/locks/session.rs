@@ -19,7 +19,7 @@ use crate::{
     lease::{CountDeletion, validity::Validity},
 };
 
-/// The number of times that the deletion of a closed session is repeated. Each attempt retries for
+/// The number of times that the deletion of a closed session is retried. Each attempt retries for
 /// 10 s itself.
 const MAX_REMOVALS: usize = 30;
 

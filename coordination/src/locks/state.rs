@@ -41,7 +41,7 @@ pub(crate) struct Holder {
     #[serde(flatten)]
     pub(crate) claim: Claim,
     pub(crate) token: Token,
-    /// The time of day of the grant in seconds since 1970, for display.
+    /// The wall-clock time of the grant in seconds since 1970, for display.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) since: Option<u64>,
     /// The lock that the owner waits for while it holds this one. It may be outdated.
@@ -55,13 +55,13 @@ pub(crate) struct LockState {
     /// The number of permits of a semaphore, or 0 for a lock.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) permits: u32,
-    /// The last token that was granted. It increases with each grant.
+    /// The last fencing token that was granted. It increases with each grant.
     pub(crate) token: Token,
     pub(crate) holders: Vec<Holder>,
     /// The waiting claims in order. The first one can never be granted immediately, because each
     /// change of the state serves the queue.
     pub(crate) queue: Vec<Claim>,
-    /// The time of day during a transition.
+    /// The wall-clock time during a transition.
     #[serde(skip)]
     pub(crate) now: Option<SystemTime>,
 }
@@ -83,7 +83,7 @@ pub(crate) enum ClaimStatus {
 }
 
 impl ClaimStatus {
-    /// Returns the token if the claim holds the lock.
+    /// Returns the fencing token if the claim holds the lock.
     pub(super) fn token(self) -> Option<Token> {
         match self {
             Self::Held(token) => Some(token),
@@ -265,7 +265,7 @@ impl State for LockState {
         let mut previous = Token::new(0);
         for holder in &self.holders {
             if holder.token <= previous || holder.token > self.token {
-                return Err("its tokens are not in ascending order");
+                return Err("its fencing tokens are not in ascending order");
             }
             previous = holder.token;
         }
@@ -276,7 +276,7 @@ impl State for LockState {
             return Err("it has too many holders");
         }
         if self.token.get() == u64::MAX {
-            return Err("no token is left");
+            return Err("no fencing token is left");
         }
         if self.queue.first().is_some_and(|next| self.fits(next.shared)) {
             return Err("a request in the queue waits for a free lock");

@@ -16,7 +16,7 @@ pub struct LockView {
     pub name: String,
     /// The number of permits if it is a semaphore.
     pub permits: Option<u32>,
-    /// The last token that was granted.
+    /// The last fencing token that was granted.
     pub token: Token,
     /// The current holders. A holder that has crashed is included until another process waits for
     /// the lock and its session expires.
@@ -36,7 +36,7 @@ pub struct Participant {
     pub owner: String,
     /// `true` if the lock is shared.
     pub shared: bool,
-    /// The token. `None` for a request in the queue.
+    /// The fencing token. `None` for a request in the queue.
     pub token: Option<Token>,
     /// The time at which the lock was granted, by the clock of the machine that granted it. It is
     /// meant for people. `None` for a request in the queue.

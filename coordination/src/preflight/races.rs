@@ -15,7 +15,7 @@ const PREFIX: &str = "_locks/.preflight";
 /// The number of concurrent writers in a race.
 const WRITERS: usize = 8;
 
-/// The number of times that a put is repeated after its response was lost.
+/// The number of times that a put is retried after its response was lost.
 const MAX_LOST_RESPONSES: u32 = 2;
 
 /// Tests the conditional writes of `store`, and deletes the test record.
@@ -98,10 +98,10 @@ pub(super) fn options(precondition: Precondition, is_probe: bool) -> PutOptions 
     options
 }
 
-/// Sends one put, and repeats it if the store rejects it without applying it, for example because
+/// Sends one put, and retries it if the store rejects it without applying it, for example because
 /// of a rate limit.
 ///
-/// It also repeats a put whose response was lost, because few runs of the whole test would pass on
+/// It also retries a put whose response was lost, because few runs of the whole test would pass on
 /// a bad network. A conflict after that is indeterminate.
 pub(super) async fn put(store: &Store, key: &str, body: &str, options: &PutOptions) -> Result<Version> {
     let environment = store.environment();

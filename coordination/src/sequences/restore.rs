@@ -72,7 +72,7 @@ impl SequenceRecord {
     /// # Errors
     /// - [`Corrupt`](ErrorKind::Corrupt) if the saved or the stored value is not such a record.
     /// - [`InvalidInput`](ErrorKind::InvalidInput) if one of them has another format.
-    /// - Any other error of the store. The call can be repeated, and skips more numbers then.
+    /// - Any other error of the store. The call can be retried, and skips more numbers then.
     ///
     /// # Cost
     /// One read and one conditional put, and twice as many for a sequence of IDs.

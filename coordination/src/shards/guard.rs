@@ -143,9 +143,9 @@ impl ShardGuard {
 
     /// Releases a shard that has no work, and keeps it in the share of this node until it has some.
     ///
-    /// When `work` completes, the coordinator assigns the shard again, with a greater token. The
-    /// call returns earlier if another node has acquired the shard, or this one leaves. Without
-    /// [`parking`](super::JoinLeaseCoordinator::parking), it only releases the shard.
+    /// When `work` completes, the coordinator assigns the shard again, with a greater fencing
+    /// token. The call returns earlier if another node has acquired the shard, or this one leaves.
+    /// Without [`parking`](super::JoinLeaseCoordinator::parking), it only releases the shard.
     ///
     /// # Errors
     /// Those of [`release`](Self::release).

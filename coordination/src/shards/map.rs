@@ -12,10 +12,10 @@ use crate::{NodeName, Token};
 /// One version of the assignment of shards to nodes. It is always stored as a whole.
 ///
 /// Only the leader writes it, with a precondition on the version that it read and under its fencing
-/// token. Each operation returns the next map and does not change this one, so a rejected write
-/// needs no cleanup. An operation that changes nothing returns the same version, which does not
-/// have to be written. Several operations can be combined into one write, because versions may have
-/// gaps.
+/// fencing token. Each operation returns the next map and does not change this one, so a rejected
+/// write needs no cleanup. An operation that changes nothing returns the same version, which does
+/// not have to be written. Several operations can be combined into one write, because versions may
+/// have gaps.
 ///
 /// An operation copies the map, which takes about 10 ns per shard.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -50,7 +50,7 @@ impl ShardMap {
         }
         if token.get() == 0 || token.get() == u64::MAX || version == u64::MAX {
             return Err(Error::invalid_input(
-                "the token or the version of the shard map is outside of its range",
+                "the fencing token or the version of the shard map is outside of its range",
             ));
         }
         shards.sort_unstable_by_key(Shard::id);
@@ -99,13 +99,16 @@ impl ShardMap {
     /// writes of the former leader.
     ///
     /// # Errors
-    /// Returns [`Fenced`](ErrorKind::Fenced) if `token` is older than the token of the map, because
-    /// there is a newer leader.
+    /// Returns [`Fenced`](ErrorKind::Fenced) if `token` is older than the fencing token of the map,
+    /// because there is a newer leader.
     pub fn with_token(&self, token: Token) -> Result<Self> {
         if token < self.token {
             return Err(Error::new(
                 ErrorKind::Fenced,
-                format!("a leader with token {} wrote the shard map, and {token} is older", self.token),
+                format!(
+                    "a leader with fencing token {} wrote the shard map, and {token} is older",
+                    self.token
+                ),
             ));
         }
         let mut next = self.clone();

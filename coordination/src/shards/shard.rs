@@ -92,7 +92,7 @@ impl Shard {
     /// It grows whenever the owner changes, also if the shard becomes unassigned. It also
     /// grows when a move is cancelled, because the owner may already have sealed its old epoch.
     /// Starting a move does not change it. It never decreases, and each new one is at least the
-    /// token of the leader. So it also grows after the map was lost.
+    /// fencing token of the leader. So it also grows after the map was lost.
     pub fn epoch(&self) -> u64 {
         self.epoch
     }
@@ -118,7 +118,7 @@ impl Shard {
         }
     }
 
-    /// Starts the next epoch with a new state. `leader` is the token of the leader.
+    /// Starts the next epoch with a new state. `leader` is the fencing token of the leader.
     pub(super) fn start_epoch(&mut self, state: ShardState, leader: Token) {
         // It cannot overflow in practice: a stored record with the last epoch is rejected.
         self.epoch = self.epoch.saturating_add(1).max(leader.get());

@@ -38,7 +38,7 @@ impl DeadlineWaiter {
         Self { store: store.clone(), changes, deadline, outage: OutageLog::default() }
     }
 
-    /// Repeats `call` during an outage, until the deadline. `call` must be idempotent.
+    /// Retries `call` during an outage, until the deadline. `call` must be idempotent.
     pub(crate) async fn retry<T, F>(&mut self, mut call: impl FnMut() -> F) -> Result<T>
     where
         F: Future<Output = Result<T>>,

@@ -1,6 +1,6 @@
 //! The message with which a layer passes the checks that protect its stored form.
 //!
-//! A store that is opened alone hides marks and refuses the keys of `Atomic`. Other layers can lie
+//! A store that is opened alone hides stubs and refuses the keys of `Atomic`. Other layers can lie
 //! between those checks and the layer that needs the stored form. A request is the only thing that
 //! all layers pass on, so the message is a read of a key that has no other use and never exists.
 
@@ -9,7 +9,7 @@ use crate::Key;
 /// The layer that uses the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Announcement<'a> {
-    /// A combined store has this one as a member.
+    /// A combined store has this one as an underlying store.
     Composite,
     /// The layer `Atomic` uses the keys that start with this text, which is empty or a namespace.
     Atomic(&'a str),

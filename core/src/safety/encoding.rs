@@ -19,7 +19,7 @@ const SAMPLED_VALUES: usize = 100;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Encoding {
-    /// The number of layers of each kind. A member of a combined store can have its own.
+    /// The number of layers of each kind. An underlying store can have its own.
     #[serde(skip_serializing_if = "is_default")]
     compress: u8,
     #[serde(skip_serializing_if = "is_default")]

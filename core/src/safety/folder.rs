@@ -1,7 +1,8 @@
 //! The folder in which a store has Leasehold's records.
 //!
-//! It is `_leasehold/`. A combined store refuses that folder, because its members have their
-//! records there. Its own folder repeats the name once more than those of its members.
+//! It is `_leasehold/`. A combined store refuses that folder, because its underlying stores have
+//! their records there. Its own folder repeats the name once more than those of its underlying
+//! stores.
 
 use super::Refusal;
 use crate::{Error, ErrorKind, Object, Result, Store};
@@ -26,7 +27,7 @@ pub async fn find_record(store: &Store, name: &str) -> (String, Result<Option<Ob
         }
     }
     let error = first_refusal.expect("each folder was refused");
-    let message = format!("at most {MAX_DEPTH} composites can contain each other; use fewer");
+    let message = format!("at most {MAX_DEPTH} combined stores can contain each other; use fewer");
     match Refusal::of(&error) {
         Some(Refusal::ReservedKey) => (FOLDER.into(), Err(Error::invalid_input(message).with_store(store))),
         _ => (FOLDER.into(), Err(error)),

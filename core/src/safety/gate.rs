@@ -1,4 +1,5 @@
-//! The one place where background work deletes and overwrites values.
+//! The deletion guard. Background work uses it to delete or overwrite values in one store because
+//! of what another one contains. A log compacts and trims within its own store without it.
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use crate::{
     Body, Capability, DeleteOptions, Error, GetOptions, Key, Precondition, PutOptions, Result, Store, Version,
 };
 
-/// The time for which a gate keeps what it has removed without proof: one week.
+/// The time for which a deletion guard keeps what it has removed without proof: one week.
 pub const DEFAULT_GRACE: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// The reason why a value may be deleted or overwritten.
@@ -30,7 +31,7 @@ pub enum Evidence {
 pub struct GateOptions {
     /// The time for which values are kept that were removed without proof.
     pub grace: Duration,
-    /// Makes the gate check everything, and write nothing.
+    /// Makes the guard check everything, and write nothing.
     pub dry_run: bool,
 }
 
@@ -40,17 +41,19 @@ impl Default for GateOptions {
     }
 }
 
-/// The permission to delete and overwrite values in one store because of the state of another one.
+/// The deletion guard: the permission to delete and overwrite values in one store because of the
+/// state of another one.
 ///
-/// For example, the home of a mirror is the *deciding store*, and a copy is the *target*. A gate
-/// opens only if the deciding store is the one that the target has seen before, is not older, and
-/// is not a [copy](super::Identity).
+/// For example, the primary of a mirror is the *deciding store*, and a replica is the *target*. A
+/// guard opens only if the deciding store is the one that the target has seen before, is not older,
+/// and is not a [clone](super::Identity).
 ///
-/// Some copies cannot be recognised. So the gate keeps all values that it removes without proof
+/// Some clones cannot be recognised. So the guard keeps all values that it removes without proof
 /// for a grace period, and all values while it [is contested](Self::is_contested).
 ///
 /// The caller must ensure that each key belongs to the combination of these two stores.
 #[derive(Clone, Debug)]
+#[doc(alias = "deletion guard")]
 pub struct Gate {
     pair: Pair,
     kept: KeptValues,
@@ -63,11 +66,12 @@ impl Gate {
     /// Checks that `decider` may decide about `target`, and makes a
     /// [`checkpoint`](Self::checkpoint).
     ///
-    /// `name` is one segment of a key. It separates the gates of one target, such as `tier`.
+    /// `name` is one segment of a key. It separates the deletion guards of one target, such as
+    /// `tier`.
     ///
     /// # Errors
     /// Returns [`InvalidInput`](crate::ErrorKind::InvalidInput) if `decider` is another store than
-    /// before, a copy, or old. The error has a [`Refusal`](super::Refusal).
+    /// before, a clone, or old. The error has a [`Refusal`](super::Refusal).
     ///
     /// # Cost
     /// Nine reads and two writes.
@@ -104,10 +108,11 @@ impl Gate {
     /// Makes `decider` the deciding store of `target`, in place of the previous one.
     ///
     /// It is for commands with which an operator replaces a store. The caller must first ensure
-    /// that `decider` has all values that are still needed. Gates refuse the previous store then.
+    /// that `decider` has all values that are still needed. Deletion guards refuse the previous
+    /// store then.
     ///
     /// # Errors
-    /// Returns [`InvalidInput`](crate::ErrorKind::InvalidInput) if `decider` is a copy. A command
+    /// Returns [`InvalidInput`](crate::ErrorKind::InvalidInput) if `decider` is a clone. A command
     /// whose purpose is a takeover calls [`Identity::adopt`](super::Identity::adopt) first.
     pub async fn replace_decider(
         decider: &Store,
@@ -120,7 +125,7 @@ impl Gate {
         Ok(gate)
     }
 
-    /// Checks `decider` like [`open`](Self::open), but accepts a copy. Writes nothing.
+    /// Checks `decider` like [`open`](Self::open), but accepts a clone. Writes nothing.
     ///
     /// Returns `false` if the target has never seen a deciding store.
     ///
@@ -145,9 +150,9 @@ impl Gate {
         Ok(Self { pair, kept, options, is_new: true, is_contested: false })
     }
 
-    /// Checks the deciding store again, and makes all copies of it that exist recognisable as old.
+    /// Checks the deciding store again, and makes all clones of it that exist recognisable as old.
     ///
-    /// A pass calls it at its end, and work without an end calls it from time to time.
+    /// A scan calls it at its end, and work without an end calls it from time to time.
     ///
     /// # Errors
     /// The errors of [`open`](Self::open).
@@ -157,9 +162,10 @@ impl Gate {
         if self.options.dry_run { Ok(()) } else { pair.advance(standing).await }
     }
 
-    /// Returns `true` if the target had not seen the deciding store before this gate was opened.
+    /// Returns `true` if the target had not seen the deciding store before this deletion guard was
+    /// opened.
     ///
-    /// The gate knows nothing about the age of the deciding store then.
+    /// The guard knows nothing about the age of the deciding store then.
     pub fn is_new(&self) -> bool {
         self.is_new
     }
@@ -167,34 +173,34 @@ impl Gate {
     /// Returns `true` if the target has refused a store that cannot be distinguished from the
     /// deciding one.
     ///
-    /// Either of them can be the original. So the gate keeps all values that it removes, and no
+    /// Either of them can be the original. So the guard keeps all values that it removes, and no
     /// grace period ends, until the deciding store is [adopted](super::Identity::adopt).
     pub fn is_contested(&self) -> bool {
         self.is_contested
     }
 
-    /// Checks that the gate is not [contested](Self::is_contested).
+    /// Checks that the deletion guard is not [contested](Self::is_contested).
     ///
     /// # Errors
-    /// Returns [`InvalidInput`](crate::ErrorKind::InvalidInput) if the gate is contested.
+    /// Returns [`InvalidInput`](crate::ErrorKind::InvalidInput) if the guard is contested.
     pub fn check_uncontested(&self) -> Result<()> {
         if !self.is_contested {
             return Ok(());
         }
         Err(Error::invalid_input(format!(
-            "{} and a copy of it have both used {}, so the values of both are kept; stop one of them, and run \
+            "{} and a clone of it have both used {}, so the values of both are kept; stop one of them, and run \
              `leasehold adopt` in the one that stays",
             self.pair.decider.store,
             self.target()
         )))
     }
 
-    /// Returns `true` if the gate writes nothing.
+    /// Returns `true` if the deletion guard writes nothing.
     pub fn is_dry_run(&self) -> bool {
         self.options.dry_run
     }
 
-    /// Returns the values that the gate keeps.
+    /// Returns the trash: the values that the guard keeps.
     pub fn kept(&self) -> &KeptValues {
         &self.kept
     }
@@ -243,7 +249,7 @@ impl Gate {
 
     /// Starts the grace period of a value that seems to be unused, and leaves it in its place.
     ///
-    /// It is for values that never change, and needs no copy. A later pass finds the key in
+    /// It is for values that never change, and needs no copy. A later scan finds the key in
     /// [`KeptValues::deferred`], and calls [`settle`](Self::settle).
     ///
     /// # Errors
@@ -274,7 +280,7 @@ impl Gate {
         Ok(is_due)
     }
 
-    /// Deletes the kept values whose grace period has ended. Returns their number.
+    /// Deletes the values in the trash whose grace period has ended. Returns their number.
     ///
     /// # Errors
     /// The errors of the target.

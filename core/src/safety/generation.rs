@@ -3,9 +3,9 @@
 //! Both stores have a number, the generation. It is raised in the deciding store first, so the
 //! number there is never the lower one, unless that store is an old copy.
 //!
-//! *Twins* are a store and a copy that cannot be distinguished from it. The twin that makes a
-//! checkpoint first makes the other one old. That one then leaves a key in the target, which keeps
-//! the first from removing anything.
+//! Some clones cannot be distinguished from their original. Of two such stores, the one that makes
+//! a checkpoint first makes the other one old. That one then leaves a key in the target, which
+//! keeps the first from removing anything.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{Bytes, Change, Error, ErrorKind, Json, Result};
 
-/// The version of the stored formats of the gate.
+/// The version of the stored formats of the deletion guard.
 pub(super) const FORMAT: u32 = 1;
 
 /// The record `_leasehold/gates/NAME` of the target, and `_leasehold/decides/TARGET/NAME` of the
@@ -44,16 +44,16 @@ pub(super) struct Pair {
 pub(super) struct Standing {
     /// The generation that the target has seen, or `None` if the stores meet for the first time.
     pub(super) seen: Option<u64>,
-    /// The target has refused a twin of the deciding store.
+    /// The target has refused an identical clone of the deciding store.
     pub(super) is_contested: bool,
-    /// The deciding store has no record yet that distinguishes it from its copies.
+    /// The deciding store has no record yet that distinguishes it from its clones.
     is_unrecorded: bool,
 }
 
 impl Pair {
-    /// Fails if the deciding store is another one, a copy, or old.
+    /// Fails if the deciding store is another one, a clone, or old.
     ///
-    /// Unless `is_dry_run` is set, an old store that is not known as a copy contests the target.
+    /// Unless `is_dry_run` is set, an old store that is not known as a clone contests the target.
     pub(super) async fn check(&self, is_dry_run: bool) -> Result<Standing> {
         let (age, descent) = (self.check_age().await, self.descent().await?);
         let is_old = age.as_ref().is_err_and(|error| Refusal::of(error) == Some(Refusal::OldCopy));
@@ -69,7 +69,7 @@ impl Pair {
             Descent::Copy => return age.and(Err(Identity::refuse_copy(decider, target))),
             descent => self.contest_key(descent),
         };
-        // The other twin may be the one that is used by mistake, so it must keep all values.
+        // The other store may be the one that is used by mistake, so it must keep all values.
         if is_old && !is_dry_run {
             target.put(&contest, Bytes::new()).await?;
             target.flush().await?;
@@ -82,7 +82,7 @@ impl Pair {
     /// Returns the generation that the target has seen, or `None` if the stores meet for the first
     /// time. Fails if the deciding store is another one, or old.
     pub(super) async fn check_age(&self) -> Result<Option<u64>> {
-        // In the other order, a concurrent pass would look like an old copy.
+        // In the other order, a concurrent scan would look like an old copy.
         let Some(seen) = read(&self.target, &self.target_key()).await? else { return Ok(None) };
         let (decider, target) = (&self.decider.store, &self.target.store);
         if self.decider.current_id().await?.as_ref() != Some(&seen.decider) {
@@ -113,7 +113,7 @@ impl Pair {
         Ok(Some(seen.generation))
     }
 
-    /// Makes the target accept the deciding store even if it knew another one. Fails for a copy.
+    /// Makes the target accept the deciding store even if it knew another one. Fails for a clone.
     pub(super) async fn replace(&mut self, is_dry_run: bool) -> Result<()> {
         let descent = self.descent().await?;
         if descent == Descent::Copy {
@@ -129,7 +129,7 @@ impl Pair {
         self.target.store.flush().await
     }
 
-    /// Raises the generation in both stores. Copies of the deciding store from before are old then.
+    /// Raises the generation in both stores. Clones of the deciding store from before are old then.
     pub(super) async fn advance(&mut self, standing: Standing) -> Result<()> {
         self.raise(standing, false).await
     }
@@ -162,7 +162,7 @@ impl Pair {
 
     async fn descent(&self) -> Result<Descent> {
         match self.is_one_store() {
-            // A copy that decides about its own values takes nothing from the original.
+            // A clone that decides about its own values takes nothing from the original.
             true => Ok(Descent::Original { token: String::new() }),
             false => self.decider.origin().read().await,
         }
@@ -172,7 +172,8 @@ impl Pair {
         Arc::ptr_eq(self.decider.store.adapter(), self.target.store.adapter())
     }
 
-    /// Returns the key that exists in the target after it has refused a twin of this store.
+    /// Returns the key that exists in the target after it has refused an identical clone of this
+    /// store.
     ///
     /// An adoption changes the token, so it ends the contest for the adopted store only.
     fn contest_key(&self, descent: &Descent) -> String {
@@ -212,7 +213,7 @@ async fn update(
     records.store.flush().await
 }
 
-/// Parses a record of the gate, and refuses those of other versions.
+/// Parses a record of the deletion guard, and refuses those of other versions.
 pub(super) fn parse<T: for<'a> Deserialize<'a>>(bytes: &[u8], key: &str) -> Result<T> {
     #[derive(Deserialize)]
     struct Header {

@@ -11,7 +11,8 @@ use super::{
 };
 use crate::{Json, Key, Object, Result, Store};
 
-/// The end of the key that has the content of a kept value. Its note has the same key without it.
+/// The end of the key that has the content of a value in the trash. Its note has the same key
+/// without it.
 const CONTENT: &str = ".value";
 
 /// A note below `_leasehold/kept/NAME/` or `_leasehold/deferred/NAME/`.
@@ -41,13 +42,15 @@ pub struct Kept {
 pub struct Deferred {
     /// The key of the value.
     pub key: Key,
-    /// The time at which a pass first found it unused.
+    /// The time at which a scan first found it unused.
     pub since: SystemTime,
     pub(super) note: Key,
 }
 
-/// The values that a gate keeps in its target. Reading them does not need the deciding store.
+/// The trash: the values that a deletion guard keeps in its target. Reading them does not need the
+/// deciding store.
 #[derive(Clone, Debug)]
+#[doc(alias = "trash")]
 pub struct KeptValues {
     store: Store,
     kept: String,
@@ -55,7 +58,7 @@ pub struct KeptValues {
 }
 
 impl KeptValues {
-    /// Finds the values that the gate `name` keeps in `target`.
+    /// Finds the values that the deletion guard `name` keeps in `target`.
     ///
     /// # Errors
     /// The errors of [`StoreId::read`](super::StoreId::read).
@@ -68,14 +71,15 @@ impl KeptValues {
         Self { store: target.store.clone(), kept: prefix("kept"), deferred: prefix("deferred") }
     }
 
-    /// Lists the kept values, the oldest first.
+    /// Lists the values in the trash, the oldest first.
     pub fn list(&self) -> BoxStream<'static, Result<Kept>> {
         let start = self.kept.len();
         let kept = move |(note, key, since): (Key, _, _)| Kept { key, since, id: note[start..].to_owned() };
         self.notes(&self.kept).map_ok(kept).boxed()
     }
 
-    /// Reads a kept value with its attributes. Returns `None` if its grace period has just ended.
+    /// Reads a value in the trash with its attributes. Returns `None` if its grace period has just
+    /// ended.
     ///
     /// # Errors
     /// The errors of [`Store::get`].
@@ -108,7 +112,7 @@ impl KeptValues {
         }
     }
 
-    /// Deletes the kept values whose grace period has ended. Returns their number.
+    /// Deletes the values in the trash whose grace period has ended. Returns their number.
     pub(super) async fn expire(&self, grace: Duration, dry_run: bool) -> Result<u64> {
         let (mut entries, mut expired) = (self.store.list(&self.kept).stream(), 0);
         // The time is in the name, so this also finds content whose note was never written.

@@ -1,4 +1,4 @@
-//! Which store this is, and whether it is the original or a copy.
+//! Which store this is, and whether it is the original or a clone.
 
 use super::{
     Encoding, Refusal,
@@ -10,13 +10,14 @@ use crate::{Error, Result, Store};
 /// The record that names the snapshots of a store.
 pub const SNAPSHOT_HISTORY: &str = "_snapshots/source";
 
-/// The id of a store, and whether the store is the original or a copy.
+/// The id of a store, and whether the store is the original or a clone.
 ///
-/// A copy has the id of its original. It works by itself, but must delete and overwrite nothing in
+/// A clone has the id of its original. It works by itself, but must delete and overwrite nothing in
 /// the stores that both use. [`Gate`](super::Gate) refuses it until it is [adopted](Self::adopt).
 ///
 /// A store is the original at its first use, and stays that if it is renamed. [`Origin`] explains
-/// which copies are recognised. A combined store has an identity of its own, like each member.
+/// which clones are recognised. A combined store has an identity of its own, like each underlying
+/// store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     id: Option<StoreId>,
@@ -36,9 +37,9 @@ impl Identity {
         Ok(Self { descent: records.origin().read().await?, id: records.id })
     }
 
-    /// Returns the identity of `store`, and creates it if there is none. A copy stays a copy.
+    /// Returns the identity of `store`, and creates it if there is none. A clone stays a clone.
     ///
-    /// Only copies that are made after the first call can be recognised.
+    /// Only clones that are made after the first call can be recognised.
     ///
     /// # Errors
     /// The errors of [`StoreId::ensure`].
@@ -61,8 +62,8 @@ impl Identity {
 
     /// Makes `store` the original, as after a move to another disk. It keeps its id.
     ///
-    /// Gates still refuse it if it is an old copy. Otherwise they refuse the previous original
-    /// after their next checkpoint. Call it only if an operator has asked for a takeover.
+    /// Deletion guards still refuse it if it is an old copy. Otherwise they refuse the previous
+    /// original after their next checkpoint. Call it only if an operator has asked for a takeover.
     ///
     /// # Errors
     /// The errors of [`StoreId::ensure`].
@@ -94,14 +95,15 @@ impl Identity {
         self.id.as_ref()
     }
 
-    /// Returns `true` if the store is a copy that was neither adopted nor detached.
+    /// Returns `true` if the store is a clone that was neither adopted nor detached.
+    #[doc(alias = "clone")]
     pub fn is_copy(&self) -> bool {
         self.descent == Descent::Copy
     }
 
     /// Returns a random text that changes when the store is adopted or detached.
     ///
-    /// Returns `None` before the first time, and for a copy.
+    /// Returns `None` before the first time, and for a clone.
     pub fn adoption(&self) -> Option<&str> {
         match &self.descent {
             Descent::Original { token } if !token.is_empty() => Some(token),
@@ -112,13 +114,13 @@ impl Identity {
     /// Returns the error with which work in a `shared` store refuses `copy`.
     pub fn refuse_copy(copy: &Store, shared: &Store) -> Error {
         let message = format!(
-            "{copy} is a copy of another store, so nothing was deleted or overwritten in {shared}; {COPY_ADVICE}"
+            "{copy} is a clone of another store, so nothing was deleted or overwritten in {shared}; {COPY_ADVICE}"
         );
         Error::invalid_input(message).with_refusal(Refusal::Copy)
     }
 }
 
-/// The next step for a copy.
+/// The next step for a clone.
 pub(super) const COPY_ADVICE: &str =
     "run `leasehold adopt` if the original is never used again, or `leasehold detach` to use both";
 

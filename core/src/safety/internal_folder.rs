@@ -70,8 +70,8 @@ impl InternalFolder {
         folders(key).any(|segment| segment == self.name())
     }
 
-    /// Returns `true` if `key` is a record with tokens or ids, of which an old state must not
-    /// return.
+    /// Returns `true` if `key` is a record with fencing tokens or ids, of which an old state must
+    /// not return.
     pub fn is_coordination(key: &str) -> bool {
         folders(key).any(|segment| segment == Self::Locks.name() || segment == Self::Cluster.name())
     }

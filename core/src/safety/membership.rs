@@ -1,7 +1,7 @@
 //! The role that a store has in a combined store.
 //!
-//! Each member has the record `_leasehold/composite`. Released programs compare and print its
-//! texts, so these keep their bytes. This module is the only one that interprets them.
+//! Each underlying store has the record `_leasehold/composite`. Released programs compare and print
+//! its texts, so these keep their bytes. This module is the only one that interprets them.
 
 use std::fmt;
 
@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 use super::{FOLDER, find_record};
 use crate::{Json, Key, Result, Store};
 
-/// The name of the record in the [folder](find_record) of a member.
+/// The name of the record in the [folder](find_record) of an underlying store.
 pub const MEMBER_RECORD: &str = "composite";
-/// The size of marks and tombstones in bytes.
+/// The size of stubs and tombstones in bytes.
 pub const MARK_BYTES: u64 = 42;
 
 /// The kind of a combined store.
@@ -20,9 +20,9 @@ pub const MARK_BYTES: u64 = 42;
 pub enum Kind {
     /// A hot store and a cold one.
     Tiered,
-    /// A home and its copies.
+    /// A primary and its replicas.
     Mirror,
-    /// Regions, which are copies of each other.
+    /// Regions, which are replicas of each other.
     Regions,
     /// An old store and the one that replaces it.
     Migration,
@@ -52,7 +52,7 @@ impl Kind {
         }
     }
 
-    /// Returns the subcommand of `leasehold` that changes the members.
+    /// Returns the subcommand of `leasehold` that changes the underlying stores.
     pub const fn command(self) -> &'static str {
         match self {
             Self::Tiered => "tier",
@@ -68,13 +68,15 @@ impl Kind {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "String", into = "String")]
 pub enum Role {
-    /// The store that has the keys of a tiered store, and marks in place of cold values.
+    /// The store that has the keys of a tiered store, and stubs in place of cold values.
     Hot,
     /// The store that has the unused values of a tiered store.
     Cold,
-    /// The store that accepts the writes of a mirror.
+    /// The primary, which accepts the writes of a mirror.
+    #[doc(alias = "primary")]
     Home,
-    /// A copy of a mirror. The first has the number 1.
+    /// A replica of a mirror. The first has the number 1.
+    #[doc(alias = "replica")]
     Copy(usize),
     /// A region, with its name.
     Region(String),
@@ -90,7 +92,7 @@ pub enum Role {
     Released,
     /// A store that had lost its record when it left a combined store.
     Former,
-    /// A role of a newer release, or one that exists only during a change of members.
+    /// A role of a newer release, or one that exists only during a change of underlying stores.
     Other(String),
 }
 
@@ -145,9 +147,10 @@ impl From<Role> for String {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Phase {
-    /// The other members may have no record yet. Only the first member has this phase.
+    /// The other underlying stores may have no record yet. Only the first underlying store has this
+    /// phase.
     New,
-    /// All members have their records.
+    /// All underlying stores have their records.
     Active,
     /// All values of a migration were copied.
     Copied,
@@ -155,7 +158,7 @@ pub enum Phase {
     Ended,
 }
 
-/// The fields of a member's record that all its formats have.
+/// The fields of an underlying store's record that all its formats have.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Membership {
     role: Role,
@@ -164,7 +167,7 @@ pub struct Membership {
 }
 
 impl Membership {
-    /// Returns the membership of `store`, or `None` if it has never been a member.
+    /// Returns the membership of `store`, or `None` if it has never been an underlying store.
     ///
     /// The record remains after a combined store has ended. See [`is_current`](Self::is_current).
     ///
@@ -175,7 +178,7 @@ impl Membership {
         Json::from_bytes(&object.bytes().await?).map(Some).map_err(|error| error.with_store(store))
     }
 
-    /// Returns `true` if `key` is the record of a member, at any depth.
+    /// Returns `true` if `key` is the record of an underlying store, at any depth.
     pub fn is_record(key: &Key) -> bool {
         key.starts_with(FOLDER) && key.trim_start_matches(FOLDER) == MEMBER_RECORD
     }
@@ -221,7 +224,7 @@ impl fmt::Display for Membership {
     }
 }
 
-/// Returns `true` for the content of a mark or a tombstone.
+/// Returns `true` for the content of a stub or a tombstone.
 pub fn is_mark_content(content: &[u8]) -> bool {
     match content.strip_prefix(b"leasehold-mark/") {
         Some([b'1' | b'2', b' ', digits @ .., b'\n']) => {

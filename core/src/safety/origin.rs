@@ -10,14 +10,14 @@ const VERSION: &str = "origin-version";
 /// The length of the text that an adoption writes into the witness.
 const TOKEN_BYTES: u64 = 32;
 
-/// The records in one folder that distinguish a store from its copies.
+/// The records in one folder that distinguish a store from its clones.
 ///
-/// A copy has the same content as its original. But in a directory, and wherever values are copied
+/// A clone has the same content as its original. But in a directory, and wherever values are copied
 /// one by one, a copied value has another version. So the store has one value that never changes,
 /// the witness, and another one with its version.
 ///
-/// A copy that keeps versions looks like the original. Examples are an image of a disk, a dump of a
-/// database, and a bucket whose versions are hashes of the content.
+/// A clone that keeps versions looks like the original. Examples are an image of a disk, a dump of
+/// a database, and a bucket whose versions are hashes of the content.
 #[derive(Clone, Debug)]
 pub struct Origin {
     store: Store,
@@ -44,7 +44,7 @@ impl Origin {
 
     /// Returns the folder of `key` if it is one of the two records, and `None` for any other key.
     ///
-    /// Work that rewrites or moves these keys makes the store a copy. If it was the original
+    /// Work that rewrites or moves these keys makes the store a clone. If it was the original
     /// before, the work must call [`record`](Self::record) afterwards.
     pub fn folder_of(key: &str) -> Option<&str> {
         let folder = key.strip_suffix(WITNESS).or_else(|| key.strip_suffix(VERSION))?;
@@ -59,7 +59,7 @@ impl Origin {
         Ok(self.read().await? == Descent::Copy)
     }
 
-    /// Records that the store is the original, also if it is a copy.
+    /// Records that the store is the original, also if it is a clone.
     ///
     /// # Errors
     /// The error of the store.
@@ -90,7 +90,7 @@ impl Origin {
         }
     }
 
-    /// Works like [`record`](Self::record), with a new token that no other copy has.
+    /// Works like [`record`](Self::record), with a new token that no other clone has.
     pub(super) async fn renew(&self) -> Result<()> {
         self.store.put(self.key(WITNESS), self.store.environment().random_id()).await?;
         self.record().await

@@ -10,7 +10,7 @@ use crate::Error;
 pub enum Refusal {
     /// A combined store keeps the key for its own records.
     ReservedKey,
-    /// The store is a copy of another one, and has not been adopted.
+    /// The store is a clone of another one, and has not been adopted.
     Copy,
     /// The store has gone back in time.
     OldCopy,

@@ -12,7 +12,7 @@ const DIGITS: usize = 32;
 
 /// The random identity of a store, which is stored in the store itself.
 ///
-/// A copy of a whole store has the same identity. [`Gate`](super::Gate) detects old copies.
+/// A clone of a whole store has the same identity. [`Gate`](super::Gate) detects old copies.
 ///
 /// The record is `_leasehold/id`, and contains the 32 digits. Its name is its version.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -53,7 +53,7 @@ impl fmt::Display for StoreId {
 #[derive(Clone, Debug)]
 pub(super) struct Records {
     pub(super) store: Store,
-    /// `_leasehold/`, and once more for each composite that the store consists of.
+    /// `_leasehold/`, and once more for each combined store that the store consists of.
     pub(super) folder: String,
     pub(super) id: Option<StoreId>,
 }

@@ -1,4 +1,4 @@
-//! Transactions: runs a closure, commits its writes in one atomic batch, and repeats both after a
+//! Transactions: runs a closure, commits its writes in one atomic batch, and retries both after a
 //! conflict.
 
 use crate::{
@@ -33,7 +33,7 @@ impl Store {
     /// - [`Conflict`](ErrorKind::Conflict) if a key changed during each of the 100 attempts of the
     ///   default [`Backoff`].
     /// - The errors of [`batch`](Store::batch). If [`is_indeterminate`](Error::is_indeterminate)
-    ///   returns `true`, all writes or none were applied, and `body` is not repeated.
+    ///   returns `true`, all writes or none were applied, and `body` is not retried.
     ///
     /// # Cancel safety
     /// If the future is dropped, all writes or none are applied.
@@ -102,7 +102,7 @@ impl Store {
         accesses.check_fences()?;
         if self.adapter().accepts_conditions() {
             match self.all_or_conflict(accesses.to_commit(Conditions::Compare)).await {
-                // A server or a member of a group can be older than the others.
+                // A server or a Raft member can be older than the others.
                 Err(error)
                     if matches!(error.kind(), ErrorKind::Unsupported(_)) && !error.is_indeterminate() => {}
                 result => return Ok(result?.is_some()),

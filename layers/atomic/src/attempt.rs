@@ -16,7 +16,7 @@ use crate::{
     storage::{Storage, StoredRecord},
 };
 
-/// The repetitions of a commit whose response was lost.
+/// The retries of a commit whose response was lost.
 const RESEND: Backoff = Backoff {
     max_attempts: 12,
     initial_backoff: Duration::from_millis(5),
@@ -159,7 +159,7 @@ impl Attempt {
     async fn replace_intents(&self, intents: Vec<Result<Version>>, is_committed: bool) -> bool {
         let replace = |(change, intent)| self.replace_intent(change, intent, is_committed);
         let mut changes = self.changes.iter().zip(intents);
-        // If the store limits the writes of a key, only the first one is refused and repeated.
+        // If the store limits the writes of a key, only the first one is refused and retried.
         let mut replaced = join_all(changes.by_ref().take(self.leading_keys()).map(replace)).await;
         replaced.extend(join_all(changes.map(replace)).await);
         let error = replaced.into_iter().find_map(Result::err);

@@ -17,7 +17,7 @@ const MAX_DELAY: Duration = Duration::from_secs(5);
 
 /// The delay between the attempts of batches with recent conflicts, by their first key.
 ///
-/// It outlasts a call, because a transaction is repeated with a new one.
+/// It outlasts a call, because a transaction is retried with a new one.
 #[derive(Debug, Default)]
 pub(crate) struct Contention(Mutex<HashMap<Key, Duration>>);
 

@@ -37,7 +37,7 @@ use crate::adapter::AtomicAdapter;
 /// poll, and a batch that was not committed delays writers for [`abort_after`](Self::abort_after).
 ///
 /// The handle remembers how long it has waited for such a batch. So writes with a shorter deadline
-/// succeed if they are repeated.
+/// succeed if they are retried.
 ///
 /// # Cost
 /// | call | requests |

@@ -14,7 +14,7 @@
 //! | `header`, `record`, `marker` | the stored formats |
 //! | `storage` | the requests to the store below the layer |
 //! | `read`, `list` | find the committed value of a key |
-//! | `write`, `blockers` | read the keys of a batch, abort other batches, and repeat attempts |
+//! | `write`, `blockers` | read the keys of a batch, abort other batches, and retry |
 //! | `attempt` | writes the intents, commits, and replaces the intents |
 //! | `recovery` | frees the keys of a write that was dropped |
 //! | `contention`, `key_locks`, `tombstones` | save requests; no invariant depends on them |

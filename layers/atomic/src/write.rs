@@ -1,4 +1,4 @@
-//! [`Writer`]: reads the keys of a batch, waits for other batches, and repeats attempts.
+//! [`Writer`]: reads the keys of a batch, waits for other batches, and retries.
 
 use std::{sync::Arc, time::Duration};
 
@@ -23,7 +23,7 @@ use crate::{
 };
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(100));
-/// The number of passes in a row that may end with an error of the store.
+/// The number of scans in a row that may end with an error of the store.
 const MAX_DISTURBED: u32 = 4;
 
 /// The state that the writes of one handle share.
@@ -38,7 +38,7 @@ pub(crate) struct Writer {
     tasks: Tasks,
 }
 
-/// The result of one pass through the keys of a batch.
+/// The result of one scan of the keys of a batch.
 enum Step {
     /// The batch has these outcomes if it is committed.
     Tried(Verdict, Vec<Outcome>),
@@ -69,7 +69,7 @@ impl Writer {
         result
     }
 
-    /// Repeats passes until one of them ends the call.
+    /// Repeats scans until one of them ends the call.
     async fn repeat(
         &self,
         batch: &Batch,

@@ -40,7 +40,7 @@ pub(super) fn encrypt(
 pub(super) fn are_plain(stored: &Attributes) -> bool {
     // A shorter value has no tag, so it is an attribute of the application with the same name.
     let is_encrypted = stored.get(ENCRYPTED).is_some_and(|value| value.len() * 3 / 4 > TAG_BYTES);
-    // Only later versions of composites and of the S3 endpoint add these.
+    // Only later versions of combined stores and of the S3 endpoint add these.
     let is_newer =
         |name: &str| name.starts_with(Attributes::RESERVED_PREFIX) || matches!(name, "s3.writes" | "s3.md5");
     // Tools add this one when they copy a value without attributes.

@@ -1,4 +1,4 @@
-//! The adapter that repeats calls.
+//! The adapter that retries calls.
 
 use std::{collections::HashMap, fmt, future::Future, sync::Arc};
 

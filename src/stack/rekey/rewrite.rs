@@ -112,7 +112,7 @@ impl Rewriter<'_> {
         Ok(false)
     }
 
-    /// Rewrites one of the two records whose versions show that the store is not a copy.
+    /// Rewrites one of the two records whose versions show that the store is not a clone.
     async fn rewrite_origin(&self, key: Key) -> Result<bool> {
         if frame(&self.encrypted, &key).await?.is_some() {
             let message =

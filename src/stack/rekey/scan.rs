@@ -35,7 +35,7 @@ pub(super) fn encrypted_values<'a>(
 /// Returns the id of the key of a value, or `None` if no layer `Encrypt` can read it from `store`.
 pub(super) async fn key_id(store: &Store, key: &Key) -> Result<Option<KeyId>> {
     let found = match frame(store, key).await {
-        // The layer is above the combined store of which `store` is a member.
+        // The layer is above the combined store of which `store` is a part.
         Ok(Some(Frame::Verify)) => frame(&store.clone().layer(Verify::new()), key).await,
         found => found,
     };

@@ -9,7 +9,7 @@ const SKIP_VERIFY: &str = "ETCDCTL_INSECURE_SKIP_TLS_VERIFY";
 /// The files of connections that use TLS.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct TlsFiles {
-    /// `None` selects the authorities of the system.
+    /// `None` selects the certificate authorities of the system.
     pub(super) ca: Option<String>,
     /// The certificate of the client, and its private key.
     pub(super) identity: Option<(String, String)>,
@@ -37,7 +37,7 @@ impl TlsFiles {
         }
         if variable(SKIP_VERIFY).is_some_and(|text| is_true(&text)) {
             return Err(Error::invalid_input(format!(
-                "{SKIP_VERIFY} is set, but not supported; remove it, and name the authority in ETCDCTL_CACERT"
+                "{SKIP_VERIFY} is set, but not supported; remove it, and name the certificate authority in ETCDCTL_CACERT"
             )));
         }
         let identity = match identity {

@@ -1,4 +1,4 @@
-//! The adapter of a store that was opened alone, and may be a member of a combined store.
+//! The adapter of a store that was opened alone, and may be part of a combined store.
 
 use std::{fmt, sync::Arc};
 
@@ -143,7 +143,7 @@ impl StorageAdapter for RoleAdapter {
 }
 
 impl Member {
-    /// Returns what a caller receives for a value that has the size of a mark.
+    /// Returns what a caller receives for a value that has the size of a stub.
     async fn visible(&self, key: &Key, object: Object) -> Result<GetResult> {
         let Object { metadata, range, mut body, .. } = object;
         if range == (0..MARK_BYTES) {
@@ -156,7 +156,7 @@ impl Member {
         })
     }
 
-    /// Returns `false` for a tombstone, and an error for a mark.
+    /// Returns `false` for a tombstone, and an error for a stub.
     async fn exists(
         &self,
         operation: &'static str,
@@ -177,7 +177,7 @@ impl Member {
 
     /// Returns `true` if lists contain `entry`, and an error if it belongs to the layer `Atomic`.
     ///
-    /// Marks are listed, so that a program that reads all values notices that some are missing.
+    /// Stubs are listed, so that a program that reads all values notices that some are missing.
     async fn is_listed(&self, entry: &Entry) -> Result<bool> {
         let key = &entry.key;
         self.check_access("list", key).await?;
@@ -193,7 +193,7 @@ impl Member {
     }
 }
 
-/// Returns `true` for the record, and for an entry that has the size of a mark.
+/// Returns `true` for the record, and for an entry that has the size of a stub.
 fn may_be_hidden(entry: &Entry) -> bool {
     entry.metadata.size == MARK_BYTES || Membership::is_record(&entry.key)
 }

@@ -1,5 +1,5 @@
-//! Deletes blocks through gates. A copy of the store of a log names the same blocks, and must not
-//! delete them.
+//! Deletes blocks through deletion guards. A clone of the store of a log names the same blocks, and
+//! must not delete them.
 
 use std::future::ready;
 
@@ -13,7 +13,7 @@ use super::{Blocks, Member};
 use crate::{partition::MAX_CONCURRENT_REQUESTS, retry::retry};
 
 impl Blocks {
-    /// Checks that all block stores are there, and that the home may delete in them.
+    /// Checks that all block stores are there, and that the log's store may delete in them.
     ///
     /// Call it before messages are removed, so that a mistake with a store removes nothing.
     pub(crate) async fn check_deletion(&self) -> Result<()> {
@@ -41,14 +41,14 @@ impl Blocks {
         Ok(())
     }
 
-    /// Fails if a block store has seen a later state of the home.
+    /// Fails if a block store has seen a later state of the log's store.
     pub(crate) async fn check_age(&self) -> Result<()> {
         for member in &self.layout().await?.stores {
             let check = || async {
                 Gate::check_age(&self.home, &self.opener.connect(member).await?, &self.gate_name()).await
             };
             match retry(&self.home, check).await {
-                // A migration gives the home another identity.
+                // A migration gives the log's store another identity.
                 Err(error) if Refusal::of(&error) != Some(Refusal::Foreign) => return Err(error),
                 _ => {}
             }
@@ -56,13 +56,13 @@ impl Blocks {
         Ok(())
     }
 
-    /// Makes the home the only store that may delete these blocks.
+    /// Makes the log's store the only store that may delete these blocks.
     pub(crate) async fn adopt(&self) -> Result<()> {
         retry(&self.home, || Identity::adopt(&self.home)).await?;
         self.claim().await
     }
 
-    /// Works like [`Self::adopt`] for a new log, but a copy of a store stays a copy.
+    /// Works like [`Self::adopt`] for a new log, but a clone of a store stays a clone.
     pub(crate) async fn start(&self) -> Result<()> {
         match retry(&self.home, || Identity::read(&self.home)).await?.is_copy() {
             true => Ok(()),
@@ -94,17 +94,18 @@ impl Blocks {
     }
 
     pub(crate) async fn gate(&self, store: &Store, dry_run: bool) -> Result<Gate> {
-        // After a fork, the gate may accept the copy, so its error could recommend the wrong one.
+        // After a fork, the deletion guard may accept the clone, so its error could recommend the
+        // wrong one.
         if store.head(self.fork_key()).await?.is_some() {
             return Err(Error::invalid_input(
-                "another copy of this log has written blocks, too; run `leasehold log repair NAME --adopt` in \
-                 the copy that stays, if the other one is never used again",
+                "another clone of this log has written blocks, too; run `leasehold log repair NAME --adopt` in \
+                 the clone that stays, if the other one is never used again",
             ));
         }
         let gate = self.gate_of_original(store, GateOptions { dry_run, ..GateOptions::default() }).await;
         gate.map_err(|error| match error.kind() {
             ErrorKind::InvalidInput => Error::invalid_input(
-                "the blocks belong to another copy of this log; use that one, or run `leasehold log repair \
+                "the blocks belong to another clone of this log; use that one, or run `leasehold log repair \
                  NAME --adopt` if it is never used again",
             )
             .with_source(error),
@@ -112,7 +113,8 @@ impl Blocks {
         })
     }
 
-    /// Opens a gate. Fails with `InvalidInput` if the home is a copy, or another copy is newer.
+    /// Opens a deletion guard. Fails with `InvalidInput` if the log's store is a clone, or another
+    /// clone is newer.
     pub(super) async fn gate_of_original(&self, store: &Store, options: GateOptions) -> Result<Gate> {
         if self.origin().is_copy().await? {
             return Err(Identity::refuse_copy(&self.home, store));

@@ -71,7 +71,7 @@ impl Opener {
             if !is_home && others.iter().all(|other| other.id != id && other.address != address) {
                 return Ok(Member { address: address.to_owned(), id });
             }
-            "is a store that the log has already, or a copy of one"
+            "is a store that the log has already, or a clone of one"
         };
         Err(Error::invalid_input(format!("block store {address:?} {problem}; use another store")))
     }

@@ -23,7 +23,7 @@ const MAX_SLEEP: Duration = Duration::from_millis(250);
 ///
 /// The member keeps the partition while the batch exists, unless its lease cannot be renewed. Stop
 /// a long job when that is [about to end](Self::expiring), or protect its writes with the
-/// [token](Self::token).
+/// [fencing token](Self::token).
 #[must_use = "the messages are delivered again unless the batch is committed"]
 pub struct Batch<'a> {
     delivery: Delivery,
@@ -77,8 +77,8 @@ impl Batch<'_> {
 
     /// Returns the fencing token, which exceeds those of all former owners of the partition.
     ///
-    /// A token is at least the time of its assignment. So it also grows after a resize, unless the
-    /// clocks of the members differ by more than the time between two assignments.
+    /// A fencing token is at least the time of its assignment. So it also grows after a resize,
+    /// unless the clocks of the members differ by more than the time between two assignments.
     pub fn token(&self) -> Token {
         self.delivery.guard.token()
     }

@@ -8,7 +8,7 @@ use tokio::sync::Notify;
 
 use super::Join;
 
-/// The time after which a task repeats a step that has failed.
+/// The time after which a task retries a step that has failed.
 pub(super) const ERROR_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
@@ -54,7 +54,7 @@ impl Context {
         self.wakes_caller.notify_one();
     }
 
-    /// Reports an error, and waits until the step may be repeated.
+    /// Reports an error, and waits until the step may be retried.
     pub(super) async fn pause_after(&self, error: Error) {
         self.report(error);
         self.sleep(ERROR_PAUSE).await;
@@ -65,7 +65,7 @@ impl Context {
         let Some((error, time)) = self.error.lock().take() else { return Ok(()) };
         // An outage during a job may be over, and must not end a program that stops at an error.
         if is_transient(&error) && self.now().saturating_sub(time) > ERROR_PAUSE {
-            tracing::warn!(%error, "a request of the consumer has failed, and was repeated");
+            tracing::warn!(%error, "a request of the consumer has failed, and was retried");
             return Ok(());
         }
         Err(error)

@@ -35,7 +35,7 @@ impl Log {
     /// # Errors
     /// - [`Unavailable`](leasehold_core::ErrorKind::Unavailable) if a block store cannot be used.
     /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the blocks belong to another
-    ///   copy of the log.
+    ///   clone of the log.
     pub async fn check_removal(&self) -> Result<()> {
         match &self.blocks {
             Some(blocks) => blocks.check_deletion().await,
@@ -102,16 +102,16 @@ impl Log {
 
     /// Makes this store the only one from which the blocks of the log can be deleted.
     ///
-    /// A copy of the store of a log names the same blocks. It can read them, but retention,
+    /// A clone of the store of a log names the same blocks. It can read them, but retention,
     /// [`trim`](Self::trim) and [`delete_with`](Self::delete_with) fail there. Call this after such
-    /// a copy has replaced the original, as after a migration. If both have written blocks, they
+    /// a clone has replaced the original, as after a migration. If both have written blocks, they
     /// fail in both until one calls this.
     pub async fn adopt_blocks(&self) -> Result<()> {
         self.check_store().await?;
         self.require_blocks()?.adopt().await
     }
 
-    /// Checks that no other copy of this store has written or deleted blocks since it was copied.
+    /// Checks that no other clone of this store has written or deleted blocks since it was copied.
     #[doc(hidden)]
     pub async fn check_age_of_blocks(&self) -> Result<()> {
         self.require_blocks()?.check_age().await

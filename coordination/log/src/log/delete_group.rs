@@ -1,4 +1,5 @@
-//! Deletes the offsets of a consumer group. Its leases stay, so that their tokens never restart.
+//! Deletes the offsets of a consumer group. Its leases stay, so that their fencing tokens never
+//! restart.
 
 use std::{collections::HashMap, time::Duration};
 

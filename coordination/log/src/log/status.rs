@@ -43,7 +43,7 @@ pub struct PartitionStatus {
     pub first: Position,
     /// The position after the last message.
     pub end: Position,
-    /// The token of the last takeover, or 0.
+    /// The fencing token of the last takeover, or 0.
     pub token: Token,
     /// Whether a resize has closed the partition.
     pub is_closed: bool,

@@ -76,9 +76,13 @@ impl Site {
     }
 
     async fn assert_cannot_delete(&self) {
-        assert_fails(self.log().await.check_removal().await, InvalidInput, "another copy");
-        assert_fails(self.log().await.trim(at(2)).await, InvalidInput, "another copy");
-        assert_fails(Log::delete_with(&self.home, "log", &self.opener()).await, InvalidInput, "another copy");
+        assert_fails(self.log().await.check_removal().await, InvalidInput, "another clone");
+        assert_fails(self.log().await.trim(at(2)).await, InvalidInput, "another clone");
+        assert_fails(
+            Log::delete_with(&self.home, "log", &self.opener()).await,
+            InvalidInput,
+            "another clone",
+        );
     }
 
     fn opener(&self) -> Opener {

@@ -53,7 +53,7 @@ impl<'a> Append<'a> {
 
     /// Appends only if the first message gets this offset in the current generation.
     ///
-    /// Offsets restart after a resize. To repeat a call, use [`at_position`](Self::at_position).
+    /// Offsets restart after a resize. To retry a call, use [`at_position`](Self::at_position).
     pub fn at(mut self, offset: u64) -> Self {
         self.at = Some(offset);
         self
@@ -61,7 +61,7 @@ impl<'a> Append<'a> {
 
     /// Appends only if the first message gets this position, whichever keys the messages have.
     ///
-    /// With this, a call can be repeated after an unknown outcome or a restart. After a conflict,
+    /// With this, a call can be retried after an unknown outcome or a restart. After a conflict,
     /// read the position to find out whether the earlier call has stored its messages there.
     pub fn at_position(mut self, position: Position) -> Self {
         self.generation = Some(position.generation);

@@ -169,7 +169,7 @@ impl Appender {
         let reason = if tail.cursor.closed {
             "the log was resized or deleted".to_owned()
         } else if tail.cursor.owner != ownership.fence {
-            format!("a writer with token {} has taken over", tail.cursor.token)
+            format!("a writer with fencing token {} has taken over", tail.cursor.token)
         } else if ownership.has_ended() {
             "its lease has ended".to_owned()
         } else {

@@ -74,7 +74,7 @@ impl Compaction {
                 compact(&partition, goal).await?;
                 log.apply_retention(&partition).await
             };
-            let warn = |error| tracing::warn!(%partition, %error, "compaction failed, and is repeated later");
+            let warn = |error| tracing::warn!(%partition, %error, "compaction failed, and is retried later");
             run.await.map_err(warn).ok()
         });
     }

@@ -15,8 +15,8 @@ use crate::{Log, Position, fence, wire::damaged};
 impl Log {
     /// Makes the caller the owner of a partition of an exclusive log. Await the result.
     ///
-    /// Pass the token of a lease, a leadership or a shard. When the call returns, no former owner
-    /// can append, and a reader sees all messages that they have appended.
+    /// Pass the fencing token of a lease, a leadership or a shard. When the call returns, no former
+    /// owner can append, and a reader sees all messages that they have appended.
     pub fn take_over(&self, partition: u32, token: Token) -> TakeOver {
         TakeOver { log: self.clone(), partition, token, until: pending().boxed() }
     }

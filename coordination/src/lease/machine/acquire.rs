@@ -73,7 +73,7 @@ pub(crate) struct AcquireMachine {
     holder_ended: Option<Duration>,
     /// Whether this request has read the record. It measures the age of later versions itself.
     has_read: bool,
-    /// The greatest token that was read. Tokens continue from it if the record was deleted.
+    /// The greatest fencing token that was read. Tokens continue from it if the record was deleted.
     max_token: Token,
     phase: AcquirePhase,
     failures: u32,
@@ -334,7 +334,7 @@ impl AcquireMachine {
     }
 
     fn send(&mut self, now: &Now, mut attempt: Attempt) -> Command<AcquireResult> {
-        // With a long time to live, a call that hangs is repeated long before the lease would
+        // With a long time to live, a call that hangs is retried long before the lease would
         // expire.
         let command = attempt.send(now, self.ttl.validity().min(CALL_WITHIN));
         self.phase = AcquirePhase::Writing(attempt);

@@ -1,4 +1,4 @@
-//! One conditional write of a lease record, repeated until its outcome is known.
+//! One conditional write of a lease record, retried until its outcome is known.
 
 use std::time::Duration;
 
@@ -9,9 +9,9 @@ use crate::{age::unix_millis, lease::record::Record};
 
 /// A conditional write that may have been sent several times.
 ///
-/// Each repetition has the same operation ID and the same precondition, so the write is applied at
-/// most once. If an earlier copy is applied first, the repetition conflicts, and the next read
-/// finds the operation ID in the record. If the repetition is applied first, the earlier copy can
+/// Each retry has the same operation ID and the same precondition, so the write is applied at
+/// most once. If an earlier copy is applied first, the retry conflicts, and the next read
+/// finds the operation ID in the record. If the retry is applied first, the earlier copy can
 /// never be applied, because the version it expects does not return.
 #[derive(Clone, Debug)]
 pub(crate) struct Attempt {

@@ -20,7 +20,7 @@ use crate::{
 pub(crate) enum End {
     /// No renewal was acknowledged in time.
     Expired,
-    /// The record contains this other token.
+    /// The record contains this other fencing token.
     Superseded(Token),
     /// The record was deleted from the store.
     Removed,
@@ -30,7 +30,7 @@ pub(crate) enum End {
     ReleaseFailed(Error),
 }
 
-/// A lease that is held under one token.
+/// A lease that is held under one fencing token.
 #[derive(Clone, Debug)]
 pub(crate) struct RenewMachine {
     ttl: Ttl,

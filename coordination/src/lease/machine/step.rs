@@ -13,7 +13,7 @@ pub(crate) struct Now {
     pub(crate) monotonic: Duration,
     /// Counts the time that the machine is suspended.
     pub(crate) boottime: Duration,
-    /// The time of day, for new tokens and for the time in a record.
+    /// The wall-clock time, for new fencing tokens and for the time in a record.
     pub(crate) wall: SystemTime,
     pub(crate) nonce: u128,
 }

@@ -125,7 +125,7 @@ struct Controller<'a> {
 }
 
 impl Controller<'_> {
-    /// Writes the map under the token of this term, which fences the former leader.
+    /// Writes the map under the fencing token of this term, which fences the former leader.
     async fn take_over_map(&self, count: u32) -> Result<ShardMap> {
         let term = self.leadership.term();
         let map = match self.store.get(MAP).await? {

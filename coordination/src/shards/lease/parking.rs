@@ -35,7 +35,8 @@ pub(super) async fn resume_after(
     }
 }
 
-/// Waits until the lease has another token. Its former owner may then lack a shard that is free.
+/// Waits until the lease has another fencing token. Its former owner may then lack a shard that is
+/// free.
 async fn taken(leases: &Leases, ttl: Ttl, shard: ShardId, token: Token) {
     loop {
         leases.store().environment().clock.sleep(ttl.get() / 2).await;

@@ -154,7 +154,7 @@ impl Program {
         }
     }
 
-    /// Repeats a call until it succeeds. Returns `None` if the workload has to finish before.
+    /// Retries a call until it succeeds. Returns `None` if the workload has to finish before.
     pub(super) async fn retry<T, F>(&self, mut call: impl FnMut() -> F) -> Option<T>
     where
         F: Future<Output = Result<T>>,

@@ -54,7 +54,7 @@ impl Clock for MachineEnvironment {
     }
 
     fn wall(&self) -> SystemTime {
-        // Without a time of day that advances, no age would be confirmed.
+        // Without a wall clock that advances, no age would be confirmed.
         SystemTime::UNIX_EPOCH + Duration::from_micros(self.simulation.0.state.lock().now)
     }
 
