@@ -92,7 +92,7 @@ fn moved_store_needs_adopt_and_renamed_one_does_not() {
         machine.run("adopt prod.toml -n --json").expect(0).json()["copies"].as_array().unwrap().len(),
         1
     );
-    machine.run("tier run prod.toml").expect_error(2, "is a copy");
+    machine.run("tier run prod.toml").expect_error(2, "is a clone");
     machine.run("adopt prod.toml").expect(0);
     machine.run("tier run staging.toml").expect_error(2, "is an old copy");
     machine.assert_works("prod.toml");
@@ -179,11 +179,11 @@ fn copy_of_a_log_deletes_blocks_after_adopt() {
     machine.shell("cp -a prod moved");
     // A new log must not make the copy the original.
     machine.run("--store moved log create other --block-store blocks").expect(0);
-    machine.run("--store moved log delete other --force").expect_error(2, "another copy");
-    machine.run("--store moved log delete jobs --force").expect_error(2, "another copy");
+    machine.run("--store moved log delete other --force").expect_error(2, "another clone");
+    machine.run("--store moved log delete jobs --force").expect_error(2, "another clone");
     machine.run("detach moved").expect_error(2, "block stores");
     machine.run("adopt moved").expect(0);
-    machine.run("--store prod log delete jobs --force").expect_error(2, "another copy");
+    machine.run("--store prod log delete jobs --force").expect_error(2, "another clone");
     machine.run("adopt prod").expect_error(2, "old copy");
     machine.run("--store moved log delete jobs --force").expect(0);
 }

@@ -141,7 +141,7 @@ fn deletion_in_a_copied_directory_keeps_the_blocks() {
     run(Command::new("cp").args(["-a", "home", "copy"]).current_dir(&stores.0)).expect(0);
     stores.assert_whole("copy");
     for command in ["trim jobs --before 2", "delete jobs"] {
-        stores.run(&format!("--store copy log {command} --force")).expect_error(2, "another copy");
+        stores.run(&format!("--store copy log {command} --force")).expect_error(2, "another clone");
     }
     stores.assert_whole("home");
     // A directory that was renamed is still the original.

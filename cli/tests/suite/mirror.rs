@@ -110,7 +110,7 @@ fn restore_mistyped_copy_changes_nothing() {
     site.shell("rm -r home");
     site.run("init typo").expect(0);
     let refusal = site.run("mirror restore new typo c2").expect(2).stderr;
-    assert!(refusal.contains("typo: the store is not a copy"), "{refusal}");
+    assert!(refusal.contains("typo: the store is not a replica"), "{refusal}");
     site.run("mirror restore new missing c2").expect_error(2, "check the URL");
     site.run("mirror restore c1 c2").expect_error(2, "use a new, empty store");
     site.set(&mirror("other", &["c1", "c2"]));

@@ -140,7 +140,7 @@ impl World {
 
     fn mix_two_groups(&mut self) {
         let mut other = None;
-        self.expect("a peer is in another group", "belongs to another cluster", |world| {
+        self.expect("a peer is in another cluster", "belongs to another cluster", |world| {
             // The other group has a member with the same name.
             let own = format!("name = 'a'\ndirectory = 'other'\nlisten = '{}'", world.other_peer.address());
             world.site.write("other.toml", &format!("{own}\n{}", tls("a")));

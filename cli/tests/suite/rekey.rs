@@ -104,7 +104,7 @@ fn encrypted_member_opens_without_the_old_key() {
     // A clone must not give the shared copy a key that production may lack.
     copy_directory(&site, "home", "clone");
     site.write("clone.toml", "store = { home = 'fs:clone', copies = ['copy.toml'] }");
-    site.run("--store clone.toml rekey").expect_error(2, "is a copy");
+    site.run("--store clone.toml rekey").expect_error(2, "is a clone");
 
     app("rekey").expect(0);
     encrypted(&site, "copy", "'fs:copy?durable=false'", &[2], "");
