@@ -68,7 +68,7 @@ fn renew_after_the_drill_uses_the_new_authority() {
         cert(directory, arguments).expect(0);
     }
     let document = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/consensus.md")).unwrap();
-    let (_, drill) = document.split_once("**Replace the authority.**").unwrap();
+    let (_, drill) = document.split_once("**Replace the CA.**").unwrap();
     let script = drill.split_once("```bash\n").unwrap().1.split_once("```").unwrap().0;
     let mut shell = TestStore::missing().program("sh");
     run(shell.args(["-ec", &script.replace("leasehold ", "\"$LH\" ")]).current_dir(directory)).expect(0);

@@ -67,7 +67,7 @@ impl World {
     fn fill_the_group(&mut self) {
         let store =
             format!("--store leasehold://{}?ca=ca.crt&cert=app.crt&key=app.key", self.group.addresses[0]);
-        self.expect("the group is full", "% of its 64.0 KiB", |world| {
+        self.expect("the cluster is full", "% of its 64.0 KiB", |world| {
             world.site.write("value", &"x".repeat(60_000));
             world.site.run(&format!("put first @value {store}")).expect(0);
             world.site.run(&format!("put second @value {store}")).expect_error(4, "max_state");

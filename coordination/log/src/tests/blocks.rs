@@ -295,7 +295,7 @@ async fn two_homes_that_write_blocks_delete_none() {
     assert!(block_keys(&site.store("a")).await.last().unwrap().ends_with("/forked"));
     for copy in [&clone, &site] {
         copy.assert_cannot_delete().await;
-        assert_fails(copy.log().await.check_removal().await, InvalidInput, "the copy that stays");
+        assert_fails(copy.log().await.check_removal().await, InvalidInput, "the clone that stays");
     }
     assert_eq!(numbers(clone.log().await.read_all()).await.unwrap(), [0, 1, 7, 8]);
     site.assert_has(0..4).await;
