@@ -5,6 +5,7 @@ use clap::Command;
 const EXAMPLES: &str = "\
 Examples:
   export LEASEHOLD_STORE=fs:shared          # a directory, or s3://my-bucket/app
+  leasehold init                            # once: creates the store
   leasehold lock nightly -- ./report        # one process at a time runs ./report
   leasehold put workers 4 --if-absent       # fails if the key exists
   leasehold cas workers 4 8                 # fails if another writer was faster
