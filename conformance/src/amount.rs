@@ -20,6 +20,8 @@ pub enum Measure {
     CheckedAges,
     /// The longest time for which one key was overwritten while its age was checked, in seconds.
     RenewalSeconds,
+    /// The longest time for which a key was not used before a race on it, in seconds.
+    IdleSeconds,
 }
 
 impl Measure {
@@ -32,6 +34,7 @@ impl Measure {
         Self::Lists,
         Self::CheckedAges,
         Self::RenewalSeconds,
+        Self::IdleSeconds,
     ];
 
     /// Returns the name for machine-readable output, such as `racing_creates`.
@@ -44,6 +47,7 @@ impl Measure {
             Self::Lists => "lists",
             Self::CheckedAges => "checked_ages",
             Self::RenewalSeconds => "seconds_of_renewals",
+            Self::IdleSeconds => "seconds_of_idle_time",
         }
     }
 
@@ -53,7 +57,7 @@ impl Measure {
     pub const fn minimum(self) -> u64 {
         match self {
             Self::Lists => 100,
-            Self::RenewalSeconds => 0,
+            Self::RenewalSeconds | Self::IdleSeconds => 0,
             _ => 1000,
         }
     }
@@ -92,7 +96,8 @@ impl Tally {
     pub(crate) fn add(&mut self, measure: Measure, count: u64) {
         let total = &mut self.0[measure as usize];
         // Two keys that were each renewed for a second show nothing about one that is older.
-        *total = if measure == Measure::RenewalSeconds { count.max(*total) } else { *total + count };
+        let is_time = matches!(measure, Measure::RenewalSeconds | Measure::IdleSeconds);
+        *total = if is_time { count.max(*total) } else { *total + count };
     }
 
     pub(crate) fn add_all(&mut self, other: &Self) {

@@ -42,7 +42,7 @@ pub struct Options {
     pub(crate) repeats_until_decided: bool,
     pub(crate) request_ids: Option<RequestIdSource>,
     pub(crate) min_age_watch: Option<Duration>,
-    /// Only for the case that watches ages. It is set to the monotonic time at which that ends.
+    /// Only for the cases that span a run. It is set to the monotonic time at which that ends.
     pub(crate) age_watch_end: Option<Arc<OnceLock<Duration>>>,
     /// The names of skipped cases with the reasons.
     skipped: Vec<(String, String)>,
@@ -108,7 +108,8 @@ impl Options {
 
     /// Renews one key beside all cases and checks its ages, for at least `min_duration`.
     ///
-    /// This finds a server whose times become wrong late. It has no effect on a store without ages.
+    /// Other keys stay idle for the same time, and then writers race on them. This finds a server
+    /// whose times become wrong late, or whose conditions fail on a cold cache.
     #[must_use]
     pub fn watch_ages(mut self, min_duration: Duration) -> Self {
         self.min_age_watch = Some(min_duration);

@@ -74,7 +74,7 @@ pub async fn run_until(
         }
         !run.is_stopped()
     });
-    if let Some((report, cleanup)) = watch_ages_during(subject, options, stop, passes).await {
+    for (report, cleanup) in watch_ages_during(subject, options, stop, passes).await {
         let needs_cleanup = report.unsettled_writes > 0 || report.cleanup_error.is_some();
         run.add(report, &mut on_end);
         run.clean_up(cleanup.filter(|_| needs_cleanup).as_slice(), options).await;

@@ -139,7 +139,8 @@ pub(crate) async fn with_timeout<T>(options: &Options, future: impl Future<Outpu
         Either::Right(_) => {
             let seconds = options.timeout.as_secs_f64();
             let message = format!(
-                "timed out after {seconds} s; a call may be blocked, or the store is too slow for this effort"
+                "timed out after {seconds} s; a call may be blocked, or the store is too slow for this \
+                 effort; set a longer --timeout (Options::timeout in Rust)"
             );
             Err(Error::new(ErrorKind::Timeout, message))
         }

@@ -119,15 +119,25 @@ impl Use {
     }
 
     fn measures(self) -> &'static [Measure] {
-        use Measure::{CheckedAges, CheckedWrites, Lists, RacingCreates, RacingUpdates, RenewalSeconds};
+        use Measure::{
+            CheckedAges, CheckedWrites, IdleSeconds, Lists, RacingCreates, RacingUpdates, RenewalSeconds,
+        };
         match self {
             Self::Values => &[CheckedWrites],
-            Self::Counters => &[RacingCreates, RacingUpdates, CheckedWrites],
-            Self::Locks => &[RacingCreates, RacingUpdates, CheckedWrites, CheckedAges, RenewalSeconds],
-            Self::Lists => &[Lists],
-            Self::Combined => {
-                &[RacingCreates, RacingUpdates, CheckedWrites, Lists, CheckedAges, RenewalSeconds]
+            Self::Counters => &[RacingCreates, RacingUpdates, CheckedWrites, IdleSeconds],
+            Self::Locks => {
+                &[RacingCreates, RacingUpdates, CheckedWrites, CheckedAges, RenewalSeconds, IdleSeconds]
             }
+            Self::Lists => &[Lists],
+            Self::Combined => &[
+                RacingCreates,
+                RacingUpdates,
+                CheckedWrites,
+                Lists,
+                CheckedAges,
+                RenewalSeconds,
+                IdleSeconds,
+            ],
         }
     }
 

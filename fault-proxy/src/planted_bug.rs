@@ -1,6 +1,7 @@
 //! Makes a sound S3 server look like one with a rare bug.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{DATE, ETAG, IF_MATCH, IF_NONE_MATCH, LAST_MODIFIED, RANGE};
@@ -8,6 +9,7 @@ use http::request::Parts;
 use http::{HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::BodyExt;
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use crate::relay_body::RelayBody;
 use crate::upstream::{NoResponse, ReusedConnection};
@@ -17,6 +19,9 @@ const MAX_KEYS: usize = 1024;
 
 /// The number of different times of a key before a late freeze.
 const TIMES_BEFORE_FREEZE: usize = 3;
+
+/// The time without a put after which a key is idle.
+const IDLE_TIME: Duration = Duration::from_secs(1);
 
 /// A bug of a server, for [`FaultProxy::plant`](crate::FaultProxy::plant).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -41,6 +46,13 @@ pub enum Bug {
     PostdatesResponse,
     /// Advances the `Last-Modified` of a key twice, and then keeps it.
     FreezesLastModifiedLate,
+    /// Applies all puts with the first `If-Match` that a key receives after a second without a put.
+    /// The server must not verify signatures.
+    RacesOnIdleKey,
+    /// Responds with status 404 to a read of a key in which a segment starts with a dot.
+    HidesDotKey,
+    /// Responds with status 304 to a get with `If-None-Match`, although the value has changed.
+    HidesChange,
 }
 
 /// A bug with the number of its chances so far.
@@ -51,11 +63,13 @@ pub(crate) struct PlantedBug {
     chances: Mutex<u64>,
     /// Earlier responses for each path, oldest first.
     seen: Mutex<HashMap<String, Vec<Response<Bytes>>>>,
+    /// The time of the last put of each path, and the `If-Match` that has ended its idle time.
+    puts: Mutex<HashMap<String, (Instant, Option<HeaderValue>)>>,
 }
 
 impl PlantedBug {
     pub(crate) fn new(bug: Bug, one_in: u64) -> Self {
-        Self { bug, one_in, chances: Mutex::default(), seen: Mutex::default() }
+        Self { bug, one_in, chances: Mutex::default(), seen: Mutex::default(), puts: Mutex::default() }
     }
 
     /// Returns whether the bug can affect a request.
@@ -68,6 +82,11 @@ impl PlantedBug {
                 Bug::IgnoresIfNoneMatch => head.method == Method::PUT && has(IF_NONE_MATCH),
                 Bug::LosesWrite => head.method == Method::PUT && !has(IF_MATCH) && !has(IF_NONE_MATCH),
                 Bug::ReadsStaleValue | Bug::FlipsBit => head.method == Method::GET && !has(RANGE),
+                Bug::RacesOnIdleKey => head.method == Method::PUT,
+                Bug::HidesDotKey => {
+                    matches!(head.method, Method::GET | Method::HEAD) && head.uri.path().contains("/.")
+                }
+                Bug::HidesChange => head.method == Method::GET && has(IF_NONE_MATCH),
                 Bug::KeepsLastModified
                 | Bug::BackdatesValue
                 | Bug::PostdatesResponse
@@ -87,11 +106,13 @@ impl PlantedBug {
             response.headers_mut().insert(ETAG, HeaderValue::from_static("\"lost\""));
             return Ok(response);
         }
+        let may_ignore_condition = self.bug != Bug::RacesOnIdleKey || self.follows_idle_time(&head);
         let mut response = send(server, head.clone(), body.clone()).await?;
         match (self.bug, response.status()) {
-            (Bug::IgnoresIfMatch | Bug::IgnoresIfNoneMatch, StatusCode::PRECONDITION_FAILED)
-                if self.strikes() =>
-            {
+            (
+                Bug::IgnoresIfMatch | Bug::IgnoresIfNoneMatch | Bug::RacesOnIdleKey,
+                StatusCode::PRECONDITION_FAILED,
+            ) if may_ignore_condition && self.strikes() => {
                 head.headers.remove(IF_MATCH);
                 head.headers.remove(IF_NONE_MATCH);
                 return send(server, head, body).await;
@@ -126,6 +147,14 @@ impl PlantedBug {
                     response.headers_mut().insert(LAST_MODIFIED, time);
                 }
             }
+            (Bug::HidesDotKey, StatusCode::OK) if self.strikes() => {
+                response = Response::new(Bytes::from_static(b"<Error><Code>NoSuchKey</Code></Error>"));
+                *response.status_mut() = StatusCode::NOT_FOUND;
+            }
+            (Bug::HidesChange, StatusCode::OK) if self.strikes() => {
+                response = Response::default();
+                *response.status_mut() = StatusCode::NOT_MODIFIED;
+            }
             _ => {}
         }
         Ok(response)
@@ -136,6 +165,19 @@ impl PlantedBug {
         let mut chances = self.chances.lock();
         *chances += 1;
         chances.is_multiple_of(self.one_in)
+    }
+
+    /// Notes a put, and returns whether it has the `If-Match` that has ended an idle time.
+    fn follows_idle_time(&self, head: &Parts) -> bool {
+        let (mut puts, now, condition) = (self.puts.lock(), Instant::now(), head.headers.get(IF_MATCH));
+        if puts.len() >= MAX_KEYS && !puts.contains_key(head.uri.path()) {
+            return false;
+        }
+        let (last, first_condition) = puts.entry(head.uri.path().to_owned()).or_insert((now, None));
+        if now.duration_since(std::mem::replace(last, now)) > IDLE_TIME {
+            *first_condition = condition.cloned();
+        }
+        condition.is_some() && condition == first_condition.as_ref()
     }
 
     /// Remembers the first different times of a key, and returns the last one that it keeps.

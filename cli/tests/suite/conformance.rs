@@ -64,7 +64,8 @@ fn directory_passes_and_test_values_are_deleted() {
     assert!(text.contains(c9_cases()[0]["name"].as_str().expect("a name")), "{text}");
     assert!(text.contains(" passed, 0 failed, "), "{text}");
     assert!(text.contains("Safe for locks and leaders: yes. Tested with 1,312 racing creates, "), "{text}");
-    assert!(text.contains(" checked ages, ") && text.contains(" seconds of renewals."), "{text}");
+    assert!(text.contains(" checked ages, ") && text.contains(" seconds of renewals, "), "{text}");
+    assert_eq!(text.matches(" seconds of idle time.").count(), 3, "{text}");
     assert!(text.contains("Safe for lists: yes. Tested with "), "{text}");
     assert_eq!(store.run(["ls"]).expect(0).stdout, "mine\n");
     assert_eq!(store.run(["ls", "_conformance/"]).expect(0).stdout, "");

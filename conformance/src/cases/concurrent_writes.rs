@@ -1,12 +1,14 @@
 //! C3: exactly one of several concurrent writers satisfies a precondition.
 
-use leasehold_core::{Error, Precondition, Result, Store, Version};
+use std::{sync::OnceLock, time::Duration};
+
+use leasehold_core::{Clock, Error, Precondition, Result, Store, SystemClock, Version};
 
 use crate::{
     Case, CaseContext, CaseError, CaseResult, Measure, Violation,
     call::describe,
     case::case,
-    context::{ensure, ensure_eq, read_value},
+    context::{ensure, ensure_eq, expect_get, read_value},
     race::race,
 };
 
@@ -23,6 +25,13 @@ pub(super) const CASES: &[Case] = &[
 const HANDLES: usize = 4;
 /// The number of writers in a race on a slow store.
 const FEW_WRITERS: usize = 4;
+/// The time between two checks whether the other cases have ended.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Returns the folder of the key for `round`. Most are named like those of the records of locks.
+fn folder(round: usize) -> &'static str {
+    ["", ".runs/", ".sessions/"][round % 3]
+}
 
 /// Returns the numbers of the writers that succeeded. Every other writer must have a conflict.
 fn winners<T>(results: &[Result<T>]) -> CaseResult<Vec<usize>> {
@@ -89,6 +98,35 @@ async fn check_races(context: &CaseContext, series: &[(Start, usize)]) -> CaseRe
     Ok(())
 }
 
+/// Writes keys, leaves them idle until the monotonic time `end`, and then runs one race on each.
+async fn check_idle_races(context: &CaseContext, end: &OnceLock<Duration>) -> CaseResult {
+    let (handles, mut keys) = (context.handles(HANDLES).await?, Vec::new());
+    for round in context.repeat(50) {
+        let key = format!("{}idle{round}", folder(round));
+        keys.push((handles[0].put(&key, "before").await?, SystemClock.monotonic(), key));
+    }
+    while !context.journal().is_closed() && end.get().is_none_or(|end| SystemClock.monotonic() < *end) {
+        SystemClock.sleep(IDLE_CHECK_INTERVAL).await;
+    }
+    let start = SystemClock.monotonic();
+    for (round, (version, written, key)) in keys.into_iter().enumerate() {
+        let now = SystemClock.monotonic();
+        if round > 1 && context.options().time_budget.is_some_and(|budget| now.saturating_sub(start) > budget)
+        {
+            break;
+        }
+        // Locks read a key first. Other writers do not, and a read can fill a server's cache.
+        if round % 2 == 1 {
+            expect_get(&handles[0], &key, Some(b"before")).await?;
+        }
+        let results = race_on(&handles, &key, &Precondition::Matches(version), FEW_WRITERS).await?;
+        expect_winner_stored(context, &handles, &key, &results).await?;
+        context.journal().count(Measure::RacingUpdates, results.len());
+        context.journal().count(Measure::IdleSeconds, now.saturating_sub(written).as_secs() as usize);
+    }
+    Ok(())
+}
+
 /// Runs one race. Returns its key and the result of each writer.
 async fn race_puts(
     handles: &[Store],
@@ -98,8 +136,8 @@ async fn race_puts(
 ) -> CaseResult<(String, Vec<Result<Version>>)> {
     // The late writes of a race with more writers must not reach this key.
     let key = match start {
-        Start::New => format!("new{writers}/{round}"),
-        Start::Deleted | Start::Written => format!("k{writers}"),
+        Start::New => format!("{}new{writers}/{round}", folder(round)),
+        Start::Deleted | Start::Written => format!("{}k{writers}", folder(round)),
     };
     let precondition = match start {
         Start::New => Precondition::Absent,
@@ -110,13 +148,23 @@ async fn race_puts(
         }
         Start::Written => Precondition::Matches(handles[0].put(&key, "before").await?),
     };
+    let results = race_on(handles, &key, &precondition, writers).await?;
+    Ok((key, results))
+}
+
+/// Sends concurrent puts of `key` with the same precondition. Returns the result of each writer.
+async fn race_on(
+    handles: &[Store],
+    key: &str,
+    precondition: &Precondition,
+    writers: usize,
+) -> CaseResult<Vec<Result<Version>>> {
     let results = race((0..writers).map(|writer| {
-        let (store, key) = (handles[writer % handles.len()].clone(), key.clone());
+        let (store, key) = (handles[writer % handles.len()].clone(), key.to_owned());
         let precondition = precondition.clone();
         async move { store.put(&key, format!("writer {writer}")).precondition(precondition).await }
     }));
-    let results = results.await?;
-    Ok((key, results))
+    results.await
 }
 
 /// Checks that one of the puts succeeded and that its value is stored.
@@ -153,7 +201,10 @@ async fn concurrent_put_if_absent_has_one_winner(context: CaseContext) -> CaseRe
 }
 
 async fn concurrent_put_if_match_has_one_winner(context: CaseContext) -> CaseResult {
-    check_races(&context, &[(Start::Written, 35)]).await
+    match &context.options().age_watch_end {
+        Some(end) => check_idle_races(&context, end).await,
+        None => check_races(&context, &[(Start::Written, 35)]).await,
+    }
 }
 
 async fn concurrent_delete_if_match_has_one_winner(context: CaseContext) -> CaseResult {

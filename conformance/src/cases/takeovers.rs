@@ -11,6 +11,9 @@ pub(super) const CASES: &[Case] = &[
     case!(C15, registered_process_is_running_until_dropped),
 ];
 
+/// The renewed key, which is named like the record of a session.
+const KEY: &str = ".sessions/k";
+
 /// The assumed maximum error of an age, as for a store with a resolution of one second.
 const MAX_AGE_ERROR: Duration = Duration::from_secs(3);
 
@@ -85,16 +88,24 @@ impl RenewedKey {
             None => Precondition::None,
         };
         let before = SystemClock.monotonic();
-        let put = self.handles[0].put("k", context.random().u64(..).to_string());
+        let put = self.handles[0].put(KEY, context.random().u64(..).to_string());
         let version = put.precondition(precondition).await?;
         let mut last = None;
         // The last read is a head through the handle that has written.
         for read in (0..reads).rev() {
             let reader = &self.handles[read / 2 % self.handles.len()];
-            last = match read % 2 {
-                0 => reader.head("k").await?,
-                _ => reader.get("k").await?.map(|object| object.metadata),
+            last = match (read % 4, previous.filter(|_| context.claims(Capability::Linearizable))) {
+                (0 | 2, _) => reader.head(KEY).await?,
+                // A process that waits for a lease reads it like this.
+                (1, Some(previous)) => {
+                    let changed = reader.get(KEY).if_none_match(previous.version.clone()).await?.found();
+                    changed.map(|object| object.metadata)
+                }
+                _ => reader.get(KEY).await?.map(|object| object.metadata),
             };
+            if last.is_none() && context.claims(Capability::Linearizable) {
+                break;
+            }
             let is_current =
                 |read: &&Metadata| read.version == version || context.claims(Capability::Linearizable);
             let Some(age) = last.as_ref().filter(is_current).and_then(|read| read.age) else { continue };
@@ -106,7 +117,7 @@ impl RenewedKey {
             journal.count(Measure::CheckedAges, 1);
             journal.count(Measure::RenewalSeconds, before.saturating_sub(self.start).as_secs() as usize);
         }
-        Ok(last.ok_or_else(|| CaseError::failed("head returns nothing after a put")))
+        Ok(last.ok_or_else(|| CaseError::failed("a read after a put does not find the new value")))
     }
 }
 

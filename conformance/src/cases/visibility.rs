@@ -1,5 +1,7 @@
 //! C1: an acknowledged write is visible to every later read through every handle.
 
+use leasehold_core::GetResult;
+
 use crate::{
     Case, CaseContext, CaseResult, Measure,
     case::case,
@@ -58,11 +60,25 @@ async fn delete_is_visible_through_another_handle(context: CaseContext) -> CaseR
 
 async fn get_after_alternating_puts_returns_the_latest_value(context: CaseContext) -> CaseResult {
     let handles = context.handles(3).await?;
+    let mut keys = Vec::new();
+    for key in ["k", ".runs/k"] {
+        keys.push((key, handles[0].put(key, "before").await?, Some("before".to_owned())));
+    }
     for number in context.repeat(150) {
-        let text = number.to_string();
-        handles[number % 3].put("k", text.as_str()).await?;
+        let (text, (key, version, cached)) = (number.to_string(), &mut keys[number % 2]);
+        handles[number % 3].put(*key, text.as_str()).await?;
         for next in [number + 1, number + 2] {
-            let actual = read_value(&handles[next % 3], "k").await?;
+            // Locks poll like this. The first get has an old version, the second the current one.
+            match handles[next % 3].get(*key).if_none_match(version.clone()).await? {
+                GetResult::Found(object) => {
+                    version.clone_from(object.version());
+                    *cached = Some(String::from_utf8_lossy(&object.bytes().await?).into_owned());
+                }
+                GetResult::NotFound => *cached = None,
+                GetResult::NotModified => {}
+            }
+            ensure_eq!(cached.as_ref(), Some(&text), "the value after a put, by a get with if_none_match");
+            let actual = read_value(&handles[next % 3], key).await?;
             ensure_eq!(
                 actual,
                 Some(text.clone().into()),

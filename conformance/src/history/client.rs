@@ -8,7 +8,7 @@ use super::{Action, Pending, Recorder, Reply};
 const KEYS: [&str; 2] = ["h/x", "h/x/y"];
 
 /// The keys of clients that work like a lock. No record of a lock is the parent of another one.
-const LOCK_KEYS: [&str; 2] = ["h/a", "h/b"];
+const LOCK_KEYS: [&str; 2] = ["h/a", "h/.runs/b"];
 
 /// A client that sends random calls to a store, and records them.
 ///

@@ -33,7 +33,7 @@ impl Recording {
     }
 
     /// Records a call that has returned `result`.
-    fn end<T>(&self, id: u64, result: &Result<T>, ids: Vec<String>, show: fn(&T) -> Response) {
+    fn end<T>(&self, id: u64, result: &Result<T>, ids: Vec<String>, show: impl FnOnce(&T) -> Response) {
         let (effect, response) = match result {
             Ok(value) => show(value),
             Err(error) if error.is_indeterminate() => (Effect::Unknown, self.journal.error_response(error)),
@@ -120,8 +120,13 @@ impl StorageAdapter for Recording {
 
     async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
         let id = self.begin(key, Request::Read, get_request(key, &options))?;
+        let known = options.if_none_match.clone();
         let (result, ids) = with_ids(&self.journal, self.inner.get(key, options)).await;
-        self.end(id, &result, ids, get_response);
+        self.end(id, &result, ids, |result| match (result, get_response(result)) {
+            // The store claims that the key still has this version.
+            (GetResult::NotModified, (_, text)) if known.is_some() => (Effect::Found(known), text),
+            (_, response) => response,
+        });
         result.map(|result| self.record_body(id, key, result))
     }
 

@@ -79,6 +79,31 @@ async fn rarely_flipped_bit_is_unsafe_for_locks_and_values() {
 }
 
 #[tokio::test]
+async fn rarely_hidden_dot_key_is_unsafe_for_locks_and_values() {
+    expect_unsafe_for_locks(Bug::HidesDotKey, Violation::MissedWrite).await;
+}
+
+#[tokio::test]
+async fn rarely_hidden_change_is_unsafe_for_locks_and_values() {
+    expect_unsafe_for_locks(Bug::HidesChange, Violation::MissedWrite).await;
+}
+
+#[tokio::test]
+async fn race_on_an_idle_key_is_unsafe_for_locks_and_counters() {
+    let options = options().effort(Effort::Light).filter("concurrent_put_if_match");
+    let options = options.watch_ages(Duration::from_secs(4));
+    let (faulty, sound) = tokio::join!(
+        report(Bug::RacesOnIdleKey, 1, options.clone()),
+        report(Bug::RacesOnIdleKey, u64::MAX, options)
+    );
+    for purpose in [Use::Locks, Use::Counters] {
+        assert_eq!(faulty.verdict(purpose).is_safe(), Some(false), "{faulty}");
+        let is_idle_time = |it: &Amount| it.measure == Measure::IdleSeconds && it.count >= 1;
+        assert!(sound.passed() && sound.tested(purpose).iter().any(is_idle_time), "{sound}");
+    }
+}
+
+#[tokio::test]
 async fn wrong_last_modified_is_unsafe_for_locks() {
     for (bug, one_in) in
         [(Bug::KeepsLastModified, 1), (Bug::BackdatesValue, RARE), (Bug::PostdatesResponse, 1000)]
