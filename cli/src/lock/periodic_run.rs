@@ -5,10 +5,13 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use leasehold::{Clock, Key, Metadata, Store, SystemClock};
+use leasehold::{Clock, Key, Metadata, Object, Store, SystemClock};
 use serde::{Deserialize, Serialize};
 
-use crate::{exit::CliError, output};
+use crate::{
+    exit::{CliError, EXIT_FAILED},
+    output,
+};
 
 /// The time of a record that is further in the future is wrong.
 const MAX_CLOCK_DIFFERENCE: Duration = Duration::from_secs(10 * 60);
@@ -16,6 +19,11 @@ const MAX_CLOCK_DIFFERENCE: Duration = Duration::from_secs(10 * 60);
 const AGE_RESOLUTION: Duration = Duration::from_secs(2);
 /// The format of [`LastRun`].
 const FORMAT: u32 = 1;
+/// The duration in the record of a job that has never succeeded. It exceeds every period, so all
+/// releases run the job. It is the largest integer that every JSON parser reads exactly.
+const NEVER_SUCCEEDED_MS: u64 = (1 << 53) - 1;
+/// The number of reads after which a record that exists, but is not found, is an error.
+const MAX_READS: usize = 3;
 
 /// The last run that succeeded. It is stored when the run ends.
 #[derive(Debug, Serialize, Deserialize)]
@@ -35,6 +43,28 @@ impl LastRun {
         let ended = Duration::from_secs(self.ended);
         (ended.saturating_sub(now) <= period.max(MAX_CLOCK_DIFFERENCE)).then(|| now.saturating_sub(ended))
     }
+}
+
+/// Reads the record `key`. Returns `None` only if a conditional create shows that it was missing.
+///
+/// A server that wrongly reports a missing key would otherwise cause a second run.
+async fn read_or_create(store: &Store, key: &Key, node: &str) -> Result<Option<Object>, CliError> {
+    let never = LastRun { format: FORMAT, node: node.to_owned(), duration_ms: NEVER_SUCCEEDED_MS, ended: 0 };
+    for _ in 0..MAX_READS {
+        if let Some(record) = store.get(key).await? {
+            return Ok(Some(record));
+        }
+        match store.put(key, leasehold::Json(&never)).if_absent().await {
+            Ok(_) => return Ok(None),
+            Err(error) if error.is_conflict() => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    let message = format!(
+        "the command was not run, because {key} exists, but reads do not find it; test the store with: \
+         leasehold conformance"
+    );
+    Err(CliError::new(EXIT_FAILED, message))
 }
 
 /// Returns the age of a record by the clock of the store, or `None` if that is not known.
@@ -84,7 +114,7 @@ pub(super) async fn start(
     period: Duration,
 ) -> Result<Option<PeriodicRun>, CliError> {
     let key = Key::new(format!("_locks/.runs/{name}"))?;
-    if let Some(value) = store.get(&key).await? {
+    if let Some(value) = read_or_create(store, &key, node).await? {
         let metadata = value.metadata.clone();
         let last: LastRun =
             value.json().await.map_err(|error| error.with_context("get", &key).with_store(store))?;

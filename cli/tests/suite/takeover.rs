@@ -2,7 +2,7 @@
 
 use std::{fs::File, process::Stdio, time::Duration};
 
-use leasehold_fault_proxy::Bug;
+use leasehold_fault_proxy::{Bug, ErrorResponse, Fault, RequestMatcher};
 use serde_json::json;
 
 use crate::{
@@ -112,6 +112,19 @@ fn periodic_job_succeeds_once_in_its_period() {
     assert_eq!(run("1d", "echo ran").expect(0).stdout, "");
     assert_eq!(run("1ms", "echo ran").expect(0).stdout, "ran\n");
     store.run(["lock", "a", "b", "--once-per", "1d", "--", "true"]).expect_error(2, "one name");
+}
+
+#[test]
+fn periodic_job_whose_record_is_not_found_runs_once() {
+    let bucket = Bucket::start();
+    let job = |command| run(&mut bucket.command(&["lock", "job", "--once-per", "1d", "--", command]));
+    job("true").expect(0);
+    let read = || RequestMatcher::method("GET").path_contains(".runs");
+    let not_found = || Fault::Reject(ErrorResponse::new(404, "NoSuchKey", "no"));
+    bucket.proxy.script(read(), [not_found()]);
+    job("false").expect(0);
+    bucket.proxy.always(read(), not_found());
+    job("false").expect_error(4, "reads do not find it");
 }
 
 #[test]
