@@ -275,7 +275,7 @@ fn log_has_a_line_for_each_request_without_secrets() {
     let line =
         |words: &[&str]| log.lines().filter(|line| words.iter().all(|word| line.contains(word))).count();
     assert_eq!(
-        line(&["PUT /photos/a%20b", "status=200", "operation=PutObject", "access_key=access"]),
+        line(&["PUT /photos/a%20b", "status=200", "operation=PutObject", "access_key=access", "request_id="]),
         1,
         "{log}"
     );

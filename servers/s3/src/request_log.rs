@@ -26,6 +26,7 @@ struct LoggedRequest {
     span: Span,
     clock: Arc<dyn Clock>,
     start: Duration,
+    request_id: String,
     client: String,
     method: Method,
     details: Mutex<RequestDetails>,
@@ -64,6 +65,7 @@ impl RequestLog {
             span,
             clock: Arc::clone(clock),
             start: clock.monotonic(),
+            request_id: request_id.to_owned(),
             client,
             method,
             details: Mutex::new(details),
@@ -94,7 +96,9 @@ impl RequestLog {
 
     /// Reports the end of the request. The body of the response may still have to be sent.
     pub(crate) fn finish(&self, response: &HttpResponse) {
-        let Some(LoggedRequest { span, clock, start, client, method, details }) = self.0.as_deref() else {
+        let Some(LoggedRequest { span, clock, start, request_id, client, method, details }) =
+            self.0.as_deref()
+        else {
             return;
         };
         let status = response.status().as_u16();
@@ -111,6 +115,7 @@ impl RequestLog {
             %client,
             bytes,
             milliseconds,
+            %request_id,
             "{method} {path}"
         );
     }
