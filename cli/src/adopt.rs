@@ -1,25 +1,30 @@
 //! The commands `adopt` and `detach`: make a clone of a store the original, or independent.
 
+mod members;
 mod previous;
+mod records;
 
 use clap::Args;
-use futures_util::{future::join_all, stream::TryStreamExt};
+use futures_util::future::join_all;
 use indicatif::HumanBytes;
 use leasehold::{
-    Entry, Error, ErrorKind, OpenStack, Stack, Store,
+    Error, OpenStack, Stack, Store,
     layers::{
         MoveOptions, TierChange, TierPassOptions, Tiered, TieredStore, check_detach, detach, is_member,
     },
     log::Log,
-    safety::{Identity, InternalFolder, Membership, Origin, Refusal, Role, find_record},
+    safety::{Identity, Membership, Refusal, Role, find_record},
 };
 use serde_json::json;
 
 pub(crate) use self::previous::check_is_lost;
+use self::{
+    members::{accept_mixed_clones, refuse_empty, renew_clone_ids},
+    records::{Records, refuse_shared_blocks},
+};
 use crate::{
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
-    log::{self, FoundLogs},
     opened_stores, output,
     store::require_url,
     tier::with_progress,
@@ -44,6 +49,9 @@ A clone of a store deletes and overwrites nothing in the stores that it shares w
 such as a cold store. Adopt it if it has replaced the original, as after a move to another disk. \
 Stop all processes of the original first. To use both, see `leasehold detach`.
 
+Afterwards, the stores in the stack file refuse all other clones of each other. So you can also \
+adopt a clone of all stores of a tiered store or a mirror, and continue to use the original.
+
 The original may have allocated ids after the clone was made, so all sequences and counters skip \
 some. If it was stopped before, --skip-ids 0 prevents that. The store starts a new history of \
 snapshots, and those of the original stay.
@@ -57,6 +65,9 @@ pub(crate) struct AdoptArgs {
     ///
     /// The values of later syncs or runs are deleted after the grace period. To receive them
     /// instead, run `leasehold tier recover` or `leasehold mirror restore`.
+    ///
+    /// It also accepts a store from a backup that is older than the last `adopt`. Check all URLs
+    /// first, because another stack file that names one of the stores is refused afterwards.
     #[arg(long)]
     accept_older: bool,
     #[command(flatten)]
@@ -68,7 +79,8 @@ pub(crate) struct AdoptArgs {
 The store is a clone, the primary of a mirror, or a hot store. It keeps its values, and the stores \
 that it has shared are only read. With the stack file of a tiered store, the hot store receives \
 all cold values. Routes and partitions are detached if all their underlying stores are clones. The \
-command refuses a store that needs values of other stores.
+command refuses a store that needs values of other stores. To keep a clone tiered or mirrored, \
+clone all its stores, and run `leasehold adopt`.
 
 Stop the processes that use the store first. Afterwards, name it alone as `store` in the stack file, \
 and keep the layers.
@@ -86,11 +98,23 @@ pub(crate) struct DetachArgs {
 pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Result<u8, CliError> {
     let AdoptArgs { copy: CopyArgs { url: own_url, dry_run, json }, accept_older, skip_ids } = arguments;
     let stack = Stack::from_url(&require_url(own_url.or(url))?)?;
+    Box::pin(refuse_empty(&stack)).await?;
+    if accept_older && Box::pin(accept_mixed_clones(&stack, dry_run)).await? && dry_run {
+        // The stack does not open yet, so the rest of the plan is unknown.
+        match json {
+            true => output::print_json(&json!({"copies": [], "is_older": true, "dry_run": true}))?,
+            false => output::print_line("plan: combine stores of different clones\nnothing was changed")?,
+        };
+        return Ok(0);
+    }
     let opened = opened_stores::add_complete(stack.open_as_member().await?)?;
     refuse_member(&stack, &opened.store).await?;
     skip_ids.check(&opened.store, None).await?;
     let Records { copied_origins, logs } = Records::find(&opened.store).await?;
     let is_older = Box::pin(check_ages(&opened, &logs, accept_older)).await?;
+    if !dry_run {
+        Box::pin(renew_clone_ids(&stack)).await?;
+    }
     let mut copies = Vec::new();
     for store in own_stores(&stack).await? {
         let identity = Identity::read(&store).await?;
@@ -224,6 +248,7 @@ async fn take_over(opened: &OpenStack, logs: &[Log], accepts_older: bool) -> Res
 pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Result<u8, CliError> {
     let CopyArgs { url: own_url, dry_run, json } = arguments.copy;
     let stack = Stack::from_url(&require_url(own_url.or(url))?)?;
+    Box::pin(refuse_empty(&stack)).await?;
     let members = stack.members();
     let roles: Vec<_> = members.iter().map(|(role, _)| role.as_str()).collect();
     let mut copied_members = Vec::new();
@@ -237,6 +262,7 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
             (&stack, None)
         }
     };
+    Box::pin(refuse_empty(detached)).await?;
     Box::pin(refuse_shared_blocks(&stack)).await?;
     let store = open(detached).await?;
     let fetch = cold.map(|cold| TierChange::detach(Tiered::new(store.clone(), cold)));
@@ -253,6 +279,9 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
             output::print_line(&format!("plan: copy {values} ({size}) from the cold store"))?;
         }
         output::print_line(&format!("plan: make {store} independent"))?;
+    }
+    if !dry_run && !copied_members.is_empty() {
+        Box::pin(renew_clone_ids(&stack)).await?;
     }
     match &fetch {
         _ if dry_run => {}
@@ -337,52 +366,4 @@ async fn own_stores(stack: &Stack) -> Result<Vec<Store>, CliError> {
     }
     stores.reverse();
     Ok(stores)
-}
-
-/// The records in all namespaces of a store that refer to other stores.
-struct Records {
-    /// The origins that logs and shards have for themselves, if they show a clone.
-    copied_origins: Vec<Origin>,
-    /// The logs that have block stores.
-    logs: Vec<Log>,
-}
-
-impl Records {
-    async fn find(store: &Store) -> Result<Self, CliError> {
-        let (mut entries, mut found) = (store.list("").stream(), FoundLogs::default());
-        let mut records = Self { copied_origins: Vec::new(), logs: Vec::new() };
-        while let Some(Entry { key, .. }) = entries.try_next().await? {
-            found.add(&key);
-            let folder = Origin::folder_of(&key).filter(|_| InternalFolder::Cluster.contains(&key));
-            if let Some(origin) = folder.map(|folder| Origin::new(store, folder))
-                && origin.is_copy().await?
-            {
-                records.copied_origins.push(origin);
-            }
-        }
-        for (name, log) in found.open(store, &log::opener()).await {
-            match log {
-                // Its repair can need an adopted store.
-                Err(error) if error.kind() == ErrorKind::Corrupt => {
-                    output::print_error(&format!("warning: the log {name} is left out: {error}"));
-                }
-                log => records.logs.extend(Some(log?).filter(Log::has_block_stores)),
-            }
-        }
-        Ok(records)
-    }
-}
-
-/// Refuses a clone whose logs would still need blocks that its original can delete.
-async fn refuse_shared_blocks(stack: &Stack) -> Result<(), CliError> {
-    // A former underlying store may not open with the others, and may lack the layers of the
-    // programs.
-    let records = async { Records::find(&stack.open_as_member().await?.store).await };
-    let Ok(Records { copied_origins, logs }) = records.await else { return Ok(()) };
-    let Some(log) = logs.first().filter(|_| !copied_origins.is_empty()) else { return Ok(()) };
-    Err(CliError::usage(format!(
-        "log {:?} has its messages in block stores, in which the original can delete them, so nothing was \
-         changed; for an independent store, restore a snapshot of the original",
-        log.name()
-    )))
 }

@@ -12,7 +12,7 @@ use leasehold::{
 use serde_json::json;
 
 use crate::{
-    exit::CliError,
+    exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
     opened_stores, output,
     pass_report::PassReport,
@@ -153,13 +153,12 @@ async fn print_status(partitioned: &PartitionedStore, stores: &[String], json: b
         }
     }
     match partitioned.check_age().await {
-        // The table is most useful during an outage.
+        // The table is printed first, because it is most useful during an outage.
         Err(error) if error.is_retryable() => {
-            output::print_note(&format!("a store was not checked: {error}"))
+            Err(CliError::new(EXIT_FAILED, format!("a store was not checked: {error}")))
         }
-        result => result?,
+        result => Ok(result?),
     }
-    Ok(())
 }
 
 async fn print_plan(partitioned: &PartitionedStore, stores: &[String], json: bool) -> Result<(), CliError> {

@@ -1,5 +1,7 @@
 //! Copies of stores: the commands `adopt` and `detach`, and trials of `tier recover`.
 
+mod mixed_clones;
+
 use std::{fs, process::Command};
 
 use tempfile::TempDir;

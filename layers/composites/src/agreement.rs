@@ -6,6 +6,7 @@
 //! name.
 
 mod change;
+mod clone_id;
 mod creation;
 mod overlap;
 mod record;
@@ -26,6 +27,7 @@ use creation::Creation;
 use record::{locate, replaced};
 
 pub(crate) use change::{MemberChange, begin_alone, release, settle};
+pub use clone_id::{check_clone_ids, renew_clone_id};
 pub(crate) use record::{Member, Record, find, raise_format};
 
 /// Returns `true` if a combined store would hide a key of the underlying store at an index.
@@ -134,9 +136,13 @@ impl Found {
             found.records.push(record);
             found.failures.push(failure);
         }
-        // Another process may have created the combined store since the first underlying store was
-        // read.
-        if found.lacks_record(0) && found.records.iter().any(Option::is_some) {
+        // Another process may have created the combined store, or renewed its clone ID, since the
+        // first underlying store was read.
+        let is_ahead = |record: &Record| match &found.records[0] {
+            Some(first) => record.is_other_clone(first),
+            None => found.lacks_record(0),
+        };
+        if found.records.iter().flatten().any(is_ahead) {
             found.records[0] = current(members[0].store).await?;
         }
         Ok(found)
@@ -174,9 +180,10 @@ impl Found {
         };
         known.origin().clone_into(&mut self.reserved.composite);
         self.reserved.deepen(known.depth());
+        let first = members[self.records.iter().position(Option::is_some).unwrap_or(0)].store;
         let stores = members.iter().zip(&self.failures).map(|(member, failure)| match failure {
             None => member.store.clone(),
-            Some(_) => check_later(member, known.clone(), self.reserved.depth()),
+            Some(_) => check_later(member, first, known.clone(), self.reserved.depth()),
         });
         let stores = stores.collect();
         Ok((self.reserved, stores))
@@ -227,15 +234,19 @@ impl Found {
 }
 
 /// Returns a handle for an underlying store that has failed. Its record is compared before its
-/// first call.
-fn check_later(member: &Member<'_>, known: Record, depth: usize) -> Store {
-    let (role, store) = (member.role.clone(), member.store.clone());
+/// first call with `known`, the record of `first`.
+fn check_later(member: &Member<'_>, first: &Store, known: Record, depth: usize) -> Store {
+    let (role, store, first) = (member.role.clone(), member.store.clone(), first.clone());
     let check = move || {
-        let (role, store, known) = (role.clone(), store.clone(), known.clone());
+        let (role, store, first, mut known) = (role.clone(), store.clone(), first.clone(), known.clone());
         async move {
             let member = Member { role, store: &store, can_join: false };
             let (key, record) = find(&store).await?;
             let record = record.ok_or_else(|| replaced(&member, known.settings()))?;
+            // The clone ID may have been renewed since this process has started.
+            if record.is_other_clone(&known) {
+                known = find(&first).await?.1.filter(|current| current.id == known.id).unwrap_or(known);
+            }
             if known.role == Role::Home {
                 record.check_follows(&store, &known)?;
             }

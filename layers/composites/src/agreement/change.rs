@@ -123,12 +123,15 @@ impl MemberChange {
         for member in members {
             member.store.flush().await?;
         }
+        // A clone of the combined store would have the same ID after a change of its own.
+        let clone_id = self.anchor.environment().random_id();
         // All underlying stores stay marked until each has its new role, whichever of them is the
         // anchor.
         for member in members {
             let mut record =
                 Record::new(self.id.clone(), &member.role, settings, Phase::Active).in_format_of(&anchor);
             record.changing.clone_from(&anchor.changing);
+            record.clone_id = Some(clone_id.clone());
             update(member.store, |_| Some(record.clone())).await?;
         }
         for member in members {
@@ -189,6 +192,13 @@ impl MemberChange {
             };
             if let Some((other, _)) = records.iter().find(is_twin).filter(|_| interrupted.is_none()) {
                 return Err(same_store(member, other));
+            }
+            // A recovery starts from a tier or a replica, and must accept stores from backups.
+            if let Some(anchor) = anchor.as_ref().filter(|anchor| anchor.changing.is_none())
+                && !matches!(anchor.role, Role::Hot | Role::Cold | Role::Copy(_))
+                && record.changing.is_none()
+            {
+                record.check_clone(member.store, anchor)?;
             }
             // Only an interrupted change is ahead of its anchor.
             let lead = u64::from(record.changing.is_some());

@@ -35,7 +35,8 @@ impl<'a> Creation<'a> {
         };
         first.check(&members[0], settings, &first)?;
         for (member, _) in members.iter().zip(found).skip(1).filter(|(_, found)| found.is_none()) {
-            let wanted = Record::new(first.id.clone(), &member.role, settings, Phase::Active);
+            let mut wanted = Record::new(first.id.clone(), &member.role, settings, Phase::Active);
+            wanted.clone_id.clone_from(&first.clone_id);
             self.add(member, wanted).await?.check(member, settings, &first)?;
         }
         self.refuse_overlap(members, &first.id).await?;

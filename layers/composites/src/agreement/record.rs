@@ -52,6 +52,12 @@ pub(crate) struct Record {
     /// The store is a cold one with the layer `Compress`. Other layers make this record unreadable.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub(crate) is_compressed: bool,
+    /// A random ID that the stores of one clone share. `None` until they are adopted or changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) clone_id: Option<String>,
+    /// The clone ID that the other underlying stores are receiving. Only the first one has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) next_clone_id: Option<String>,
 }
 
 impl Record {
@@ -66,6 +72,8 @@ impl Record {
             changing: None,
             depth: None,
             is_compressed: false,
+            clone_id: None,
+            next_clone_id: None,
         }
     }
 
@@ -131,7 +139,28 @@ impl Record {
             );
             return Err(Error::invalid_input(message).with_store(member.store));
         }
-        Ok(())
+        self.check_clone(member.store, other)
+    }
+
+    /// Returns `true` if `other` is of the same combined store, but of another clone of it.
+    pub(super) fn is_other_clone(&self, other: &Self) -> bool {
+        let awaits = |first: &Self, second: &Self| {
+            first.next_clone_id.is_some() && first.next_clone_id == second.clone_id
+        };
+        self.id == other.id && self.clone_id != other.clone_id && !awaits(self, other) && !awaits(other, self)
+    }
+
+    /// Checks that `store`, which has this record, and the store with `other` belong to one clone.
+    pub(super) fn check_clone(&self, store: &Store, other: &Self) -> Result<()> {
+        if !self.is_other_clone(other) {
+            return Ok(());
+        }
+        let message = format!(
+            "the stores used as {} and as {} belong to different clones, or one is an old copy; correct the \
+             URLs, or use the current stack file (after a restore from a backup, see `leasehold adopt --help`)",
+            other.role, self.role
+        );
+        Err(Error::invalid_input(message).with_refusal(Refusal::Foreign).with_store(store))
     }
 
     /// Checks that `copy`, which has this record, has not joined other stores than `home`.
@@ -139,7 +168,7 @@ impl Record {
         // With a lower generation, the primary has removed the replica, so the caller's list is
         // outdated.
         if self.origin() == home.origin() && self.generation() <= home.generation() {
-            return Ok(());
+            return self.check_clone(copy, home);
         }
         let message = format!(
             "the store is {} of {} with other stores, so nothing is copied to it; check the URLs, or use an empty \

@@ -5,12 +5,17 @@ use leasehold_core::{
     safety::{Gate, GateOptions, Identity, Refusal, find_record},
 };
 
-use crate::{agreement::find, pass::precheck_gate};
+use crate::{
+    agreement::{check_clone_ids, find, renew_clone_id},
+    pass::precheck_gate,
+};
 
 /// The name of the deletion guard through which runs delete.
 const GATE: &str = "tier";
 /// The record in the cold store with the name of the hot store that its deletion guards accept.
 const HOT_NAME: &str = "hot-store";
+/// The record in the cold store with its own name in the last run that found all values there.
+const COLD_NAME: &str = "cold-store";
 
 /// The stores between which the deletion guards are.
 ///
@@ -26,6 +31,7 @@ pub(super) struct Gates<'a> {
 impl Gates<'_> {
     /// Checks that no deletion guard refuses its store, and makes no checkpoint.
     pub(super) async fn check(self, is_dry_run: bool) -> Result<()> {
+        check_clone_ids(&[self.hot.clone(), self.cold.clone()]).await?;
         for (decider, name) in self.deciders().await? {
             precheck_gate(&decider, self.cold, &name, is_dry_run).await.map_err(explain_refusal)?;
         }
@@ -71,6 +77,21 @@ impl Gates<'_> {
             Some(record) => record.text().await.map(Some),
             None => Ok(None),
         }
+    }
+
+    /// Makes the hot store refuse the previous cold store, if this one has a new name.
+    ///
+    /// The caller must have seen that it has all values. After a mere rename, nothing is refused.
+    pub(super) async fn follow_cold_store(self) -> Result<()> {
+        let (name, (folder, record)) = (self.cold.to_string(), find_record(self.cold, COLD_NAME).await);
+        if let Some(record) = record? {
+            if record.bytes().await? == name {
+                return Ok(());
+            }
+            renew_clone_id(&[self.hot.clone(), self.cold.clone()], false).await?;
+        }
+        self.cold.put(format!("{folder}{COLD_NAME}"), name).await?;
+        self.cold.flush().await
     }
 
     async fn record_hot_name(self) -> Result<()> {

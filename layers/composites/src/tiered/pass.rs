@@ -113,10 +113,14 @@ impl<'a> Pass<'a> {
             self.log.count_failure(self.tiers.save_outer_records().await)?;
         }
         Sweep::new(self.tiers, self.log, &self.tally, gate).run(self.options.sweeps_unowned).await?;
-        if self.tally.is_balanced() {
+        if !self.tally.is_balanced() {
+            self.for_each_hot_key(|entry| self.check_mark(entry)).await?;
+        }
+        let stats = *self.log.stats.lock();
+        if self.options.is_dry_run || stats.missing + stats.failed > 0 {
             return Ok(());
         }
-        self.for_each_hot_key(|entry| self.check_mark(entry)).await
+        self.tiers.gates().follow_cold_store().await
     }
 
     /// Calls `step` for each key of a caller in the hot store, and counts its errors.

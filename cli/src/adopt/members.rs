@@ -1,0 +1,63 @@
+//! The steps of `adopt` and `detach` that visit the underlying stores of a stack one by one.
+
+use futures_util::stream::TryStreamExt;
+use leasehold::{
+    Stack, Store,
+    layers::{check_clone_ids, renew_clone_id},
+    safety::Refusal,
+};
+
+use super::open;
+use crate::exit::CliError;
+
+/// Makes the stores of each combined store in `stack` refuse the clones of each other.
+pub(super) async fn renew_clone_ids(stack: &Stack) -> Result<(), CliError> {
+    for combined in inner_first(stack) {
+        renew_clone_id(&open_members(combined).await?, false).await?;
+    }
+    Ok(())
+}
+
+/// Makes stores that belong to different clones open together. Returns `true` if there are any.
+pub(super) async fn accept_mixed_clones(stack: &Stack, dry_run: bool) -> Result<bool, CliError> {
+    let mut is_mixed = false;
+    for combined in inner_first(stack) {
+        let stores = open_members(combined).await?;
+        match check_clone_ids(&stores).await {
+            Err(error) if Refusal::of(&error) == Some(Refusal::Foreign) => {
+                // The combined stores around this one do not open yet.
+                if dry_run {
+                    return Ok(true);
+                }
+                is_mixed |= renew_clone_id(&stores, true).await?;
+            }
+            checked => checked?,
+        }
+    }
+    Ok(is_mixed)
+}
+
+/// Refuses a stack whose stores have no key at all. A mistyped prefix of a bucket looks like that.
+pub(super) async fn refuse_empty(stack: &Stack) -> Result<(), CliError> {
+    for single in inner_first(stack).into_iter().filter(|stack| stack.members().is_empty()) {
+        // The command reports a store that fails when it needs that store.
+        let Ok(store) = open(&single.below_all_layers()).await else { return Ok(()) };
+        if !matches!(store.list("").stream().try_next().await, Ok(None)) {
+            return Ok(());
+        }
+    }
+    Err(CliError::usage("the store has no keys, so nothing was changed; check its URL"))
+}
+
+/// Returns `stack` and its underlying stacks at any depth, each after those that it combines.
+fn inner_first(stack: &Stack) -> Vec<&Stack> {
+    stack.members().into_iter().flat_map(|(_, member)| inner_first(member)).chain([stack]).collect()
+}
+
+async fn open_members(stack: &Stack) -> Result<Vec<Store>, CliError> {
+    let mut stores = Vec::new();
+    for (_, member) in stack.members() {
+        stores.push(open(member).await?);
+    }
+    Ok(stores)
+}
