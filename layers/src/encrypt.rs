@@ -197,8 +197,9 @@ impl FrameCodec for Encrypt {
     }
 
     fn check_unframed(&self) -> Result<()> {
-        let message = "the value is not encrypted and may be forged; if it is genuine, write it \
-                       again through this layer";
+        let message = "the value is not encrypted and may be forged; if a program without the layer encrypt \
+                       wrote it, stop that program, and run `leasehold --store URL get KEY > value && leasehold \
+                       --store STACK put KEY @value --force`";
         Err(Error::new(ErrorKind::Corrupt, message))
     }
 

@@ -76,7 +76,7 @@ impl Stack {
     /// # Errors
     /// - [`InvalidInput`](ErrorKind::InvalidInput) if the stack is only one part of a combined
     ///   store, or a clone that may share underlying stores with its original, or if the first key
-    ///   does not decrypt the values that have its id.
+    ///   does not decrypt all values that have its id.
     /// - The errors of [`open_existing`](Self::open_existing), and the first one of a store.
     ///
     /// # Cancel safety
@@ -84,7 +84,7 @@ impl Stack {
     /// copies, the store counts as a clone until it is adopted.
     ///
     /// # Cost
-    /// Two or three reads of the first bytes of each value, and one in each replica. A whole read
+    /// Three or four reads of a few bytes of each value, and one in each replica. A whole read
     /// and a write of each value that has an old key.
     pub async fn rekey(&self, is_dry_run: bool, checked: &AtomicU64) -> Result<RekeyReport> {
         let mut report = RekeyReport::default();
@@ -100,8 +100,13 @@ impl Stack {
                  `leasehold adopt --help`",
             ));
         }
+        let mut rewriters = Vec::new();
         for level in levels.iter().filter(|level| !level.is_frozen) {
             let rewriter = level.rewriter(is_dry_run, checked).await?;
+            Box::pin(rewriter.check_current_key()).await?;
+            rewriters.push(rewriter);
+        }
+        for rewriter in rewriters {
             Box::pin(rewriter.run(&mut report)).await?;
         }
         for level in &levels {
@@ -252,10 +257,14 @@ impl Stack {
 fn kind_of(key: &str) -> &'static str {
     match InternalFolder::of(key) {
         None => "values",
-        Some(InternalFolder::Leasehold) if key.contains("_leasehold/kept/") => "kept values",
+        _ if is_in_trash(key) => "kept values",
         Some(InternalFolder::Snapshots) if !key.ends_with("/source") => "snapshot objects",
         Some(_) => "records",
     }
+}
+
+fn is_in_trash(key: &str) -> bool {
+    InternalFolder::of(key) == Some(InternalFolder::Leasehold) && key.contains("_leasehold/kept/")
 }
 
 /// Returns `None` for a record that was written through other layers.

@@ -2,7 +2,7 @@
 
 use std::{fs, os::unix::fs::PermissionsExt, process::Command};
 
-use crate::{site::Site, support::run};
+use crate::{site::Site, support::run, workspace::Workspace};
 
 /// Writes the stack file `name.toml`, which encrypts `store` with the keys `k1`, `k2` and so on.
 fn encrypted(site: &Site, name: &str, store: &str, keys: &[u8], layers_above: &str) {
@@ -121,6 +121,9 @@ fn wrong_key_file_rewrites_nothing() {
     }
     fs::write(site.path("k2"), "f".repeat(64)).unwrap();
     site.run("--store app.toml rekey").expect_error(2, "does not decrypt");
+    // The wrong key can read the value that it has written.
+    site.run("--store app.toml put a 1").expect(0);
+    site.run("--store app.toml rekey").expect_error(2, "such as \"new\"");
     encrypted(&site, "app", "'fs:data?durable=false'", &[1], "");
     site.run("--store app.toml get old").expect(0);
 }
@@ -249,4 +252,21 @@ fn mirror_restore_without_the_key_repeats_no_id() {
     site.run("mirror restore app.toml").expect(0);
     let ids = site.run("--store app.toml ids allocate orders 1 --json").expect(0).json();
     assert!(ids["start"].as_u64().unwrap() > 1_000_000_000, "{ids}");
+}
+
+#[test]
+fn advice_for_a_plain_record_repairs_locks_and_ids() {
+    let workspace = Workspace::new(
+        r#"(umask 077; printf "%064d" 1 > key)
+        printf "store = 'fs:data'\nlayer = [{ encrypt = { keys = [{ id = '1', file = 'key' }] } }]" > stack.toml
+        $LH put a 1; $LH lock other -- true"#,
+    );
+    for (command, key) in [("lock job -- true", "_locks/job"), ("ids allocate o 10", "_cluster/ids/o/pool")] {
+        workspace.run(&format!("$LH --store fs:data {command}")).expect(0);
+        let error = workspace.run(&format!("$LH {command}")).expect(4).stderr;
+        let advice = error.split('`').nth(1).unwrap().replace("leasehold", "$LH");
+        let advice = advice.replace("URL", "fs:data").replace("STACK", "stack.toml").replace("KEY", key);
+        workspace.run(&format!("{advice}; $LH {command}")).expect(0);
+    }
+    assert_eq!(workspace.run("$LH ids allocate o 1 --json").expect(0).json()["start"], 20);
 }

@@ -15,14 +15,12 @@ use leasehold_core::{
 };
 
 use super::{
-    RekeyReport, if_readable,
+    RekeyReport, if_readable, is_in_trash,
     scan::{MAX_CONCURRENT_VALUES, encrypted_values, frame, is_unreadable, key_id},
 };
 
 /// The number of attempts for a value that other programs write at the same time.
 const MAX_ATTEMPTS: usize = 4;
-/// The number of values with the id of the current key of which one must be readable.
-const MAX_SAMPLES: usize = 8;
 
 /// Replaces the old keys of one layer.
 pub(super) struct Rewriter<'a> {
@@ -39,7 +37,6 @@ pub(super) struct Rewriter<'a> {
 impl Rewriter<'_> {
     pub(super) async fn run(&self, report: &mut RekeyReport) -> Result<()> {
         self.below.require(Capability::ConditionalPut)?;
-        self.check_current_key().await?;
         let mut groups = self.values().await?.chunks(MAX_CONCURRENT_VALUES);
         while let Some(group) = groups.next().await {
             let (mut writes, mut origins) = (Vec::new(), Vec::new());
@@ -75,21 +72,33 @@ impl Rewriter<'_> {
     }
 
     /// Refuses a wrong key file. All values would receive a key that the programs do not have.
-    async fn check_current_key(&self) -> Result<()> {
+    ///
+    /// A readable value proves nothing, because the wrong key may have written it.
+    pub(super) async fn check_current_key(&self) -> Result<()> {
         let current = self.current;
-        let values = self.values().await?.try_filter(move |(_, id)| ready(*id == current));
-        let (mut samples, mut refusal) = (values.take(MAX_SAMPLES), Ok(()));
-        while let Some((key, _)) = samples.try_next().await? {
-            if if_readable(self.encrypted.head(&key).await)?.is_some() {
-                return Ok(());
-            }
-            let message = format!(
-                "key {current:?} does not decrypt the values that have its id, such as {key:?}; check that it is \
-                 the key that the programs use"
-            );
-            refusal = Err(Error::invalid_input(message).with_store(&self.below));
+        // A value in the trash is encrypted for its former name.
+        let values =
+            self.values().await?.try_filter(move |(key, id)| ready(*id == current && !is_in_trash(key)));
+        let mut groups = values.chunks(MAX_CONCURRENT_VALUES);
+        while let Some(group) = groups.next().await {
+            let checks = group.into_iter().map(|value| async move { self.check_decrypts(value?.0).await });
+            join_all(checks).await.into_iter().collect::<Result<()>>()?;
         }
-        refusal
+        Ok(())
+    }
+
+    async fn check_decrypts(&self, key: Key) -> Result<()> {
+        match self.encrypted.head(&key).await {
+            Err(error) if error.kind() == ErrorKind::Corrupt => {
+                let message = format!(
+                    "key {:?} does not decrypt all values that have its id, such as {key:?}; check that it is the key \
+                     that the programs use, and if they cannot read that value either, write it again",
+                    self.current
+                );
+                Err(Error::invalid_input(message).with_store(&self.below))
+            }
+            result => if_readable(result).map(drop),
+        }
     }
 
     /// Encrypts a value with the current key. Returns `false` if another program was faster.
