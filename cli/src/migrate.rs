@@ -8,11 +8,13 @@ use leasehold::{
     ErrorKind, Stack, Store,
     layers::{MigratingStore, Migration, MigrationPlan},
     memory::Memory,
+    safety::Identity,
 };
 
 use crate::{
     exit::{CliError, EXIT_FAILED, EXIT_NEGATIVE},
-    output,
+    ids::SkipIds,
+    opened_stores, output,
     progress::Progress,
     store::{open_existing, open_or_create, refuse_partial_copy},
 };
@@ -86,7 +88,16 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
     let Some(new) = arguments.new.as_ref().filter(|_| !arguments.release) else {
         return Box::pin(release::run(&arguments)).await;
     };
-    let migration = Box::pin(describe(&arguments, new)).await?;
+    let (old_stack, new_stack) = (Stack::from_url(&arguments.old)?, Stack::from_url(new)?);
+    let old = Box::pin(open_old(&arguments, &old_stack, &new_stack)).await?;
+    // A refused command must not leave an empty store behind.
+    let (target, is_missing) = match new_stack.open_existing().await {
+        Err(error) if error.kind() == ErrorKind::StoreNotFound => {
+            (new_stack.open_over(Store::new(Memory::stand_in())).await?.store, true)
+        }
+        opened => (opened_stores::add(opened?).store, false),
+    };
+    let mut migration = describe(&arguments, &old, target);
     let plan = migration.plan().await?;
     check_foreign(&arguments, &plan)?;
     // A mistyped prefix of a bucket is an empty store, and its migration would succeed.
@@ -96,6 +107,14 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
              is mounted",
         ));
     }
+    let is_clone = !plan.has_ended && Box::pin(is_clone(&old_stack, &old)).await?;
+    if is_clone {
+        output::print_error(
+            "warning: the old store is a clone, and its original may have allocated more ids, so the end of the \
+             migration raises all sequences and counters; if it is interrupted then, run `leasehold adopt` with the \
+             new store",
+        );
+    }
     if arguments.dry_run {
         return report::print_plan(&arguments, &plan).map(|()| 0);
     }
@@ -103,6 +122,9 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
         let message = "the migration has ended before, so nothing was copied or compared; --verify without \
                        --offline reports later changes of the old store";
         return Err(CliError::new(EXIT_NEGATIVE, message));
+    }
+    if is_missing {
+        migration = describe(&arguments, &old, open_or_create(new).await?);
     }
     let opened = Box::pin(migration.clone().open()).await?;
     let mut report = Report { has_ended: plan.has_ended, ..Report::default() };
@@ -112,12 +134,15 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
         Box::pin(cancel(&migration)).await;
     }
     report.print(arguments.json, &plan, result.is_ok())?;
-    result.map(|()| 0)
+    result?;
+    if is_clone && report.has_ended {
+        Box::pin(SkipIds { margin: None }.raise_in(&new_stack)).await?;
+    }
+    Ok(0)
 }
 
-/// Opens both stores, and returns the migration between them.
-async fn describe(arguments: &MigrateArgs, new: &str) -> Result<Migration, CliError> {
-    let (old_stack, new_stack) = (Stack::from_url(&arguments.old)?, Stack::from_url(new)?);
+/// Checks that the two stacks fit together, and opens the old one.
+async fn open_old(arguments: &MigrateArgs, old_stack: &Stack, new_stack: &Stack) -> Result<Store, CliError> {
     if old_stack.stores() == new_stack.stores() {
         return Err(CliError::usage("the old and the new store are the same; give two different ones"));
     }
@@ -128,16 +153,19 @@ async fn describe(arguments: &MigrateArgs, new: &str) -> Result<Migration, CliEr
         );
     }
     let old = open_existing(&arguments.old).await?;
-    refuse_partial_copy(&old_stack).await?;
-    let new = match arguments.dry_run {
-        false => open_or_create(new).await?,
-        true => match new_stack.open_existing().await {
-            // The command would create an empty store.
-            Err(error) if error.kind() == ErrorKind::StoreNotFound => Store::new(Memory::stand_in()),
-            result => result?.store,
-        },
-    };
-    let mut migration = Migration::new(old, new);
+    refuse_partial_copy(old_stack).await.map(|()| old)
+}
+
+async fn is_clone(stack: &Stack, store: &Store) -> leasehold::Result<bool> {
+    match stack.has_copy().await {
+        // The migration does not need a replica that is down.
+        Err(_) if !stack.members().is_empty() => Ok(Identity::read(store).await?.is_copy()),
+        result => result,
+    }
+}
+
+fn describe(arguments: &MigrateArgs, old: &Store, new: Store) -> Migration {
+    let mut migration = Migration::new(old.clone(), new);
     if arguments.offline {
         migration = migration.offline();
     }
@@ -147,7 +175,7 @@ async fn describe(arguments: &MigrateArgs, new: &str) -> Result<Migration, CliEr
     if arguments.ignore_old_writes {
         migration = migration.ignore_old_writes();
     }
-    Ok(migration)
+    migration
 }
 
 fn check_foreign(arguments: &MigrateArgs, plan: &MigrationPlan) -> Result<(), CliError> {

@@ -3,7 +3,11 @@
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{ListOptions, OmittedNames, Result, Store};
 
-use super::{Migration, RemainingValues, records::Records, stores::Stores};
+use super::{
+    Migration, RemainingValues,
+    records::{Records, refuse_second_encoding},
+    stores::Stores,
+};
 use crate::reserved_keys::FOLDER;
 
 /// The result of [`Migration::plan`].
@@ -31,6 +35,7 @@ impl Migration {
     pub async fn plan(&self) -> Result<MigrationPlan> {
         self.check_capabilities()?;
         let Some(records) = Records::read(&self.old, &self.new).await? else {
+            refuse_second_encoding(&self.old, &self.new).await?;
             return Ok(MigrationPlan { remaining: all_values(&self.old).await?, ..MigrationPlan::default() });
         };
         let has_ended = records.has_ended();

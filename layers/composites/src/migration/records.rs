@@ -62,11 +62,9 @@ impl Records {
             (in_old, _) => in_old?,
         };
         if in_old.is_some_and(|record| record.role == Role::Old && record.last_known() != Phase::New) {
-            let message = format!(
-                "the old store belongs to a migration to another store than {new}, and can lack newer \
-                 values; check both URLs, and that all file systems are mounted (to use it anyway, see \
-                 --release in `leasehold migrate --help`)"
-            );
+            let message = "the old store belongs to a migration to another store or to a change of routes, and can \
+                           lack newer values; check both URLs, and that all file systems are mounted (to use it \
+                           anyway, see --release in `leasehold migrate --help`)";
             return Err(Error::invalid_input(message).with_store(old));
         }
         if has_unrelated_keys(new).await? {
@@ -109,7 +107,7 @@ pub(super) async fn prepare(old: &Store, new: &Store) -> Result<()> {
 }
 
 /// Fails if the first values of `old` have the stored form of a layer that only `new` has.
-async fn refuse_second_encoding(old: &Store, new: &Store) -> Result<()> {
+pub(super) async fn refuse_second_encoding(old: &Store, new: &Store) -> Result<()> {
     let (in_old, in_new) = (Encoding::of(old), Encoding::of(new));
     if in_new.without_keys() == in_old.without_keys() {
         return Ok(());
