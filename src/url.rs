@@ -65,7 +65,7 @@ pub(crate) use role::RoleChecks;
 ///
 /// - A hot store returns an error for a value that is in the cold store.
 /// - A replica has no key that was deleted in the primary.
-/// - The old store of a migration refuses writes and locks.
+/// - The old store of a migration, and a store that a route has replaced, refuse writes and locks.
 ///
 /// The role costs one read, before the first write or the first value that could be a stub. A
 /// combined store that receives the returned store as an underlying store sees it as it is stored.

@@ -110,7 +110,9 @@ pub(crate) async fn refuse_member(stack: &Stack) -> Result<(), CliError> {
         Some(member) if member.is_current() => {
             "only a part of a combined store; use the stack file of that store"
         }
-        Some(member) if member.is_replaced() => "the old store of a migration; use the new store",
+        Some(member) if member.is_replaced() => {
+            "the old store of a migration or of a change of routes; use the new store"
+        }
         _ => return Ok(()),
     };
     Err(CliError::usage(format!("{store} is {problem}")))

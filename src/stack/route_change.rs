@@ -1,5 +1,7 @@
 //! Changes the route of one stack file to that of another one.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use leasehold_composites::{Route, RouteChange};
 use leasehold_core::{Error, ErrorKind, Result, Store};
 use leasehold_memory::Memory;
@@ -12,8 +14,8 @@ impl Stack {
     /// One of the two can be a single store. The values are moved as they are stored, below the
     /// layers that both stacks have on top of their route.
     ///
-    /// Missing stores of `new` are created. With `is_dry_run`, an empty store in memory takes the
-    /// place of each, and the caller must not apply the change.
+    /// Missing stores of `new` are created if the plan is accepted. With `is_dry_run`, an empty store
+    /// in memory takes the place of each, and the caller must not apply the change.
     ///
     /// # Errors
     /// - [`InvalidInput`](ErrorKind::InvalidInput) if the stacks store their values in different
@@ -21,13 +23,25 @@ impl Stack {
     /// - The errors of [`RouteChange::plan`] and [`open_existing`](Self::open_existing).
     pub async fn plan_route_change(&self, new: &Self, is_dry_run: bool) -> Result<RouteChange> {
         let old = self.route(new, async |stack| Ok(stack.open_as_member().await?.store)).await?;
-        let open_new = async |stack: &Self| match stack.open_used().await {
-            Err(error) if error.kind() != ErrorKind::StoreNotFound => Err(error),
-            Err(_) if is_dry_run => Ok(Store::new(Memory::stand_in())),
-            Err(_) => Ok(stack.create_as_member().await?.store),
+        let is_missing = AtomicBool::new(false);
+        let open_or_stand_in = async |stack: &Self| match stack.open_used().await {
+            Err(error) if error.kind() == ErrorKind::StoreNotFound => {
+                is_missing.store(true, Ordering::Relaxed);
+                Ok(Store::new(Memory::stand_in()))
+            }
             opened => opened,
         };
-        RouteChange::plan(old, new.route(self, open_new).await?).await
+        let change = RouteChange::plan(old.clone(), new.route(self, open_or_stand_in).await?).await?;
+        if is_dry_run || !is_missing.load(Ordering::Relaxed) {
+            return Ok(change);
+        }
+        let open_or_create = async |stack: &Self| match stack.open_used().await {
+            Err(error) if error.kind() == ErrorKind::StoreNotFound => {
+                Ok(stack.create_as_member().await?.store)
+            }
+            opened => opened,
+        };
+        RouteChange::plan(old, new.route(self, open_or_create).await?).await
     }
 
     /// Opens the stack with one request, because only that finds a missing bucket.

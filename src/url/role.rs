@@ -31,7 +31,7 @@ enum Effect {
     Hot,
     /// The store can have tombstones in place of deleted keys.
     WithTombstones,
-    /// A migration has replaced the store.
+    /// A migration or a change of routes has replaced the store.
     Old,
 }
 
@@ -181,8 +181,8 @@ impl Member {
         };
         let error = match role {
             Ok(Effect::Old) => Error::invalid_input(
-                "the store is the old store of a migration, and accepts no writes; use the new store, or see \
-                 `leasehold migrate --help` for --release",
+                "the store is the old store of a migration or of a change of routes, and accepts no writes; use the \
+                 new store, or see `leasehold migrate --help` for --release",
             ),
             Ok(_) => return access,
             Err(error) => error,

@@ -49,3 +49,21 @@ fn change_from_a_combined_store_with_layers_moves_values() {
     let values = workspace.run("$LH --store new.toml get a/1; $LH --store new.toml get b/1").expect(0).stdout;
     assert_eq!(values, "firstsecond");
 }
+
+#[test]
+fn replaced_single_store_refuses_writes_until_it_returns() {
+    let workspace = Workspace::new(
+        r#"echo 'store = [{ keys = "a/**", url = "fs:fast" }, { url = "fs:rest" }]' > stack.toml
+        $LH --store fs:data put a/1 first; $LH routes change fs:data stack.toml"#,
+    );
+    for command in ["put late 1", "ids allocate orders 1", "lock job -- true"] {
+        workspace.run(&format!("$LH --store fs:data {command}")).expect_error(2, "accepts no writes");
+    }
+    workspace.run("$LH routes change stack.toml fs:data; $LH --store fs:data put b 2").expect(0);
+    workspace.run("$LH routes change fs:data stack.toml; $LH migrate fs:data --release").expect(0);
+    workspace.run("$LH --store fs:data put other 3").expect(0);
+    assert_eq!(workspace.run("$LH get a/1; $LH get b").expect(0).stdout, "first2");
+
+    workspace.run("$LH routes change fs:fast fs:missing").expect(2);
+    assert!(!workspace.path("missing").exists());
+}

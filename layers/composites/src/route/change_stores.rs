@@ -11,6 +11,7 @@ use sha2::{Digest, Sha256};
 use super::Route;
 use crate::{
     agreement::{Member, MemberChange, Record, find},
+    phase_record::PhaseRecord,
     reserved_keys::ReservedKeys,
 };
 
@@ -40,7 +41,8 @@ struct Identity<'a> {
     id: Option<StoreId>,
     /// `None` also if the store has left its combined store.
     record: Option<Record>,
-    has_left: bool,
+    /// The ID that the combined store had when this store left it.
+    left: Option<String>,
 }
 
 impl<'a> Identity<'a> {
@@ -48,8 +50,8 @@ impl<'a> Identity<'a> {
         let mut all = Vec::new();
         for store in &route.stores {
             let mut record = find(store).await?.1;
-            let has_left = record.take_if(|record| record.phase == Phase::Ended).is_some();
-            all.push(Self { store, id: StoreId::read(store).await?, record, has_left });
+            let left = record.take_if(|record| record.phase == Phase::Ended).map(|record| record.id);
+            all.push(Self { store, id: StoreId::read(store).await?, record, left });
         }
         Ok(all)
     }
@@ -101,7 +103,7 @@ impl ChangeStores {
                 return Err(Error::invalid_input(message));
             }
             None => match (mismatch(&old, &in_old), mismatch(&new, &in_new)) {
-                (_, None) if is_left(&in_old, &old_indexes, &new) => Stage::After,
+                (_, None) if is_left(&in_old, &old_indexes, &in_new) => Stage::After,
                 (Some(error), _) => return Err(error),
                 (None, _) => Stage::Before,
             },
@@ -164,6 +166,21 @@ impl ChangeStores {
     /// Stores the new route, and releases the stores that it does not have.
     pub(super) async fn commit(&self, change: MemberChange) -> Result<()> {
         let members = if self.new.is_plain() { Vec::new() } else { super::members(&self.new.stores) };
+        // Programs may still name a single store that the route replaces. In this role, it refuses
+        // their writes.
+        if self.old.is_plain()
+            && self.anchor_index() >= self.new.stores.len()
+            && let Some(record) = PhaseRecord::open(self.anchor()).await?
+        {
+            record.set_role(Role::Old).await?;
+        }
+        // An interrupted change in the other direction may have left that role.
+        if self.new.is_plain()
+            && let Some(record) =
+                PhaseRecord::open(&self.all[0]).await?.filter(|record| record.role == Role::Old)
+        {
+            record.set_role(Role::Former).await?;
+        }
         // The anchor is released last, so that a retry finds it.
         let mut removed: Vec<_> = (members.len()..self.all.len()).collect();
         removed.sort_by_key(|index| *index == self.anchor_index());
@@ -195,10 +212,12 @@ fn mismatch(route: &Route, stores: &[Identity<'_>]) -> Option<Error> {
 
 /// Returns `true` if a change has led from the old route to `new`, and has released the other
 /// stores.
-fn is_left(old: &[Identity<'_>], indexes: &[usize], new: &Route) -> bool {
-    let mut removed = old.iter().zip(indexes).filter(|(_, index)| **index >= new.stores.len());
-    let has_common_store = indexes.iter().any(|index| *index < new.stores.len());
-    has_common_store && removed.all(|(identity, _)| identity.has_left)
+fn is_left(old: &[Identity<'_>], indexes: &[usize], new: &[Identity<'_>]) -> bool {
+    let mut removed = old.iter().zip(indexes).filter(|(_, index)| **index >= new.len());
+    let has_common_store = indexes.iter().any(|index| *index < new.len());
+    let is_related =
+        |left: &String| has_common_store || new[0].record.as_ref().is_some_and(|record| record.id == *left);
+    removed.all(|(identity, _)| identity.left.as_ref().is_some_and(is_related))
 }
 
 /// Returns the text that marks the change. It is the same for both directions.

@@ -1,4 +1,4 @@
-use leasehold_core::{Result, Store};
+use leasehold_core::{Result, Store, safety::Membership};
 use leasehold_memory::Memory;
 use leasehold_testkit::{Moment, Stop};
 
@@ -15,6 +15,7 @@ const ONE: Layout = (0, &[("a/**", 1)]);
 const OTHER_KEYS: Layout = (0, &[("b/**", 1)]);
 const OTHER_STORE: Layout = (0, &[("a/**", 2)]);
 const OTHER_DEFAULT: Layout = (2, &[("a/**", 1), ("b/**", 1)]);
+const WITHOUT_FIRST: Layout = (2, &[("a/**", 1)]);
 
 fn route(stores: &[Store], (default, patterns): Layout) -> Route {
     let add =
@@ -54,7 +55,14 @@ async fn assert_complete(stores: &[Store], layout: Layout) {
 
 #[tokio::test]
 async fn change_stopped_at_any_call_is_continued_or_undone() {
-    let changes = [(PLAIN, ONE), (ONE, PLAIN), (ONE, OTHER_KEYS), (ONE, OTHER_STORE), (ONE, OTHER_DEFAULT)];
+    let changes = [
+        (PLAIN, ONE),
+        (ONE, PLAIN),
+        (ONE, OTHER_KEYS),
+        (ONE, OTHER_STORE),
+        (ONE, OTHER_DEFAULT),
+        (PLAIN, WITHOUT_FIRST),
+    ];
     for ((old, new), is_undone) in changes.into_iter().flat_map(|change| [(change, false), (change, true)]) {
         for call in 0.. {
             let (stores, stop) = (filled(old).await, Stop::new(Moment::After));
@@ -65,8 +73,12 @@ async fn change_stopped_at_any_call_is_continued_or_undone() {
             let (from, to) = if is_undone { (new, old) } else { (old, new) };
             // If the change has not begun, there is nothing to undo.
             if let Err(error) = change(&stores, from, to).await {
-                assert!(is_undone && error.message().contains("does not describe"), "{call}: {error}");
+                let is_untouched = old == PLAIN && Membership::read(&stores[0]).await.unwrap().is_none();
+                let has_not_begun = is_untouched || error.message().contains("does not describe");
+                assert!(is_undone && has_not_begun, "{call}: {error}");
             }
+            let is_replaced = Membership::read(&stores[0]).await.unwrap().is_some_and(|it| it.is_replaced());
+            assert_eq!(is_replaced, to == WITHOUT_FIRST, "{call}");
             assert_complete(&stores, to).await;
             if let Some(result) = result {
                 assert!(result.unwrap().deleted > 0 && call > 20);
