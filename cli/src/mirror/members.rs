@@ -37,8 +37,7 @@ impl SetCopiesArgs {
         };
         let plan = mirror.plan_copies().await?;
         for (((role, _), store), is_new) in stack.members().iter().zip(&stores).skip(1).zip(&plan.is_new) {
-            let name =
-                if store.to_string() == STAND_IN { "a new store".to_owned() } else { store.to_string() };
+            let name = if is_stand_in(store) { "a new store".to_owned() } else { store.to_string() };
             output::print_line(&format!("{} {name} as {role}", if *is_new { "add" } else { "keep" }))?;
         }
         output::print_line("stop copying to all other stores, and leave their values in place")?;
@@ -53,6 +52,10 @@ impl SetCopiesArgs {
 
 /// The URL of the empty store that a dry run uses in place of one that it would create.
 const STAND_IN: &str = "mem:";
+
+pub(super) fn is_stand_in(store: &Store) -> bool {
+    store.to_string() == STAND_IN
+}
 
 /// Opens the underlying stores of `stack`. Those whose role `can_be_new` are created if they are
 /// missing.

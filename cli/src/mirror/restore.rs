@@ -12,7 +12,7 @@ use leasehold::{
 };
 
 use super::{
-    members::{open_member, open_members, open_new_member},
+    members::{is_stand_in, open_member, open_members, open_new_member},
     pass::run_pass,
     with_progress,
 };
@@ -68,6 +68,9 @@ pub(super) struct RestoreArgs {
     /// Restore what the replicas have, although values may be missing
     #[arg(long)]
     allow_incomplete: bool,
+    /// Take the replicas over with a trial restore that was changed, and copy its changes to them
+    #[arg(long, conflicts_with_all = ["copies", "read_only"])]
+    accept_changes: bool,
     #[command(flatten)]
     skip_ids: SkipIds,
     /// Print the plan, and write nothing
@@ -79,15 +82,11 @@ impl RestoreArgs {
     pub(super) async fn run(mut self, url: Option<String>) -> Result<u8, CliError> {
         self.read_only |= !self.copies.is_empty();
         let first = Stack::from_url(&require_url(self.first.clone().or(url))?)?;
-        let (stores, members) = self.open(&first).await?;
-        let plan = with_progress(self.plan(&stores), || "counting the values".to_owned()).await?;
-        let plan = if self.allow_incomplete { plan.allow_incomplete() } else { plan };
-        let plan = if self.read_only { plan.read_only() } else { plan };
-        for old_home in plan.old_homes.iter().filter(|_| !self.read_only && !self.force) {
-            check_is_lost(old_home, &members).await?;
+        // A refused command must not leave an empty store behind, so memory takes its place first.
+        let (mut stores, mut members, mut plan) = Box::pin(self.check(&first, true)).await?;
+        if !self.dry_run && members.iter().any(is_stand_in) {
+            (stores, members, plan) = Box::pin(self.check(&first, false)).await?;
         }
-        plan.check()?;
-        Box::pin(self.check_layers(&first, &members)).await?;
         self.print_plan(&plan)?;
         if first.has_atomic() {
             output::print_error(TRANSACTIONS_WARNING);
@@ -121,6 +120,25 @@ impl RestoreArgs {
         Ok(if has_whole_logs { code } else { EXIT_FAILED })
     }
 
+    /// Opens the stores as [`open`](Self::open) does, and checks that the restore can start.
+    async fn check(
+        &self,
+        first: &Stack,
+        is_dry_run: bool,
+    ) -> Result<(CopiedStores, Vec<Store>, RestorePlan), CliError> {
+        let (stores, members) = self.open(first, is_dry_run).await?;
+        let plan = with_progress(self.plan(&stores), || "counting the values".to_owned()).await?;
+        let plan = if self.allow_incomplete { plan.allow_incomplete() } else { plan };
+        let plan = if self.accept_changes { plan.accept_changes() } else { plan };
+        let plan = if self.read_only { plan.read_only() } else { plan };
+        for old_home in plan.old_homes.iter().filter(|_| !self.read_only && !self.force) {
+            check_is_lost(old_home, &members).await?;
+        }
+        plan.check()?;
+        Box::pin(self.check_layers(first, &members)).await?;
+        Ok((stores, members, plan))
+    }
+
     /// Refuses a restore after which ids would repeat, for lack of a layer such as `encrypt`.
     async fn check_layers(&self, first: &Stack, members: &[Store]) -> Result<(), CliError> {
         for copy in members.iter().skip(1).filter(|_| self.regions.is_empty()) {
@@ -152,7 +170,7 @@ impl RestoreArgs {
 
     /// Opens the stores, and also returns each underlying store. `first` is the new primary if the
     /// arguments have replicas.
-    async fn open(&self, first: &Stack) -> Result<(CopiedStores, Vec<Store>), CliError> {
+    async fn open(&self, first: &Stack, is_dry_run: bool) -> Result<(CopiedStores, Vec<Store>), CliError> {
         if self.copies.is_empty() {
             let has_regions = first.has_regions();
             if has_regions && self.regions.is_empty() {
@@ -164,14 +182,14 @@ impl RestoreArgs {
                 true => self.regions.iter().any(|region| region == role),
                 false => role == "home",
             };
-            let members = open_members(first, is_lost, self.dry_run).await?;
+            let members = open_members(first, is_lost, is_dry_run).await?;
             return Ok((first.copied_stores(&members)?, members));
         }
         let mut copies = Vec::new();
         for url in &self.copies {
             copies.push(open_member(&Stack::from_url(url)?).await?);
         }
-        let home = open_new_member(first, self.dry_run).await?;
+        let home = open_new_member(first, is_dry_run).await?;
         let mirror = copies.iter().cloned().fold(Mirror::new(home.clone()), Mirror::copy);
         Ok((CopiedStores::Mirror(mirror), [vec![home], copies].concat()))
     }
@@ -196,6 +214,11 @@ impl RestoreArgs {
             true => format!("plan: only read the replicas, which continue to follow {old}"),
             false => format!("plan: take the replicas over from {old}; for a trial, use --read-only"),
         })?;
+        if let Some(key) = &plan.first_change {
+            output::print_line(&format!(
+                "plan: copy the changes of the new store, such as {key:?}, to the replicas"
+            ))?;
+        }
         for gap in &plan.gaps {
             output::print_error(&format!("warning: {gap}"));
         }

@@ -4,7 +4,10 @@ use std::{fs, process::Command};
 
 use tempfile::TempDir;
 
-use crate::support::{Outcome, leasehold, run};
+use crate::{
+    support::{Outcome, leasehold, run},
+    workspace::Workspace,
+};
 
 #[test]
 fn mirror_run_does_not_skip_a_failed_inner_mirror() {
@@ -112,6 +115,7 @@ fn restore_mistyped_copy_changes_nothing() {
     let refusal = site.run("mirror restore new typo c2").expect(2).stderr;
     assert!(refusal.contains("typo: the store is not a replica"), "{refusal}");
     site.run("mirror restore new missing c2").expect_error(2, "check the URL");
+    assert!(!site.0.path().join("new").exists());
     site.run("mirror restore c1 c2").expect_error(2, "use a new, empty store");
     site.set(&mirror("other", &["c1", "c2"]));
     assert!(site.run("mirror restore --dry-run").expect(0).stdout.starts_with("the replicas have 1 value"));
@@ -285,3 +289,24 @@ fn accepted_older_home_repeats_no_id() {
 }
 
 const NAMESPACE: &str = "[[layer]]\nnamespace = { name = 'app' }";
+
+#[test]
+fn changed_trial_restore_takes_over_only_on_request() {
+    let workspace = Workspace::new(
+        r#"echo 'store = { home = "fs:home?durable=false", copies = ["fs:copy?durable=false"] }' > stack.toml
+        $LH put a 1; $LH put gone 1; $LH ids allocate orders 1; echo 1 | $LH log append jobs; $LH maintain
+        $LH del gone; $LH maintain; rm -r home"#,
+    );
+    let try_out = |change: &str| {
+        let restore = "rm -rf home; $LH mirror restore 'fs:home?durable=false' fs:copy";
+        workspace.run(&format!("{restore}; $LH --store fs:home {change}")).expect(0);
+        workspace.run("$LH mirror restore --dry-run")
+    };
+    try_out("lock job -- true").expect(0);
+    for change in ["del a", "put new 1", "log append jobs < stack.toml", "put a 2"] {
+        try_out(change).expect_error(2, "--accept-changes");
+    }
+    workspace.run("$LH mirror restore").expect_error(2, "such as \"a\"");
+    workspace.run("$LH mirror restore --accept-changes").expect(0);
+    assert_eq!(workspace.run("$LH --store fs:copy get a").expect(0).stdout, "2");
+}

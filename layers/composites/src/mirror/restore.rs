@@ -6,7 +6,7 @@
 use std::{sync::Arc, time::SystemTime};
 
 use leasehold_core::{
-    Error, Result, Store,
+    Error, Key, Result, Store,
     safety::{MAX_DEPTH, Phase, Role},
 };
 use parking_lot::Mutex;
@@ -50,6 +50,9 @@ pub struct RestorePlan {
     pub old_homes: Vec<String>,
     /// Whether a [read-only](Self::read_only) restore has filled the new stores already.
     pub is_filled: bool,
+    /// The first key that was written or deleted in such a store since. Locks, sequences and
+    /// counters are not compared.
+    pub first_change: Option<Key>,
     /// The underlying stores with their roles. The new ones are first.
     members: Vec<(Role, Store)>,
     settings: String,
@@ -60,6 +63,7 @@ pub struct RestorePlan {
     /// Whether the replicas have changed since an earlier restore into the new stores began.
     is_outdated: bool,
     allows_incomplete: bool,
+    accepts_changes: bool,
     is_read_only: bool,
     stats: Mutex<RestoreStats>,
 }
@@ -118,6 +122,7 @@ impl RestorePlan {
             gaps: Vec::new(),
             old_homes: Vec::new(),
             is_filled: true,
+            first_change: None,
             members: new.chain(survivors.iter().cloned()).collect(),
             settings: settings.to_owned(),
             anchor,
@@ -125,6 +130,7 @@ impl RestorePlan {
             homes: Vec::new(),
             is_outdated: false,
             allows_incomplete: false,
+            accepts_changes: false,
             is_read_only: false,
             stats: Mutex::default(),
         };
@@ -138,6 +144,9 @@ impl RestorePlan {
             plan.gaps.extend(survey.gaps);
             plan.is_filled &= home.is_filled();
             plan.is_outdated |= home.is_outdated().await?;
+            if home.is_filled() && !plan.is_outdated && plan.first_change.is_none() {
+                plan.first_change = Box::pin(home.sources.first_change()).await?;
+            }
             plan.homes.push(home);
         }
         Ok(plan)
@@ -146,7 +155,7 @@ impl RestorePlan {
     /// Makes [`run`](Self::run) only read the replicas, so that their primary can continue to use
     /// them.
     ///
-    /// The new store works by itself afterwards. As long as the replicas do not change, a second
+    /// The new store works by itself afterwards. As long as it and the replicas do not change, a second
     /// restore into it can take them over.
     pub fn read_only(mut self) -> Self {
         self.is_read_only = true;
@@ -173,16 +182,31 @@ impl RestorePlan {
         self
     }
 
+    /// Takes the replicas over although the new store [was changed](Self::first_change). The next
+    /// sync copies these changes to them.
+    pub fn accept_changes(mut self) -> Self {
+        self.accepts_changes = true;
+        self
+    }
+
     /// Checks that [`run`](Self::run) would start.
     ///
     /// # Errors
     /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if there are
     ///   [gaps](Self::gaps), unless they are [allowed](Self::allow_incomplete). Also if the new
-    ///   store has an outdated restore.
+    ///   store has an outdated restore, or [changes](Self::accept_changes).
     /// - [`Unsupported`](leasehold_core::ErrorKind::Unsupported) if a replica cannot be taken over.
     pub fn check(&self) -> Result<()> {
         if !self.is_read_only {
             self.members[self.homes.len()..].iter().try_for_each(|(_, store)| require_writable(store))?;
+        }
+        if let Some(key) = self.first_change.as_ref().filter(|_| !self.is_read_only && !self.accepts_changes)
+        {
+            let message = format!(
+                "keys such as {key:?} were written or deleted since the store was restored, so it has not taken the \
+                 replicas over; use a new, empty store, or add --accept-changes if the replicas must receive these changes"
+            );
+            return Err(Error::invalid_input(message).with_store(self.homes[0].store()));
         }
         let problem = match self.is_read_only {
             true if self.is_filled => "the store was restored already",

@@ -4,7 +4,10 @@
 use std::{cmp::Ordering, sync::Arc, time::SystemTime};
 
 use futures_util::stream::TryStreamExt;
-use leasehold_core::{Entry, ErrorKind, GetOptions, Key, Precondition, PutOptions, Result};
+use leasehold_core::{
+    Entry, ErrorKind, GetOptions, Key, ListOptions, Precondition, PutOptions, Result,
+    safety::{InternalFolder, SNAPSHOT_HISTORY},
+};
 use parking_lot::Mutex;
 
 use super::{copy::MirrorCopy, index::fingerprint, source_mark::Stored};
@@ -174,6 +177,43 @@ impl Sources {
         Ok(())
     }
 
+    /// Returns the first key that was written or deleted in the primary after its restore.
+    pub(super) async fn first_change(&self) -> Result<Option<Key>> {
+        let (first, changed) = (&self.0[0], Mutex::new(None::<Key>));
+        let compare = |Entry { key, .. }| {
+            let changed = &changed;
+            async move {
+                if first.scope.contains(&key) && is_data(&key) && self.differs(&key).await? {
+                    let mut changed = changed.lock();
+                    *changed = changed.take().into_iter().chain([key]).min();
+                }
+                Ok(())
+            }
+        };
+        visit_all(first.home.list(ListOptions::default()), compare).await?;
+        for copy in &self.0 {
+            let deleted = copy.stored_entries().try_filter_map(|entry| async move {
+                Ok(first.home.head(&entry.key).await?.is_none().then_some(entry))
+            });
+            visit_all(deleted, compare).await?;
+        }
+        Ok(changed.into_inner())
+    }
+
+    /// Returns `true` if the primary has another state of `key` than a restore would give it.
+    async fn differs(&self, key: &Key) -> Result<bool> {
+        let newest = self.newest(0, key).await?.map(|newest| newest.candidate);
+        let restored = match newest.filter(|newest| !newest.is_tombstone()) {
+            None => None,
+            Some(Candidate { copy, .. }) => match read_digest(&*copy.store, key).await {
+                // A restore leaves it out.
+                Err(error) if error.kind() == ErrorKind::Corrupt => None,
+                read => read?.map(|(_, digest)| digest),
+            },
+        };
+        Ok(read_digest(&*self.0[0].home, key).await?.map(|(_, digest)| digest) != restored)
+    }
+
     /// Returns the newest state of a key that the replica at `index` lists.
     ///
     /// Returns `None` if an earlier replica lists it, too. A replica that lacks the key proves
@@ -196,6 +236,12 @@ impl Sources {
             Newest { candidate, is_in_doubt }
         }))
     }
+}
+
+/// Returns `false` for locks, ids and other records that change while no program writes a value.
+fn is_data(key: &Key) -> bool {
+    let is_record = InternalFolder::is_coordination(key) || InternalFolder::Leasehold.contains(key);
+    !is_record && !key.ends_with(SNAPSHOT_HISTORY) || key.contains("_cluster/logs/")
 }
 
 async fn candidate<'a>(copy: &'a MirrorCopy, key: &Key) -> Result<Option<Candidate<'a>>> {

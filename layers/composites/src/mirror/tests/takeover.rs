@@ -73,8 +73,10 @@ async fn takeover_after_a_read_only_restore_keeps_later_writes() {
     trial(&new, &copy).await.unwrap();
     new.delete("a").await.unwrap();
     new.put("b", "new").await.unwrap();
-    let restored = mirror(&new, &[&copy]).restore().await.unwrap();
-    assert!(restored.run().await.unwrap().is_complete());
+    let plan = mirror(&new, &[&copy]).plan_restore().await.unwrap();
+    assert!(plan.check().unwrap_err().message().contains("--accept-changes"));
+    Box::pin(plan.accept_changes().run()).await.unwrap();
+    assert!(open(&new, &copy).await.run().await.unwrap().is_complete());
     assert_eq!((keys(&new).await, text(&copy, "b").await.unwrap()), (vec!["b".into()], "new".into()));
 }
 
