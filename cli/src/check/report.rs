@@ -31,6 +31,11 @@ impl Part {
         self.section.problem(fact, detail);
     }
 
+    /// Reports something that may be a mistake.
+    pub(super) fn warning(&mut self, fact: String, detail: impl Into<String>) {
+        self.section.warning(fact, detail);
+    }
+
     /// Records how much was checked, such as `listed 3 keys`.
     pub(super) fn checked(&mut self, amount: String) {
         self.checked.push(amount);

@@ -52,6 +52,10 @@ pub(super) async fn check(
     };
     let result = Progress::of_keys("keys checked").follow(walk, || listed.get()).await;
     part.checked(format!("listed {}", output::count(listed.get(), "key", "keys")));
+    // A mistyped prefix of a bucket is an empty store.
+    if result.is_ok() && listed.get() == 0 {
+        part.warning("The store has no keys".to_owned(), "check its URL");
+    }
     match (reads_all, reads.get()) {
         (false, _) => part.skip("the contents of values, replicas, logs and snapshots; add --read"),
         (true, has_read_all) => {

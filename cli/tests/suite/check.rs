@@ -198,3 +198,9 @@ fn check_without_the_layer_atomic_fails() {
     workspace.run("$LH check --read").expect(0);
     assert_problem(&workspace, "data --read", "the layer Atomic");
 }
+
+#[test]
+fn check_of_an_empty_store_warns() {
+    let outcome = Workspace::new("$LH init typo").run("$LH check typo").expect(1);
+    assert!(outcome.stderr.contains("has no keys"), "{outcome:?}");
+}
