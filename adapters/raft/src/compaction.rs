@@ -24,6 +24,8 @@ const MIN_LIMIT_BYTES: u64 = 32 << 20;
 const MAX_IN_FLIGHT_BYTES: usize = 16 << 20;
 /// The time between two checks.
 const INTERVAL: Duration = Duration::from_millis(50);
+/// The time between two checks that the snapshot exists.
+const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Delays new entries while the log is full.
 #[derive(Debug)]
@@ -95,6 +97,18 @@ impl Group {
                 None => {}
             }
             last_step = step;
+        }
+    }
+
+    /// Writes a snapshot whenever the current one was deleted. Runs until it is dropped.
+    ///
+    /// Stopping the member instead would discard the values in memory, which can be the last copy.
+    pub(crate) async fn replace_lost_snapshot(self: Arc<Self>) {
+        loop {
+            self.environment.clock.sleep(SNAPSHOT_INTERVAL).await;
+            if self.raft.progress().snapshot > 0 && matches!(self.snapshots.bytes().await, Ok(0)) {
+                self.raft.repair_snapshot().await;
+            }
         }
     }
 

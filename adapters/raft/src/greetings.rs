@@ -3,11 +3,13 @@
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use leasehold_core::{Error, ErrorKind, Result, Store};
+use leasehold_core::{Error, ErrorKind, Result};
 use leasehold_grpc::Calls;
 use tonic::Status;
 
-use crate::{group::Group, incarnations::Refusal, log_end::LogEnd, messages::Greeting};
+use crate::{
+    group::Group, incarnations::Refusal, log_end::LogEnd, messages::Greeting, recovery::RecoveryRecord,
+};
 
 /// The time between two greetings.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -32,7 +34,7 @@ impl Group {
 
     /// Greets the other members regularly, and stores what they report. Stops this member if it
     /// must not run.
-    pub(crate) async fn greet_regularly(self: Arc<Self>, state: Store, log_end: Arc<LogEnd>) {
+    pub(crate) async fn greet_regularly(self: Arc<Self>, log_end: Arc<LogEnd>) {
         let mut stored = self.incarnations.greeting().seen;
         while self.check_running().is_ok() {
             self.incarnations.set_position(log_end.position().await);
@@ -42,7 +44,7 @@ impl Group {
                 return self.stop_with(error).await;
             }
             let ids: Vec<_> = others.iter().map(|(id, _)| *id).collect();
-            self.incarnations.save(&state, &ids, &mut stored).await;
+            self.incarnations.save(&self.state, &ids, &mut stored).await;
             self.environment.clock.sleep(INTERVAL).await;
         }
     }
@@ -57,7 +59,7 @@ impl Group {
             );
         }
         if let Err(refusal) = self.receive_greeting(&greeting, false) {
-            self.stop_with(self.explain(refusal)).await;
+            self.stop_with(self.refuse(refusal).await).await;
         }
         self.check_running().map_err(|error| Status::unavailable(error.message()))?;
         Ok(self.incarnations.greeting())
@@ -74,11 +76,11 @@ impl Group {
             match self.receive_greeting(&response, true) {
                 // A duplicate can also be old. The advice for that would remove the running member.
                 Err(Refusal::OldDirectory) => refusal = Some(Refusal::OldDirectory),
-                Err(refusal) => return Err(self.explain(refusal)),
+                Err(refusal) => return Err(self.refuse(refusal).await),
                 Ok(()) => {}
             }
         }
-        refusal.map_or(Ok(()), |refusal| Err(self.explain(refusal)))
+        refusal.map_or(Ok(()), |refusal| Err(refusal.explain(&self.name)))
     }
 
     fn receive_greeting(&self, greeting: &Greeting, is_response: bool) -> Result<(), Refusal> {
@@ -88,20 +90,33 @@ impl Group {
         self.incarnations.receive(greeting, is_response)
     }
 
-    fn explain(&self, refusal: Refusal) -> Error {
-        let name = &self.name;
-        let message = match refusal {
-            Refusal::Duplicate => {
+    /// Returns the error with which this member stops. First stores that its cluster was replaced.
+    async fn refuse(&self, refusal: Refusal) -> Error {
+        // Otherwise the old members could form their cluster again while the new one is down.
+        if refusal == Refusal::FormerGroup
+            && let Err(error) = RecoveryRecord::set_replaced(&self.state).await
+        {
+            tracing::error!(%error, "state/recovery cannot be written; never start this directory again");
+        }
+        refusal.explain(&self.name)
+    }
+}
+
+impl Refusal {
+    /// Returns the error with which the member `name` stops.
+    pub(crate) fn explain(self, name: &str) -> Error {
+        let message = match self {
+            Self::Duplicate => {
                 "another process runs as this member, with a clone of its directory; to add a \
                                    member, use another `name` and a new `directory`"
                     .to_owned()
             }
-            Refusal::OldDirectory => format!(
+            Self::OldDirectory => format!(
                 "the directory of {name} is older than the cluster has seen it, so it can lack votes and \
                  writes; use the current directory, or if that is lost, run `leasehold node remove FILE \
                  {name}` with the file of another member and start this one with a new `directory`"
             ),
-            Refusal::FormerGroup => format!(
+            Self::FormerGroup => format!(
                 "the cluster of {name} was replaced with `leasehold node recover`; keep this directory, and \
                  start the member with a new `directory` and the recovered member in `peers`"
             ),

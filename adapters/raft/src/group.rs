@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use leasehold_core::{Backoff, Bytes, Environment, Error, ErrorKind, Result};
+use leasehold_core::{Backoff, Bytes, Environment, Error, ErrorKind, Result, Store};
 use leasehold_grpc::{Calls, ConnectionFailure, Request};
 use leasehold_remote::protocol::{OutcomeResponse, Session, SessionEnded, conditions_unsupported};
 use parking_lot::Mutex;
@@ -48,6 +48,8 @@ pub(crate) struct Group {
     pub(crate) log: Arc<dyn LogStatus>,
     pub(crate) log_limit: LogLimit,
     pub(crate) admission: Admission,
+    /// The files of this member, except its log.
+    pub(crate) state: Store,
     pub(crate) snapshots: SnapshotFiles,
     pub(crate) peers: Peers,
     pub(crate) incarnations: Incarnations,

@@ -186,7 +186,7 @@ impl Recovery {
         // The first release does not read the record. The new id separates it from the old cluster.
         identity.write(&state).await?;
         offline::replace_all(files.log.clone(), &files.snapshots, replica, (identity.member, member)).await?;
-        RecoveryRecord { is_incomplete: false, ..record }.write(&state).await
+        RecoveryRecord { is_incomplete: false, is_replaced: false, ..record }.write(&state).await
     }
 }
 

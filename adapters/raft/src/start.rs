@@ -30,7 +30,7 @@ use crate::{
     engine::{Log, Machine, Network, Raft, SharedReplica, SnapshotFiles, vote_timeout},
     group::Group,
     identity::Identity,
-    incarnations::Incarnations,
+    incarnations::{Incarnations, Refusal},
     log_end::LogEnd,
     messages::{Incarnation, Member, StatusRequest},
     node::Consensus,
@@ -88,6 +88,7 @@ impl NodeBuilder {
     ///   peers, if the cluster has a member with this name, or if a recovery was interrupted.
     /// - [`Unavailable`](ErrorKind::Unavailable) if no peer accepts the new member within a minute,
     ///   if the address cannot be used, or if another member reports that the directory is a clone.
+    ///   Also if a member has ever reported that a recovery has replaced the cluster.
     /// - [`PermissionDenied`](ErrorKind::PermissionDenied) if all peers refuse its credentials.
     /// - [`Corrupt`](ErrorKind::Corrupt) if a file of the member is damaged or missing. The message
     ///   says how to replace the member.
@@ -116,6 +117,7 @@ impl NodeBuilder {
         let incarnations = Incarnations::open(&state, group, former_groups, own).await?;
         // This also adds the checksum to an identity of the first release.
         Identity { has_log: true, ..identity }.write(&state).await?;
+        log.require_identity(self.directory.join("state/identity"))?;
         let group = Arc::new(Group {
             id: group,
             member: id,
@@ -125,6 +127,7 @@ impl NodeBuilder {
             log: Arc::new(log.clone()),
             log_limit: LogLimit::default(),
             admission: Admission::default(),
+            state,
             snapshots,
             peers,
             incarnations,
@@ -153,11 +156,12 @@ impl NodeBuilder {
         tasks.spawn(group.clone().announce_address(member.address.clone(), self.peers));
         tasks.spawn(group.clone().update_members(member));
         tasks.spawn(group.clone().compact_log(log));
+        tasks.spawn(group.clone().replace_lost_snapshot());
         tasks.spawn(group.clone().record_ages());
         tasks.spawn(group.clone().stop_after_removal());
         tasks.spawn(group.clone().stop_after_divergence());
         tasks.spawn(log_end.clone().update_regularly(group.clone()));
-        tasks.spawn(group.clone().greet_regularly(state, log_end.clone()));
+        tasks.spawn(group.clone().greet_regularly(log_end.clone()));
         Ok(Node { group, url, server, credentials, log_end, _tasks: tasks, _consensus: consensus })
     }
 
@@ -191,6 +195,9 @@ impl NodeBuilder {
         if record.is_incomplete {
             let fact = format!("the recovery of {:?} was interrupted", self.directory);
             return Err(Error::invalid_input(format!("{fact}; run `leasehold node recover` again")));
+        }
+        if record.is_replaced {
+            return Err(Refusal::FormerGroup.explain(&self.name));
         }
         Ok(record.former_groups)
     }

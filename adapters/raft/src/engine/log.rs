@@ -4,9 +4,9 @@ use std::{
     fmt::Debug,
     io::{self, Read, Write},
     ops::{Bound, RangeBounds},
-    path::Path,
+    path::{Path, PathBuf},
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -29,7 +29,7 @@ use tokio::sync::oneshot;
 
 use super::{
     log_check,
-    log_directory::LogDirectory,
+    required_files::{FixedFile, RequiredFiles},
     syncs::{SyncTimer, Syncs},
     types::{Entry, LogId, Types, Vote},
 };
@@ -51,7 +51,7 @@ pub(crate) struct Log {
     /// The last known size on disk, in bytes.
     last_bytes: Arc<AtomicU64>,
     syncs: Syncs,
-    directory: Arc<LogDirectory>,
+    identity: Arc<OnceLock<FixedFile>>,
 }
 
 impl Log {
@@ -84,9 +84,19 @@ impl Log {
                 format!("the log file with entry {first} is missing"),
             ));
         }
-        let directory = Arc::new(LogDirectory::open(directory).map_err(cannot_open)?);
         let last_bytes = Arc::new(AtomicU64::new(log.on_disk_size()));
-        Ok(Self { records: Arc::new(RwLock::new(log)), last_bytes, syncs: Syncs::new(), directory })
+        Ok(Self {
+            records: Arc::new(RwLock::new(log)),
+            last_bytes,
+            syncs: Syncs::new(),
+            identity: Arc::default(),
+        })
+    }
+
+    /// Lets all writes fail after the file at `path` has changed. Only the first call has an effect.
+    pub(crate) fn require_identity(&self, path: PathBuf) -> leasehold_core::Result<()> {
+        _ = self.identity.set(FixedFile::open(path).map_err(cannot_open)?);
+        Ok(())
     }
 
     /// Logs warnings while and after a sync takes at least `time`.
@@ -117,9 +127,20 @@ impl Log {
     pub(crate) async fn sync(&self) -> io::Result<()> {
         let (sender, synced) = oneshot::channel();
         let timer = self.syncs.start().await;
-        self.records.write().flush(true, Some(Synced::Waiter(sender, timer)))?;
-        synced.await.map_err(|_| io::Error::other("the writer of the log has stopped"))??;
-        self.directory.check()
+        self.flush(&mut self.records.write(), |files| Synced::Waiter(sender, timer, files))?;
+        synced.await.map_err(|_| io::Error::other("the writer of the log has stopped"))?
+    }
+
+    /// Starts a sync. Its callback runs before a later purge deletes any of the required files.
+    fn flush(
+        &self,
+        log: &mut RaftLog<LogTypes>,
+        then: impl FnOnce(RequiredFiles) -> Synced,
+    ) -> io::Result<()> {
+        let stat = log.stat();
+        let files = stat.closed_chunks.iter().chain([&stat.open_chunk]);
+        let files = files.map(|file| (log.config().wal.chunk_path(file.chunk_id), file.size)).collect();
+        log.flush(true, Some(then(RequiredFiles { log: files, identity: self.identity.clone() })))
     }
 
     fn read(&self, start: u64, end: u64, max_bytes: usize) -> io::Result<Vec<Entry>> {
@@ -259,7 +280,7 @@ impl RaftLogStorage<Types> for Log {
         let mut log = self.records.write();
         log.append(entries)?;
         self.last_bytes.store(log.on_disk_size(), Ordering::Relaxed);
-        log.flush(true, Some(Synced::Append(callback, timer, self.directory.clone())))
+        self.flush(&mut log, |files| Synced::Append(callback, timer, files))
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
@@ -302,19 +323,19 @@ impl raft_log::Types for LogTypes {
 
 /// What happens when a write is on disk.
 pub(super) enum Synced {
-    Append(IOFlushed<Types>, SyncTimer, Arc<LogDirectory>),
-    Waiter(oneshot::Sender<io::Result<()>>, SyncTimer),
+    Append(IOFlushed<Types>, SyncTimer, RequiredFiles),
+    Waiter(oneshot::Sender<io::Result<()>>, SyncTimer, RequiredFiles),
 }
 
 impl raft_log::Callback for Synced {
     fn send(self, result: io::Result<()>) {
         match self {
-            Self::Append(callback, timer, directory) => {
-                callback.io_completed(result.and_then(|()| directory.check()));
+            Self::Append(callback, timer, files) => {
+                callback.io_completed(result.and_then(|()| files.check()));
                 timer.finish();
             }
             // The waiter may have been dropped.
-            Self::Waiter(sender, _timer) => _ = sender.send(result),
+            Self::Waiter(sender, _timer, files) => _ = sender.send(result.and_then(|()| files.check())),
         }
     }
 }

@@ -182,6 +182,11 @@ impl Raft {
         _ = self.0.trigger().snapshot().await;
     }
 
+    /// Writes a snapshot if the current one cannot be read.
+    pub(crate) async fn repair_snapshot(&self) {
+        _ = self.0.get_snapshot().await;
+    }
+
     /// Deletes the entries up to `index` as soon as they are not being sent to another member.
     pub(crate) async fn purge_log(&self, index: u64) {
         _ = self.0.trigger().purge_log(index).await;

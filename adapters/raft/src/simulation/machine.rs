@@ -147,6 +147,7 @@ impl Machine {
             log: Arc::new(log),
             log_limit: LogLimit::default(),
             admission: Admission::default(),
+            state: self.snapshots.clone(),
             snapshots,
             peers,
             incarnations: Incarnations::default(),

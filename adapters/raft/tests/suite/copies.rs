@@ -87,14 +87,32 @@ async fn old_directory_is_refused_also_after_restarts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn member_whose_directory_is_replaced_acknowledges_no_write() {
-    let cluster = Cluster::start(1).await;
-    cluster.store(0).put("key", "value").await.unwrap();
-    let (log, moved) = (cluster.path(0).join("log"), cluster.path(0).join("moved"));
-    fs::rename(&log, &moved).unwrap();
-    copy_directory(&moved, &log);
+async fn member_whose_files_are_replaced_acknowledges_no_write() {
+    const LOG: &str = "log/r-00_000_000_000_000_000_000.wal";
+    // Each receives the directory of the member, and an older copy of it.
+    let changes: [fn(&Path, &Path); 7] = [
+        |own, old| copy_directory(&old.join("log"), &own.join("log")),
+        |own, _| fs::remove_file(own.join(LOG)).unwrap(),
+        |own, old| _ = fs::copy(old.join(LOG), own.join(LOG)).unwrap(),
+        |own, old| {
+            fs::copy(own.join(LOG), old.join(LOG)).unwrap();
+            fs::rename(old.join(LOG), own.join(LOG)).unwrap();
+        },
+        |own, old| fs::rename(own.join("state"), old.join("moved")).unwrap(),
+        |own, old| fs::rename(old.join("state/identity"), own.join("state/identity")).unwrap(),
+        |own, _| fs::remove_file(own.join("state/identity")).unwrap(),
+    ];
+    for (case, change) in changes.into_iter().enumerate() {
+        let mut cluster = Cluster::start(1).await;
+        cluster.stop(0).await;
+        copy_directory(&cluster.path(0), &cluster.path(1));
+        cluster.builders[0] = cluster.builders[0].clone().retry_time(Duration::from_millis(300));
+        cluster.restart(0).await;
+        while cluster.store(0).put("key", "value").await.is_err() {}
+        change(&cluster.path(0), &cluster.path(1));
 
-    cluster.store(0).put("key", "lost").await.unwrap_err();
-    let failure = cluster.node(0).failure().await;
-    assert!(failure.message().contains("removed or replaced"), "{failure}");
+        assert!(cluster.store(0).put("key", "lost").await.is_err(), "case {case}");
+        let failure = cluster.node(0).failure().await;
+        assert!(failure.message().contains("removed or replaced"), "case {case}: {failure}");
+    }
 }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use leasehold_core::Store;
-use leasehold_testkit::raft::Cluster;
+use leasehold_testkit::raft::{Cluster, wait_until};
 
 const KEYS: usize = 25;
 
@@ -215,6 +215,17 @@ async fn leader_replaces_its_damaged_snapshot() {
         cluster.restart(0).await;
         assert_values(cluster.store(0), "the leader").await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn running_member_replaces_its_deleted_snapshot() {
+    let cluster = Cluster::start_with(1, 0, |builder| builder.snapshot_interval(25)).await;
+    write_values(&cluster, 0).await;
+    let snapshots = cluster.path(0).join("state/snapshots%");
+    fs::remove_dir_all(&snapshots).unwrap();
+    wait_until("there is a new snapshot", || snapshots.join("current").exists()).await;
+    let name = fs::read_to_string(snapshots.join("current")).unwrap();
+    assert!(snapshots.join(name).exists());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -84,6 +84,22 @@ async fn recovered_group_repeats_no_version_and_no_id() {
     assert_eq!(cluster.store(2).get("key").await.unwrap().unwrap().text().await.unwrap(), "new");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn replaced_member_does_not_start_again() {
+    let mut cluster = stopped_group(b"value").await;
+    prepare(&cluster.builders[1]).await.unwrap().finish().await.unwrap();
+    cluster.restart(1).await;
+    assert_words(&refusal(&mut cluster, 0).await, "was replaced");
+    // The only voter of the old cluster would be its majority.
+    cluster.kill(1);
+    assert_words(&cluster.try_restart(0).await.unwrap_err(), "was replaced");
+
+    // Its directory is the last resort if the new cluster is lost, too.
+    prepare(&cluster.builders[0]).await.unwrap().finish().await.unwrap();
+    cluster.restart(0).await;
+    assert!(cluster.store(0).get("key").await.unwrap().is_some());
+}
+
 /// The leader has acknowledged the write. The member may not have learned that it is committed.
 #[tokio::test(flavor = "multi_thread")]
 async fn recovery_keeps_the_last_acknowledged_write() {

@@ -33,8 +33,8 @@ async fn stalled_disk_is_reported_while_it_stalls() {
     let (sender, synced) = oneshot::channel();
     let (mut synced, waker) = (pin!(synced), Waker::from(Arc::new(Blocker(Mutex::new(resumed)))));
     assert!(synced.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
-    let blocked = Synced::Waiter(sender, log.syncs.start().await);
-    log.records.write().flush(true, Some(blocked)).unwrap();
+    let timer = log.syncs.start().await;
+    log.flush(&mut log.records.write(), |files| Synced::Waiter(sender, timer, files)).unwrap();
 
     let mut append = async |index| {
         let log_id = LogIdMessage { index, ..LogIdMessage::default() }.into();
