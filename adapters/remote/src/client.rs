@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tonic::Status;
 
 use crate::{
-    failure::Failure,
+    failure::{Failure, Rejections, is_unavailable},
     messages::{ConnectRequest, OutcomeRequest, OutcomeResponse, WriteId, WriteResponse},
     router::{CallResult, Router},
     session::{OpenWrite, Session},
@@ -73,7 +73,7 @@ impl Client {
     /// Connects to the first server that responds, and returns what its store claims.
     pub(crate) async fn connect(&self) -> Result<Capabilities> {
         let mut result = Err(Error::invalid_input("there is no server to connect to; use HOST:PORT"));
-        let mut rejections = 0;
+        let mut rejections = self.rejections();
         let mut attempts: VecDeque<_> = (0..self.servers.len()).map(|server| (server, true)).collect();
         while let Some((server, is_first)) = attempts.pop_front() {
             let is_limited = is_first && !attempts.is_empty();
@@ -82,29 +82,10 @@ impl Client {
                     attempts.push_back((server, false));
                 }
                 Ok(_) => return Ok(*self.capabilities.get().expect("the server has reported them")),
-                Err(failure) => result = Err(self.transient(failure, &mut rejections)?),
+                Err(failure) => result = Err(rejections.transient(failure)?),
             }
         }
         result
-    }
-
-    /// Returns the error if another attempt may succeed.
-    ///
-    /// A server can be cut off from its store, or from the other members of its cluster. So each
-    /// server is asked once.
-    ///
-    /// # Errors
-    /// Returns the error as `Err` if another attempt is useless.
-    fn transient(&self, failure: Failure, rejections: &mut usize) -> Result<Error> {
-        match failure {
-            Failure::Rejected(error)
-                if is_unavailable(&error) && error.is_retryable() && *rejections + 1 < self.servers.len() =>
-            {
-                *rejections += 1;
-                Ok(error)
-            }
-            failure => failure.transient(),
-        }
     }
 
     /// Performs a read, and retries it until a server responds.
@@ -113,7 +94,7 @@ impl Client {
         F: Future<Output = Result<T, E>>,
         Failure: From<E>,
     {
-        let (mut retry, mut failed, mut rejections) = (self.retry(), None, 0);
+        let (mut retry, mut failed, mut rejections) = (self.retry(), None, self.rejections());
         loop {
             let server = self.choose_server(failed);
             let call = async {
@@ -125,10 +106,10 @@ impl Client {
             };
             let error = match self.send_to(server, failed.is_none() && self.is_group(), call).await {
                 Ok(result) => return Ok(result),
-                Err(failure) => self.transient(failure, &mut rejections)?,
+                Err(failure) => rejections.transient(failure)?,
             };
             if !retry.wait().await {
-                return Err(error);
+                return Err(rejections.explain(error));
             }
             failed = Some(server);
         }
@@ -169,7 +150,7 @@ impl Client {
     where
         F: Future<Output = Result<WriteResponse, Status>>,
     {
-        let (mut retry, mut last_failure, mut rejections) = (self.retry(), None, 0);
+        let (mut retry, mut last_failure, mut rejections) = (self.retry(), None, self.rejections());
         loop {
             let failed = last_failure.as_ref().map(|(server, _)| *server);
             let server = self.choose(|router, now, random| router.choose_for_write(now, random, failed));
@@ -207,10 +188,10 @@ impl Client {
                     return Ok(response);
                 }
                 (Err(Failure::NoResponse(error)), Some(write)) => {
-                    match self.outcome(server, &write, &mut retry).await {
+                    match self.outcome(server, &write, &mut retry, &mut rejections).await {
                         Some(Some(outcome)) => return outcome,
                         Some(None) => error,
-                        None => return Err(error.indeterminate()),
+                        None => return Err(rejections.explain(error).indeterminate()),
                     }
                 }
                 (Err(failure), write) => {
@@ -218,11 +199,11 @@ impl Client {
                         let mut session = self.servers[server].session.lock();
                         session.take_if(|(session, _)| Arc::ptr_eq(session, write.session()));
                     }
-                    self.transient(failure, &mut rejections)?
+                    rejections.transient(failure)?
                 }
             };
             if !retry.wait().await {
-                return Err(error);
+                return Err(rejections.explain(error));
             }
             last_failure = Some((server, error));
         }
@@ -236,6 +217,7 @@ impl Client {
         mut server: usize,
         write: &OpenWrite,
         retry: &mut RetryTimer<'_>,
+        rejections: &mut Rejections,
     ) -> Option<Option<Result<WriteResponse>>> {
         let request = OutcomeRequest { id: Some(write.id()) };
         loop {
@@ -249,7 +231,10 @@ impl Client {
                     let error = error.filter(|error| !error.has_session_ended);
                     return Some(applied.map(Ok).or(error.map(|error| Err(error.into()))));
                 }
-                Err(Failure::SessionEnded | Failure::Rejected(_)) => return None,
+                Err(Failure::Rejected(error)) => {
+                    rejections.record(&error);
+                    return None;
+                }
                 Err(Failure::NotSent(_) | Failure::NoResponse(_)) if retry.wait().await => {}
                 Err(_) => return None,
             }
@@ -348,14 +333,13 @@ impl Client {
         self.group.get().is_some_and(|group| *group != 0)
     }
 
+    fn rejections(&self) -> Rejections {
+        Rejections::new(self.servers.len())
+    }
+
     fn retry(&self) -> RetryTimer<'_> {
         BACKOFF.timer(self.retry_time, &self.environment)
     }
-}
-
-/// Returns `true` if the server cannot reach its store.
-fn is_unavailable(error: &Error) -> bool {
-    error.kind() == ErrorKind::Unavailable
 }
 
 impl fmt::Debug for Client {

@@ -14,6 +14,9 @@ const SLOW_FAILURE: Duration = Duration::from_secs(1);
 const SLOW_FAILURE_COUNT: u32 = MAX_FAILURES + 4;
 /// After this time, a measured latency counts half.
 const HALF_LIFE: Duration = Duration::from_secs(10);
+/// The number of first calls that prefer a server that has responded. Another one can hang, and a
+/// short-lived client gains nothing from measuring it.
+const FIRST_CALLS: u32 = 8;
 
 /// How a client with several servers chooses one for each call.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -42,6 +45,8 @@ pub(crate) struct Router {
     routing: Routing,
     zone: Option<String>,
     turn: usize,
+    /// The number of calls that have started.
+    started: u32,
     /// The server that performs the writes of all, if there is one.
     leader: Option<usize>,
 }
@@ -77,6 +82,7 @@ impl Router {
             routing,
             zone,
             turn: 0,
+            started: 0,
             leader: None,
         }
     }
@@ -93,6 +99,12 @@ impl Router {
         let is_near = |index: &usize| self.zone.is_some() && self.servers[*index].zone == self.zone;
         if candidates.iter().any(is_near) {
             candidates.retain(is_near);
+        }
+        let has_responded = |index: &usize| self.servers[*index].latency > 0.0;
+        let is_new =
+            self.started < FIRST_CALLS && self.routing == Routing::LowestLatency && self.zone.is_none();
+        if is_new && candidates.iter().any(has_responded) {
+            candidates.retain(has_responded);
         }
         let count = candidates.len();
         match count {
@@ -147,6 +159,7 @@ impl Router {
 
     /// Reports the start of a call. The caller then calls [`finish`](Self::finish).
     pub(crate) fn start(&mut self, index: usize, now: Duration) {
+        self.started = self.started.saturating_add(1);
         let server = &mut self.servers[index];
         server.calls += 1;
         if server.failures >= MAX_FAILURES {
@@ -237,6 +250,16 @@ mod tests {
         assert!(received[0] < 10, "{received:?}");
         (0..300).for_each(|_| _ = start(&mut router, SECOND));
         assert_eq!(router.servers[0].calls, 2);
+    }
+
+    #[test]
+    fn first_calls_use_the_server_that_has_responded() {
+        let mut router = Router::new(3, Routing::LowestLatency, None);
+        router.start(1, SECOND);
+        router.finish(1, CallResult::Responded, SECOND, MILLISECOND);
+        assert_ne!(router.choose(SECOND, 0, Some(1)), 1);
+        assert!((1..FIRST_CALLS).all(|_| start(&mut router, SECOND) == 1));
+        assert_ne!(start(&mut router, SECOND), 1);
     }
 
     #[test]
