@@ -13,7 +13,7 @@ use leasehold::remote::Role;
 use self::{authority::Authority, files::Pair};
 pub(crate) use self::{
     chain::Chain,
-    warnings::{Usage, first_expiry, read_role, warnings},
+    warnings::{Usage, first_expiry, has_expired, read_role, warnings},
 };
 use crate::{exit::CliError, output};
 

@@ -95,7 +95,7 @@ impl Endpoints {
         match phase {
             Phase::Starting => Err("the server is starting"),
             Phase::Serving { is_accepted, .. } if !*is_accepted.borrow() => {
-                Err("clients refuse the certificate; the log shows the reason")
+                Err("a certificate is not valid; the log shows the reason")
             }
             Phase::Serving { store, .. } if store.is_readable().await => {
                 self.condition.get().map_or(Ok(()), |check| check())

@@ -30,6 +30,12 @@ pub(crate) fn first_expiry(text: &str) -> Option<i64> {
     certificates(text).filter_map(|pem| Some(pem.parse_x509().ok()?.validity().not_after.timestamp())).min()
 }
 
+/// Returns `true` if PEM text has certificates, and all of them have expired.
+pub(crate) fn has_expired(text: &str, now: SystemTime) -> bool {
+    let ends = certificates(text).filter_map(|pem| Some(pem.parse_x509().ok()?.validity().not_after));
+    ends.max().is_some_and(|end| now > SystemTime::from(end.to_datetime()))
+}
+
 /// Returns the problems with the validity of the certificates in PEM text. Each is a sentence
 /// without its subject.
 pub(crate) fn warnings(text: &str, usage: Usage, now: SystemTime) -> Vec<String> {

@@ -16,7 +16,7 @@ use crate::{
 
 /// The time limit for the response of a member.
 const TIMEOUT: Duration = Duration::from_secs(3);
-/// The lag from which a member gives a warning, in milliseconds.
+/// The lag from which a member counts as not ready, in milliseconds.
 const MAX_LAG_MS: u64 = 5_000;
 /// The number of voters from which a cluster tolerates a failure.
 const MIN_VOTERS: usize = 3;
@@ -111,7 +111,10 @@ impl Inspection {
             true => section.problem(fact, detail),
             false => section.warning(fact, detail),
         };
-        let failure = self.responses.get(&member.address).and_then(|response| response.as_ref().err());
+        let response = self.responses.get(&member.address);
+        let failure = response.and_then(|response| response.as_ref().err());
+        // A member names a leader only if its own call to that leader succeeds.
+        let lacks_leader = matches!(response, Some(Ok(NodeStatus { leader: None, .. })));
         let (health, state) = match (&self.status.leader, member.lag_ms, failure) {
             (Some(_), None, _) | (None, _, Some(_)) => {
                 let fact = format!("Member “{name}” does not respond");
@@ -122,9 +125,14 @@ impl Inspection {
                 (report(format!("Member “{name}” cannot be reached"), &error.message), "unreachable")
             }
             (None, ..) => (Health::Warning, "responds"),
+            _ if lacks_leader => {
+                let fact = format!("Member “{name}” does not reach the leader, and serves no clients");
+                (report(fact, "read its log; check its access tokens, certificate and network"), "not ready")
+            }
             (Some(leader), ..) if leader == name => (Health::Good, "leader"),
             (_, Some(lag), _) if lag > MAX_LAG_MS => {
-                (section.warning(format!("Member “{name}” is {} s behind", lag / 1000), ""), "behind")
+                let fact = format!("Member “{name}” is {} s behind", lag / 1000);
+                (report(fact, "its reads wait until it has caught up"), "behind")
             }
             _ => (Health::Good, "follows"),
         };

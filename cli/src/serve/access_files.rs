@@ -83,7 +83,7 @@ impl AccessFiles {
         })
     }
 
-    /// Checks that callers accept the certificate in `texts`, as far as the server can know that.
+    /// Checks that callers can connect with the certificates in `texts`, as far as the server can know that.
     pub(super) fn check_certificate(&self, texts: &AccessTexts) -> Result<(), String> {
         // The TLS library reports a file without a certificate.
         let Some((chain, subject)) = texts.chain() else { return Ok(()) };
@@ -91,6 +91,9 @@ impl AccessFiles {
         if let Some(host) = self.host.as_ref().filter(|host| !chain.is_valid_for(host)) {
             let advice = "name this host in `leasehold cert renew`, or correct `address`";
             return Err(format!("{subject} is not valid for {host}; {advice}"));
+        }
+        if let Some(ca) = texts.ca.as_ref().filter(|ca| cert::has_expired(&ca.text, SystemClock.wall())) {
+            return Err(format!("every CA in {} has expired; change to a new CA", ca.path.display()));
         }
         // The `ca` of other servers is that of their clients, and need not be their own.
         if self.usage == Usage::Member { texts.check_authority() } else { Ok(()) }

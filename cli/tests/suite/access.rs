@@ -239,3 +239,40 @@ fn servers_with_an_unusable_certificate_are_not_ready() {
     }
     servers.iter().for_each(|(server, _)| Admin::of(server).wait_for_status("/readyz", 200));
 }
+
+#[test]
+fn server_whose_client_cas_have_all_expired_is_not_ready() {
+    let site = Site::new();
+    for arguments in ["cert init --directory old --valid-for 1s", "cert init", "cert member a 127.0.0.1"] {
+        site.run(arguments).expect(0);
+    }
+    let serve =
+        "serve store --store mem: --listen 127.0.0.1:0 --cert a.crt --key a.key --client-ca old/ca.crt";
+    let (server, _) = site.start(&format!("{serve}{OPTIONS}"));
+    wait_for("the cause is logged", || server.stderr().find("every CA in old/ca.crt has expired"));
+    Admin::of(&server).wait_for_status("/readyz", 503);
+    site.write("old/ca.crt", &(site.read("old/ca.crt") + &site.read("ca.crt")));
+    Admin::of(&server).wait_for_status("/readyz", 200);
+}
+
+#[test]
+fn voter_whose_token_is_refused_fails_the_check() {
+    let site = Site::new();
+    let [old, new] = ["old", "new"].map(|secret| token(secret, "member"));
+    // A member sends the first access token of its file.
+    site.write("a.tokens", &format!("{new}{old}"));
+    site.write("b.tokens", &format!("{new}{old}"));
+    site.write("c.tokens", &format!("{old}{new}"));
+    let group = site.start_group(|name| format!("tokens = '{name}.tokens'"));
+    let check = || site.run("node status a.toml --check");
+    wait_for("the check passes", || (check().code == 0).then_some(()));
+    // `c` accepts the calls of the others, but they refuse the access token that it sends.
+    expect_after(&group.members[..2], RELOADED, || {
+        site.write("a.tokens", &new);
+        site.write("b.tokens", &new);
+    });
+    wait_for("the check names the member", || {
+        let outcome = check();
+        (outcome.code == 1 && outcome.stderr.contains("“c” does not reach the leader")).then_some(())
+    });
+}
