@@ -1,7 +1,6 @@
 //! Sends calls to the servers, retries them, and finds out the outcomes of writes.
 
 use std::{
-    collections::VecDeque,
     fmt,
     sync::{
         Arc, OnceLock,
@@ -10,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use leasehold_core::{Backoff, Capabilities, Environment, Error, ErrorKind, Result, RetryTimer};
 use leasehold_grpc::{Calls, Request};
 use parking_lot::Mutex;
@@ -71,21 +71,25 @@ impl Server {
 
 impl Client {
     /// Connects to the first server that responds, and returns what its store claims.
+    ///
+    /// A slow attempt continues beside the next one, so that their time limits do not add up.
     pub(crate) async fn connect(&self) -> Result<Capabilities> {
-        let mut result = Err(Error::invalid_input("there is no server to connect to; use HOST:PORT"));
-        let mut rejections = self.rejections();
-        let mut attempts: VecDeque<_> = (0..self.servers.len()).map(|server| (server, true)).collect();
-        while let Some((server, is_first)) = attempts.pop_front() {
-            let is_limited = is_first && !attempts.is_empty();
-            match self.send_to(server, is_limited, self.introduce(server, false)).await {
-                Err(Failure::NoResponse(error)) if is_limited && error.kind() == ErrorKind::Timeout => {
-                    attempts.push_back((server, false));
+        let mut error = Error::invalid_input("there is no server to connect to; use HOST:PORT");
+        let (mut servers, mut rejections) = (0..self.servers.len(), self.rejections());
+        let mut attempts = FuturesUnordered::new();
+        loop {
+            if let Some(server) = servers.next() {
+                attempts.push(self.send_to(server, false, self.introduce(server, false)));
+            }
+            match tokio::time::timeout(FIRST_ATTEMPT_TIMEOUT, attempts.next()).await {
+                Ok(Some(Ok(_))) => {
+                    return Ok(*self.capabilities.get().expect("the server has reported them"));
                 }
-                Ok(_) => return Ok(*self.capabilities.get().expect("the server has reported them")),
-                Err(failure) => result = Err(rejections.transient(failure)?),
+                Ok(Some(Err(failure))) => error = rejections.transient(failure)?,
+                Ok(None) => return Err(rejections.explain(error)),
+                Err(_) => {}
             }
         }
-        result
     }
 
     /// Performs a read, and retries it until a server responds.
