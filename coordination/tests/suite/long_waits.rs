@@ -25,15 +25,15 @@ async fn expect_few_requests(probes: &[Probe]) {
 #[tokio::test(start_paused = true)]
 async fn waiters_for_a_lock_send_a_request_a_second() {
     let (probe, clock) = (Probe::new(), TokioClock::new());
-    let request = async |probe: &Probe| {
+    let connect = async |probe: &Probe| {
         let locks = Locks::connect(probe.store().with_clock(clock.clone()), Node::new("node").unwrap());
-        tokio::spawn(locks.await.unwrap().exclusive("l").into_future())
+        locks.await.unwrap()
     };
-    let lock = request(&probe).await.await.unwrap().unwrap();
+    let lock = connect(&probe).await.exclusive("l").await.unwrap();
     let probes = [probe.beside(), probe.beside()];
-    let first = request(&probes[0]).await;
+    let first = tokio::spawn(connect(&probes[0]).await.exclusive("l").into_future());
     sleep(Duration::from_secs(1)).await;
-    let _second = request(&probes[1]).await;
+    let _second = tokio::spawn(connect(&probes[1]).await.exclusive("l").into_future());
     expect_few_requests(&probes).await;
 
     let start = Instant::now();
@@ -45,14 +45,14 @@ async fn waiters_for_a_lock_send_a_request_a_second() {
 #[tokio::test(start_paused = true)]
 async fn standby_sends_a_request_a_second() {
     let (probe, clock) = (Probe::new(), TokioClock::new());
-    let campaign = async |probe: &Probe| {
+    let connect = async |probe: &Probe| {
         let elections =
             Elections::connect(probe.store().with_clock(clock.clone()), Node::new("node").unwrap());
-        tokio::spawn(elections.await.unwrap().campaign("e").into_future())
+        elections.await.unwrap()
     };
-    let leadership = campaign(&probe).await.await.unwrap().unwrap();
+    let leadership = connect(&probe).await.campaign("e").await.unwrap();
     let probes = [probe.beside()];
-    let standby = campaign(&probes[0]).await;
+    let standby = tokio::spawn(connect(&probes[0]).await.campaign("e").into_future());
     expect_few_requests(&probes).await;
 
     let start = Instant::now();
