@@ -29,6 +29,9 @@ const IDLE_TIME: Duration = Duration::from_secs(1);
 pub enum Bug {
     /// Applies a put although its `If-Match` has failed. The server must not verify signatures.
     IgnoresIfMatch,
+    /// Works like [`IgnoresIfMatch`](Self::IgnoresIfMatch), but only for values of 128 bytes or
+    /// more.
+    IgnoresIfMatchUnlessSmall,
     /// Applies a put although its `If-None-Match` has failed. The server must not verify
     /// signatures.
     IgnoresIfNoneMatch,
@@ -78,7 +81,9 @@ impl PlantedBug {
         // Lists and multipart uploads have a query.
         head.uri.query().is_none_or(str::is_empty)
             && match self.bug {
-                Bug::IgnoresIfMatch => head.method == Method::PUT && has(IF_MATCH),
+                Bug::IgnoresIfMatch | Bug::IgnoresIfMatchUnlessSmall => {
+                    head.method == Method::PUT && has(IF_MATCH)
+                }
                 Bug::IgnoresIfNoneMatch => head.method == Method::PUT && has(IF_NONE_MATCH),
                 Bug::LosesWrite => head.method == Method::PUT && !has(IF_MATCH) && !has(IF_NONE_MATCH),
                 Bug::ReadsStaleValue | Bug::FlipsBit => head.method == Method::GET && !has(RANGE),
@@ -106,11 +111,18 @@ impl PlantedBug {
             response.headers_mut().insert(ETAG, HeaderValue::from_static("\"lost\""));
             return Ok(response);
         }
-        let may_ignore_condition = self.bug != Bug::RacesOnIdleKey || self.follows_idle_time(&head);
+        let may_ignore_condition = match self.bug {
+            Bug::RacesOnIdleKey => self.follows_idle_time(&head),
+            Bug::IgnoresIfMatchUnlessSmall => body.len() >= 128,
+            _ => true,
+        };
         let mut response = send(server, head.clone(), body.clone()).await?;
         match (self.bug, response.status()) {
             (
-                Bug::IgnoresIfMatch | Bug::IgnoresIfNoneMatch | Bug::RacesOnIdleKey,
+                Bug::IgnoresIfMatch
+                | Bug::IgnoresIfMatchUnlessSmall
+                | Bug::IgnoresIfNoneMatch
+                | Bug::RacesOnIdleKey,
                 StatusCode::PRECONDITION_FAILED,
             ) if may_ignore_condition && self.strikes() => {
                 head.headers.remove(IF_MATCH);

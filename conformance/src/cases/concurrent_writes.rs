@@ -162,9 +162,16 @@ async fn race_on(
     let results = race((0..writers).map(|writer| {
         let (store, key) = (handles[writer % handles.len()].clone(), key.to_owned());
         let precondition = precondition.clone();
-        async move { store.put(&key, format!("writer {writer}")).precondition(precondition).await }
+        async move { store.put(&key, value_of(writer)).precondition(precondition).await }
     }));
     results.await
+}
+
+/// Returns the value of a racing writer. Most have the size of a lock's record, because a server
+/// can handle very small values in another way.
+fn value_of(writer: usize) -> String {
+    let size = [0, 200, 500, 2000][writer % 4];
+    format!("{:size$}", format!("writer {writer}"))
 }
 
 /// Checks that one of the puts succeeded and that its value is stored.
@@ -181,11 +188,7 @@ async fn expect_winner_stored(
     let winner = one_winner(context, results)?;
     for handle in handles {
         let actual = read_value(handle, key).await?;
-        ensure_eq!(
-            actual,
-            Some(format!("writer {winner}").into()),
-            "the value after concurrent conditional puts"
-        );
+        ensure_eq!(actual, Some(value_of(winner).into()), "the value after concurrent conditional puts");
         let version = handle.head(key).await?.map(|metadata| metadata.version);
         ensure_eq!(
             version.as_ref(),

@@ -59,6 +59,11 @@ async fn rarely_ignored_if_match_is_unsafe_for_locks() {
 }
 
 #[tokio::test]
+async fn ignored_if_match_of_larger_values_is_unsafe_for_locks() {
+    expect_unsafe_for_locks(Bug::IgnoresIfMatchUnlessSmall, Violation::SecondWinner).await;
+}
+
+#[tokio::test]
 async fn rarely_ignored_if_none_match_is_unsafe_for_locks() {
     expect_unsafe_for_locks(Bug::IgnoresIfNoneMatch, Violation::SecondWinner).await;
 }
