@@ -3,6 +3,7 @@
 mod members;
 mod previous;
 mod records;
+mod shared;
 
 use clap::Args;
 use futures_util::future::join_all;
@@ -21,6 +22,7 @@ pub(crate) use self::previous::check_is_lost;
 use self::{
     members::{accept_mixed_clones, refuse_empty, renew_clone_ids},
     records::{Records, refuse_shared_blocks},
+    shared::{check_shared, find_later_key, print_takeovers, record_cold_names},
 };
 use crate::{
     exit::{CliError, EXIT_FAILED},
@@ -49,6 +51,9 @@ A clone of a store deletes and overwrites nothing in the stores that it shares w
 such as a cold store. Adopt it if it has replaced the original, as after a move to another disk. \
 Stop all processes of the original first. To use both, see `leasehold detach`.
 
+The command refuses to take over a shared store while the previous original exists. After a move, \
+rename or remove the old directory first, or use --force.
+
 Afterwards, the stores in the stack file refuse all other clones of each other. So you can also \
 adopt a clone of all stores of a tiered store or a mirror, and continue to use the original.
 
@@ -61,7 +66,7 @@ Example:
 pub(crate) struct AdoptArgs {
     #[command(flatten)]
     copy: CopyArgs,
-    /// Adopt a clone that lacks later syncs or tier runs of the original
+    /// Adopt a clone that lacks later syncs or tier runs, or keys of a replica
     ///
     /// The values of later syncs or runs are deleted after the grace period. To receive them
     /// instead, run `leasehold tier recover` or `leasehold mirror restore`.
@@ -70,6 +75,11 @@ pub(crate) struct AdoptArgs {
     /// first, because another stack file that names one of the stores is refused afterwards.
     #[arg(long)]
     accept_older: bool,
+    /// Take over shared stores although the original may exist; it never works with them again
+    ///
+    /// Routes, partitions and regions need it if only some of their stores are clones.
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     skip_ids: SkipIds,
 }
@@ -96,14 +106,22 @@ pub(crate) struct DetachArgs {
 }
 
 pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Result<u8, CliError> {
-    let AdoptArgs { copy: CopyArgs { url: own_url, dry_run, json }, accept_older, skip_ids } = arguments;
+    let AdoptArgs { copy: CopyArgs { url: own_url, dry_run, json }, accept_older, force, skip_ids } =
+        arguments;
     let stack = Stack::from_url(&require_url(own_url.or(url))?)?;
     Box::pin(refuse_empty(&stack)).await?;
+    // Accepting stores of different clones already locks the original out.
+    let shared = if accept_older { Box::pin(check_shared(&stack, force)).await? } else { Vec::new() };
     if accept_older && Box::pin(accept_mixed_clones(&stack, dry_run)).await? && dry_run {
         // The stack does not open yet, so the rest of the plan is unknown.
         match json {
-            true => output::print_json(&json!({"copies": [], "is_older": true, "dry_run": true}))?,
-            false => output::print_line("plan: combine stores of different clones\nnothing was changed")?,
+            true => output::print_json(
+                &json!({"copies": [], "shared": shared, "is_older": true, "dry_run": true}),
+            )?,
+            false => {
+                print_takeovers(&shared)?;
+                output::print_line("plan: combine stores of different clones\nnothing was changed")?
+            }
         };
         return Ok(0);
     }
@@ -112,6 +130,11 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
     skip_ids.check(&opened.store, None).await?;
     let Records { copied_origins, logs } = Records::find(&opened.store).await?;
     let is_older = Box::pin(check_ages(&opened, &logs, accept_older)).await?;
+    let shared = Box::pin(check_shared(&stack, force)).await?;
+    let lacks_keys = match Box::pin(find_later_key(&stack, &shared)).await? {
+        Some(refusal) if !accept_older => return Err(refusal),
+        refusal => refusal.is_some(),
+    };
     if !dry_run {
         Box::pin(renew_clone_ids(&stack)).await?;
     }
@@ -132,6 +155,7 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
             origin.record().await?;
         }
         Box::pin(take_over(&opened, &logs, accept_older)).await?;
+        Box::pin(record_cold_names(&stack)).await?;
         // Also a clone that looks like its original must not continue the snapshots of that one.
         Identity::adopt(&opened.store).await?;
         // Writes after the last sync or run leave no trace, so only the operator can rule them out.
@@ -142,13 +166,19 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
         raised?;
     }
     if json {
-        output::print_json(&json!({"copies": copies, "is_older": accept_older, "dry_run": dry_run}))?;
+        output::print_json(
+            &json!({"copies": copies, "shared": shared, "is_older": accept_older, "dry_run": dry_run}),
+        )?;
         return Ok(0);
     }
     for copy in &copies {
         output::print_line(&format!("plan: make the clone {copy} the original"))?;
     }
-    if is_older {
+    print_takeovers(&shared)?;
+    for log in &logs {
+        output::print_line(&format!("plan: take over the block stores of the log {:?}", log.name()))?;
+    }
+    if is_older || lacks_keys {
         output::print_line("plan: delete the values of the later syncs or runs after the grace period")?;
     }
     let result = format!("done: {} is the original", opened.store);

@@ -132,7 +132,13 @@ impl MaintainArgs {
         let options = self.grace.map_or_else(MirrorOptions::default, |it| MirrorOptions::default().grace(it));
         let options = if self.dry_run { options.dry_run() } else { options };
         for mirror in &opened.mirrors {
-            let result = mirror::copy_keys(mirror, options, self.dry_run).await;
+            let mut result = mirror::copy_keys(mirror, options, self.dry_run).await;
+            // --quiet hides the note about the trash.
+            if let (Ok(report), kept @ 1..) = (&mut result, mirror.progress().kept)
+                && !self.dry_run
+            {
+                report.lines.push(format!("moved {} to the trash", output::values(kept)));
+            }
             printer.part("mirror", name(mirror.store(), &opened.mirrors).as_deref(), result)?;
         }
         Ok(())

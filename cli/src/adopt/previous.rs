@@ -12,15 +12,18 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Refuses a takeover from the store `name`, unless it is seen to be lost, or is one of `new`.
 pub(crate) async fn check_is_lost(name: &str, new: &[Store]) -> Result<(), CliError> {
-    if new.iter().any(|store| store.to_string() == name)
-        || time::timeout(RESPONSE_TIMEOUT, Box::pin(lacks_a_part(name))).await != Ok(false)
-    {
+    if new.iter().any(|store| store.to_string() == name) || is_lost(name).await {
         return Ok(());
     }
     Err(CliError::usage(format!(
         "the previous store ({name}) still exists, or cannot be checked, and a takeover would lock it out; use \
          --read-only for a trial, or --force if it is never used again"
     )))
+}
+
+/// Returns `true` if the store `name` is gone, or does not respond.
+pub(super) async fn is_lost(name: &str) -> bool {
+    time::timeout(RESPONSE_TIMEOUT, Box::pin(lacks_a_part(name))).await != Ok(false)
 }
 
 /// Returns `true` if one of the URLs in `name` is gone. The name of a combined store has several.

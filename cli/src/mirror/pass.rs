@@ -16,7 +16,7 @@ kept` lists them, and `leasehold mirror recover` writes them back.
 
 The command stops if the primary is another store than before, a clone, or has gone back in time. \
 If you have put an older state of the primary in place on purpose, run it once with \
---accept-older-home. If you have moved the primary to another disk, run `leasehold adopt`.
+--accept-older-home. If you have moved the primary to another disk, see `leasehold adopt --help`.
 
 The exit code is 4 if a key, or a file that is not a key, is missing in a replica.")]
 pub(super) struct RunArgs {

@@ -91,11 +91,11 @@ fn moved_store_needs_adopt_and_renamed_one_does_not() {
     machine.assert_works("staging.toml");
     machine.shell("cp -a staging prod");
     assert_eq!(
-        machine.run("adopt prod.toml -n --json").expect(0).json()["copies"].as_array().unwrap().len(),
+        machine.run("adopt prod.toml -n --json --force").expect(0).json()["copies"].as_array().unwrap().len(),
         1
     );
     machine.run("tier run prod.toml").expect_error(2, "is a clone");
-    machine.run("adopt prod.toml").expect(0);
+    machine.run("adopt prod.toml --force").expect(0);
     machine.run("tier run staging.toml").expect_error(2, "is an old copy");
     machine.assert_works("prod.toml");
 }
@@ -199,7 +199,7 @@ fn adopted_home_locks_the_timer_of_the_old_disk_out() {
     machine.run("--store old.toml put a 1").expect(0);
     machine.run("maintain old.toml").expect(0);
     machine.shell("cp -a old moved");
-    machine.run("adopt moved.toml").expect(0);
+    machine.run("adopt moved.toml --force").expect(0);
     machine.run("--store moved.toml put b 2").expect(0);
 
     machine.run("maintain old.toml").expect(4);
@@ -521,7 +521,7 @@ fn adopted_older_store_reports_missing_cold_values() {
     for line in ["put report 43", "tier run", "tier run", "tier run"] {
         machine.run(&format!("--store prod.toml {line}")).expect(0);
     }
-    let adopted = machine.run("adopt staging.toml --accept-older").expect(4);
+    let adopted = machine.run("adopt staging.toml --accept-older --force").expect(4);
     assert!(adopted.stderr.contains("lacks 1 value"), "{adopted:?}");
     machine.run("tier recover staging.toml").expect(0);
     assert_eq!(machine.get("staging.toml", "report"), "43");

@@ -60,7 +60,7 @@ fn independent_clone_changes_no_store_of_the_original() {
         let before = machine.files("two");
         machine.refuse("mixed", &["maintain", "adopt"]);
         machine.refuse("mixed", lines);
-        machine.succeed("mixed", &["adopt --accept-older --dry-run"]);
+        machine.succeed("mixed", &["adopt --accept-older --force --dry-run"]);
         if kind == TIERED {
             machine.run("tier recover mixed.toml").expect_error(2, "still exists");
         }
@@ -73,12 +73,63 @@ fn independent_clone_changes_no_store_of_the_original() {
 }
 
 #[test]
+fn staging_with_one_store_of_production_is_not_adopted() {
+    for kind in [TIERED, MIRRORED, ROUTED, PARTITIONED] {
+        let machine = Machine::combined(kind);
+        machine.shell("cp -a one 1 && cp -a two 2 && ln -s two link");
+        let before = machine.files("one two");
+        for (one, two, shared) in [("1", "two", "/two "), ("one", "2", "/one "), ("1", "link", "")] {
+            machine.combine("staging", kind, one, two);
+            for line in ["adopt staging.toml", "adopt staging.toml --accept-older"] {
+                let refusal = machine.run(line).expect(2).stderr;
+                assert!(refusal.contains(shared) && refusal.contains("--force"), "{kind}: {refusal}");
+            }
+            let plan = machine.run("adopt staging.toml -n --force").expect(0).stdout;
+            assert!(plan.contains("plan: take over") && plan.contains(shared.trim()), "{kind}: {plan}");
+        }
+        assert_eq!(machine.files("one two"), before, "{kind}");
+
+        // The adopted clone is protected in turn.
+        machine.combine("staging", kind, "1", "2");
+        machine.succeed("staging", &["adopt", "adopt"]);
+        machine.shell("cp -a 1 third");
+        machine.combine("third", kind, "third", "2");
+        machine.run("adopt third.toml").expect_error(2, "--force");
+        machine.succeed("prod", &["put k/2 2", "maintain", "check --read"]);
+    }
+}
+
+#[test]
+fn clone_whose_original_is_gone_is_adopted_without_force() {
+    for kind in [TIERED, MIRRORED] {
+        let machine = Machine::combined(kind);
+        machine.shell("cp -a one 1 && mv one away");
+        machine.combine("moved", kind, "1", "two");
+        assert!(machine.run("adopt moved.toml").expect(0).stdout.contains("/two, which then refuses"));
+        machine.succeed("moved", &["maintain", "check --read"]);
+    }
+}
+
+#[test]
+fn primary_that_lacks_keys_is_adopted_only_on_request() {
+    let machine = Machine::combined(MIRRORED);
+    machine.succeed("prod", &["put k/0 0", "del k/0"]);
+    machine.shell("cp -a one backup");
+    machine.succeed("prod", &["put k/2 2"]);
+    machine.shell("rm -r one && mv backup one");
+    let refusal = machine.run("adopt prod.toml").expect(2).stderr;
+    assert!(refusal.contains("k/2") && refusal.contains("mirror restore"), "{refusal}");
+    machine.succeed("prod", &["adopt --accept-older"]);
+    assert!(machine.run("maintain prod.toml -q").expect(0).stdout.contains("moved 1 value to the trash"));
+}
+
+#[test]
 fn old_stack_file_is_refused_after_a_move_in_a_route() {
     let machine = Machine::combined(ROUTED);
     machine.combine("moved", ROUTED, "one", "2");
     machine.succeed("prod", &["init fs:backup", "snapshot create fs:backup"]);
     machine.shell("cp -a two 2");
-    machine.succeed("moved", &["adopt", "put k/2 2", "snapshot create fs:backup"]);
+    machine.succeed("moved", &["adopt --force", "put k/2 2", "snapshot create fs:backup"]);
     machine.refuse("prod", &["snapshot create fs:backup", "put k/3 3", "adopt"]);
     machine.succeed("moved", &["check --repository fs:backup --read"]);
 }
@@ -92,7 +143,7 @@ fn old_stack_file_is_refused_after_a_move_in_a_primary() {
     }
     machine.succeed("old", &["put k/1 1", "maintain"]);
     machine.shell("cp -a two 2");
-    machine.succeed("moved", &["adopt", "maintain", "put k/2 2"]);
+    machine.succeed("moved", &["adopt --force", "maintain", "put k/2 2"]);
     machine.refuse("old", &["maintain"]);
     assert_eq!(machine.get("fs:copy", "k/2"), "2");
 }
@@ -124,7 +175,8 @@ fn backup_from_before_an_adoption_is_accepted_on_request() {
             machine.succeed("prod", &["adopt"]);
             machine.shell(&format!("rm -r {lost} && mv backup {lost}"));
             machine.refuse("prod", &["maintain", "adopt"]);
-            machine.succeed("prod", &["adopt --accept-older", "maintain", "check --read"]);
+            let force = if [ROUTED, PARTITIONED].contains(&kind) { " --force" } else { "" };
+            machine.succeed("prod", &[&format!("adopt --accept-older{force}"), "maintain", "check --read"]);
             assert_eq!(machine.get("prod.toml", "k/1"), "1");
         }
     }

@@ -30,11 +30,6 @@ enum Layout {
 impl Layout {
     const ALL: [Self; 3] = [Self::Plain, Self::Tiered, Self::Mirrored];
 
-    /// With a shared member, an adoption is meant to lock the original out.
-    fn allows(self, step: Step) -> bool {
-        self == Self::Plain || !matches!(step, Step::AdoptClone)
-    }
-
     fn store(self, local: &str) -> String {
         match self {
             Self::Plain => format!("'{local}'"),
@@ -59,7 +54,7 @@ enum Step {
     UseVolatileMember,
     /// Copies the directory for staging, whose timers run before those of production.
     RunCloneFirst,
-    /// Adopts a copy of a single store although production continues, and runs its backup job.
+    /// Tries to adopt a clone although production continues, and runs its backup job.
     AdoptClone,
     /// Runs `detach` with a stack file that names production's directory.
     DetachOriginal,
@@ -88,7 +83,7 @@ const MISTAKES: [Step; 8] = [
 #[test]
 fn each_mistake_leaves_production_and_its_backup_working() {
     for layout in Layout::ALL {
-        for mistake in MISTAKES.into_iter().filter(|mistake| layout.allows(*mistake)) {
+        for mistake in MISTAKES {
             Operator::start(layout, 0).run([mistake, Step::Write, Step::Maintain, Step::BackUp]);
         }
     }
@@ -101,8 +96,7 @@ fn random_operator_loses_no_value() {
     for seed in (0..runs).map(|_| given.unwrap_or_else(|| fastrand::u64(..))) {
         let mut random = fastrand::Rng::with_seed(seed);
         let layout = random.choice(Layout::ALL).unwrap();
-        let mut steps = [&CORRECT[..], &CORRECT, &MISTAKES].concat();
-        steps.retain(|step| layout.allows(*step));
+        let steps = [&CORRECT[..], &CORRECT, &MISTAKES].concat();
         Operator::start(layout, seed).run((0..15).map(|_| *random.choice(&steps).unwrap()));
     }
 }
@@ -192,8 +186,12 @@ impl Operator {
             Step::AdoptClone => {
                 let staging = self.new_stack(self.layout, COMPRESS);
                 copy("-a", &self.world.path("local"), &self.world.file(staging.trim_end_matches(".toml")));
-                for line in ["adopt", "put c scrubbed"] {
-                    self.expect_success(&format!("--store {staging} {line}"));
+                for line in ["adopt", "put c scrubbed"].map(|line| format!("--store {staging} {line}")) {
+                    match self.layout {
+                        Layout::Plain => _ = self.expect_success(&line),
+                        // Production must continue, so the takeover of the shared store is refused.
+                        Layout::Tiered | Layout::Mirrored => _ = self.world.run_tested(&line),
+                    }
                 }
                 self.run_backup_job(&staging);
             }

@@ -40,6 +40,9 @@ pub(super) struct PassRecord {
     /// alive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) address: Option<String>,
+    /// The name that the replica had in the last sync. It shows whether a replica is a clone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    replica_address: Option<String>,
     /// All layers through which the replica was written.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     encoding: Option<Encoding>,
@@ -59,10 +62,15 @@ impl PassRecord {
         self.encoding.is_some_and(|written| written.exceeds(Encoding::of(copy), Frame::Compress))
     }
 
-    /// Returns this record with the current address and layers of `link`.
+    /// Returns this record with the current addresses and layers of `link`.
     fn seen_through(self, link: &Link) -> Self {
         let encoding = Encoding::of(&link.copy).without_keys().union(self.encoding.unwrap_or_default());
-        Self { address: Some(link.home.to_string()), encoding: Some(encoding), ..self }
+        Self {
+            address: Some(link.home.to_string()),
+            replica_address: Some(link.copy.to_string()),
+            encoding: Some(encoding),
+            ..self
+        }
     }
 }
 

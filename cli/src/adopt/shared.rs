@@ -1,0 +1,204 @@
+//! Finds the stores that `adopt` would take over from another clone.
+
+use std::fs;
+
+use futures_util::stream::TryStreamExt;
+use leasehold::{
+    Entry, Stack, Store,
+    safety::{FOLDER, Identity, find_record},
+};
+use serde_json::Value;
+
+use super::{members::inner_first, open, previous::is_lost};
+use crate::{exit::CliError, opened_stores, output};
+
+/// The record in which a cold store has its own name.
+const COLD_NAME: &str = "cold-store";
+
+/// Returns the names of the stores that `stack` shares with the previous original.
+///
+/// Unless `is_forced`, fails if that original exists, or if nothing shows where it was.
+pub(super) async fn check_shared(stack: &Stack, is_forced: bool) -> Result<Vec<String>, CliError> {
+    let mut names = Vec::new();
+    for combined in inner_first(stack) {
+        let found = match first_role(combined).as_deref() {
+            None | Some("old") if !combined.has_regions() => Vec::new(),
+            Some("hot" | "home") if !combined.has_regions() => Box::pin(of_followers(combined)).await?,
+            _ => Box::pin(of_peers(combined)).await?,
+        };
+        for shared in found {
+            if !is_forced {
+                shared.check().await?;
+            }
+            if !names.contains(&shared.name) {
+                names.push(shared.name);
+            }
+        }
+    }
+    Ok(names)
+}
+
+/// Prints a line of the plan for each shared store.
+pub(super) fn print_takeovers(shared: &[String]) -> Result<(), CliError> {
+    for store in shared {
+        output::print_line(&format!("plan: take over {store}, which then refuses the previous original"))?;
+    }
+    Ok(())
+}
+
+/// Records the names of the cold stores, so that later clones are compared with these.
+pub(super) async fn record_cold_names(stack: &Stack) -> Result<(), CliError> {
+    for tiered in led_by(stack, "hot") {
+        let cold = open(tiered.members()[1].1).await?;
+        let folder = find_record(&cold, COLD_NAME).await.0;
+        cold.put(format!("{folder}{COLD_NAME}"), cold.to_string()).await?;
+        cold.flush().await?;
+    }
+    Ok(())
+}
+
+/// Returns the refusal for a cloned primary that lacks a key of a replica that it takes over.
+///
+/// Writes after the last sync leave no other trace, and the next sync would delete them.
+pub(super) async fn find_later_key(stack: &Stack, shared: &[String]) -> Result<Option<CliError>, CliError> {
+    for mirror in led_by(stack, "home") {
+        let members = mirror.members();
+        let primary = open(members[0].1).await?;
+        for (_, member) in &members[1..] {
+            if !shared.contains(&open(member).await?.to_string()) {
+                continue;
+            }
+            // Unlike `open`, this hides the tombstones.
+            let replica = opened_stores::add(member.open().await?).store;
+            let (mut entries, mut own) = (replica.list("").stream(), primary.list("").stream());
+            let mut next = own.try_next().await?;
+            while let Some(Entry { key, .. }) = entries.try_next().await? {
+                while next.as_ref().is_some_and(|next| next.key < key) {
+                    next = own.try_next().await?;
+                }
+                let is_listed = next.as_ref().is_some_and(|next| next.key == key);
+                if !is_listed && !key.starts_with(FOLDER) && primary.head(&key).await?.is_none() {
+                    return Ok(Some(CliError::usage(format!(
+                        "{primary} lacks keys of its replica {replica}, such as {key:?}, so nothing was changed; \
+                         to keep them, run `leasehold mirror restore` with a new primary, or use --accept-older \
+                         to let the next sync move them to the trash"
+                    ))));
+                }
+            }
+        }
+    }
+    Ok(None)
+}
+
+/// A store that is not known to be a clone, and is combined with one.
+struct Shared {
+    name: String,
+    previous: Previous,
+}
+
+/// The store whose place a clone takes.
+enum Previous {
+    Named(String),
+    /// The clone has its URL, as a restored backup does.
+    Replaced,
+    Unknown,
+}
+
+impl Shared {
+    async fn check(&self) -> Result<(), CliError> {
+        let (reason, after_move) = match &self.previous {
+            Previous::Replaced => return Ok(()),
+            Previous::Named(previous) if is_lost(previous).await => return Ok(()),
+            Previous::Named(previous) => (
+                format!("is shared with {previous}, which still exists or cannot be checked"),
+                "rename or remove the previous store first, or use --force",
+            ),
+            Previous::Unknown => {
+                ("is not known to be a clone, unlike another store of the stack".to_owned(), "use --force")
+            }
+        };
+        Err(CliError::usage(format!(
+            "{} {reason}, and a takeover would stop the original, so nothing was changed; for a second store, \
+             such as staging, write the URL of a clone in its place; after a move, {after_move}",
+            self.name
+        )))
+    }
+}
+
+/// Compares a hot store or a primary and its other stores with the names that those have recorded.
+async fn of_followers(stack: &Stack) -> Result<Vec<Shared>, CliError> {
+    let (mut stores, mut found) = (Vec::new(), Vec::new());
+    for (_, member) in stack.members() {
+        // Stores of different clones do not open together. The check is repeated when they do.
+        let Ok(store) = open(member).await else { return Ok(found) };
+        stores.push(store);
+    }
+    let Some((leader, followers)) = stores.split_first() else { return Ok(found) };
+    let is_clone = Identity::read(leader).await?.is_copy();
+    for follower in followers {
+        let [of_leader, of_follower] = recorded_names(follower).await?;
+        let is_recorded = of_leader.is_some();
+        let (shared, previous) = match (other_place(of_leader, leader), other_place(of_follower, follower)) {
+            (Some(previous), None) => (follower, Previous::Named(previous)),
+            (None, Some(previous)) => (leader, Previous::Named(previous)),
+            (None, None) if is_clone && is_recorded => (follower, Previous::Replaced),
+            (None, None) if is_clone => (follower, Previous::Unknown),
+            _ => continue,
+        };
+        found.push(Shared { name: shared.to_string(), previous });
+    }
+    Ok(found)
+}
+
+/// Returns the originals among routes, partitions or regions, if another of these is a clone.
+async fn of_peers(stack: &Stack) -> Result<Vec<Shared>, CliError> {
+    let (mut originals, mut has_clone, mut remaining) = (Vec::new(), false, vec![stack]);
+    while let Some(stack) = remaining.pop() {
+        let members = stack.members().into_iter().map(|(_, member)| member);
+        match first_role(stack).as_deref() {
+            None => match open(stack).await? {
+                store if Identity::read(&store).await?.is_copy() => has_clone = true,
+                store => originals.push(Shared { name: store.to_string(), previous: Previous::Unknown }),
+            },
+            Some("hot" | "home" | "old") if !stack.has_regions() => remaining.extend(members.take(1)),
+            Some(_) => remaining.extend(members.rev()),
+        }
+    }
+    Ok(if has_clone { originals } else { Vec::new() })
+}
+
+/// Returns the names that the hot store or primary, and `follower` itself, had in the last run or
+/// sync.
+async fn recorded_names(follower: &Store) -> Result<[Option<String>; 2], CliError> {
+    if let Some(record) = find_record(follower, "copy-of-home").await.1? {
+        let record: Value = record.json().await?;
+        return Ok(["address", "replica_address"].map(|field| record[field].as_str().map(str::to_owned)));
+    }
+    let mut names = [None, None];
+    for (name, record) in names.iter_mut().zip(["hot-store", COLD_NAME]) {
+        if let Some(record) = find_record(follower, record).await.1? {
+            *name = Some(record.text().await?);
+        }
+    }
+    Ok(names)
+}
+
+/// Returns the `recorded` name, unless it names `store`, also through a symbolic link.
+fn other_place(recorded: Option<String>, store: &Store) -> Option<String> {
+    let resolve = |name: &str| {
+        let path = name.strip_prefix("fs:").or_else(|| name.strip_prefix("sqlite:"));
+        path.and_then(|path| fs::canonicalize(path).ok()).unwrap_or_else(|| name.into())
+    };
+    recorded.filter(|recorded| resolve(recorded) != resolve(&store.to_string()))
+}
+
+/// Returns the tiered stores or the mirrors in `stack`, by the `role` of their first store.
+fn led_by<'a>(stack: &'a Stack, role: &str) -> Vec<&'a Stack> {
+    let mut stacks = inner_first(stack);
+    stacks.retain(|stack| !stack.has_regions() && first_role(stack).as_deref() == Some(role));
+    stacks
+}
+
+fn first_role(stack: &Stack) -> Option<String> {
+    stack.members().into_iter().next().map(|(role, _)| role)
+}
