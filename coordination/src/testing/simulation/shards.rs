@@ -257,7 +257,7 @@ fn leader_coordinator_assigns_each_shard_once() {
 
 #[test]
 fn leader_coordinator_fences_old_owners_with_unbounded_drift() {
-    assert_all_happened(&Scenario { drift: 0.7, ..LEADER_SCENARIO }.run_seeds(90_000, 100));
+    assert_all_happened(&Scenario { drift: 0.7, ..LEADER_SCENARIO }.run_seeds(90_000, 300));
 }
 
 /// Keeps all assigned shards until they are revoked.
