@@ -28,8 +28,8 @@ use crate::{
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
     opened_stores, output,
+    progress::with_progress,
     store::require_url,
-    tier::with_progress,
 };
 
 #[derive(Args, Debug)]

@@ -21,7 +21,7 @@ use crate::{
     health::{self, Survey},
     log::FoundLogs,
     output,
-    store::{self, require_url},
+    store::{self, StackArg},
 };
 
 /// The time limit for the first response of each store.
@@ -40,9 +40,8 @@ Examples:
   leasehold check stack.toml --repository s3://backup/data
   leasehold --store ./data check --read")]
 pub(crate) struct CheckArgs {
-    /// The stack file or the store, instead of --config or --store
-    #[arg(value_name = "STACK")]
-    file: Option<String>,
+    #[command(flatten)]
+    file: StackArg,
     /// Also check that this repository has a complete snapshot of the store
     #[arg(long, value_name = "URL")]
     repository: Option<String>,
@@ -61,7 +60,7 @@ pub(crate) struct CheckArgs {
 }
 
 pub(crate) async fn run(arguments: CheckArgs, url: Option<String>) -> Result<u8, CliError> {
-    let stack = store::shared(&require_url(arguments.file.clone().or(url))?)?.without_writes();
+    let stack = store::shared(&arguments.file.or(url)?)?.without_writes();
     let repository =
         arguments.repository.as_deref().map(store::shared).transpose()?.map(Stack::without_writes);
     let (mut report, mut stores) = (Report::default(), Part::new("Stores"));

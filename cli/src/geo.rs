@@ -9,7 +9,7 @@ use crate::{
     exit::CliError,
     mirror::{open_members, run_pass},
     output,
-    store::require_url,
+    store::StackArg,
 };
 pub(crate) use conflicts::warn_of_conflicts;
 
@@ -42,9 +42,8 @@ you restart it. If the command is interrupted, run it again.
 Example:
   leasehold geo set-patterns stack.toml --dry-run")]
 struct SetPatternsArgs {
-    /// The stack file, instead of --config
-    #[arg(value_name = "STACK")]
-    file: Option<String>,
+    #[command(flatten)]
+    file: StackArg,
     /// Allow removing a pattern that has keys; only their primary region writes them afterwards
     #[arg(long)]
     allow_removal: bool,
@@ -62,7 +61,7 @@ pub(crate) async fn run(arguments: GeoArgs, url: Option<String>) -> Result<u8, C
 
 impl SetPatternsArgs {
     async fn run(self, url: Option<String>) -> Result<u8, CliError> {
-        let stack = Stack::from_url(&require_url(self.file.or(url))?)?;
+        let stack = Stack::from_url(&self.file.or(url)?)?;
         let stores = open_members(&stack, |_| false, self.dry_run).await?;
         let Ok(CopiedStores::Geo(geo)) = stack.copied_stores(&stores) else {
             return Err(CliError::usage("the store has no regions; use the stack file that has `regions`"));

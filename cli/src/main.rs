@@ -344,6 +344,17 @@ mod tests {
     }
 
     #[test]
+    fn dry_run_always_has_the_short_form() {
+        let mut commands = vec![Cli::command()];
+        while let Some(command) = commands.pop() {
+            for flag in command.get_arguments().filter(|flag| flag.get_long() == Some("dry-run")) {
+                assert_eq!(flag.get_short(), Some('n'), "{command}");
+            }
+            commands.extend(command.get_subcommands().cloned());
+        }
+    }
+
+    #[test]
     fn examples_in_help_texts_are_accepted() {
         assert!(check_examples(&Cli::command()) > 10);
     }

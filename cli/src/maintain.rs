@@ -19,7 +19,7 @@ use crate::{
     exit::{CliError, EXIT_LOST, EXIT_NOT_ACQUIRED, shutdown_with_timeout},
     mirror, opened_stores, output, partitions,
     signals::Signals,
-    store::{self, require_url},
+    store::{self, StackArg},
     tier,
 };
 
@@ -41,9 +41,8 @@ Examples:
   leasehold maintain stack.toml
   leasehold --store ./data maintain --dry-run")]
 pub(crate) struct MaintainArgs {
-    /// The stack file or the store, instead of --config or --store
-    #[arg(value_name = "STACK")]
-    file: Option<String>,
+    #[command(flatten)]
+    file: StackArg,
     /// Print what would change, and write nothing
     #[arg(short = 'n', long)]
     dry_run: bool,
@@ -56,7 +55,7 @@ pub(crate) struct MaintainArgs {
 }
 
 pub(crate) async fn run(arguments: MaintainArgs, url: Option<String>) -> Result<u8, CliError> {
-    let stack = store::shared(&require_url(arguments.file.clone().or(url))?)?;
+    let stack = store::shared(&arguments.file.or(url)?)?;
     let stack = if arguments.dry_run { stack.without_writes() } else { stack.without_caches() };
     let opened = opened_stores::add(stack.open_existing().await?);
     store::refuse_member(&stack).await?;

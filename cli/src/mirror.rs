@@ -7,21 +7,15 @@ mod restore;
 mod status;
 mod verify;
 
-use std::{pin::pin, time::Duration};
-
 use clap::{Args, Subcommand};
 use leasehold::{
     OpenStack, Stack,
     layers::{MirrorOptions, MirrorStore},
 };
-use tokio::time;
 
-use crate::{exit::CliError, ids::SkipIds, opened_stores, output, store::require_url};
+use crate::{exit::CliError, ids::SkipIds, opened_stores, output, store::StackArg};
 pub(crate) use members::open_members;
 pub(crate) use pass::{copy_keys, run_pass};
-
-/// The time between two reports of the progress.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -60,9 +54,8 @@ enum MirrorCommand {
 
 #[derive(Args, Debug)]
 struct StackArgs {
-    /// The stack file, instead of --config
-    #[arg(value_name = "STACK")]
-    file: Option<String>,
+    #[command(flatten)]
+    file: StackArg,
     /// Print JSON, one line for each mirror, replica or value
     #[arg(long)]
     json: bool,
@@ -108,7 +101,7 @@ impl StackArgs {
 
     /// Works like [`open`](Self::open), but returns the whole stack.
     async fn open_stack(&self, url: Option<String>) -> Result<(Stack, OpenStack), CliError> {
-        let stack = Stack::from_url(&require_url(self.file.clone().or(url))?)?;
+        let stack = Stack::from_url(&self.file.or(url)?)?;
         let opened = opened_stores::add_complete(stack.open_existing().await?)?;
         if opened.mirrors.is_empty() {
             return Err(CliError::usage("the store has no replicas; see leasehold mirror --help"));
@@ -136,17 +129,6 @@ impl ChangeArgs {
     async fn finish(&self, stack: &Stack, opened: &OpenStack) -> Result<(), CliError> {
         let margin = if self.accept_older_home && !self.dry_run { self.skip_ids } else { Some(0) };
         Box::pin(SkipIds { margin }.raise_above_kept(stack, opened)).await
-    }
-}
-
-/// Runs `work`, and prints the text of `progress` to stderr from time to time.
-async fn with_progress<T>(work: impl Future<Output = T>, progress: impl Fn() -> String) -> T {
-    let mut work = pin!(work);
-    loop {
-        match time::timeout(PROGRESS_INTERVAL, &mut work).await {
-            Ok(result) => return result,
-            Err(_) => output::print_note(&format!("so far: {}", progress())),
-        }
     }
 }
 

@@ -17,7 +17,7 @@ use crate::{
     opened_stores, output,
     pass_report::PassReport,
     progress::Progress,
-    store::require_url,
+    store::StackArg,
     table::{Table, escape_control},
 };
 
@@ -54,9 +54,8 @@ enum PartitionsCommand {
 
 #[derive(Args, Debug)]
 struct PartitionsOptions {
-    /// The stack file, instead of --config
-    #[arg(value_name = "STACK")]
-    file: Option<String>,
+    #[command(flatten)]
+    file: StackArg,
     /// Print one line of JSON for each range of partitions
     #[arg(long)]
     json: bool,
@@ -97,7 +96,7 @@ pub(crate) async fn run(arguments: PartitionsArgs, url: Option<String>) -> Resul
         PartitionsCommand::Move(arguments) => &arguments.options,
         PartitionsCommand::Kept(arguments) => &arguments.options,
     };
-    let url = require_url(options.file.clone().or(url))?;
+    let url = options.file.or(url)?;
     let stack = Stack::from_url(&url)?;
     let opened = opened_stores::add_complete(stack.open_existing().await?)?;
     let [partitioned] = &*opened.partitioned else {

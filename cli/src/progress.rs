@@ -1,6 +1,10 @@
-//! Shows the progress of a large value or of a long scan on a terminal.
+//! Shows the progress of a large value or of long work on stderr.
 
-use std::{pin::pin, time::Duration};
+use std::{
+    io::{self, IsTerminal},
+    pin::pin,
+    time::Duration,
+};
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 use tokio::time;
@@ -11,6 +15,22 @@ use crate::output;
 const DELAY: Duration = Duration::from_secs(1);
 /// The interval at which a bar follows a counter.
 const INTERVAL: Duration = Duration::from_millis(100);
+/// The time between two lines of progress if stderr is not a terminal.
+const LINE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Runs `work`, and shows the text of `describe` meanwhile, also in the log of a timer.
+pub(crate) async fn with_progress<T>(work: impl Future<Output = T>, describe: impl Fn() -> String) -> T {
+    let is_terminal = io::stderr().is_terminal();
+    let mut line = Progress::with_template(None, "{elapsed}  {msg}");
+    let show = || match is_terminal {
+        true => {
+            line.add(0);
+            line.bar.set_message(describe());
+        }
+        false => output::print_note(&format!("so far: {}", describe())),
+    };
+    with_ticks(pin!(work), if is_terminal { INTERVAL } else { LINE_INTERVAL }, show).await
+}
 
 /// A progress bar on stderr, if that is a terminal. Dropping it removes the bar.
 pub(crate) struct Progress {
@@ -43,13 +63,8 @@ impl Progress {
 
     /// Runs `work`, and shows the number that `done` returns in the meantime.
     pub(crate) async fn follow<T>(mut self, work: impl Future<Output = T>, done: impl Fn() -> u64) -> T {
-        let mut work = pin!(work);
-        loop {
-            if let Ok(result) = time::timeout(INTERVAL, &mut work).await {
-                return result;
-            }
-            self.add(done().saturating_sub(self.bar.position()) as usize);
-        }
+        let show = || self.add(done().saturating_sub(self.bar.position()) as usize);
+        with_ticks(pin!(work), INTERVAL, show).await
     }
 
     /// Adds transferred bytes.
@@ -58,6 +73,15 @@ impl Progress {
         if self.is_pending && self.bar.elapsed() > DELAY {
             self.is_pending = false;
             self.bar.set_draw_target(ProgressDrawTarget::stderr());
+        }
+    }
+}
+
+async fn with_ticks<F: Future + Unpin>(mut work: F, interval: Duration, mut tick: impl FnMut()) -> F::Output {
+    loop {
+        match time::timeout(interval, &mut work).await {
+            Ok(result) => return result,
+            Err(_) => tick(),
         }
     }
 }

@@ -8,11 +8,8 @@ mod restore;
 mod select;
 mod verify;
 
-use std::time::Duration;
-
 use clap::{Args, Subcommand};
 use leasehold::snapshots::{AffectedKeys, Snapshot, SnapshotProgress, SnapshotRepository};
-use tokio::time;
 
 use crate::{
     exit::{CliError, EXIT_FAILED},
@@ -21,9 +18,6 @@ use crate::{
     signals::Signals,
     store::{self, require_url},
 };
-
-/// The interval at which a progress bar changes.
-const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -103,22 +97,7 @@ async fn run_with_progress<T>(
     progress: &SnapshotProgress,
     bytes: Option<u64>,
 ) -> Result<T, CliError> {
-    let mut bar = Progress::new(bytes);
-    let show = async {
-        let mut shown = 0;
-        loop {
-            time::sleep(PROGRESS_INTERVAL).await;
-            let bytes = progress.bytes();
-            bar.add((bytes - shown) as usize);
-            shown = bytes;
-        }
-    };
-    let work = async {
-        tokio::select! {
-            result = work => Ok(result?),
-            () = show => unreachable!("the progress is shown until the work ends"),
-        }
-    };
+    let work = async { Ok(Progress::new(bytes).follow(work, || progress.bytes()).await?) };
     Signals::receive()?.run_until_terminated(work).await
 }
 

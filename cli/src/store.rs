@@ -2,12 +2,27 @@
 
 use std::path::Path;
 
+use clap::Args;
 use leasehold::{ErrorKind, Stack, Store, safety::Membership};
 
 use crate::{
     exit::{CliError, EXIT_FAILED},
     opened_stores, output,
 };
+
+#[derive(Args, Debug)]
+pub(crate) struct StackArg {
+    /// The stack file or the store, instead of --config or --store
+    #[arg(value_name = "STACK")]
+    file: Option<String>,
+}
+
+impl StackArg {
+    /// Returns the argument, or else the `url` of the global options. Fails if both are missing.
+    pub(crate) fn or(&self, url: Option<String>) -> Result<String, CliError> {
+        require_url(self.file.clone().or(url))
+    }
+}
 
 /// Returns the URL, or an error that says how to give one.
 pub(crate) fn require_url(url: Option<String>) -> Result<String, CliError> {

@@ -2,27 +2,22 @@
 
 mod change;
 
-use std::{pin::pin, time::Duration};
-
 use clap::{Args, Subcommand};
-use indicatif::{HumanBytes, ProgressBar, ProgressDrawTarget, ProgressStyle};
+use indicatif::HumanBytes;
 use leasehold::{
     Stack,
     layers::{TierPass, TierPassOptions, TieredStore, TieringStats},
 };
 use serde_json::json;
-use tokio::time;
 
 use crate::{
     exit::{CliError, EXIT_FAILED},
     opened_stores, output,
     pass_report::{PassReport, print_problems},
-    store::require_url,
+    progress::with_progress,
+    store::StackArg,
 };
 use change::{ChangeOptions, MoveArgs, RecoverArgs};
-
-/// The time between two updates of the progress, and before the first one.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -53,9 +48,8 @@ enum TierCommand {
 
 #[derive(Args, Debug)]
 struct TierOptions {
-    /// The stack file, instead of --config
-    #[arg(value_name = "STACK")]
-    file: Option<String>,
+    #[command(flatten)]
+    file: StackArg,
     /// Print one line of JSON for each pair of stores
     #[arg(long)]
     json: bool,
@@ -102,7 +96,7 @@ pub(crate) async fn run(arguments: TierArgs, url: Option<String>) -> Result<u8, 
 }
 
 async fn open(options: &TierOptions, url: Option<String>) -> Result<Vec<TieredStore>, CliError> {
-    let url = require_url(options.file.clone().or(url))?;
+    let url = options.file.or(url)?;
     let opened = opened_stores::add_complete(Stack::from_url(&url)?.open_existing().await?)?;
     if opened.tiered.is_empty() {
         return Err(CliError::usage(format!("{url} has no hot and cold store; see leasehold tier --help")));
@@ -207,21 +201,4 @@ fn problems(pass: &TierPass) -> Vec<String> {
         problems.push(format!("{failed} not moved or deleted; run leasehold tier run again"));
     }
     problems
-}
-
-/// Runs `work`, and shows the text of `describe` on a terminal meanwhile.
-pub(crate) async fn with_progress<T>(work: impl Future<Output = T>, describe: impl Fn() -> String) -> T {
-    let target = if output::is_quiet() { ProgressDrawTarget::hidden() } else { ProgressDrawTarget::stderr() };
-    let style = ProgressStyle::with_template("{elapsed}  {msg}").expect("the template is valid");
-    let line = ProgressBar::with_draw_target(None, target).with_style(style);
-    let mut work = pin!(work);
-    loop {
-        match time::timeout(PROGRESS_INTERVAL, &mut work).await {
-            Ok(result) => {
-                line.finish_and_clear();
-                return result;
-            }
-            Err(_) => line.set_message(describe()),
-        }
-    }
 }

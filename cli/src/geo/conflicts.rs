@@ -11,7 +11,7 @@ use serde_json::json;
 use crate::{
     exit::{CliError, EXIT_FAILED, EXIT_NEGATIVE},
     opened_stores, output,
-    store::require_url,
+    store::StackArg,
 };
 
 #[derive(Args, Debug)]
@@ -29,9 +29,8 @@ Examples:
   leasehold geo conflicts stack.toml --key carts/ada --keep 4f0c2a9be1d37a55
   leasehold geo conflicts stack.toml --prefix sessions/ --keep-current --dry-run")]
 pub(super) struct ConflictsArgs {
-    /// The stack file, instead of --config
-    #[arg(value_name = "STACK")]
-    file: Option<String>,
+    #[command(flatten)]
+    file: StackArg,
     /// Use only this key
     #[arg(long, conflicts_with = "prefix")]
     key: Option<String>,
@@ -57,7 +56,7 @@ pub(super) struct ConflictsArgs {
 
 impl ConflictsArgs {
     pub(super) async fn run(self, url: Option<String>) -> Result<u8, CliError> {
-        let url = require_url(self.file.clone().or(url))?;
+        let url = self.file.or(url)?;
         let stack = Stack::from_url(&url)?;
         let opened = opened_stores::add_complete(stack.open_existing().await?)?;
         // Inside of another combined store, the keys and values are those of that store.

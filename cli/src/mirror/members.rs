@@ -7,7 +7,7 @@ use super::pass::run_pass;
 use crate::{
     exit::CliError,
     opened_stores, output,
-    store::{self, require_url},
+    store::{self, StackArg},
 };
 
 #[derive(Args, Debug)]
@@ -18,9 +18,8 @@ replica that is left out keeps its values. Restart all programs with the new fil
 Example:
   leasehold mirror set-copies stack.toml --dry-run")]
 pub(super) struct SetCopiesArgs {
-    /// The stack file, instead of --config
-    #[arg(value_name = "STACK")]
-    file: Option<String>,
+    #[command(flatten)]
+    file: StackArg,
     /// Print the plan, and write nothing
     #[arg(short = 'n', long)]
     dry_run: bool,
@@ -28,7 +27,7 @@ pub(super) struct SetCopiesArgs {
 
 impl SetCopiesArgs {
     pub(super) async fn run(self, url: Option<String>) -> Result<u8, CliError> {
-        let stack = Stack::from_url(&require_url(self.file.or(url))?)?;
+        let stack = Stack::from_url(&self.file.or(url)?)?;
         let stores = open_members(&stack, |role| role.starts_with("copy "), self.dry_run).await?;
         let CopiedStores::Mirror(mirror) = stack.copied_stores(&stores)? else {
             return Err(CliError::usage(

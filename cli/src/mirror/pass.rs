@@ -6,8 +6,8 @@ use clap::Args;
 use leasehold::layers::{MirrorOptions, MirrorStats, MirrorStore};
 use serde_json::json;
 
-use super::{ChangeArgs, StackArgs, describe_kept, describe_omitted, keys, print_kept, with_progress};
-use crate::{duration, exit::CliError, output, pass_report::PassReport};
+use super::{ChangeArgs, StackArgs, describe_kept, describe_omitted, keys, print_kept};
+use crate::{duration, exit::CliError, output, pass_report::PassReport, progress::with_progress};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\

@@ -14,7 +14,6 @@ use leasehold::{
 use super::{
     members::{is_stand_in, open_member, open_members, open_new_member},
     pass::run_pass,
-    with_progress,
 };
 use crate::{
     adopt::{check_is_lost, note_outer_store},
@@ -23,6 +22,7 @@ use crate::{
     ids::SkipIds,
     log::cut_restored_logs,
     opened_stores, output,
+    progress::with_progress,
     store::require_url,
 };
 

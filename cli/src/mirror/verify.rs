@@ -4,10 +4,11 @@ use clap::Args;
 use leasehold::layers::MirrorCheck;
 use serde_json::json;
 
-use super::{ChangeArgs, StackArgs, keys, print_kept, print_omitted, with_progress};
+use super::{ChangeArgs, StackArgs, keys, print_kept, print_omitted};
 use crate::{
     exit::{CliError, EXIT_FAILED},
     output,
+    progress::with_progress,
 };
 
 #[derive(Args, Debug)]

@@ -9,13 +9,14 @@ use leasehold::{
 };
 use serde_json::json;
 
-use super::{TierOptions, with_progress};
+use super::TierOptions;
 use crate::{
     adopt::{check_is_lost, note_outer_store},
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
     output,
-    store::{refuse_other_files, require_url},
+    progress::with_progress,
+    store::refuse_other_files,
 };
 
 /// The options of a recovery that have no meaning if it only reads.
@@ -161,7 +162,7 @@ pub(super) async fn move_hot(arguments: MoveArgs, url: Option<String>) -> Result
 
 impl ChangeOptions {
     fn stack(&self, url: Option<String>) -> Result<Stack, CliError> {
-        Ok(Stack::from_url(&require_url(self.options.file.clone().or(url))?)?)
+        Ok(Stack::from_url(&self.options.file.or(url)?)?)
     }
 }
 
