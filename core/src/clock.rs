@@ -2,7 +2,7 @@
 
 use std::{
     fmt,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::{Duration, Instant, SystemTime},
 };
 
@@ -53,10 +53,23 @@ pub trait Random: fmt::Debug + Send + Sync + 'static {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SystemClock;
 
+static TIMER: OnceLock<fn(Duration) -> BoxFuture<'static, ()>> = OnceLock::new();
+
+impl SystemClock {
+    /// Replaces the timer of all system clocks of this process. Only the first call has an effect.
+    ///
+    /// The Python package needs this. The thread of the default timer does not exist after `fork`,
+    /// and cannot be restarted.
+    #[doc(hidden)]
+    pub fn set_timer(sleep: fn(Duration) -> BoxFuture<'static, ()>) {
+        TIMER.get_or_init(|| sleep);
+    }
+}
+
 #[expect(clippy::disallowed_methods, reason = "the only place that reads the clocks of the system")]
 impl Clock for SystemClock {
     fn monotonic(&self) -> Duration {
-        static START: std::sync::OnceLock<Instant> = std::sync::OnceLock::new();
+        static START: OnceLock<Instant> = OnceLock::new();
         START.get_or_init(Instant::now).elapsed()
     }
 
@@ -83,7 +96,10 @@ impl Clock for SystemClock {
     }
 
     fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
-        Box::pin(futures_timer::Delay::new(duration))
+        match TIMER.get() {
+            Some(sleep) => sleep(duration),
+            None => Box::pin(futures_timer::Delay::new(duration)),
+        }
     }
 }
 
