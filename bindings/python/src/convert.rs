@@ -1,0 +1,79 @@
+//! Converts arguments from Python, and errors to Python.
+
+use std::time::Duration;
+
+use leasehold::{Bytes, ErrorKind, coordination::Wait};
+use pyo3::{
+    exceptions::PyTypeError,
+    import_exception,
+    prelude::*,
+    types::{PyBool, PyByteArray, PyBytes},
+};
+
+import_exception!(pyleasehold.errors, Conflict);
+import_exception!(pyleasehold.errors, Error);
+import_exception!(pyleasehold.errors, Fenced);
+import_exception!(pyleasehold.errors, InvalidInput);
+import_exception!(pyleasehold.errors, Unavailable);
+import_exception!(pyleasehold.errors, UnknownOutcome);
+
+pub fn exception(error: leasehold::Error) -> PyErr {
+    let message = error.to_string();
+    match error.kind() {
+        // Each other class promises that nothing was written.
+        _ if error.is_indeterminate() => UnknownOutcome::new_err(message),
+        ErrorKind::Conflict => Conflict::new_err(message),
+        ErrorKind::Fenced => Fenced::new_err(message),
+        ErrorKind::InvalidInput => InvalidInput::new_err(message),
+        ErrorKind::Throttled | ErrorKind::Timeout | ErrorKind::Unavailable => Unavailable::new_err(message),
+        _ => Error::new_err(message),
+    }
+}
+
+/// Returns the error of a call that ended without a result.
+pub fn panicked() -> leasehold::Error {
+    leasehold::Error::new(ErrorKind::Unexpected, "the call panicked; this is a bug").indeterminate()
+}
+
+/// A copy of a `bytes` or a `bytearray`.
+pub struct Value(pub Bytes);
+
+impl FromPyObject<'_, '_> for Value {
+    type Error = PyErr;
+
+    fn extract(object: Borrowed<'_, '_, PyAny>) -> PyResult<Self> {
+        if let Ok(bytes) = object.cast::<PyBytes>() {
+            Ok(Self(Bytes::copy_from_slice(bytes.as_bytes())))
+        } else if let Ok(array) = object.cast::<PyByteArray>() {
+            Ok(Self(array.to_vec().into()))
+        } else {
+            Err(PyTypeError::new_err(format!("a value must be bytes, not {}", object.get_type().name()?)))
+        }
+    }
+}
+
+/// Converts the argument `name`, which is a number of seconds.
+pub fn duration(name: &str, seconds: &Bound<'_, PyAny>) -> PyResult<Duration> {
+    match seconds.extract::<f64>() {
+        // `acquire(True)` waits without a limit in the module `threading`. It must not mean 1 s here.
+        Ok(number) if !seconds.is_instance_of::<PyBool>() => match number >= 0.0 {
+            true => Ok(Duration::try_from_secs_f64(number).unwrap_or(Duration::MAX)),
+            false => Err(InvalidInput::new_err(format!("{name} must be 0 or more seconds, not {number}"))),
+        },
+        _ => {
+            let found = seconds.get_type().name()?;
+            Err(PyTypeError::new_err(format!("{name} must be a number of seconds, not {found}")))
+        }
+    }
+}
+
+pub fn wait(timeout: &Bound<'_, PyAny>) -> PyResult<Wait> {
+    if timeout.is_none() {
+        return Ok(Wait::Forever);
+    }
+    Ok(match duration("timeout", timeout)? {
+        Duration::ZERO => Wait::Try,
+        Duration::MAX => Wait::Forever,
+        limit => Wait::For(limit),
+    })
+}

@@ -1,0 +1,125 @@
+//! The operations that plain and fenced stores share.
+
+use std::sync::Arc;
+
+use futures_util::TryStreamExt;
+use leasehold::{Backoff, Change, Error, Result, coordination::FencedStore};
+use pyo3::prelude::*;
+
+use crate::{
+    attempts::{Argument, Attempts, Failure, Function, Transaction},
+    call::Call,
+    connection::Connection,
+    convert::Value,
+    process::{Owned, Process},
+};
+
+/// The values of a plain or a fenced store.
+#[pyclass(frozen)]
+pub struct Values(Owned<Target>);
+
+#[derive(Clone)]
+struct Target {
+    connection: Arc<Connection>,
+    fenced: Option<FencedStore>,
+}
+
+/// Evaluates an expression for either kind of store. They have similar methods, but no common trait.
+macro_rules! with_store {
+    ($target:ident, |$store:ident| $expression:expr) => {
+        match (&$target.fenced, $target.connection.store().await?) {
+            (Some($store), _) => $expression,
+            (None, $store) => $expression,
+        }
+    };
+}
+
+#[pymethods]
+impl Values {
+    fn get(&self, key: String) -> PyResult<Call> {
+        let Target { connection, fenced } = self.0.get()?.clone();
+        Ok(Call::new(self.0.process, async move {
+            if let Some(fenced) = fenced {
+                return Ok(fenced.get(key).await?.map(Vec::from));
+            }
+            let Some(object) = connection.store().await?.get(key).await? else { return Ok(None) };
+            Ok(Some(object.bytes().await?.into()))
+        }))
+    }
+
+    fn put(&self, key: String, value: Value, if_absent: bool) -> PyResult<Call> {
+        let target = self.0.get()?.clone();
+        Ok(Call::new(self.0.process, async move {
+            with_store!(target, |store| {
+                let put = store.put(key, value.0);
+                if if_absent { put.if_absent() } else { put }.await.map(drop)
+            })
+        }))
+    }
+
+    fn delete(&self, key: String) -> PyResult<Call> {
+        let target = self.0.get()?.clone();
+        Ok(Call::new(self.0.process, async move { with_store!(target, |store| store.delete(key).await) }))
+    }
+
+    fn list(&self, prefix: String) -> PyResult<Call> {
+        let Target { connection, fenced } = self.0.get()?.clone();
+        Ok(Call::new::<Vec<String>>(self.0.process, async move {
+            if let Some(fenced) = fenced {
+                return fenced.list(prefix).stream().map_ok(|(key, _)| key.to_string()).try_collect().await;
+            }
+            let entries = connection.store().await?.list(prefix).stream();
+            entries.map_ok(|entry| entry.key.to_string()).try_collect().await
+        }))
+    }
+
+    fn increment(&self, key: String, delta: i64) -> PyResult<Call> {
+        let target = self.0.get()?.clone();
+        let sum = async move { with_store!(target, |store| store.increment(key, delta).await) };
+        Ok(Call::new(self.0.process, sum))
+    }
+
+    fn update(&self, key: String) -> PyResult<Attempts> {
+        let target = self.0.get()?.clone();
+        Ok(Attempts::new(self.0.process, |function| target.update(key, function)))
+    }
+
+    fn transaction(&self) -> PyResult<Attempts> {
+        let (process, target) = (self.0.process, self.0.get()?.clone());
+        Ok(Attempts::new(process, |function| async move {
+            let body = |attempt| function.call(Argument::Transaction(Transaction(process.own(attempt))));
+            with_store!(target, |store| store.transaction(body).await.map(drop))
+        }))
+    }
+}
+
+impl Values {
+    pub fn new(process: &'static Process, connection: Arc<Connection>, fenced: Option<FencedStore>) -> Self {
+        Self(process.own(Target { connection, fenced }))
+    }
+}
+
+impl Target {
+    /// The closure of the library's `update` cannot wait for Python without blocking a thread of the
+    /// runtime. So `function` runs between a read and a compare-and-swap.
+    async fn update(self, key: String, function: Function) -> Result<(), Failure> {
+        let backoff = Backoff::default();
+        for attempt in 0..backoff.max_attempts {
+            let old = with_store!(self, |store| store.update(&key, |_| Change::Keep).await?);
+            let new = function.call(Argument::Value(old.clone().map(Vec::from))).await?;
+            let Some(new) = new.filter(|new| Some(new) != old.as_ref()) else { return Ok(()) };
+            let mut is_expected = false;
+            let replace = |current| {
+                is_expected = current == old;
+                if is_expected { Change::Put(new.clone()) } else { Change::Keep }
+            };
+            with_store!(self, |store| store.update(&key, replace).await?);
+            if is_expected {
+                return Ok(());
+            }
+            backoff.wait(attempt, self.connection.store().await?.environment()).await;
+        }
+        let message = format!("{key:?} changed during each attempt; nothing was written, try again later");
+        Err(Error::conflict(message).into())
+    }
+}
