@@ -60,6 +60,7 @@ struct SourceRecord {
     format: u32,
     id: String,
     generation: u64,
+    /// Whether a snapshot was created through a layer that changes values. Previews have only this.
     is_framed: bool,
     /// All layers through which the source was saved.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -113,11 +114,12 @@ impl Origin {
         delete_if_written_below_layers(source).await?;
         let mut origin = Self { is_copy, ..Self::default() };
         let advanced = source.try_update(SOURCE, |stored| -> Result<Change> {
-            let stored = stored.map(|stored| parse(&stored, source)).transpose()?;
+            let stored = stored.map(|stored| parse(&stored)).transpose()?;
             if is_copy && stored.is_some() {
                 return Ok(Change::Keep);
             }
             let layers = stored.as_ref().map_or(Encoding::PLAIN, |stored| stored.encoding);
+            let was_framed = stored.as_ref().is_some_and(|stored| stored.is_framed);
             let continued = stored.filter(|stored| {
                 // The new store of a migration has the record, but not the adoption.
                 let is_same = adoption.is_none() || adoption == stored.adoption;
@@ -134,7 +136,7 @@ impl Origin {
                 format: FORMAT,
                 id,
                 generation,
-                is_framed: is_framed(source),
+                is_framed: was_framed || is_framed(source),
                 encoding: layers.union(Encoding::of(source)).without_keys(),
                 adoption: adoption.clone(),
             };
@@ -215,18 +217,16 @@ pub(crate) async fn read_id(source: &Store) -> Result<Option<String>> {
 async fn read_record(source: &Store) -> Result<Option<SourceRecord>> {
     let read = async {
         let Some(stored) = source.get(SOURCE).await? else { return Ok(None) };
-        parse(&stored.bytes().await?, source).map(Some)
+        parse(&stored.bytes().await?).map(Some)
     };
     if_readable(read.await).map(Option::flatten)
 }
 
-fn parse(stored: &[u8], source: &Store) -> Result<SourceRecord> {
+fn parse(stored: &[u8]) -> Result<SourceRecord> {
     let record: SourceRecord = Json::from_bytes(stored)?;
-    match record.format == FORMAT && record.is_framed == is_framed(source) {
+    match record.format == FORMAT {
         true => Ok(record),
-        false => {
-            Err(Error::invalid_input("the identity was written in another format, or with other layers"))
-        }
+        false => Err(Error::invalid_input("the identity was written in another format")),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Stores that have the same name, are copies of each other, or cannot be written.
 
 use leasehold_core::{ErrorKind, Store, safety::Identity};
-use leasehold_layers::{ReadOnly, Verify};
+use leasehold_layers::{Codec, Compress, ReadOnly, Verify};
 
 use super::{copy, repository, restored, stores, values};
 use crate::{SnapshotRepository, catalog::CATALOG};
@@ -203,6 +203,25 @@ async fn store_with_and_without_a_layer_shares_no_data() {
     }
     // The store is known to need the layer from then on.
     assert!(!repository.create(&stored).allow_incomplete().await.unwrap().is_complete());
+}
+
+#[tokio::test]
+async fn store_keeps_its_identity_with_and_without_compress() {
+    let [stored, target, _] = stores();
+    let (compressed, repository) = (stored.clone().layer(Compress::new(Codec::Lz4)), repository(&target));
+    stored.put("small", "1").await.unwrap();
+    let first = create(&repository, &stored).await;
+    for source in [&compressed, &stored, &compressed] {
+        let snapshot = create(&repository, source).await;
+        assert!(snapshot.is_of(source).await.unwrap());
+        assert_eq!(snapshot.source_id(), first.source_id());
+    }
+    compressed.put("large", vec![0; 4096]).await.unwrap();
+    assert!(!repository.create(&stored).allow_incomplete().await.unwrap().is_complete());
+    assert_eq!(
+        restored(&repository, &create(&repository, &compressed).await).await,
+        values(&compressed).await
+    );
 }
 
 #[tokio::test]

@@ -5,7 +5,8 @@
 //! 1. Production keeps working. It has exactly the acknowledged values, and accepts writes.
 //! 2. The last backup that production reported as complete restores, with the current keys.
 //!
-//! A failure prints its seed. `LEASEHOLD_SEED=N` repeats that run.
+//! Only the full effort draws new seeds. A failure prints its seed, and `LEASEHOLD_SEED=N` repeats
+//! that run.
 
 use std::{env, fs, os::unix::fs::PermissionsExt};
 
@@ -13,7 +14,7 @@ use leasehold_conformance::Effort;
 
 use crate::mistakes::{
     mistake::Mistake,
-    world::{Values, World, copy, read_tree},
+    world::{COMPRESSIBLE, Values, World, copy, read_tree},
 };
 
 const KEYS: [&str; 6] = ["a/1", "a/2", "a/3", "b/1", "b/2", "c"];
@@ -90,10 +91,20 @@ fn each_mistake_leaves_production_and_its_backup_working() {
 }
 
 #[test]
+fn first_backup_without_a_layer_keeps_later_ones_working() {
+    // `detach` starts a new history, so the job with the mistake creates its record.
+    Operator::start(Layout::Plain, 0).run([Step::DetachOriginal, Step::ForgetLayer]);
+}
+
+#[test]
 fn random_operator_loses_no_value() {
     let given = env::var("LEASEHOLD_SEED").ok().map(|seed| seed.parse().unwrap());
-    let runs = if given.is_some() { 1 } else { Effort::from_environment().rounds(30) };
-    for seed in (0..runs).map(|_| given.unwrap_or_else(|| fastrand::u64(..))) {
+    let seeds: Vec<u64> = match (given, Effort::from_environment()) {
+        (Some(seed), _) => vec![seed],
+        (None, Effort::Light) => vec![1, 2, 3],
+        (None, _) => (0..30).map(|_| fastrand::u64(..)).collect(),
+    };
+    for seed in seeds {
         let mut random = fastrand::Rng::with_seed(seed);
         let layout = random.choice(Layout::ALL).unwrap();
         let steps = [&CORRECT[..], &CORRECT, &MISTAKES].concat();
@@ -121,7 +132,7 @@ impl Operator {
         let mut operator = Self { world, layout, random, seed, key: 1, backup, directories: 0 };
         operator.world.stack("production", &(layout.store("{local}") + COMPRESS));
         operator.use_keys(&[1]);
-        operator.world.write("production.toml", &KEYS);
+        operator.world.write("production.toml", &[&KEYS[..], &[COMPRESSIBLE]].concat());
         operator.take(Step::Maintain);
         operator.take(Step::BackUp);
         operator

@@ -16,6 +16,9 @@ use crate::{
     support::{Outcome, Running, TestStore, leasehold, run, wait_for},
 };
 
+/// The key whose values are long enough for the layer `compress`.
+pub(super) const COMPRESSIBLE: &str = "long";
+
 /// Values by their keys.
 pub(super) type Values = BTreeMap<String, String>;
 
@@ -219,7 +222,8 @@ impl World {
     pub(super) fn write(&mut self, stack: &str, keys: &[&str]) {
         _ = fs::remove_dir_all(self.file("files"));
         for key in keys {
-            let value = format!("value {} {:016x} {:60}\n", self.id, fastrand::u64(..), key);
+            let width = if *key == COMPRESSIBLE { 2000 } else { 60 };
+            let value = format!("value {} {:016x} {key:width$}\n", self.id, fastrand::u64(..));
             let file = self.file("files").join(key);
             fs::create_dir_all(file.parent().unwrap()).unwrap();
             fs::write(file, &value).unwrap();
