@@ -12,6 +12,7 @@ use leasehold_layers::{
 use super::settings::{
     AtomicSettings, BatchMode, BatchSettings, CacheMode, CacheSettings, CompressSettings, DurationText,
     EncryptSettings, FaultInjectionSettings, Interval, LayerSettings, LimitSettings, RetrySettings, SizeText,
+    VerifySettings,
 };
 
 const DEFAULT_DISK_SIZE: SizeText = SizeText(16 << 30);
@@ -55,10 +56,7 @@ impl LayerSettings {
                 let trace = Trace::new();
                 add(if settings.keys == Some(false) { trace.without_keys() } else { trace })
             }
-            Self::Verify(settings) => {
-                let verify = Verify::new();
-                add(if settings.strict == Some(true) { verify.strict() } else { verify })
-            }
+            Self::Verify(settings) => add(settings.build()),
         })
     }
 }
@@ -197,6 +195,12 @@ impl EncryptSettings {
         Ok(Encrypt::new(
             others.iter().try_fold(keys, |keys, source| keys.with_key(&source.id, *source.read()?))?,
         ))
+    }
+}
+
+impl VerifySettings {
+    pub(super) fn build(&self) -> Verify {
+        if self.strict == Some(true) { Verify::new().strict() } else { Verify::new() }
     }
 }
 

@@ -1,9 +1,10 @@
 //! The settings of stores that are copied: `{ home, copies }` and `{ region, regions }`.
 
-use std::time::Duration;
+use std::{sync::OnceLock, time::Duration};
 
 use leasehold_composites::{Geo, Mirror, MirrorStore};
 use leasehold_core::{Error, KeyPattern, Result, Store};
+use leasehold_layers::Compress;
 use serde::Deserialize;
 
 use super::{
@@ -47,7 +48,9 @@ impl Stack {
     /// nor `regions`, or another number of underlying stores.
     pub fn copied_stores(&self, stores: &[Store]) -> Result<CopiedStores> {
         match &self.source {
-            Source::Copied(source) if source.members.len() == stores.len() => source.configure(stores),
+            Source::Copied(source) if source.members.len() == stores.len() => {
+                Ok(self.declare_layers(source.configure(stores)?))
+            }
             Source::Copied(_) => {
                 Err(Error::invalid_input("the stack has another number of underlying stores; open each one"))
             }
@@ -75,6 +78,38 @@ impl Stack {
             _ => None,
         };
         self.layers.iter().filter_map(prefix).collect()
+    }
+
+    /// Lets `stores` read through the layers of this stack that detect damage.
+    fn declare_layers(&self, stores: CopiedStores) -> CopiedStores {
+        // A value of `Atomic` cannot be read in one underlying store alone.
+        let layers = self.layers.iter().take_while(|(_, layer)| !matches!(layer, LayerSettings::Atomic(_)));
+        let above = Self { layers: layers.cloned().collect(), ..self.clone() };
+        if !above
+            .layers
+            .iter()
+            .any(|(_, layer)| matches!(layer, LayerSettings::Encrypt(_) | LayerSettings::Verify(_)))
+        {
+            return stores;
+        }
+        let (prefix, encrypt) = (above.key_prefix(), OnceLock::new());
+        let add = move |store: Store| -> Result<Store> {
+            above.layers.iter().try_fold(store, |store, (_, layer)| {
+                Ok(match layer {
+                    LayerSettings::Compress(_) => store.layer(Compress::default()),
+                    LayerSettings::Encrypt(settings) => {
+                        store.layer(encrypt.get_or_init(|| settings.build()).clone()?)
+                    }
+                    LayerSettings::Namespace(settings) => store.namespace(settings.name.as_str())?,
+                    LayerSettings::Verify(settings) => store.layer(settings.build()),
+                    _ => store,
+                })
+            })
+        };
+        match stores {
+            CopiedStores::Mirror(mirror) => CopiedStores::Mirror(mirror.layers_above(&prefix, add)),
+            CopiedStores::Geo(geo) => CopiedStores::Geo(geo.layers_above(&prefix, add)),
+        }
     }
 }
 
@@ -228,11 +263,6 @@ impl CopiedSource {
             Kind::Mirror { .. } => "mirror",
             Kind::Geo { .. } => "geo",
         }
-    }
-
-    /// Combines the opened underlying stores.
-    pub(super) async fn open(&self, stores: &[Store]) -> Result<MirrorStore> {
-        self.configure(stores)?.open().await
     }
 
     fn configure(&self, stores: &[Store]) -> Result<CopiedStores> {

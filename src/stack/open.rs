@@ -106,7 +106,7 @@ async fn open_source(
             combine("migration", migration.store().clone(), members)
         }
         Source::Copied(source) => {
-            let mirror = source.open(&stores).await?;
+            let mirror = stack.copied_stores(&stores)?.open().await?;
             let mut stack = combine(source.name(), mirror.store().clone(), members);
             stack.mirrors.push(mirror);
             stack

@@ -117,7 +117,7 @@ impl RestoreArgs {
             let options = MirrorOptions::default().accept_older_home();
             (run_pass(&mirror, options, false, false).await?, has_whole_logs)
         };
-        Ok(if has_whole_logs { code } else { EXIT_FAILED })
+        Ok(if has_whole_logs && plan.progress().unreadable == 0 { code } else { EXIT_FAILED })
     }
 
     /// Opens the stores as [`open`](Self::open) does, and checks that the restore can start.
@@ -236,6 +236,12 @@ async fn restore_values(plan: &RestorePlan) -> Result<(), CliError> {
     if stats.damaged > 0 {
         let damaged = output::count(stats.damaged, "damaged value", "damaged values");
         output::print_error(&format!("left out {damaged}"));
+    }
+    if stats.unreadable > 0 {
+        let values = output::count(stats.unreadable, "restored value is", "restored values are");
+        output::print_error(&format!(
+            "{values} damaged, or the encryption key is wrong; see leasehold check --read"
+        ));
     }
     Ok(())
 }

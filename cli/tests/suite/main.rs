@@ -40,6 +40,7 @@ mod maintain;
 mod memory_cap;
 mod migrate;
 mod mirror;
+mod mirror_damage;
 #[cfg(target_os = "linux")]
 mod mistakes;
 #[cfg(feature = "raft")]

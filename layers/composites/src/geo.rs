@@ -15,7 +15,9 @@ use leasehold_core::{
 use crate::{
     agreement::{Member, Record, agree_with_available},
     anywhere::{AnywhereAdapter, MissingReads, Regions, Replication},
-    mirror::{MirrorSettings, MirrorStore, READ_TIMEOUT, ReadSettings, RestorePlan, Scope, connect},
+    mirror::{
+        LayersAbove, MirrorSettings, MirrorStore, READ_TIMEOUT, ReadSettings, RestorePlan, Scope, connect,
+    },
     reserved_keys::{FOLDER, ReservedKeys},
     route::RouteAdapter,
 };
@@ -90,6 +92,7 @@ pub struct Geo {
     anywhere: BTreeSet<String>,
     read_missing_from: Vec<String>,
     read_timeout: Duration,
+    above: Option<LayersAbove>,
 }
 
 impl Geo {
@@ -102,6 +105,7 @@ impl Geo {
             anywhere: BTreeSet::new(),
             read_missing_from: Vec::new(),
             read_timeout: READ_TIMEOUT,
+            above: None,
         }
     }
 
@@ -166,6 +170,16 @@ impl Geo {
     /// Sets the time after which a read asks the next region. The default is 2 s.
     pub fn read_timeout(mut self, timeout: Duration) -> Self {
         self.read_timeout = timeout;
+        self
+    }
+
+    /// Works like [`Mirror::layers_above`](crate::Mirror::layers_above), for keys with a primary.
+    pub fn layers_above(
+        mut self,
+        prefix: &str,
+        add: impl Fn(Store) -> Result<Store> + Send + Sync + 'static,
+    ) -> Self {
+        self.above = Some(LayersAbove::new(prefix, add));
         self
     }
 
@@ -301,7 +315,7 @@ impl Geo {
     /// Returns the keys of the region at `index`.
     fn scope(&self, index: usize, regions: &Arc<PatternMap<usize>>, reserved: &ReservedKeys) -> Scope {
         let (home, region) = (self.regions[index].0.clone(), Some((regions.clone(), index)));
-        Scope { reserved: reserved.clone(), home, region }
+        Scope { reserved: reserved.clone(), home, region, above: self.above.clone() }
     }
 
     fn index(&self, region: &str) -> Result<usize> {

@@ -9,6 +9,7 @@ mod evidence;
 mod home_clock;
 mod index;
 mod kept;
+mod layers_above;
 mod link;
 mod members;
 mod new_home;
@@ -39,6 +40,7 @@ use leasehold_core::{
 use crate::{
     agreement::{Member, agree_with_available},
     reserved_attributes::ReservedAttributes,
+    reserved_keys::ReservedKeys,
 };
 use adapter::MirrorAdapter;
 use copy::MirrorCopy;
@@ -49,6 +51,7 @@ pub(crate) use circuit_breaker::CircuitBreaker;
 pub(crate) use copy::Scope;
 pub(crate) use due_keys::DueKeys;
 pub use kept::KeptCopy;
+pub(crate) use layers_above::LayersAbove;
 pub use members::CopiesPlan;
 pub use options::MirrorOptions;
 pub use pass::MirrorStats;
@@ -132,6 +135,7 @@ pub struct Mirror {
     waits_for_copies: bool,
     failover_reads: bool,
     read_timeout: Duration,
+    above: Option<LayersAbove>,
 }
 
 impl Mirror {
@@ -143,6 +147,7 @@ impl Mirror {
             waits_for_copies: false,
             failover_reads: false,
             read_timeout: READ_TIMEOUT,
+            above: None,
         }
     }
 
@@ -188,6 +193,20 @@ impl Mirror {
         self
     }
 
+    /// Declares the layers above the mirror that detect damage, such as `Verify` and `Encrypt`.
+    ///
+    /// Syncs, repairs and restores then prefer an intact value to a damaged one. `add` must put
+    /// these layers on a store. `prefix` is the text that their namespaces put before each key, such
+    /// as `app/`, or empty. A stack file sets both itself.
+    pub fn layers_above(
+        mut self,
+        prefix: &str,
+        add: impl Fn(Store) -> Result<Store> + Send + Sync + 'static,
+    ) -> Self {
+        self.above = Some(LayersAbove::new(prefix, add));
+        self
+    }
+
     /// Opens the mirror.
     ///
     /// # Errors
@@ -201,14 +220,19 @@ impl Mirror {
     /// One read for each store.
     pub async fn open(self) -> Result<MirrorStore> {
         let (reserved, stores) = agree_with_available(&self.members()?, SETTINGS).await?;
+        let scope = self.scope(reserved);
         let Self { home, waits_for_copies, failover_reads, read_timeout, .. } = self;
-        let scope = Scope::of_mirror(reserved);
         let settings = MirrorSettings {
             waits_for_copies,
             reads: failover_reads.then_some(ReadSettings { nearest: None, timeout: read_timeout }),
         };
         let (adapter, copies) = connect(&stores[0], &stores[1..].iter().collect::<Vec<_>>(), scope, settings);
         Ok(MirrorStore::new(Store::new(adapter).with_environment(home.environment().clone()), copies, None))
+    }
+
+    /// Returns all keys of callers.
+    fn scope(&self, reserved: ReservedKeys) -> Scope {
+        Scope { reserved, home: "home".to_owned(), region: None, above: self.above.clone() }
     }
 
     /// Returns the primary and the replicas with their roles, after checking their capabilities.

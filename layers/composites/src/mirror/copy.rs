@@ -15,6 +15,7 @@ use leasehold_core::{
 use super::{
     circuit_breaker::CircuitBreaker,
     due_keys::{Claim, DueKeys},
+    layers_above::LayersAbove,
     link::Link,
     options::MirrorOptions,
     own_write::OwnWrite,
@@ -47,7 +48,7 @@ pub(crate) struct MirrorCopy {
     pub(super) environment: Environment,
 }
 
-/// The keys that belong to a primary.
+/// The keys that belong to a primary, and the layers through which programs read them.
 #[derive(Clone, Debug)]
 pub(crate) struct Scope {
     pub(crate) reserved: ReservedKeys,
@@ -55,18 +56,20 @@ pub(crate) struct Scope {
     pub(crate) home: String,
     /// The patterns of all regions, and the index of the region. `None` for all keys.
     pub(crate) region: Option<(Arc<PatternMap<usize>>, usize)>,
+    pub(crate) above: Option<LayersAbove>,
 }
 
 impl Scope {
-    /// Returns all keys of callers.
-    pub(super) fn of_mirror(reserved: ReservedKeys) -> Self {
-        Self { reserved, home: "home".to_owned(), region: None }
-    }
-
     pub(super) fn contains(&self, key: &Key) -> bool {
         let is_in_region =
             || self.region.as_ref().is_none_or(|(map, region)| map.get(key).copied().unwrap_or(0) == *region);
         self.reserved.check(key).is_ok() && is_in_region()
+    }
+
+    /// Returns `true` if the layers above the mirror reject the value of `key` in `store`.
+    pub(super) async fn is_rejected(&self, store: &Store, key: &Key) -> Result<bool> {
+        let Some(above) = &self.above else { return Ok(false) };
+        Box::pin(above.reject(store, key)).await
     }
 }
 

@@ -39,6 +39,15 @@ impl MirrorCopy {
         if self.is_redundant(key, copied, &home.metadata, rules).await? {
             return Ok(Some(Evidence::Superseded));
         }
+        if self.scope.is_rejected(&self.link.home, key).await?
+            && !self.scope.is_rejected(&self.link.copy, key).await?
+        {
+            let message = "the value is damaged in the primary, so the replica keeps its intact one; read it there, \
+                           through the same layers, and write it again";
+            return Err(Error::new(ErrorKind::Corrupt, message)
+                .with_context("copy", key)
+                .with_store(&self.store));
+        }
         Ok((!is_older || rules.own_write.is_some() || rules.accepts_older).then_some(Evidence::Unproven))
     }
 

@@ -6,7 +6,7 @@ use leasehold_core::{
 };
 
 use super::{
-    Mirror, MirrorStore, SETTINGS, Scope,
+    Mirror, MirrorStore, SETTINGS,
     copy::MirrorCopy,
     restore::{RestorePlan, active_record},
 };
@@ -67,7 +67,7 @@ impl Mirror {
     /// A list of each replica, and one request to each for each key.
     pub async fn plan_restore(&self) -> Result<RestorePlan> {
         let members = self.readable_members()?;
-        let scope = |_, reserved: &ReservedKeys| Scope::of_mirror(reserved.clone());
+        let scope = |_, reserved: &ReservedKeys| self.scope(reserved.clone());
         Box::pin(RestorePlan::new(&members, SETTINGS, &[0], scope, |_, record| is_copy(record))).await
     }
 
@@ -97,7 +97,7 @@ impl Mirror {
             record.as_ref().filter(|record| record.role == Role::Home && record.settings() == SETTINGS);
         let (mut is_new, mut is_home) = (Vec::new(), home.is_some());
         for store in &self.copies {
-            let link = MirrorCopy::new(&self.home, store, Scope::of_mirror(reserved.clone())).link;
+            let link = MirrorCopy::new(&self.home, store, self.scope(reserved.clone())).link;
             let is_tied = link.check_home().await?;
             // The primary may have lost its record.
             is_home |= is_tied && record.is_none();

@@ -21,6 +21,9 @@ pub struct RestoreStats {
     pub restored: u64,
     /// The number of values that were left out, because they are damaged.
     pub damaged: u64,
+    /// The number of restored values that the [layers above](crate::Mirror::layers_above) reject.
+    /// They are damaged in all replicas, or the encryption key is wrong.
+    pub unreadable: u64,
 }
 
 /// The replicas of one lost primary. There is at least one.
@@ -81,6 +84,11 @@ impl Candidate<'_> {
         order.is_ne().then_some(order)
     }
 
+    fn is_same_write(&self, other: &Self) -> bool {
+        matches!((&self.stored, &other.stored), (Stored::Copy(home), Stored::Copy(other))
+            if home.version == other.version && home.attributes == other.attributes)
+    }
+
     fn is_tombstone(&self) -> bool {
         matches!(self.stored, Stored::Tombstone(_))
     }
@@ -91,6 +99,8 @@ struct Newest<'a> {
     candidate: Candidate<'a>,
     /// `true` if another replica has a state that can be newer.
     is_in_doubt: bool,
+    /// The other replicas that have the same write.
+    equals: Vec<&'a MirrorCopy>,
 }
 
 impl Sources {
@@ -101,7 +111,8 @@ impl Sources {
         for (index, copy) in self.0.iter().enumerate() {
             let (survey, mut entries) = (&survey, 0);
             let count = |Entry { key, .. }| async move {
-                let Some(Newest { candidate: value, is_in_doubt }) = self.newest(index, &key).await? else {
+                let Some(Newest { candidate: value, is_in_doubt, .. }) = self.newest(index, &key).await?
+                else {
                     return Ok(());
                 };
                 let mut survey = survey.lock();
@@ -160,11 +171,16 @@ impl Sources {
     pub(super) async fn copy_to_home(&self, stats: &Mutex<RestoreStats>) -> Result<()> {
         for (index, copy) in self.0.iter().enumerate() {
             let restore = |Entry { key, .. }| async move {
-                let newest = self.newest(index, &key).await?.map(|newest| newest.candidate);
-                let Some(value) = newest.filter(|newest| !newest.is_tombstone()) else { return Ok(()) };
-                match restore_value(value.copy, &key).await {
-                    Ok(()) => stats.lock().restored += 1,
-                    Err(error) if is_damaged(value.copy, &key).await => {
+                let Some(source) = self.source(index, &key).await? else { return Ok(()) };
+                match restore_value(source, &key).await {
+                    Ok(()) => {
+                        let is_unreadable =
+                            is_data(&key) && source.scope.is_rejected(&source.link.home, &key).await?;
+                        let mut stats = stats.lock();
+                        stats.restored += 1;
+                        stats.unreadable += u64::from(is_unreadable);
+                    }
+                    Err(error) if is_damaged(source, &key).await => {
                         tracing::warn!(%error, "a value was not restored");
                         stats.lock().damaged += 1;
                     }
@@ -202,16 +218,31 @@ impl Sources {
 
     /// Returns `true` if the primary has another state of `key` than a restore would give it.
     async fn differs(&self, key: &Key) -> Result<bool> {
-        let newest = self.newest(0, key).await?.map(|newest| newest.candidate);
-        let restored = match newest.filter(|newest| !newest.is_tombstone()) {
+        let restored = match self.source(0, key).await? {
             None => None,
-            Some(Candidate { copy, .. }) => match read_digest(&*copy.store, key).await {
+            Some(copy) => match read_digest(&*copy.store, key).await {
                 // A restore leaves it out.
                 Err(error) if error.kind() == ErrorKind::Corrupt => None,
                 read => read?.map(|(_, digest)| digest),
             },
         };
         Ok(read_digest(&*self.0[0].home, key).await?.map(|(_, digest)| digest) != restored)
+    }
+
+    /// Returns a replica with the [newest](Self::newest) value, and prefers an intact one.
+    ///
+    /// Returns `None` if there is no value to restore.
+    async fn source(&self, index: usize, key: &Key) -> Result<Option<&MirrorCopy>> {
+        let newest = self.newest(index, key).await?.filter(|newest| !newest.candidate.is_tombstone());
+        let Some(Newest { candidate, equals, .. }) = newest else { return Ok(None) };
+        let mut source = candidate.copy;
+        for other in equals {
+            if !source.is_damaged(&source.link.copy, key).await? {
+                break;
+            }
+            source = other;
+        }
+        Ok(Some(source))
     }
 
     /// Returns the newest state of a key that the replica at `index` lists.
@@ -233,7 +264,8 @@ impl Sources {
         }
         Ok(newest.map(|candidate| {
             let is_in_doubt = others.iter().any(|other| candidate.is_in_doubt_beside(other));
-            Newest { candidate, is_in_doubt }
+            others.retain(|other| candidate.is_same_write(other));
+            Newest { candidate, is_in_doubt, equals: others.iter().map(|other| other.copy).collect() }
         }))
     }
 }

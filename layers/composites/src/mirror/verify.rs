@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::{future::try_join, stream::TryStreamExt};
 use leasehold_core::{
-    ErrorKind, GetOptions, GetResult, Key, Metadata, OmittedNames, Precondition, PutOptions, Result,
+    ErrorKind, GetOptions, GetResult, Key, Metadata, OmittedNames, Precondition, PutOptions, Result, Store,
 };
 use parking_lot::Mutex;
 
@@ -134,23 +134,32 @@ impl MirrorCopy {
 
     /// Repairs a value in the primary or its copy. Returns `None` if neither has an intact value.
     async fn heal(&self, key: &Key, rules: CopyRules<'_>) -> Result<Option<Copied>> {
-        match read_digest(&*self.home, key).await {
-            Err(error) if error.kind() == ErrorKind::Corrupt => {
-                if !self.restore_home(key, rules.gate.is_dry_run()).await? {
-                    return Ok(None);
-                }
-                if rules.gate.is_dry_run() {
-                    return Ok(Some(Copied::Unchanged));
-                }
+        if self.is_damaged(&self.link.home, key).await? {
+            if !self.restore_home(key, rules.gate.is_dry_run()).await? {
+                return Ok(None);
             }
-            result => _ = result?,
+            if rules.gate.is_dry_run() {
+                return Ok(Some(Copied::Unchanged));
+            }
         }
         self.copy_unless_older(key, rules).await.map(Some)
+    }
+
+    /// Returns `true` if a layer of `store`, or one above the mirror, rejects the value of `key`.
+    pub(super) async fn is_damaged(&self, store: &Store, key: &Key) -> Result<bool> {
+        match read_digest(&**store.adapter(), key).await {
+            Err(error) if error.kind() == ErrorKind::Corrupt => Ok(true),
+            Err(error) => Err(error),
+            Ok(_) => self.scope.is_rejected(store, key).await,
+        }
     }
 
     /// Replaces a damaged value in the primary by its copy, if the replica has the same version.
     async fn restore_home(&self, key: &Key, is_dry_run: bool) -> Result<bool> {
         let Some(damaged) = self.home.head(key).await? else { return Ok(true) };
+        if self.is_damaged(&self.link.copy, key).await? {
+            return Ok(false);
+        }
         let GetResult::Found(object) = self.store.get(key, GetOptions::default()).await? else {
             return Ok(false);
         };
@@ -159,7 +168,7 @@ impl MirrorCopy {
             return Ok(false);
         }
         if is_dry_run {
-            return read_digest(&*self.store, key).await.map(|intact| intact.is_some());
+            return Ok(true);
         }
         let options = PutOptions::from(Precondition::Matches(damaged.version)).attributes(copied.attributes);
         match self.home.put(key, object.body, options).await {
