@@ -69,7 +69,7 @@ enum LogCommand {
     Repair(repair::RepairArgs),
     /// Delete a log with all its messages
     Delete(remove::DeleteArgs),
-    /// Move a group of workers to the start, the end, a position or a time
+    /// Reset the offsets of a consumer group to the start, the end, a position or a time
     MoveGroup(groups::MoveGroupArgs),
     /// Delete the offsets of a group of workers
     DeleteGroup(groups::DeleteGroupArgs),

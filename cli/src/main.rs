@@ -119,7 +119,7 @@ enum Command {
     Ids(ids::IdsArgs),
     /// Append to an ordered log, follow it, and share its messages among workers
     Log(log::LogArgs),
-    /// Show and manage the nodes of a cluster
+    /// Show and manage the nodes that share a store; for Raft, see `node`
     Cluster(cluster::ClusterArgs),
     /// Serve a status page that shows what is wrong with the store and its cluster
     Ui(ui::UiArgs),

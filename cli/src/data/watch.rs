@@ -22,7 +22,7 @@ use crate::{
 
 const HELP: &str = "\
 The current value comes first, and then the value after each change, until interrupted. If a value \
-changes several times quickly, only the last change is reported.
+changes several times quickly, only the last change is reported. It watches one key, not a prefix.
 
 Each value is printed with a newline at its end. With CMD, nothing is printed, and CMD runs with \
 the value on its stdin. After the key was deleted, CMD runs with an empty stdin. Changes during a \
