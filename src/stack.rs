@@ -4,6 +4,7 @@ mod build;
 mod decode;
 mod direct;
 mod error;
+mod hidden_keys;
 mod key_source;
 mod members;
 mod mirror;

@@ -74,7 +74,8 @@ pub(crate) async fn run(arguments: CheckArgs, url: Option<String>) -> Result<u8,
         }
         Ok(opened) => opened,
     };
-    report.add(stores, Ok(()));
+    let result = Box::pin(composites::divided(&mut stores, &stack)).await;
+    report.add(stores, result);
     Box::pin(arguments.check(&opened, repository.as_ref(), &mut report)).await;
     report.print(arguments.json)
 }

@@ -13,6 +13,7 @@ use leasehold::{
     safety::Identity,
 };
 
+pub(crate) use self::lease::is_own_record;
 use self::{lease::Turn, printer::Printer};
 use crate::{
     duration,

@@ -4,7 +4,9 @@
 
 use std::{collections::HashSet, time::SystemTime};
 
-use leasehold_core::{Backoff, Bytes, Capability, Change, Error, ErrorKind, Json, Result, Store};
+use leasehold_core::{
+    Backoff, Bytes, Capability, Change, Error, ErrorKind, Json, Result, Store, safety::Encoding,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::{Snapshot, UnfinishedSnapshot, format};
@@ -169,6 +171,18 @@ impl Catalog {
         self.snapshots.iter_mut().for_each(|snapshot| snapshot.increments = MAX_INCREMENTS);
         self.format = format::NUMBER;
         true
+    }
+
+    /// Checks that the originals can still read the catalog after a clone has written it to `store`.
+    pub(crate) fn check_clone_may_write(&self, store: &Store) -> Result<()> {
+        let of_original = self.snapshots.iter().rfind(|snapshot| !snapshot.is_of_a_copy());
+        if of_original.and_then(Snapshot::encodings).is_none_or(|used| used.repository == Encoding::of(store))
+        {
+            return Ok(());
+        }
+        let message = "the store is a clone, and its original uses this repository with another key or other layers, so \
+                       nothing was written; use another repository, or see `leasehold adopt --help`";
+        Err(Error::invalid_input(message).with_store(store))
     }
 
     /// Returns the last generation of the source with the identity `id`.

@@ -208,6 +208,11 @@ impl CreateSnapshot {
             origin: None,
         };
         let mut catalog = Catalog::read(repository).await?;
+        if let Err(refusal) = catalog.check_clone_may_write(repository)
+            && Box::pin(Identity::read(&self.source)).await.is_ok_and(|identity| identity.is_copy())
+        {
+            return Err(refusal);
+        }
         let mut resumable = catalog.unfinished.clone();
         resumable.retain(|old| self.resumes && old.source == new.source);
         if resumable.is_empty() {

@@ -245,6 +245,9 @@ impl Prune {
         mut report: PruneReport,
     ) -> Result<PruneReport> {
         let store = &self.repository;
+        if self.is_for_copy {
+            before.check_clone_may_write(store)?;
+        }
         // A store without snapshots may be a mistyped one, so it receives no records.
         let dry_run = self.options.dry_run || *before == Catalog::default();
         let gate = Gate::open(store, store, "prune", GateOptions { dry_run, ..self.options }).await?;

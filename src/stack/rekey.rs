@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, sync::atomic::AtomicU64};
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
     Error, ErrorKind, Key, Result,
-    safety::{Identity, InternalFolder, KeyId, Membership},
+    safety::{Identity, InternalFolder, KeyId, Membership, Origin},
 };
 
 use self::rewrite::Rewriter;
@@ -141,7 +141,7 @@ impl Stack {
     }
 
     /// Returns this stack and all stack files in it.
-    fn with_descendants(&self) -> Vec<&Self> {
+    pub(super) fn with_descendants(&self) -> Vec<&Self> {
         [self].into_iter().chain(self.source.members().into_iter().flat_map(Self::with_descendants)).collect()
     }
 
@@ -218,7 +218,10 @@ impl EncryptedLevel<'_> {
             let mut uses = BTreeMap::new();
             let mut values = scan::encrypted_values(&store, store.list("").stream(), checked);
             while let Some((key, id)) = values.try_next().await? {
-                if old_keys.contains(&id.as_str()) {
+                // A store keeps these records from before it was combined, and nothing reads them.
+                let is_unused = !below.source.members().is_empty()
+                    && Origin::folder_of(&key) == Some("_leasehold/encoded/");
+                if old_keys.contains(&id.as_str()) && !is_unused {
                     uses.entry((id, kind_of(&key))).or_insert((0, key)).0 += 1;
                 }
             }

@@ -2,8 +2,9 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures_util::stream::TryStreamExt;
 use leasehold_composites::{Route, RouteChange};
-use leasehold_core::{Error, ErrorKind, Result, Store};
+use leasehold_core::{Entry, Error, ErrorKind, Result, Store, safety::InternalFolder};
 use leasehold_memory::Memory;
 
 use super::{Stack, source::Source};
@@ -19,10 +20,13 @@ impl Stack {
     ///
     /// # Errors
     /// - [`InvalidInput`](ErrorKind::InvalidInput) if the stacks store their values in different
-    ///   forms.
+    ///   forms, or if the change would also concern keys outside of their namespace.
     /// - The errors of [`RouteChange::plan`] and [`open_existing`](Self::open_existing).
     pub async fn plan_route_change(&self, new: &Self, is_dry_run: bool) -> Result<RouteChange> {
         let old = self.route(new, async |stack| Ok(stack.open_as_member().await?.store)).await?;
+        if !new.key_prefix().is_empty() {
+            Box::pin(self.check_has_all_keys()).await?;
+        }
         let is_missing = AtomicBool::new(false);
         let open_or_stand_in = async |stack: &Self| match stack.open_used().await {
             Err(error) if error.kind() == ErrorKind::StoreNotFound => {
@@ -42,6 +46,24 @@ impl Stack {
             opened => opened,
         };
         RouteChange::plan(old, new.route(self, open_or_create).await?).await
+    }
+
+    /// Refuses a store with keys outside of the namespace, whose programs a change would stop.
+    async fn check_has_all_keys(&self) -> Result<()> {
+        // The route of an interrupted change does not open. The plan reports all other causes.
+        let Ok(below) = self.below_all_layers().without_writes().open_as_member().await else {
+            return Ok(());
+        };
+        let (prefix, mut entries) = (self.key_prefix(), below.store.list("").stream());
+        while let Some(Entry { key, .. }) = entries.try_next().await? {
+            if !key.starts_with(&prefix) && InternalFolder::at_root(&key).is_none() {
+                return Err(Error::invalid_input(format!(
+                    "a route applies to all namespaces of a store, and {key:?} is in another one; to change the route \
+                     of all, stop their programs, and use stack files without the layer namespace"
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// Opens the stack with one request, because only that finds a missing bucket.

@@ -1,9 +1,9 @@
-//! Compares the underlying stores of tiered, mirrored and partitioned stores.
+//! Compares the underlying stores of routed, tiered, mirrored and partitioned stores.
 
 use std::{collections::BTreeMap, slice, time::Duration};
 
 use leasehold::{
-    Key, Version,
+    Key, Stack, Version,
     layers::{MirrorCheck, MirrorStore, MoveOptions, PartitionedStore, TierPassOptions, TieredStore},
 };
 use tokio::time;
@@ -13,6 +13,23 @@ use crate::{exit::CliError, health::composites, output, progress::Progress};
 
 /// The time in which a running program has copied its write.
 const COPY_DELAY: Duration = Duration::from_secs(2);
+
+/// Checks that no store with a part of the keys is a clone, or has keys that its route hides.
+pub(super) async fn divided(part: &mut Part, stack: &Stack) -> Result<(), CliError> {
+    if stack.divides_keys() && stack.has_copy().await? {
+        part.problem(
+            "An underlying store is a clone, and may lack later writes".to_owned(),
+            "see leasehold adopt --help",
+        );
+    }
+    for (store, key) in stack.keys_hidden_by_routes().await? {
+        part.warning(
+            format!("The route hides keys of {store}, such as {key:?}"),
+            "check that all programs use the stack file, and read these keys by the URL of that store",
+        );
+    }
+    Ok(())
+}
 
 /// Checks that each stub has its cold value, and that the hot store is not an old clone.
 pub(super) async fn tiers(part: &mut Part, tiered: &TieredStore, max_age: Duration) -> Result<(), CliError> {

@@ -6,11 +6,11 @@ use futures_util::TryStreamExt;
 use indicatif::HumanBytes;
 use leasehold::{
     Entry, Key, OmittedNames, Result, Store,
-    safety::{InternalFolder, SNAPSHOT_HISTORY},
+    safety::{Frame, InternalFolder, SNAPSHOT_HISTORY},
 };
 
 use super::Part;
-use crate::{exit::CliError, output, progress::Progress};
+use crate::{exit::CliError, maintain, output, progress::Progress};
 
 const MAX_CONCURRENT_READS: usize = 16;
 /// The number of failures after which no more values are read. Each can take as long as a timeout.
@@ -25,6 +25,7 @@ pub(super) async fn check(
 ) -> Result<(), CliError> {
     let (omitted, listed, reads) = (OmittedNames::default(), Cell::new(0), Cell::new(reads_all));
     let (mut values, mut bytes, mut unreadable, mut first_error) = (0, 0, Vec::new(), None);
+    let (mut is_empty, mut encoded) = (true, None);
     let walk = async {
         let entries = store.list("").count_omitted(&omitted).stream();
         let entries = entries.try_filter(|entry| ready(!is_below_layers(&entry.key))).map_ok(|entry| {
@@ -32,15 +33,21 @@ pub(super) async fn check(
             listed.set(listed.get() + 1);
             let is_read = reads.get();
             async move {
-                let size = if is_read { read(store, &entry.key).await } else { Ok(None) };
-                Ok::<_, leasehold::Error>((entry.key, size))
+                let value = if is_read { read(store, &entry.key).await } else { Ok(None) };
+                Ok::<_, leasehold::Error>((entry.key, value))
             }
         });
         let mut entries = pin!(entries.try_buffered(MAX_CONCURRENT_READS));
-        while let Some((key, size)) = entries.try_next().await? {
-            match size {
+        while let Some((key, value)) = entries.try_next().await? {
+            is_empty &= maintain::is_own_record(&key);
+            match value {
                 Ok(None) => {}
-                Ok(Some(size)) => (values, bytes) = (values + 1, bytes + size),
+                Ok(Some((size, frame))) => {
+                    (values, bytes) = (values + 1, bytes + size);
+                    if let Some(frame) = frame.filter(|_| InternalFolder::of(&key).is_none()) {
+                        encoded.get_or_insert((key, frame));
+                    }
+                }
                 Err(error) => {
                     first_error.get_or_insert(error);
                     unreadable.push(key);
@@ -53,8 +60,14 @@ pub(super) async fn check(
     let result = Progress::of_keys("keys checked").follow(walk, || listed.get()).await;
     part.checked(format!("listed {}", output::count(listed.get(), "key", "keys")));
     // A mistyped prefix of a bucket is an empty store.
-    if result.is_ok() && listed.get() == 0 {
+    if result.is_ok() && is_empty {
         part.warning("The store has no keys".to_owned(), "check its URL");
+    }
+    if let Some((key, layer)) = encoded {
+        part.warning(
+            format!("Values such as {key:?} were written through the layer {layer}"),
+            "add this layer to the stack file",
+        );
     }
     match (reads_all, reads.get()) {
         (false, _) => part.skip("the contents of values, replicas, logs and snapshots; add --read"),
@@ -87,12 +100,13 @@ fn is_below_layers(key: &Key) -> bool {
         || key.as_str() == SNAPSHOT_HISTORY
 }
 
-/// Reads a value to its end. Returns its size, or `None` if it was deleted since the list.
-async fn read(store: &Store, key: &Key) -> Result<Option<u64>> {
+/// Reads a value to its end. Returns its size and its frame, or `None` if it was deleted.
+async fn read(store: &Store, key: &Key) -> Result<Option<(u64, Option<Frame>)>> {
     let Some(object) = store.get(key).await? else { return Ok(None) };
-    let (mut chunks, mut size) = (object.body.into_stream(), 0);
+    let (mut chunks, mut size, mut start) = (object.body.into_stream(), 0, Vec::<u8>::new());
     while let Some(chunk) = chunks.try_next().await? {
         size += chunk.len() as u64;
+        start.extend(chunk.iter().take(Frame::START_BYTES as usize - start.len()));
     }
-    Ok(Some(size))
+    Ok(Some((size, Frame::of(&start))))
 }

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use leasehold::{
-    ErrorKind, Result, Stack, Store,
+    Error, ErrorKind, Result, Stack, Store,
     coordination::{Lease, Leases, Node, Ttl},
+    safety::{Frame, InternalFolder, SNAPSHOT_HISTORY},
 };
 
 use crate::node_name;
@@ -37,17 +38,39 @@ pub(super) async fn acquire(stack: &Stack, store: &Store) -> Result<Turn> {
     Ok(Turn::Taken(view.map_or_else(|| "another process".to_owned(), |view| view.holder.name().to_owned())))
 }
 
+/// Returns `true` for the keys that [`acquire`] writes into a store that has no others.
+pub(crate) fn is_own_record(key: &str) -> bool {
+    key.strip_prefix("_locks/").is_some_and(|name| name == NAME || name.starts_with(".preflight/"))
+}
+
 /// Returns the store of the lease.
 ///
 /// A combined store has it in its first underlying store, beside the records that no sync or run
 /// copies or moves. The lease then does not depend on the replicas, and also works for regions,
 /// which have no leases.
 async fn place(stack: &Stack, store: &Store) -> Result<Store> {
-    let Some(mut member) = first_member(stack) else { return Ok(store.clone()) };
+    let Some(mut member) = first_member(stack) else {
+        return check_layers(store).await.map(|()| store.clone());
+    };
     while let Some(inner) = first_member(member) {
         member = inner;
     }
     member.open_as_member().await?.store.namespace(NAMESPACE)
+}
+
+/// Refuses a store that lacks `encrypt` or `verify`. Its programs could not read the new records.
+async fn check_layers(store: &Store) -> Result<()> {
+    match Frame::find(store, |frame| frame != Frame::Compress).await? {
+        // A repository can have its own layers.
+        Some((key, layer))
+            if !InternalFolder::Snapshots.contains(&key) || key.as_str() == SNAPSHOT_HISTORY =>
+        {
+            Err(Error::invalid_input(format!(
+                "{key:?} was written through the layer {layer}; use the stack file that has this layer"
+            )))
+        }
+        _ => Ok(()),
+    }
 }
 
 fn first_member(stack: &Stack) -> Option<&Stack> {

@@ -11,7 +11,7 @@ use super::{first_keys, open_repository, require_complete, run_with_progress, se
 use crate::{
     data::destination,
     exit::{CliError, EXIT_NEGATIVE},
-    output,
+    output, store,
 };
 
 #[derive(Args, Debug)]
@@ -21,8 +21,8 @@ If the command is interrupted, run it again. It does not write values that are e
 The store can be a stack file, which is created with all its underlying stores. Stop its programs \
 first.
 
-Ids may have been used after the snapshot. So every sequence of ids and every counter is raised, also \
-those that the snapshot does not know. Locks are not restored.
+Ids may have been used after the snapshot. So all sequences of `leasehold ids` and all Rust counters are \
+raised. The numbers of `incr` are ordinary values, and can repeat. Locks are not restored.
 
 The repository is only read.
 
@@ -56,6 +56,7 @@ impl RestoreArgs {
     pub(super) async fn run(self, url: &str) -> Result<u8, CliError> {
         let repository = open_repository(&self.repository).await?;
         let snapshot = find(&repository, self.snapshot.as_deref(), self.replace).await?;
+        Box::pin(store::refuse_partial_copy(&Stack::from_url(url)?.without_writes())).await?;
         // This can create a store, so everything else is checked first.
         let destination = destination::open(url, self.dry_run).await?;
         match Box::pin(Stack::from_url(url)?.check_is_whole()).await {

@@ -6,22 +6,11 @@ use rustix::process::geteuid;
 
 use crate::{
     support::run,
-    workspace::{NESTED, Workspace},
+    workspace::{ENCRYPTED, NESTED, Workspace},
 };
 
 const SAVE: &str = "$LH maintain; $LH snapshot create backup";
 const SINGLE: &str = "echo 'store = \"fs:data\"' > stack.toml; $LH put a 1; $LH put b 2; $LH init backup";
-
-/// Defines `encrypted FILE URL KEY...`, which writes a stack file with these keys.
-const ENCRYPTED: &str = r#"
-encrypted() {
-    file=$1 url=$2 keys=; shift 2
-    for key; do
-        (umask 077; printf "%064d" $key > key$key)
-        keys="$keys{ id = '$key', file = 'key$key' },"
-    done
-    printf "store = '$url'\nlayer = [{ encrypt = { keys = [$keys] } }]" > $file
-}"#;
 
 /// Checks that `check` fails with `options`, and that a problem contains `words`.
 #[track_caller]
@@ -203,4 +192,29 @@ fn check_without_the_layer_atomic_fails() {
 fn check_of_an_empty_store_warns() {
     let outcome = Workspace::new("$LH init typo").run("$LH check typo").expect(1);
     assert!(outcome.stderr.contains("has no keys"), "{outcome:?}");
+}
+
+#[test]
+fn check_warns_of_a_store_that_was_only_maintained() {
+    let workspace = Workspace::new("$LH init empty; $LH maintain empty");
+    assert!(workspace.run("$LH check empty").expect(1).stderr.contains("no keys"));
+}
+
+#[test]
+fn check_warns_of_a_missing_layer() {
+    let compress = "echo 'layer = [{ compress = { codec = \"lz4\" } }]' >> stack.toml";
+    let workspace =
+        Workspace::new(&format!("{SINGLE}; {compress}; printf %2000d 1 | $LH put c -; $LH check --read"));
+    assert!(workspace.run("$LH check data --read").expect(1).stderr.contains("layer compress"));
+}
+
+#[test]
+fn check_finds_hidden_keys_and_old_stores_of_a_route() {
+    let workspace = Workspace::new(
+        r#"echo 'store = [{ keys = "a", url = "fs:one" }, { url = "fs:two" }]' > stack.toml
+        $LH put a 1; cp -a two old; $LH put b 2; $LH check; $LH --store two put a hidden"#,
+    );
+    assert!(workspace.run("$LH check").expect(1).stderr.contains("route hides keys"));
+    workspace.run("rm -r two; mv old two").expect(0);
+    assert_problem(&workspace, "", "is a clone");
 }

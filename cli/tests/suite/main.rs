@@ -66,6 +66,7 @@ mod routes;
 mod s3_tls;
 mod serve;
 mod services;
+mod shared_stores;
 #[cfg(feature = "raft")]
 mod site;
 mod snapshot;

@@ -26,6 +26,17 @@ $LH log create jobs --block-store blocks1 --block-store blocks2
 seq 3 | $LH log append jobs
 "#;
 
+/// Defines `encrypted FILE URL KEY...`, which writes a stack file with these keys.
+pub(crate) const ENCRYPTED: &str = r#"
+encrypted() {
+    file=$1 url=$2 keys=; shift 2
+    for key; do
+        (umask 077; printf "%064d" $key > key$key)
+        keys="$keys{ id = '$key', file = 'key$key' },"
+    done
+    printf "store = '$url'\nlayer = [{ encrypt = { keys = [$keys] } }]" > $file
+}"#;
+
 /// Commands in it use the store `stack.toml`, and `$LH` is the command.
 pub(crate) struct Workspace(TestStore);
 
