@@ -127,9 +127,9 @@ pub use leasehold_core::{
 #[doc(hidden)]
 pub use leasehold_core::{check_local_filesystem, is_memory_filesystem};
 
-// The command uses these.
+// The crates of Leasehold share these.
 #[doc(hidden)]
-pub use leasehold_core::{safety, store_url};
+pub use leasehold_core::{safety, store_url, versioned};
 #[cfg(feature = "stack")]
 #[doc(hidden)]
 pub use stack::read_key_file;

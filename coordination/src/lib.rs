@@ -44,7 +44,6 @@ mod cas_record;
 mod conditional_write;
 pub mod election;
 mod fenced;
-mod format;
 mod history;
 mod latch;
 mod lease;

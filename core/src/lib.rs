@@ -64,6 +64,8 @@ mod store;
 #[doc(hidden)]
 pub mod store_url;
 mod transaction;
+#[doc(hidden)]
+pub mod versioned;
 mod watch;
 mod watch_registry;
 mod write_resolver;

@@ -5,7 +5,7 @@
 use std::{collections::HashSet, time::SystemTime};
 
 use leasehold_core::{
-    Backoff, Bytes, Capability, Change, Error, ErrorKind, Json, Result, Store, safety::Encoding,
+    Backoff, Bytes, Capability, Change, Error, ErrorKind, Json, Result, Store, safety::Encoding, versioned,
 };
 use serde::{Deserialize, Serialize};
 
@@ -56,8 +56,7 @@ impl Catalog {
     }
 
     pub(crate) fn parse(bytes: &Bytes) -> Result<Self> {
-        format::check("the catalog of snapshots", bytes)?;
-        Json::from_bytes(bytes)
+        versioned::decode("the catalog of snapshots", bytes, format::NUMBER)
     }
 
     /// Replaces a catalog that cannot be read with an empty one.

@@ -1,32 +1,11 @@
 //! The version of the stored formats, and how values appear in JSON.
 
-use leasehold_core::{Error, Json, Result};
-use serde::Deserialize;
-
 /// The version of the catalog and of the index that this program writes.
 ///
 /// Format 1 has no identities, failures and records of ids. Its programs would drop or misuse them.
 pub(crate) const NUMBER: u32 = 2;
 /// The oldest version that this program reads.
 pub(crate) const OLDEST: u32 = 1;
-
-/// Checks that the JSON object `record` has a format that this program reads.
-///
-/// # Errors
-/// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if it has another one.
-pub(crate) fn check(name: &str, record: &[u8]) -> Result<()> {
-    /// The only field that a record has in every format.
-    #[derive(Deserialize)]
-    struct Format {
-        format: u32,
-    }
-    let Format { format: found } = Json::from_bytes(record)?;
-    if (OLDEST..=NUMBER).contains(&found) {
-        return Ok(());
-    }
-    let message = format!("{name} has format {found}, and this program knows only formats up to {NUMBER}");
-    Err(Error::invalid_input(format!("{message}; use another release of it")))
-}
 
 /// Returns `true` for a field that is left out of JSON.
 pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {

@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use leasehold_core::{
-    Attributes, Error, ErrorKind, HasKey, Json, Key, Result, Store, Version, safety::Frame,
+    Attributes, Error, ErrorKind, HasKey, Json, Key, Result, Store, Version, safety::Frame, versioned,
 };
 use serde::{Deserialize, Serialize};
 
@@ -136,8 +136,7 @@ pub(crate) async fn read_part(
     let part = object.bytes().await?;
     let end = part.iter().position(|byte| *byte == b'\n').ok_or_else(damaged)?;
     let (header, lines) = (&part[..end], &part[end + 1..]);
-    format::check("the index of a snapshot", header)?;
-    let header: PartHeader = Json::from_bytes(header)?;
+    let header: PartHeader = versioned::decode("the index of a snapshot", header, format::NUMBER)?;
     header.crc64.verify(Checksum::of(lines)).map_err(|_| damaged())?;
     let lines = lines.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
     let values: Vec<SavedValue> = lines.map(Json::from_bytes).collect::<Result<_>>()?;

@@ -15,6 +15,7 @@ use futures_util::future::join;
 use leasehold_core::{
     Capability, Change, Error, ErrorKind, Key, Result, Store,
     safety::{Announcement, InternalFolder},
+    versioned,
 };
 use serde::{Deserialize, Serialize};
 
@@ -145,11 +146,9 @@ impl AtomicGuard {
     async fn read(&self) -> Result<Prefixes> {
         let (has_marker, record) = join(self.has_marker(""), self.store.get_json(NAMESPACES)).await;
         let mut marked = match record {
-            Ok(Some(Namespaces { format: FORMAT, prefixes })) => prefixes,
-            Ok(Some(Namespaces { format, .. })) => {
-                return Err(Error::invalid_input(format!(
-                    "{NAMESPACES:?} has format {format}, but this program knows only {FORMAT}; use a newer Leasehold"
-                )));
+            Ok(Some(Namespaces { format, prefixes })) => {
+                versioned::check(format_args!("{NAMESPACES:?}"), format.into(), FORMAT)?;
+                prefixes
             }
             Err(error) if !is_out_of_reach(&error) => return Err(error),
             _ => Prefixes::new(),

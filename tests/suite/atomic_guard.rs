@@ -122,7 +122,7 @@ async fn namespaces_record_matches_the_sample() {
     let stored = plain.get(key).await.unwrap().unwrap().text().await.unwrap();
     assert_eq!(stored, r#"{"format":1,"prefixes":["a/","b/"]}"#);
     plain.put(key, r#"{"format":2}"#).await.unwrap();
-    assert_refused(host.open().await.get("c").await, "use a newer Leasehold");
+    assert_refused(host.open().await.get("c").await, "upgrade this program");
 }
 
 #[tokio::test]

@@ -32,7 +32,7 @@
 
 use std::collections::HashMap;
 
-use leasehold_core::{Error, ErrorKind, Result};
+use leasehold_core::{Error, ErrorKind, Result, versioned};
 use parking_lot::Mutex;
 
 use crate::messages::{CommandKind, CommandMessage, Member};
@@ -48,14 +48,9 @@ pub(crate) const SUPPORTED: u32 = OUTCOME_LIMIT;
 
 /// Checks that this release supports the format of `what`.
 pub(crate) fn check(what: &str, format: u32) -> Result<()> {
-    if format <= SUPPORTED {
-        return Ok(());
-    }
-    let message = format!(
-        "{what} has format {format}, but this version supports at most format {SUPPORTED}; use a newer \
-         version of leasehold"
-    );
-    Err(Error::new(ErrorKind::Unexpected, message))
+    // The request that meets this error is valid, and another member may be able to serve it.
+    versioned::check(what, format.max(FIRST).into(), SUPPORTED)
+        .map_err(|error| Error::new(ErrorKind::Unexpected, error.message()))
 }
 
 impl CommandKind {

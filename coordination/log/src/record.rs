@@ -1,11 +1,11 @@
 //! The small JSON records of a log. Each has a field `format`.
 
-use leasehold_core::{Bytes, Error, Key, Precondition, Result, Store};
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use leasehold_core::{Bytes, Error, Key, Precondition, Result, Store, versioned};
+use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
     retry::{self, Retries},
-    wire::{EXTENDED_FORMAT, FORMAT, NEWEST_FORMAT, check_format, damaged},
+    wire::{EXTENDED_FORMAT, FORMAT, NEWEST_FORMAT, damaged},
 };
 
 /// The content of a record.
@@ -24,26 +24,14 @@ pub(crate) trait Record: Clone + Serialize + DeserializeOwned {
     }
 
     fn encode(&self) -> Bytes {
-        let stored = Stored { format: self.format().into(), content: self };
-        serde_json::to_vec(&stored).expect("a record has only numbers and texts").into()
+        versioned::encode(self.format(), self).expect("a record has only numbers and texts")
     }
 
     fn decode(bytes: &[u8]) -> Result<Self> {
-        #[derive(Deserialize)]
-        struct Unknown {}
         let invalid = || damaged("a record of the log is damaged");
-        let Stored { format, .. } =
-            serde_json::from_slice::<Stored<Unknown>>(bytes).map_err(|_| invalid())?;
-        check_format(format, NEWEST_FORMAT)?;
-        serde_json::from_slice(bytes).ok().filter(Self::is_valid).ok_or_else(invalid)
+        let record: Self = versioned::decode_or("the log", bytes, NEWEST_FORMAT, invalid)?;
+        if record.is_valid() { Ok(record) } else { Err(invalid()) }
     }
-}
-
-#[derive(Serialize, Deserialize)]
-struct Stored<T> {
-    format: u64,
-    #[serde(flatten)]
-    content: T,
 }
 
 /// Adds the key of a value to an error about its content.

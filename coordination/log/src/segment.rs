@@ -12,12 +12,12 @@
 
 use std::{fmt, ops::Range};
 
-use leasehold_core::{Bytes, Result};
+use leasehold_core::{Bytes, Result, versioned};
 
 use crate::{
     cursor::Cursor,
     slot::Slot,
-    wire::{CHECKSUM_BYTES, FORMAT, Input, MAX_NUMBER, append_checksum, check_format},
+    wire::{CHECKSUM_BYTES, FORMAT, Input, MAX_NUMBER, append_checksum},
 };
 
 const MAGIC: [u8; 4] = *b"LHSG";
@@ -109,7 +109,7 @@ pub(crate) fn decode_index(bytes: &Bytes) -> Result<Option<Vec<IndexEntry>>> {
         input.bytes(HEADER_BYTES).map(|_| (format, count, input))
     };
     let Some((format, count, mut input)) = verified() else { return Ok(None) };
-    check_format(format.into(), FORMAT)?;
+    versioned::check("the log", format.into(), FORMAT)?;
     let mut end = index_size(count) as u64;
     let entry = |_| {
         let (id, offset, time, start) = (input.u64()?, input.number()?, input.u64()?, end);

@@ -19,12 +19,12 @@
 use std::time::{Duration, SystemTime};
 
 use leasehold_coordination::Token;
-use leasehold_core::{Bytes, Environment, Result};
+use leasehold_core::{Bytes, Environment, Result, versioned};
 
 use crate::{
     DeadLetter, Message, Position, StoredMessage,
     cursor::Cursor,
-    wire::{CHECKSUM_BYTES, FORMAT, Input, append_checksum, check_format, damaged},
+    wire::{CHECKSUM_BYTES, FORMAT, Input, append_checksum, damaged},
 };
 
 const MAGIC: [u8; 4] = *b"LHSL";
@@ -103,7 +103,7 @@ impl Slot {
     pub(crate) fn decode(bytes: &Bytes) -> Result<Option<Self>> {
         let Some(mut input) = Input::verified(bytes) else { return Ok(None) };
         let (Some(MAGIC), Some(format)) = (input.array(), input.u8()) else { return Ok(None) };
-        check_format(format.into(), FORMAT)?;
+        versioned::check("the log", format.into(), FORMAT)?;
         Ok(Self::decode_fields(input, bytes))
     }
 

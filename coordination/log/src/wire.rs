@@ -1,7 +1,7 @@
 //! What the stored formats of a log share: their version, checksums, and little-endian numbers.
 
 use crc_fast::CrcAlgorithm;
-use leasehold_core::{Bytes, Error, ErrorKind, Result};
+use leasehold_core::{Bytes, Error, ErrorKind};
 
 /// The version of slots, of segments, and of records without later fields.
 pub(crate) const FORMAT: u8 = 1;
@@ -24,16 +24,6 @@ pub(crate) fn damaged(fact: impl AsRef<str>) -> Error {
 pub(crate) fn needs_cut(fact: impl AsRef<str>) -> Error {
     let advice = "stop all programs that use the log, and run `leasehold log repair --cut` for it";
     Error::new(ErrorKind::Corrupt, format!("{}; {advice}", fact.as_ref()))
-}
-
-/// Checks that the format `found` is one from the first to `newest`.
-pub(crate) fn check_format(found: u64, newest: u8) -> Result<()> {
-    if (FORMAT.into()..=newest.into()).contains(&found) {
-        return Ok(());
-    }
-    Err(Error::invalid_input(format!(
-        "the log has format {found}, and this program knows no format after {newest}; use a newer release"
-    )))
 }
 
 /// Appends the CRC-32C of `content` to it.

@@ -4,7 +4,7 @@ use leasehold_coordination::{
     FencedStore, Token,
     shards::{ShardGuard, ShardId},
 };
-use leasehold_core::{Change, Error, ErrorKind, Json, Key, Result, Store};
+use leasehold_core::{Change, Error, ErrorKind, Json, Key, Result, Store, versioned};
 use serde::{Deserialize, Serialize};
 
 /// The prefix of the records in the store of the cluster.
@@ -112,16 +112,10 @@ impl DataRecord {
         number <= self.last_number && self.gap.is_none_or(|gap| number <= gap.known || number > gap.last)
     }
 
-    fn check(self, shard: ShardId) -> Result<Self> {
-        if self.format == FORMAT {
-            return Ok(self);
-        }
-        let message = format!(
-            "the record of the data of shard {shard} has format {}, and this version reads format {FORMAT}; \
-             use the version that wrote it",
-            self.format
-        );
-        Err(Error::invalid_input(message))
+    fn decode(bytes: &[u8], shard: ShardId) -> Result<Self> {
+        let what = "the record of the data of shard";
+        let damaged = || Error::new(ErrorKind::Corrupt, format!("{what} {shard} is damaged"));
+        versioned::decode_or(format_args!("{what} {shard}"), bytes, FORMAT, damaged)
     }
 }
 
@@ -151,8 +145,7 @@ impl OwnRecord {
     }
 
     pub(crate) async fn read(&self) -> Result<Option<DataRecord>> {
-        let record: Option<DataRecord> = self.records.get_json(&self.key).await?;
-        record.map(|record| record.check(self.shard)).transpose()
+        self.records.get(&self.key).await?.map(|bytes| DataRecord::decode(&bytes, self.shard)).transpose()
     }
 
     pub(crate) async fn write(&self, record: DataRecord) -> Result<()> {
@@ -179,11 +172,7 @@ pub(crate) async fn read_record(cluster: &Store, shard: ShardId) -> Result<Optio
         return Ok(None);
     };
     let Some(value) = stored.value else { return Ok(None) };
-    let record = Json::<DataRecord>::from_bytes(&value).map_err(|error| {
-        Error::new(ErrorKind::Corrupt, format!("the record of the data of shard {shard} is damaged"))
-            .with_source(error)
-    })?;
-    Ok(Some((record.check(shard)?, stored.token)))
+    Ok(Some((DataRecord::decode(&value, shard)?, stored.token)))
 }
 
 /// Stores that the data is lost after `outage`.

@@ -10,7 +10,9 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use leasehold_core::{Backoff, Bytes, Error, ErrorKind, GetOptions, GetResult, Key, Result, Store, Version};
+use leasehold_core::{
+    Backoff, Bytes, Error, ErrorKind, GetOptions, GetResult, Key, Result, Store, Version, versioned,
+};
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::Value;
@@ -18,7 +20,6 @@ use serde_json::Value;
 use crate::{
     call::{CALL_WITHIN, read_with_timeout, retry_transient},
     conditional_write::ConditionalWrite,
-    format::check_format,
     history::History,
     outdated,
 };
@@ -186,7 +187,7 @@ impl UntypedRecord {
         let corrupt = || corrupt(self.kind);
         let value: Value = serde_json::from_slice(bytes).map_err(|source| corrupt().with_source(source))?;
         let format = value.get("format").and_then(Value::as_u64).ok_or_else(corrupt)?;
-        check_format(&format!("the record of this {}", self.kind), format, FORMAT)?;
+        versioned::check(format_args!("the record of this {}", self.kind), format, FORMAT)?;
         outdated::check_json(&value)?;
         let kind = value.get("kind").and_then(Value::as_str).ok_or_else(corrupt)?;
         if kind != self.kind {

@@ -5,9 +5,10 @@
 use leasehold_core::{
     Bytes, Error, ErrorKind, Result,
     safety::{FENCED_PREFIX, InternalFolder},
+    versioned,
 };
 
-use crate::{Token, format::check_format, history::History, outdated};
+use crate::{Token, history::History, outdated};
 
 const MAGIC: &str = FENCED_PREFIX;
 const FORMAT: u64 = 1;
@@ -67,7 +68,7 @@ impl Header {
         let line = std::str::from_utf8(&record[..end]).map_err(|_| not_fenced())?;
         let mut fields = line.strip_prefix(MAGIC).ok_or_else(not_fenced)?.split(' ');
         let format = fields.next().and_then(|format| format.parse().ok()).ok_or_else(not_fenced)?;
-        check_format("the fenced record", format, FORMAT)?;
+        versioned::check("the fenced record", format, FORMAT)?;
         let [mut lease, mut operation, mut recent, mut state] = [None; 4];
         let [mut token, mut sequence] = [None::<u64>; 2];
         for field in fields {

@@ -3,11 +3,11 @@
 
 use std::{fmt, time::Duration};
 
-use leasehold_core::{Bytes, Error, ErrorKind, Result};
+use leasehold_core::{Bytes, Error, ErrorKind, Result, versioned};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::{Node, Token, Ttl, format::check_format, outdated};
+use crate::{Node, Token, Ttl, outdated};
 
 /// The format that this version reads and writes.
 pub(crate) const FORMAT: u64 = 1;
@@ -139,7 +139,7 @@ impl Record {
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self> {
         let value: Value = serde_json::from_slice(bytes).map_err(|source| corrupt().with_source(source))?;
         let format = value.get("format").and_then(Value::as_u64).ok_or_else(corrupt)?;
-        check_format("the lease record", format, FORMAT)?;
+        versioned::check("the lease record", format, FORMAT)?;
         outdated::check_json(&value)?;
         let kind = value.get("kind").and_then(Value::as_str).ok_or_else(corrupt)?;
         if kind != "lease" {

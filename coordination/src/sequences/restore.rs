@@ -1,6 +1,6 @@
 //! Continues sequences of IDs and counters after a restore.
 
-use leasehold_core::{Error, ErrorKind, Json, Key, Result, Store, safety::InternalFolder};
+use leasehold_core::{Error, ErrorKind, Key, Result, Store, safety::InternalFolder, versioned};
 use serde::Deserialize;
 
 use super::{
@@ -9,10 +9,7 @@ use super::{
     floor::{self, Floor, STORE_FLOOR},
     pool::Pool,
 };
-use crate::{
-    cas_record::{CasRecord, State, Transition},
-    format::{FormatNumber, check_format},
-};
+use crate::cas_record::{CasRecord, State, Transition};
 
 /// A record that says which numbers were used: that of an [`IdAllocator`](crate::IdAllocator), of
 /// a [`Counter`](crate::Counter), or of all that have no record yet.
@@ -122,9 +119,8 @@ fn parse<S: State>(saved: Option<&[u8]>) -> Result<S> {
     }
 
     let Some(saved) = saved else { return Ok(S::default()) };
-    let FormatNumber { format } = Json::from_bytes(saved)?;
-    check_format(&format!("the saved record of this {}", S::KIND), format, 1)?;
-    let Saved::<S> { state } = Json::from_bytes(saved)?;
+    let Saved::<S> { state } =
+        versioned::decode(format_args!("the saved record of this {}", S::KIND), saved, 1_u64)?;
     state.check().map_err(|problem| Error::new(ErrorKind::Corrupt, problem))?;
     Ok(state)
 }

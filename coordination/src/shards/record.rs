@@ -2,17 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use leasehold_core::{Bytes, Error, ErrorKind, Result};
+use leasehold_core::{Bytes, Error, ErrorKind, Result, versioned};
 use serde::{Deserialize, Serialize};
 
 use super::{
     map::ShardMap,
     shard::{Shard, ShardId, ShardState},
 };
-use crate::{
-    NodeName, Token,
-    format::{FormatNumber, check_format},
-};
+use crate::{NodeName, Token};
 
 /// The format that this version reads and writes. It includes the hash function
 /// in `rendezvous.rs`.
@@ -88,11 +85,7 @@ impl ShardMap {
         if bytes.len() as u64 > Self::MAX_BYTES {
             return Err(corrupt());
         }
-        let number: FormatNumber =
-            serde_json::from_slice(bytes).map_err(|source| corrupt().with_source(source))?;
-        check_format("the shard map", number.format, FORMAT)?;
-        let stored: StoredMap =
-            serde_json::from_slice(bytes).map_err(|source| corrupt().with_source(source))?;
+        let stored: StoredMap = versioned::decode_or("the shard map", bytes, FORMAT, corrupt)?;
         let mut shards = Vec::new();
         for group in stored.groups {
             group.append_to(&mut shards).map_err(|source| corrupt().with_source(source))?;

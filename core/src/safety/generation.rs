@@ -17,7 +17,7 @@ use super::{
     origin::Descent,
     store_id::{Records, StoreId},
 };
-use crate::{Bytes, Change, Error, ErrorKind, Json, Result};
+use crate::{Bytes, Change, Error, ErrorKind, Json, Result, versioned};
 
 /// The version of the stored formats of the deletion guard.
 pub(super) const FORMAT: u32 = 1;
@@ -215,19 +215,7 @@ async fn update(
 
 /// Parses a record of the deletion guard, and refuses those of other versions.
 pub(super) fn parse<T: for<'a> Deserialize<'a>>(bytes: &[u8], key: &str) -> Result<T> {
-    #[derive(Deserialize)]
-    struct Header {
-        format: u32,
-    }
-
-    let damaged = |source: Error| {
-        Error::new(ErrorKind::Corrupt, format!("{key:?} is damaged; restore it from a copy of the store"))
-            .with_source(source)
-    };
-    match Json::<Header>::from_bytes(bytes).map_err(damaged)?.format {
-        FORMAT => Json::from_bytes(bytes).map_err(damaged),
-        format => Err(Error::invalid_input(format!(
-            "{key:?} has format {format}, but this program knows only {FORMAT}; use a newer Leasehold"
-        ))),
-    }
+    let damaged =
+        || Error::new(ErrorKind::Corrupt, format!("{key:?} is damaged; restore it from a copy of the store"));
+    versioned::decode_or(format_args!("{key:?}"), bytes, FORMAT, damaged)
 }

@@ -11,14 +11,10 @@
 
 use std::fmt::{self, Write};
 
-use leasehold_core::{Bytes, Error, ErrorKind, Key, Result};
+use leasehold_core::{Bytes, Error, ErrorKind, Key, Result, versioned};
 use siphasher::sip::SipHasher24;
 
-use crate::{
-    id::Id,
-    marker::{FORMAT, check_format},
-    record::RECORDS,
-};
+use crate::{id::Id, marker::FORMAT, record::RECORDS};
 
 const MAGIC: &str = "leasehold-atomic ";
 /// The size of the longest header, in bytes.
@@ -136,7 +132,7 @@ impl Content {
     fn parse_line(key: &Key, line: &str) -> Result<Self, DecodeError> {
         let fields: Vec<&str> = line.split(' ').collect();
         let format = fields.get(1).and_then(|format| format.parse().ok()).ok_or(DecodeError::Damaged)?;
-        check_format(format).map_err(DecodeError::Foreign)?;
+        versioned::check("the header of the layer Atomic", format, FORMAT).map_err(DecodeError::Foreign)?;
         let [_, _, key_hash, fields @ .., checksum] = &fields[..] else { return Err(DecodeError::Damaged) };
         if *checksum != hash(&line[..line.len() - checksum.len() - 1]) {
             return Err(DecodeError::Damaged);

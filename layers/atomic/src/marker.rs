@@ -3,9 +3,10 @@
 use futures_util::{TryStreamExt, future::try_join};
 use leasehold_core::{
     Capability, Error, ErrorKind, GetOptions, ListOptions, Precondition, Prefix, Result, StorageAdapter,
+    versioned,
 };
 use parking_lot::Mutex;
-use serde::Deserialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
 
 use crate::keys;
 
@@ -90,36 +91,18 @@ async fn is_hidden_from_lists(store: &dyn StorageAdapter) -> bool {
         && matches!(store.list(ListOptions::prefix(prefix)).try_next().await, Ok(None))
 }
 
-/// Checks that this program knows the format of something that the layer has stored.
-pub(crate) fn check_format(format: u64) -> Result<()> {
-    match format {
-        FORMAT => Ok(()),
-        _ => Err(Error::invalid_input(format!(
-            "the layer Atomic has stored this in format {format}, and this program knows format {FORMAT}; \
-             upgrade the program"
-        ))),
-    }
-}
-
-/// Checks the field `format` of a JSON object, whose other fields depend on it.
-pub(crate) fn check_json_format(json: &[u8]) -> Result<()> {
-    #[derive(Deserialize)]
-    struct Format {
-        format: u64,
-    }
-    check_format(serde_json::from_slice::<Format>(json).map_err(damaged_record)?.format)
-}
-
-pub(crate) fn damaged_record(source: serde_json::Error) -> Error {
+/// Parses the marker or a commit record.
+pub(crate) fn decode_record<T: DeserializeOwned>(json: &[u8]) -> Result<T> {
     let message = "this record of the layer Atomic is damaged; restore a snapshot into a new store";
-    Error::new(ErrorKind::Corrupt, message).with_source(source)
+    let damaged = || Error::new(ErrorKind::Corrupt, message);
+    versioned::decode_or("this record of the layer Atomic", json, FORMAT, damaged)
 }
 
 async fn exists(store: &dyn StorageAdapter) -> Result<bool> {
     let key = keys::marker();
     let Some(object) = store.get(&key, GetOptions::default()).await?.found() else { return Ok(false) };
-    let checked = object.body.receive(MAX_MARKER_BYTES).await.and_then(|json| check_json_format(&json));
-    checked.map(|()| true).map_err(|error| error.with_context("get", &key))
+    let checked = object.body.receive(MAX_MARKER_BYTES).await.and_then(|json| decode_record(&json));
+    checked.map(|IgnoredAny| true).map_err(|error| error.with_context("get", &key))
 }
 
 /// Converts the error of a write that changes no value for callers, even if it was applied.

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     id::Id,
-    marker::{FORMAT, check_json_format, damaged_record},
+    marker::{FORMAT, decode_record},
 };
 
 /// The number of commit records of a store. They are reused, and never deleted.
@@ -80,8 +80,7 @@ impl Record {
     }
 
     pub(crate) fn decode(json: &[u8]) -> Result<Self> {
-        check_json_format(json)?;
-        serde_json::from_slice(json).map_err(damaged_record)
+        decode_record(json)
     }
 
     /// Returns the decisions that the record has, the latest one first.

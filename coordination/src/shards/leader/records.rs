@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use leasehold_core::{Bytes, Error, ErrorKind, Json, Key, Result, Store};
+use leasehold_core::{Bytes, Error, ErrorKind, Key, Result, Store, versioned};
 use serde::{Deserialize, Serialize};
 
 use crate::{
     FencedStore, Node, NodeName, Token,
     call::{CALL_WITHIN, read_with_timeout, remove, retry_transient},
-    format::{FormatNumber, check_format},
     shards::{
         assignments::{Assignments, ShardOwner},
         map::ShardMap,
@@ -37,25 +36,14 @@ pub struct Topology {
     pub nodes: BTreeMap<String, u32>,
 }
 
-#[derive(Serialize)]
-struct StoredTopology<'a> {
-    format: u64,
-    #[serde(flatten)]
-    topology: &'a Topology,
-}
-
 impl Topology {
     pub(super) fn encode(&self) -> Result<Bytes> {
-        Json(StoredTopology { format: TOPOLOGY_FORMAT, topology: self }).to_bytes()
+        versioned::encode(TOPOLOGY_FORMAT, self)
     }
 
     fn decode(bytes: &[u8]) -> Result<Self> {
-        let corrupt = |source| {
-            Error::new(ErrorKind::Corrupt, "the stored value is not a cluster topology").with_source(source)
-        };
-        let FormatNumber { format } = serde_json::from_slice(bytes).map_err(corrupt)?;
-        check_format("the cluster topology", format, TOPOLOGY_FORMAT)?;
-        serde_json::from_slice(bytes).map_err(corrupt)
+        let corrupt = || Error::new(ErrorKind::Corrupt, "the stored value is not a cluster topology");
+        versioned::decode_or("the cluster topology", bytes, TOPOLOGY_FORMAT, corrupt)
     }
 }
 

@@ -4,10 +4,11 @@ use std::ops::Not;
 
 use futures_util::future::join;
 use leasehold_core::{
-    Change, Error, ErrorKind, Json, Key, Object, Result, Store,
+    Change, Error, ErrorKind, Key, Object, Result, Store,
     safety::{
         Announcement, Encoding, Frame, Kind, MAX_DEPTH, MEMBER_RECORD, Phase, Refusal, Role, find_record,
     },
+    versioned,
 };
 use serde::{Deserialize, Serialize};
 
@@ -216,20 +217,9 @@ async fn announce(store: &Store) -> Result<()> {
 }
 
 async fn parse(store: &Store, key: &Key, object: Object) -> Result<Record> {
-    #[derive(Deserialize)]
-    struct Header {
-        format: u32,
-    }
-
     let bytes = object.bytes().await?;
-    let parse = || match Json::<Header>::from_bytes(&bytes)?.format {
-        FIRST_FORMAT..=LAST_FORMAT => Json::from_bytes(&bytes),
-        format => Err(Error::invalid_input(format!(
-            "the record has format {format}, but this program knows only formats up to {LAST_FORMAT}; use a \
-             newer Leasehold"
-        ))),
-    };
-    parse().map_err(|error| error.with_context("get", key).with_store(store))
+    versioned::decode("the record", &bytes, LAST_FORMAT)
+        .map_err(|error| error.with_context("get", key).with_store(store))
 }
 
 /// Replaces the record in `store` with the result of `change`, and waits until it is stored.
@@ -272,6 +262,7 @@ fn advice(settings: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use leasehold_core::Json;
     use leasehold_memory::Memory;
 
     use super::*;

@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use leasehold_core::{Bytes, Error, ErrorKind, Json, Result};
+use leasehold_core::{Bytes, Error, ErrorKind, Json, Result, versioned};
 use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher24;
 
@@ -63,9 +63,7 @@ pub(super) fn encode(record: &Record) -> Result<Bytes> {
 /// - [`Corrupt`](ErrorKind::Corrupt) if it is damaged.
 pub(super) fn decode(bytes: &Bytes) -> Result<Record> {
     if let Some(format) = format_of(bytes).filter(|format| *format > FORMAT) {
-        return Err(Error::invalid_input(format!(
-            "the record has format {format}, but this program knows only format {FORMAT}; use a newer Leasehold"
-        )));
+        versioned::check("the record", format.into(), FORMAT)?;
     }
     parse(bytes).ok_or_else(|| {
         let message = "the record of this key is damaged; run `leasehold mirror verify --heal`";

@@ -1,6 +1,6 @@
 //! The store that a restore fills, and its record of how far the restore has come.
 
-use leasehold_core::{Error, Json, Result, Store, safety::SNAPSHOT_HISTORY};
+use leasehold_core::{Error, Json, Result, Store, safety::SNAPSHOT_HISTORY, versioned};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -96,14 +96,10 @@ impl NewHome {
 }
 
 async fn read_started(link: &Link) -> Result<Option<Started>> {
-    let Some(object) = link.home.get(started_key(link)).await? else { return Ok(None) };
-    match object.json::<Started>().await? {
-        Started { format, .. } if format > FORMAT => Err(Error::invalid_input(format!(
-            "{:?} has format {format}, but this program knows only formats up to {FORMAT}; use a newer Leasehold",
-            started_key(link)
-        ))),
-        started => Ok(Some(started)),
-    }
+    let key = started_key(link);
+    let Some(object) = link.home.get(&key).await? else { return Ok(None) };
+    let bytes = object.bytes().await?;
+    versioned::decode(format_args!("{key:?}"), &bytes, FORMAT).map(Some)
 }
 
 async fn check_is_empty(home: &Member<'_>, composite: &str) -> Result<()> {

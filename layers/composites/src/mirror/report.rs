@@ -1,6 +1,6 @@
 //! The record of what the last sync over a replica has found and missed.
 
-use leasehold_core::{Error, Json, Result};
+use leasehold_core::{ErrorKind, Result, versioned};
 use serde::{Deserialize, Serialize};
 
 use super::{index::IndexLocation, link::Link};
@@ -23,16 +23,6 @@ pub(super) struct PassReport {
     pub(super) index: IndexLocation,
 }
 
-#[derive(Serialize, Deserialize)]
-struct Versioned<T> {
-    format: u32,
-    #[serde(flatten)]
-    content: T,
-}
-
-#[derive(Deserialize)]
-struct AnyContent {}
-
 impl PassReport {
     /// Describes what the sync has missed. Returns `None` if it was complete.
     pub(super) fn missed(&self) -> Option<String> {
@@ -51,24 +41,17 @@ impl Link {
     pub(super) async fn report(&self) -> Result<PassReport> {
         let Some(object) = self.copy.get(self.report_key()).await? else { return Ok(PassReport::default()) };
         let bytes = object.bytes().await?;
-        let report = match Json::<Versioned<AnyContent>>::from_bytes(&bytes) {
-            Ok(Versioned { format, .. }) if format != FORMAT => {
-                let message = format!(
-                    "{:?} has format {format}, but this program knows only {FORMAT}; use a newer Leasehold",
-                    self.report_key()
-                );
-                return Err(Error::invalid_input(message).with_store(&self.copy));
+        match versioned::decode(format_args!("{:?}", self.report_key()), &bytes, FORMAT) {
+            // The next sync replaces a damaged report. Until then, the replica counts as incomplete.
+            Err(error) if error.kind() == ErrorKind::Corrupt => {
+                Ok(PassReport { error: Some("its report is damaged".to_owned()), ..Default::default() })
             }
-            _ => Json::<Versioned<PassReport>>::from_bytes(&bytes),
-        };
-        // The next sync replaces a damaged report. Until then, the replica counts as incomplete.
-        let damaged =
-            |_| PassReport { error: Some("its report is damaged".to_owned()), ..Default::default() };
-        Ok(report.map_or_else(damaged, |report| report.content))
+            report => report.map_err(|error| error.with_store(&self.copy)),
+        }
     }
 
     pub(super) async fn put_report(&self, content: &PassReport) -> Result<()> {
-        self.copy.put(self.report_key(), Json(Versioned { format: FORMAT, content })).await.map(drop)
+        self.copy.put(self.report_key(), versioned::encode(FORMAT, content)?).await.map(drop)
     }
 
     fn report_key(&self) -> String {
@@ -83,10 +66,10 @@ mod tests {
     #[test]
     fn report_matches_the_sample() {
         let sample = r#"{"format":1,"passes":3,"keys":9,"failed":2,"omitted":1,"error":null,"index":{"slot":1,"parts":4}}"#;
-        let report = Json::<Versioned<PassReport>>::from_bytes(sample.as_bytes()).unwrap();
-        assert_eq!(Json(&report).to_bytes().unwrap(), sample);
+        let report: PassReport = versioned::decode("the sample", sample.as_bytes(), FORMAT).unwrap();
+        assert_eq!(versioned::encode(FORMAT, &report).unwrap(), sample);
         assert_eq!(
-            report.content.missed().unwrap(),
+            report.missed().unwrap(),
             "the last sync could not copy 2 of the keys, and 1 of the names in the primary are not valid keys"
         );
         assert_eq!(PassReport::default().missed(), None);

@@ -2,7 +2,7 @@
 
 use std::{hash::Hasher, ops::Range, time::Duration};
 
-use leasehold_core::{Error, ErrorKind, Key, Result, safety::InternalFolder};
+use leasehold_core::{Error, ErrorKind, Key, Result, safety::InternalFolder, versioned};
 use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher24;
 
@@ -129,8 +129,9 @@ impl Table {
 
     /// Checks that this version can use the table with a number of stores.
     pub(super) fn check(&self, stores: usize) -> Result<()> {
-        if (self.format, &*self.hash) != (FORMAT, HASH) {
-            let message = "the table of partitions has another format; use the same version in all processes";
+        versioned::check("the table of partitions", self.format.into(), FORMAT)?;
+        if self.hash != HASH {
+            let message = "the table of partitions has another hash; use the same version in all processes";
             return Err(Error::new(ErrorKind::Corrupt, message));
         }
         let used = |range: &Assignment| range.store.max(range.moved.map_or(0, |moved| moved.source));

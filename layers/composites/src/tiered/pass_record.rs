@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use leasehold_core::{Error, Json, Key, Result};
+use leasehold_core::{Json, Key, Result, versioned};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -101,13 +101,9 @@ impl Tiers {
     pub(super) async fn last_pass(&self) -> Result<Option<TierPass>> {
         let key = self.pass_key()?;
         let Some(object) = self.hot_store.get(&key).await? else { return Ok(None) };
-        let Record { format, ended, stats, problems } = object.json().await?;
-        if format != FORMAT {
-            let message = format!(
-                "the record has format {format}, but this program knows only {FORMAT}; use a newer Leasehold"
-            );
-            return Err(Error::invalid_input(message).with_context("get", &key));
-        }
+        let record = versioned::decode("the record", &object.bytes().await?, FORMAT);
+        let Record { ended, stats, problems, .. } =
+            record.map_err(|error| error.with_context("get", &key))?;
         Ok(Some(TierPass {
             ended: SystemTime::UNIX_EPOCH + Duration::from_secs(ended.into()),
             stats,

@@ -1,17 +1,10 @@
 //! The stored form of the records of buckets and uploads: JSON with a format number.
 
-use leasehold_core::{Bytes, Error, ErrorKind, Json, Result};
+use leasehold_core::{Bytes, Error, Json, Result, versioned};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 /// The format that this version reads and writes.
 const FORMAT: u64 = 1;
-
-#[derive(Serialize)]
-struct Record<'a, T> {
-    format: u64,
-    #[serde(flatten)]
-    content: &'a T,
-}
 
 /// The only field that a record has in every numbered format.
 #[derive(Deserialize)]
@@ -20,13 +13,13 @@ struct FormatNumber {
 }
 
 pub(super) fn encode<T: Serialize>(content: &T) -> Result<Bytes> {
-    Json(Record { format: FORMAT, content }).to_bytes()
+    versioned::encode(FORMAT, content)
 }
 
 /// Parses a record.
 ///
 /// # Errors
-/// `InvalidInput` if it needs an upgrade. `Corrupt` if it has another format or is not a record.
+/// `InvalidInput` if it needs an upgrade or has an unknown format. `Corrupt` if it is not a record.
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
     let Some(format) = Json::<FormatNumber>::from_bytes(bytes)?.format else {
         // The records of preview 1 have the same fields, but no number.
@@ -35,23 +28,20 @@ pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
             "the record has the format of Leasehold preview 1; run `leasehold upgrade` on the store of this server",
         ));
     };
-    if format != FORMAT {
-        let message = format!(
-            "the record has format {format}, and this server knows only format {FORMAT}; use the \
-             release that wrote it"
-        );
-        return Err(Error::new(ErrorKind::Corrupt, message));
-    }
+    versioned::check("the record", format, FORMAT)?;
     Json::from_bytes(bytes)
 }
 
 #[cfg(test)]
 mod tests {
+    use leasehold_core::ErrorKind;
+
     use super::*;
 
     #[test]
     fn record_of_other_format_is_refused_by_name() {
         let error = decode::<String>(br#"{"format":2}"#).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::InvalidInput);
         assert!(error.message().contains("has format 2"), "{error}");
     }
 
