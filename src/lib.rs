@@ -129,7 +129,7 @@ pub use leasehold_core::{check_local_filesystem, is_memory_filesystem};
 
 // The crates of Leasehold share these.
 #[doc(hidden)]
-pub use leasehold_core::{safety, store_url, versioned};
+pub use leasehold_core::{forward_calls, safety, store_url, versioned};
 #[cfg(feature = "stack")]
 #[doc(hidden)]
 pub use stack::read_key_file;

@@ -1,13 +1,13 @@
 //! An in-memory store that derives versions from the content of values.
 
-use std::{fmt, sync::Arc};
+use std::fmt;
 
 use futures_util::stream::StreamExt;
 use leasehold_core::{
     Attributes, BatchOptions, Body, BoxStream, Bytes, Capabilities, Capability, ChangeStream, DeleteOptions,
     Entry, Error, GetOptions, GetResult, Key, ListOptions, Metadata, Object, Operation, Outcome,
-    Precondition, ProcessRegistry, PutOptions, Result, StorageAdapter, Version, WatchScope, async_trait,
-    batch_by_key,
+    Precondition, PutOptions, Result, StorageAdapter, Version, WatchScope, async_trait, batch_by_key,
+    forward_calls,
 };
 use leasehold_memory::Memory;
 use sha2::{Digest, Sha256};
@@ -86,6 +86,8 @@ impl fmt::Display for ContentVersions {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for ContentVersions {
+    forward_calls!([increment, flush, process_registry] to self.inner);
+
     fn capabilities(&self) -> Capabilities {
         let claimed = Capabilities::none(self.inner.capabilities().limits())
             .with(Capability::Linearizable)
@@ -150,10 +152,6 @@ impl StorageAdapter for ContentVersions {
         entries.boxed()
     }
 
-    async fn increment(&self, key: &Key, delta: i64) -> Result<i64> {
-        self.inner.increment(key, delta).await
-    }
-
     async fn batch(&self, operations: Vec<Operation>, options: BatchOptions) -> Vec<Result<Outcome>> {
         batch_by_key(self, operations, options, 16).await
     }
@@ -162,15 +160,7 @@ impl StorageAdapter for ContentVersions {
         false
     }
 
-    async fn flush(&self) -> Result<()> {
-        self.inner.flush().await
-    }
-
     async fn watch(&self, _: &WatchScope) -> Result<Option<ChangeStream>> {
         Ok(None)
-    }
-
-    fn process_registry(&self) -> Option<Arc<dyn ProcessRegistry>> {
-        self.inner.process_registry()
     }
 }

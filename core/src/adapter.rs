@@ -3,12 +3,12 @@
 use std::{fmt, sync::Arc};
 
 use async_trait::async_trait;
-use futures_util::{future::BoxFuture, stream::BoxStream};
+use futures_util::stream::BoxStream;
 
 use crate::{
     BatchOptions, Body, Capabilities, ChangeStream, DeleteOptions, Entry, GetOptions, GetResult, Key,
     ListOptions, Metadata, Operation, Outcome, ProcessRegistry, PutOptions, Result, Version, WatchScope,
-    batch_by_key::default_batch, counter::default_increment,
+    batch_by_key::default_batch, counter::default_increment, forward_calls,
 };
 
 /// A backend that stores values under keys, or a layer around another adapter.
@@ -222,86 +222,8 @@ pub trait StorageAdapter: fmt::Debug + fmt::Display + Send + Sync + 'static {
     }
 }
 
-#[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl<A: StorageAdapter + ?Sized> StorageAdapter for Arc<A> {
-    fn capabilities(&self) -> Capabilities {
-        (**self).capabilities()
-    }
-
-    // Most layers call a store through this. So these functions return the future of the store:
-    // with `async`, each call would allocate another one and move the result once more.
-    fn head<'a, 'b, 'c>(&'a self, key: &'b Key) -> BoxFuture<'c, Result<Option<Metadata>>>
-    where
-        'a: 'c,
-        'b: 'c,
-        Self: 'c,
-    {
-        (**self).head(key)
-    }
-
-    fn get<'a, 'b, 'c>(&'a self, key: &'b Key, options: GetOptions) -> BoxFuture<'c, Result<GetResult>>
-    where
-        'a: 'c,
-        'b: 'c,
-        Self: 'c,
-    {
-        (**self).get(key, options)
-    }
-
-    fn put<'a, 'b, 'c>(
-        &'a self,
-        key: &'b Key,
-        body: Body,
-        options: PutOptions,
-    ) -> BoxFuture<'c, Result<Version>>
-    where
-        'a: 'c,
-        'b: 'c,
-        Self: 'c,
-    {
-        (**self).put(key, body, options)
-    }
-
-    fn delete<'a, 'b, 'c>(&'a self, key: &'b Key, options: DeleteOptions) -> BoxFuture<'c, Result<()>>
-    where
-        'a: 'c,
-        'b: 'c,
-        Self: 'c,
-    {
-        (**self).delete(key, options)
-    }
-
-    fn list(&self, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
-        (**self).list(options)
-    }
-
-    fn increment<'a, 'b, 'c>(&'a self, key: &'b Key, delta: i64) -> BoxFuture<'c, Result<i64>>
-    where
-        'a: 'c,
-        'b: 'c,
-        Self: 'c,
-    {
-        (**self).increment(key, delta)
-    }
-
-    async fn batch(&self, operations: Vec<Operation>, options: BatchOptions) -> Vec<Result<Outcome>> {
-        (**self).batch(operations, options).await
-    }
-
-    fn accepts_conditions(&self) -> bool {
-        (**self).accepts_conditions()
-    }
-
-    async fn flush(&self) -> Result<()> {
-        (**self).flush().await
-    }
-
-    async fn watch(&self, scope: &WatchScope) -> Result<Option<ChangeStream>> {
-        (**self).watch(scope).await
-    }
-
-    fn process_registry(&self) -> Option<Arc<dyn ProcessRegistry>> {
-        (**self).process_registry()
-    }
+    forward_calls!([capabilities, head, get, put, delete, list, increment, batch] to self.as_ref());
+    forward_calls!([accepts_conditions, flush, watch, process_registry] to self.as_ref());
 }

@@ -40,6 +40,7 @@ mod counter;
 mod error;
 #[cfg(unix)]
 mod filesystem;
+mod forward;
 mod inline_str;
 mod json;
 mod key;

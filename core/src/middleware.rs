@@ -6,10 +6,9 @@ use async_trait::async_trait;
 use futures_util::stream::BoxStream;
 
 use crate::{
-    BatchOptions, Body, Capabilities, Capability, ChangeStream, DeleteOptions, Entry, GetOptions, GetResult,
-    Key, Layer, ListOptions, Metadata, Operation, Outcome, ProcessRegistry, PutOptions, Result,
-    StorageAdapter, Version, WatchScope, batch_by_key::default_batch, counter::default_increment,
-    validate_batch,
+    BatchOptions, Body, Capabilities, Capability, DeleteOptions, Entry, GetOptions, GetResult, Key, Layer,
+    ListOptions, Metadata, Operation, Outcome, PutOptions, Result, StorageAdapter, Version,
+    batch_by_key::default_batch, counter::default_increment, forward_calls, validate_batch,
 };
 
 /// A layer that implements only the calls that it observes or changes.
@@ -142,6 +141,8 @@ impl<M> fmt::Display for MiddlewareAdapter<M> {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl<M: Middleware> StorageAdapter for MiddlewareAdapter<M> {
+    forward_calls!([flush, watch, process_registry] to self.inner);
+
     fn capabilities(&self) -> Capabilities {
         let inner = self.inner.capabilities();
         let capabilities = self.middleware.capabilities(inner).attributed_to(type_name::<M>(), &inner);
@@ -190,17 +191,5 @@ impl<M: Middleware> StorageAdapter for MiddlewareAdapter<M> {
 
     fn accepts_conditions(&self) -> bool {
         M::ATOMIC_BATCHES && M::CONDITIONS && self.inner.accepts_conditions()
-    }
-
-    async fn flush(&self) -> Result<()> {
-        self.inner.flush().await
-    }
-
-    async fn watch(&self, scope: &WatchScope) -> Result<Option<ChangeStream>> {
-        self.inner.watch(scope).await
-    }
-
-    fn process_registry(&self) -> Option<Arc<dyn ProcessRegistry>> {
-        self.inner.process_registry()
     }
 }

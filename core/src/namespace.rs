@@ -7,8 +7,8 @@ use futures_util::stream::{BoxStream, StreamExt};
 
 use crate::{
     BatchOptions, Body, Capabilities, ChangeStream, DeleteOptions, Entry, Error, GetOptions, GetResult,
-    IntoKey, Key, Layer, Limits, ListOptions, Metadata, Operation, Outcome, Prefix, ProcessRegistry,
-    PutOptions, Result, StorageAdapter, Version, WatchScope, store_url::StoreUrl,
+    IntoKey, Key, Layer, Limits, ListOptions, Metadata, Operation, Outcome, Prefix, PutOptions, Result,
+    StorageAdapter, Version, WatchScope, forward_calls, store_url::StoreUrl,
 };
 
 /// A layer that stores the key `k` as `name/k`, so that several users can share a store.
@@ -90,6 +90,8 @@ fn remove_namespace(name: &Key, error: Error) -> Error {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for Namespaced {
+    forward_calls!([accepts_conditions, process_registry] to self.inner);
+
     fn capabilities(&self) -> Capabilities {
         let inner = self.inner.capabilities();
         let max_key_bytes = inner.limits().max_key_bytes.saturating_sub(self.name.len() + 1);
@@ -188,10 +190,6 @@ impl StorageAdapter for Namespaced {
             .collect()
     }
 
-    fn accepts_conditions(&self) -> bool {
-        self.inner.accepts_conditions()
-    }
-
     async fn flush(&self) -> Result<()> {
         self.inner.flush().await.map_err(|error| self.map_error(error))
     }
@@ -207,9 +205,5 @@ impl StorageAdapter for Namespaced {
             },
         };
         self.inner.watch(&stored_scope).await.map_err(|error| self.map_error(error))
-    }
-
-    fn process_registry(&self) -> Option<Arc<dyn ProcessRegistry>> {
-        self.inner.process_registry()
     }
 }

@@ -3,9 +3,8 @@
 use std::{fmt, sync::Arc};
 
 use leasehold_core::{
-    BatchOptions, Body, BoxStream, Capabilities, ChangeStream, DeleteOptions, Entry, Error, GetOptions,
-    GetResult, Key, ListOptions, Metadata, Operation, Outcome, ProcessRegistry, PutOptions, Result,
-    StorageAdapter, Version, WatchScope, async_trait,
+    BatchOptions, Body, BoxStream, DeleteOptions, Entry, Error, GetOptions, GetResult, Key, ListOptions,
+    Metadata, Operation, Outcome, PutOptions, Result, StorageAdapter, Version, async_trait, forward_calls,
 };
 
 use crate::OperationKind;
@@ -82,9 +81,7 @@ fn call_on(kind: OperationKind, key: &Key) -> Call<'_> {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl<I: Interceptor> StorageAdapter for Intercepted<I> {
-    fn capabilities(&self) -> Capabilities {
-        self.inner.capabilities()
-    }
+    forward_calls!([capabilities, accepts_conditions, flush, watch, process_registry] to self.inner);
 
     async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
         self.interceptor.call(call_on(OperationKind::Head, key), self.inner.head(key)).await
@@ -113,21 +110,5 @@ impl<I: Interceptor> StorageAdapter for Intercepted<I> {
     async fn batch(&self, operations: Vec<Operation>, options: BatchOptions) -> Vec<Result<Outcome>> {
         let call = Call { kind: OperationKind::Batch, key: None, entries: operations.len() };
         self.interceptor.call(call, self.inner.batch(operations, options)).await
-    }
-
-    fn accepts_conditions(&self) -> bool {
-        self.inner.accepts_conditions()
-    }
-
-    async fn flush(&self) -> Result<()> {
-        self.inner.flush().await
-    }
-
-    async fn watch(&self, scope: &WatchScope) -> Result<Option<ChangeStream>> {
-        self.inner.watch(scope).await
-    }
-
-    fn process_registry(&self) -> Option<Arc<dyn ProcessRegistry>> {
-        self.inner.process_registry()
     }
 }

@@ -3,9 +3,8 @@
 use std::{fmt, sync::Arc};
 
 use leasehold_core::{
-    BatchOptions, Body, BoxStream, Capabilities, Capability, ChangeStream, DeleteOptions, Entry, Error,
-    ErrorKind, GetOptions, GetResult, Key, Layer, ListOptions, Metadata, Operation, Outcome, ProcessRegistry,
-    PutOptions, Result, StorageAdapter, Version, WatchScope, async_trait, validate_batch,
+    BatchOptions, Body, Capabilities, Capability, DeleteOptions, Error, ErrorKind, Key, Layer, Operation,
+    Outcome, PutOptions, Result, StorageAdapter, Version, async_trait, forward_calls, validate_batch,
 };
 
 /// Refuses all writes. Reads pass unchanged.
@@ -69,6 +68,8 @@ impl ReadOnlyAdapter {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for ReadOnlyAdapter {
+    forward_calls!([head, get, list, flush, watch, process_registry] to self.0);
+
     fn capabilities(&self) -> Capabilities {
         [
             Capability::ConditionalPut,
@@ -80,24 +81,12 @@ impl StorageAdapter for ReadOnlyAdapter {
         .fold(self.0.capabilities(), Capabilities::without)
     }
 
-    async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
-        self.0.head(key).await
-    }
-
-    async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
-        self.0.get(key, options).await
-    }
-
     async fn put(&self, key: &Key, _: Body, _: PutOptions) -> Result<Version> {
         self.refuse("put", key)
     }
 
     async fn delete(&self, key: &Key, _: DeleteOptions) -> Result<()> {
         self.refuse("delete", key)
-    }
-
-    fn list(&self, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
-        self.0.list(options)
     }
 
     async fn increment(&self, key: &Key, _: i64) -> Result<i64> {
@@ -129,23 +118,11 @@ impl StorageAdapter for ReadOnlyAdapter {
     fn accepts_conditions(&self) -> bool {
         false
     }
-
-    async fn flush(&self) -> Result<()> {
-        self.0.flush().await
-    }
-
-    async fn watch(&self, scope: &WatchScope) -> Result<Option<ChangeStream>> {
-        self.0.watch(scope).await
-    }
-
-    fn process_registry(&self) -> Option<Arc<dyn ProcessRegistry>> {
-        self.0.process_registry()
-    }
 }
 
 #[cfg(test)]
 mod tests {
-    use leasehold_core::{Change, Store};
+    use leasehold_core::{Change, GetOptions, GetResult, Store};
     use leasehold_memory::Memory;
 
     use super::*;

@@ -10,9 +10,9 @@ use futures_util::{
     stream::{self, StreamExt},
 };
 use leasehold_core::{
-    BatchOptions, Body, BoxStream, Capabilities, ChangeStream, DeleteOptions, Entry, Environment, Error,
-    ErrorKind, GetOptions, GetResult, Key, Layer, ListOptions, Metadata, Object, Operation, Outcome,
-    ProcessRegistry, PutOptions, Result, StorageAdapter, Version, WatchScope, async_trait,
+    BatchOptions, Body, BoxStream, ChangeStream, DeleteOptions, Entry, Environment, Error, ErrorKind,
+    GetOptions, GetResult, Key, Layer, ListOptions, Metadata, Object, Operation, Outcome, PutOptions, Result,
+    StorageAdapter, Version, WatchScope, async_trait, forward_calls,
 };
 
 /// Ends calls that take longer than a limit, with an [`ErrorKind::Timeout`] error.
@@ -173,9 +173,7 @@ impl TimeoutAdapter {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for TimeoutAdapter {
-    fn capabilities(&self) -> Capabilities {
-        self.inner.capabilities()
-    }
+    forward_calls!([capabilities, accepts_conditions, process_registry] to self.inner);
 
     async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
         self.read("head", key, self.inner.head(key)).await
@@ -232,10 +230,6 @@ impl StorageAdapter for TimeoutAdapter {
         results.into_iter().map(|result| result.map(limit_body)).collect()
     }
 
-    fn accepts_conditions(&self) -> bool {
-        self.inner.accepts_conditions()
-    }
-
     async fn flush(&self) -> Result<()> {
         let timed_out = |_| Err(self.timeout.indeterminate_error().with_operation("flush").with_store(self));
         self.timeout.run(self.inner.flush()).await.unwrap_or_else(timed_out)
@@ -244,9 +238,5 @@ impl StorageAdapter for TimeoutAdapter {
     async fn watch(&self, scope: &WatchScope) -> Result<Option<ChangeStream>> {
         let timed_out = |error: Error| Err(error.with_operation("watch").with_store(self));
         self.timeout.run(self.inner.watch(scope)).await.unwrap_or_else(timed_out)
-    }
-
-    fn process_registry(&self) -> Option<Arc<dyn ProcessRegistry>> {
-        self.inner.process_registry()
     }
 }

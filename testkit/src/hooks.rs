@@ -1,58 +1,18 @@
 //! A store that forwards all calls, except those that a test replaces.
 
-use std::{fmt, sync::Arc};
+use std::fmt;
 
-use leasehold_core::{
-    BatchOptions, Body, BoxStream, Capabilities, ChangeStream, DeleteOptions, Entry, GetOptions, GetResult,
-    Key, ListOptions, Metadata, Operation, Outcome, ProcessRegistry, PutOptions, Result, StorageAdapter,
-    Version, WatchScope, async_trait,
-};
+use leasehold_core::{StorageAdapter, forward_calls};
 
 /// The calls of a store that a test replaces. [`Hooked`] makes a store of them.
 ///
 /// Each call is forwarded unchanged by default, so a batch does not pass through `put`. A hook may
 /// break the contract.
-#[async_trait]
-#[expect(missing_docs, reason = "the methods are those of `StorageAdapter`")]
 pub trait Hooks: Send + Sync + 'static {
     /// Returns the store to which calls are forwarded.
     fn inner(&self) -> &dyn StorageAdapter;
 
-    fn capabilities(&self) -> Capabilities {
-        self.inner().capabilities()
-    }
-
-    async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
-        self.inner().head(key).await
-    }
-
-    async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
-        self.inner().get(key, options).await
-    }
-
-    async fn put(&self, key: &Key, body: Body, options: PutOptions) -> Result<Version> {
-        self.inner().put(key, body, options).await
-    }
-
-    async fn delete(&self, key: &Key, options: DeleteOptions) -> Result<()> {
-        self.inner().delete(key, options).await
-    }
-
-    fn list(&self, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
-        self.inner().list(options)
-    }
-
-    async fn increment(&self, key: &Key, delta: i64) -> Result<i64> {
-        self.inner().increment(key, delta).await
-    }
-
-    async fn batch(&self, operations: Vec<Operation>, options: BatchOptions) -> Vec<Result<Outcome>> {
-        self.inner().batch(operations, options).await
-    }
-
-    async fn watch(&self, scope: &WatchScope) -> Result<Option<ChangeStream>> {
-        self.inner().watch(scope).await
-    }
+    forward_calls!([capabilities, head, get, put, delete, list, increment, batch, watch] to self.inner());
 }
 
 /// A store whose calls pass through [`Hooks`].
@@ -70,54 +30,12 @@ impl<H: Hooks> fmt::Display for Hooked<H> {
     }
 }
 
-#[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl<H: Hooks> StorageAdapter for Hooked<H> {
-    fn capabilities(&self) -> Capabilities {
-        self.0.capabilities()
-    }
-
-    async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
-        self.0.head(key).await
-    }
-
-    async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
-        self.0.get(key, options).await
-    }
-
-    async fn put(&self, key: &Key, body: Body, options: PutOptions) -> Result<Version> {
-        self.0.put(key, body, options).await
-    }
-
-    async fn delete(&self, key: &Key, options: DeleteOptions) -> Result<()> {
-        self.0.delete(key, options).await
-    }
-
-    fn list(&self, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
-        self.0.list(options)
-    }
-
-    async fn increment(&self, key: &Key, delta: i64) -> Result<i64> {
-        self.0.increment(key, delta).await
-    }
-
-    async fn batch(&self, operations: Vec<Operation>, options: BatchOptions) -> Vec<Result<Outcome>> {
-        self.0.batch(operations, options).await
-    }
+    forward_calls!([capabilities, head, get, put, delete, list, increment, batch, watch] to self.0);
+    forward_calls!([flush, process_registry] to self.0.inner());
 
     fn accepts_conditions(&self) -> bool {
         false
-    }
-
-    async fn flush(&self) -> Result<()> {
-        self.0.inner().flush().await
-    }
-
-    async fn watch(&self, scope: &WatchScope) -> Result<Option<ChangeStream>> {
-        self.0.watch(scope).await
-    }
-
-    fn process_registry(&self) -> Option<Arc<dyn ProcessRegistry>> {
-        self.0.inner().process_registry()
     }
 }

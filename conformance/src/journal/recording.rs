@@ -4,9 +4,9 @@ use std::{fmt, future::ready, sync::Arc};
 
 use futures_util::{Stream, StreamExt, stream};
 use leasehold_core::{
-    BatchOptions, Body, BoxStream, ByteRange, Bytes, Capabilities, ChangeStream, DeleteOptions, Entry, Error,
-    ErrorKind, GetOptions, GetResult, Key, ListOptions, Metadata, Operation, Outcome, Precondition,
-    ProcessRegistry, PutOptions, Result, StorageAdapter, Version, WatchScope, async_trait, check_received,
+    BatchOptions, Body, BoxStream, ByteRange, Bytes, ChangeStream, DeleteOptions, Entry, Error, ErrorKind,
+    GetOptions, GetResult, Key, ListOptions, Metadata, Operation, Outcome, Precondition, PutOptions, Result,
+    StorageAdapter, Version, WatchScope, async_trait, check_received, forward_calls,
 };
 
 use super::{
@@ -107,9 +107,7 @@ impl fmt::Display for Recording {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for Recording {
-    fn capabilities(&self) -> Capabilities {
-        self.inner.capabilities()
-    }
+    forward_calls!([capabilities, accepts_conditions, process_registry] to self.inner);
 
     async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
         let id = self.begin(key, Request::Read, format!("head {:?}", key.as_str()))?;
@@ -192,20 +190,12 @@ impl StorageAdapter for Recording {
         results.into_iter().map(record).collect()
     }
 
-    fn accepts_conditions(&self) -> bool {
-        self.inner.accepts_conditions()
-    }
-
     async fn flush(&self) -> Result<()> {
         self.inner.flush().await.map_err(|error| self.journal.note(error))
     }
 
     async fn watch(&self, scope: &WatchScope) -> Result<Option<ChangeStream>> {
         self.inner.watch(scope).await.map_err(|error| self.journal.note(error))
-    }
-
-    fn process_registry(&self) -> Option<Arc<dyn ProcessRegistry>> {
-        self.inner.process_registry()
     }
 }
 

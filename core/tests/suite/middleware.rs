@@ -3,9 +3,8 @@
 use std::fmt;
 
 use leasehold_core::{
-    BatchOptions, Body, BoxStream, Capabilities, Capability, DeleteOptions, Entry, Error, ErrorKind,
-    GetOptions, GetResult, Key, ListOptions, Middleware, Operation, Outcome, PutOptions, Result,
-    StorageAdapter, Store, Version, WatchScope, async_trait,
+    BatchOptions, Body, Capability, DeleteOptions, Error, ErrorKind, Key, Middleware, Operation, Outcome,
+    PutOptions, Result, StorageAdapter, Store, Version, WatchScope, async_trait, forward_calls,
 };
 use leasehold_memory::Memory;
 
@@ -100,31 +99,8 @@ impl fmt::Display for Minimal {
     }
 }
 
-#[async_trait]
 impl StorageAdapter for Minimal {
-    fn capabilities(&self) -> Capabilities {
-        self.0.capabilities()
-    }
-
-    async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
-        self.0.get(key, options).await
-    }
-
-    async fn put(&self, key: &Key, body: Body, options: PutOptions) -> Result<Version> {
-        self.0.put(key, body, options).await
-    }
-
-    async fn delete(&self, key: &Key, options: DeleteOptions) -> Result<()> {
-        self.0.delete(key, options).await
-    }
-
-    fn list(&self, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
-        self.0.list(options)
-    }
-
-    async fn flush(&self) -> Result<()> {
-        self.0.flush().await
-    }
+    forward_calls!([capabilities, get, put, delete, list, flush] to self.0);
 }
 
 #[tokio::test]

@@ -10,9 +10,9 @@ use futures_util::{
     stream::{self, StreamExt, TryStreamExt},
 };
 use leasehold_core::{
-    BatchOptions, Body, BoxFuture, BoxStream, Capabilities, ChangeStream, DeleteOptions, Entry, Error,
-    ErrorKind, GetOptions, GetResult, Key, ListOptions, Metadata, Operation, Outcome, ProcessRegistry,
-    PutOptions, Result, StorageAdapter, Store, Version, WatchScope, async_trait,
+    BatchOptions, BoxFuture, BoxStream, Capabilities, Entry, Error, ErrorKind, GetOptions, GetResult, Key,
+    ListOptions, Operation, Outcome, ProcessRegistry, Result, StorageAdapter, Store, async_trait,
+    forward_calls,
 };
 use parking_lot::Mutex;
 
@@ -151,12 +151,10 @@ impl fmt::Display for Deferred {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for Deferred {
+    forward_calls!(async [head, put, delete, increment, watch] to self.adapter().await?);
+
     fn capabilities(&self) -> Capabilities {
         self.0.capabilities
-    }
-
-    async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
-        self.adapter().await?.head(key).await
     }
 
     async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
@@ -166,22 +164,10 @@ impl StorageAdapter for Deferred {
         self.adapter().await?.get(key, options).await
     }
 
-    async fn put(&self, key: &Key, body: Body, options: PutOptions) -> Result<Version> {
-        self.adapter().await?.put(key, body, options).await
-    }
-
-    async fn delete(&self, key: &Key, options: DeleteOptions) -> Result<()> {
-        self.adapter().await?.delete(key, options).await
-    }
-
     fn list(&self, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
         let deferred = self.clone();
         let entries = async move { deferred.adapter().await.map(|adapter| adapter.list(options)) };
         stream::once(entries).try_flatten().boxed()
-    }
-
-    async fn increment(&self, key: &Key, delta: i64) -> Result<i64> {
-        self.adapter().await?.increment(key, delta).await
     }
 
     async fn batch(&self, operations: Vec<Operation>, options: BatchOptions) -> Vec<Result<Outcome>> {
@@ -203,10 +189,6 @@ impl StorageAdapter for Deferred {
             Some(store) => store.flush().await,
             None => Ok(()),
         }
-    }
-
-    async fn watch(&self, scope: &WatchScope) -> Result<Option<ChangeStream>> {
-        self.adapter().await?.watch(scope).await
     }
 
     fn process_registry(&self) -> Option<Arc<dyn ProcessRegistry>> {

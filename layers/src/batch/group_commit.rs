@@ -3,9 +3,9 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use leasehold_core::{
-    BatchOptions, Body, BoxStream, Capabilities, Capability, ChangeStream, DeleteOptions, Entry, Error,
-    ErrorKind, GetOptions, GetResult, Key, ListOptions, Metadata, Operation, Outcome, PatternMap,
-    ProcessRegistry, PutOptions, Result, StorageAdapter, Version, WatchScope, async_trait,
+    BatchOptions, Body, Capabilities, Capability, ChangeStream, DeleteOptions, Error, ErrorKind, Key,
+    Operation, Outcome, PatternMap, PutOptions, Result, StorageAdapter, Version, WatchScope, async_trait,
+    forward_calls,
 };
 
 use super::{dispatcher::BatchDispatcher, queue::WriteRequest};
@@ -52,6 +52,8 @@ impl GroupCommitAdapter {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for GroupCommitAdapter {
+    forward_calls!([head, get, list, accepts_conditions, process_registry] to self.inner());
+
     fn capabilities(&self) -> Capabilities {
         let inner = self.inner().capabilities();
         if self.coalesce {
@@ -59,14 +61,6 @@ impl StorageAdapter for GroupCommitAdapter {
         } else {
             inner
         }
-    }
-
-    async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
-        self.inner().head(key).await
-    }
-
-    async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
-        self.inner().get(key, options).await
     }
 
     async fn put(&self, key: &Key, body: Body, options: PutOptions) -> Result<Version> {
@@ -100,10 +94,6 @@ impl StorageAdapter for GroupCommitAdapter {
         }
     }
 
-    fn list(&self, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
-        self.inner().list(options)
-    }
-
     async fn increment(&self, key: &Key, delta: i64) -> Result<i64> {
         let turn = self.dispatcher.drain_keys(std::slice::from_ref(key)).await;
         turn.map_err(|error| error.with_context("increment", key))?;
@@ -124,10 +114,6 @@ impl StorageAdapter for GroupCommitAdapter {
         self.inner().batch(operations, options).await
     }
 
-    fn accepts_conditions(&self) -> bool {
-        self.inner().accepts_conditions()
-    }
-
     async fn flush(&self) -> Result<()> {
         self.dispatcher.flush().await
     }
@@ -135,10 +121,6 @@ impl StorageAdapter for GroupCommitAdapter {
     async fn watch(&self, scope: &WatchScope) -> Result<Option<ChangeStream>> {
         // Queued writes become visible only when they are stored, so the store reports all changes.
         self.inner().watch(scope).await
-    }
-
-    fn process_registry(&self) -> Option<Arc<dyn ProcessRegistry>> {
-        self.inner().process_registry()
     }
 }
 

@@ -6,9 +6,9 @@ use std::{
 };
 
 use leasehold_core::{
-    BatchOptions, Body, BoxStream, ByteRange, Capabilities, Capability, ChangeStream, DeleteOptions, Entry,
-    GetOptions, GetResult, Key, ListOptions, Metadata, Operation, Outcome, ProcessRegistry, PutOptions,
-    Result, StorageAdapter, Version, WatchScope, async_trait,
+    BatchOptions, Body, ByteRange, Capabilities, Capability, ChangeStream, DeleteOptions, GetOptions,
+    GetResult, Key, Metadata, Operation, Outcome, PutOptions, Result, StorageAdapter, Version, WatchScope,
+    async_trait, forward_calls,
 };
 
 use super::{
@@ -138,6 +138,8 @@ impl fmt::Display for CacheAdapter {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for CacheAdapter {
+    forward_calls!([list, accepts_conditions, flush, process_registry] to self.inner());
+
     fn capabilities(&self) -> Capabilities {
         match self.mode {
             Mode::Revalidate => self.inner().capabilities(),
@@ -187,10 +189,6 @@ impl StorageAdapter for CacheAdapter {
         self.inner().delete(key, options).await
     }
 
-    fn list(&self, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
-        self.inner().list(options)
-    }
-
     async fn increment(&self, key: &Key, delta: i64) -> Result<i64> {
         let _guard = self.in_flight.invalidate(key);
         self.inner().increment(key, delta).await
@@ -205,23 +203,11 @@ impl StorageAdapter for CacheAdapter {
         self.inner().batch(operations, options).await
     }
 
-    fn accepts_conditions(&self) -> bool {
-        self.inner().accepts_conditions()
-    }
-
-    async fn flush(&self) -> Result<()> {
-        self.inner().flush().await
-    }
-
     async fn watch(&self, scope: &WatchScope) -> Result<Option<ChangeStream>> {
         match self.mode {
             Mode::Revalidate => self.inner().watch(scope).await,
             // A notified watcher would read the old value from the cache and wait again.
             Mode::BoundedStaleness => Ok(None),
         }
-    }
-
-    fn process_registry(&self) -> Option<Arc<dyn ProcessRegistry>> {
-        self.inner().process_registry()
     }
 }

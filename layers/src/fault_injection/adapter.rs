@@ -4,9 +4,9 @@ use std::{fmt, future::Future, sync::Arc};
 
 use futures_util::stream::{self, StreamExt};
 use leasehold_core::{
-    BatchOptions, Body, BoxStream, Capabilities, ChangeStream, DeleteOptions, Entry, Error, ErrorKind,
-    GetOptions, GetResult, Key, ListOptions, Metadata, Object, Operation, Outcome, ProcessRegistry,
-    PutOptions, Result, StorageAdapter, Version, WatchScope, async_trait,
+    BatchOptions, Body, BoxStream, DeleteOptions, Entry, Error, ErrorKind, GetOptions, GetResult, Key,
+    ListOptions, Metadata, Object, Operation, Outcome, PutOptions, Result, StorageAdapter, Version,
+    async_trait, forward_calls,
 };
 
 use super::{Fault, FaultDecision, FaultInjection};
@@ -91,9 +91,7 @@ impl FaultInjectionAdapter {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for FaultInjectionAdapter {
-    fn capabilities(&self) -> Capabilities {
-        self.inner.capabilities()
-    }
+    forward_calls!([capabilities, accepts_conditions, flush, watch, process_registry] to self.inner);
 
     async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
         let decision = self.faults.decide(OperationKind::Head, Some(key));
@@ -184,21 +182,5 @@ impl StorageAdapter for FaultInjectionAdapter {
 
     async fn batch(&self, operations: Vec<Operation>, options: BatchOptions) -> Vec<Result<Outcome>> {
         self.run_batch(operations, options).await
-    }
-
-    fn accepts_conditions(&self) -> bool {
-        self.inner.accepts_conditions()
-    }
-
-    async fn flush(&self) -> Result<()> {
-        self.inner.flush().await
-    }
-
-    async fn watch(&self, scope: &WatchScope) -> Result<Option<ChangeStream>> {
-        self.inner.watch(scope).await
-    }
-
-    fn process_registry(&self) -> Option<Arc<dyn ProcessRegistry>> {
-        self.inner.process_registry()
     }
 }

@@ -3,9 +3,8 @@
 use std::{fmt, sync::Arc};
 
 use leasehold_core::{
-    Backoff, BatchOptions, Body, BoxStream, Capabilities, Capability, ChangeStream, DeleteOptions, Entry,
-    Environment, GetOptions, GetResult, Key, Limits, ListOptions, Metadata, Operation, Outcome,
-    ProcessRegistry, PutOptions, Result, StorageAdapter, Version, WatchScope, async_trait,
+    Backoff, BatchOptions, Body, Capabilities, Capability, Environment, GetOptions, GetResult, Key, Limits,
+    Metadata, Operation, Outcome, PutOptions, Result, StorageAdapter, Version, async_trait, forward_calls,
     increment_with_cas,
 };
 
@@ -51,6 +50,8 @@ impl<C> fmt::Display for FramedAdapter<C> {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl<C: FrameCodec> StorageAdapter for FramedAdapter<C> {
+    forward_calls!([delete, list, accepts_conditions, flush, watch, process_registry] to self.inner);
+
     fn capabilities(&self) -> Capabilities {
         let stored = self.inner_capabilities.limits();
         let max_attributes_bytes = self.frame_codec.max_attributes_bytes(stored.max_attributes_bytes);
@@ -77,14 +78,6 @@ impl<C: FrameCodec> StorageAdapter for FramedAdapter<C> {
         self.inner.put(key, framed, options).await.map_err(with_context)
     }
 
-    async fn delete(&self, key: &Key, options: DeleteOptions) -> Result<()> {
-        self.inner.delete(key, options).await
-    }
-
-    fn list(&self, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
-        self.inner.list(options)
-    }
-
     async fn increment(&self, key: &Key, delta: i64) -> Result<i64> {
         if self.frame_codec.threshold().is_some() {
             return self.inner.increment(key, delta).await;
@@ -96,21 +89,5 @@ impl<C: FrameCodec> StorageAdapter for FramedAdapter<C> {
 
     async fn batch(&self, operations: Vec<Operation>, options: BatchOptions) -> Vec<Result<Outcome>> {
         self.run_batch(operations, options).await
-    }
-
-    fn accepts_conditions(&self) -> bool {
-        self.inner.accepts_conditions()
-    }
-
-    async fn flush(&self) -> Result<()> {
-        self.inner.flush().await
-    }
-
-    async fn watch(&self, scope: &WatchScope) -> Result<Option<ChangeStream>> {
-        self.inner.watch(scope).await
-    }
-
-    fn process_registry(&self) -> Option<Arc<dyn ProcessRegistry>> {
-        self.inner.process_registry()
     }
 }

@@ -4,9 +4,8 @@ use std::{fmt, sync::Arc};
 
 use futures_util::stream::{self, StreamExt};
 use leasehold_core::{
-    BatchOptions, Body, BoxStream, Capabilities, ChangeStream, DeleteOptions, Entry, GetOptions, GetResult,
-    Key, ListOptions, Metadata, Object, Operation, Outcome, ProcessRegistry, PutOptions, Result,
-    StorageAdapter, Version, WatchScope, async_trait,
+    BatchOptions, Body, BoxStream, DeleteOptions, Entry, GetOptions, GetResult, Key, ListOptions, Metadata,
+    Object, Operation, Outcome, PutOptions, Result, StorageAdapter, Version, async_trait, forward_calls,
 };
 
 use super::Metrics;
@@ -70,9 +69,7 @@ fn counted(body: Body, metrics: &Metrics, count: fn(&Metrics, u64)) -> Body {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for MetricsAdapter {
-    fn capabilities(&self) -> Capabilities {
-        self.inner.capabilities()
-    }
+    forward_calls!([capabilities, accepts_conditions, flush, watch, process_registry] to self.inner);
 
     async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
         self.call(OperationKind::Head, self.inner.head(key)).await
@@ -137,21 +134,5 @@ impl StorageAdapter for MetricsAdapter {
                 other => Ok(other),
             })
             .collect()
-    }
-
-    fn accepts_conditions(&self) -> bool {
-        self.inner.accepts_conditions()
-    }
-
-    async fn flush(&self) -> Result<()> {
-        self.inner.flush().await
-    }
-
-    async fn watch(&self, scope: &WatchScope) -> Result<Option<ChangeStream>> {
-        self.inner.watch(scope).await
-    }
-
-    fn process_registry(&self) -> Option<Arc<dyn ProcessRegistry>> {
-        self.inner.process_registry()
     }
 }

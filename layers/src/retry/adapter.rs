@@ -4,9 +4,9 @@ use std::{collections::HashMap, fmt, future::Future, sync::Arc};
 
 use futures_util::stream::{self, StreamExt};
 use leasehold_core::{
-    BatchOptions, Body, BoxStream, Bytes, Capabilities, ChangeStream, DeleteOptions, Entry, Error,
-    GetOptions, GetResult, Key, ListOptions, Metadata, Operation, Outcome, Precondition, ProcessRegistry,
-    PutOptions, Result, StorageAdapter, Version, WatchScope, async_trait,
+    BatchOptions, Body, BoxStream, Bytes, ChangeStream, DeleteOptions, Entry, Error, GetOptions, GetResult,
+    Key, ListOptions, Metadata, Operation, Outcome, Precondition, PutOptions, Result, StorageAdapter,
+    Version, WatchScope, async_trait, forward_calls,
 };
 
 use super::{Resend, Retry};
@@ -61,9 +61,7 @@ impl RetryAdapter {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for RetryAdapter {
-    fn capabilities(&self) -> Capabilities {
-        self.inner.capabilities()
-    }
+    forward_calls!([capabilities, accepts_conditions, process_registry] to self.inner);
 
     async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
         self.call(Resend::Always, || self.inner.head(key)).await
@@ -145,20 +143,12 @@ impl StorageAdapter for RetryAdapter {
         results.into_iter().zip(retries).map(finish).collect()
     }
 
-    fn accepts_conditions(&self) -> bool {
-        self.inner.accepts_conditions()
-    }
-
     async fn flush(&self) -> Result<()> {
         self.call(Resend::Always, || self.inner.flush()).await
     }
 
     async fn watch(&self, scope: &WatchScope) -> Result<Option<ChangeStream>> {
         self.call(Resend::Always, || self.inner.watch(scope)).await
-    }
-
-    fn process_registry(&self) -> Option<Arc<dyn ProcessRegistry>> {
-        self.inner.process_registry()
     }
 }
 

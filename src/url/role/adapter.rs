@@ -4,9 +4,9 @@ use std::{fmt, sync::Arc};
 
 use futures_util::stream::{StreamExt, TryStreamExt};
 use leasehold_core::{
-    BatchOptions, Body, BoxStream, Capabilities, ChangeStream, DeleteOptions, Entry, Error, GetOptions,
-    GetResult, Key, ListOptions, Metadata, Object, Operation, Outcome, Precondition, ProcessRegistry,
-    PutOptions, Result, StorageAdapter, Version, WatchScope, async_trait,
+    BatchOptions, Body, BoxStream, DeleteOptions, Entry, Error, GetOptions, GetResult, Key, ListOptions,
+    Metadata, Object, Operation, Outcome, Precondition, PutOptions, Result, StorageAdapter, Version,
+    async_trait, forward_calls,
     safety::{MARK_BYTES, Membership},
 };
 
@@ -29,9 +29,7 @@ impl fmt::Display for RoleAdapter {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for RoleAdapter {
-    fn capabilities(&self) -> Capabilities {
-        self.0.inner.capabilities()
-    }
+    forward_calls!([capabilities, accepts_conditions, flush, watch, process_registry] to self.0.inner);
 
     async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
         let Some(metadata) = self.0.read("head", key, self.0.inner.head(key)).await? else { return Ok(None) };
@@ -123,22 +121,6 @@ impl StorageAdapter for RoleAdapter {
             });
         }
         results
-    }
-
-    fn accepts_conditions(&self) -> bool {
-        self.0.inner.accepts_conditions()
-    }
-
-    async fn flush(&self) -> Result<()> {
-        self.0.inner.flush().await
-    }
-
-    async fn watch(&self, scope: &WatchScope) -> Result<Option<ChangeStream>> {
-        self.0.inner.watch(scope).await
-    }
-
-    fn process_registry(&self) -> Option<Arc<dyn ProcessRegistry>> {
-        self.0.inner.process_registry()
     }
 }
 

@@ -17,9 +17,8 @@ use futures_util::{
     stream::{self, StreamExt, TryStreamExt},
 };
 use leasehold_core::{
-    BatchOptions, Body, BoxFuture, BoxStream, Capabilities, ChangeStream, DeleteOptions, Entry, Error,
-    GetOptions, GetResult, Key, ListOptions, Metadata, Operation, Outcome, ProcessRegistry, PutOptions,
-    Result, StorageAdapter, Store, Version, WatchScope, async_trait,
+    BatchOptions, BoxFuture, BoxStream, Entry, Error, ListOptions, Operation, Outcome, Result,
+    StorageAdapter, Store, async_trait, forward_calls,
 };
 use parking_lot::Mutex;
 
@@ -111,25 +110,8 @@ impl fmt::Display for PatternGuard {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for PatternGuard {
-    fn capabilities(&self) -> Capabilities {
-        self.0.store.adapter().capabilities()
-    }
-
-    async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
-        self.adapter().await?.head(key).await
-    }
-
-    async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
-        self.adapter().await?.get(key, options).await
-    }
-
-    async fn put(&self, key: &Key, body: Body, options: PutOptions) -> Result<Version> {
-        self.adapter().await?.put(key, body, options).await
-    }
-
-    async fn delete(&self, key: &Key, options: DeleteOptions) -> Result<()> {
-        self.adapter().await?.delete(key, options).await
-    }
+    forward_calls!([capabilities, accepts_conditions, flush, process_registry] to self.0.store.adapter());
+    forward_calls!(async [head, get, put, delete, increment, watch] to self.adapter().await?);
 
     fn list(&self, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
         let guard = self.clone();
@@ -137,30 +119,10 @@ impl StorageAdapter for PatternGuard {
         stream::once(entries).try_flatten().boxed()
     }
 
-    async fn increment(&self, key: &Key, delta: i64) -> Result<i64> {
-        self.adapter().await?.increment(key, delta).await
-    }
-
     async fn batch(&self, operations: Vec<Operation>, options: BatchOptions) -> Vec<Result<Outcome>> {
         match self.adapter().await {
             Ok(adapter) => adapter.batch(operations, options).await,
             Err(error) => operations.iter().map(|_| Err(error.clone())).collect(),
         }
-    }
-
-    fn accepts_conditions(&self) -> bool {
-        self.0.store.adapter().accepts_conditions()
-    }
-
-    async fn flush(&self) -> Result<()> {
-        self.0.store.flush().await
-    }
-
-    async fn watch(&self, scope: &WatchScope) -> Result<Option<ChangeStream>> {
-        self.adapter().await?.watch(scope).await
-    }
-
-    fn process_registry(&self) -> Option<Arc<dyn ProcessRegistry>> {
-        self.0.store.adapter().process_registry()
     }
 }

@@ -4,10 +4,9 @@ use std::{fmt, future::ready, sync::Arc};
 
 use futures_util::stream::{self, StreamExt};
 use leasehold_core::{
-    Backoff, BatchOptions, Body, BoxStream, Capabilities, Capability, ChangeStream, DeleteOptions, Entry,
-    GetOptions, GetResult, Key, Limits, ListOptions, Metadata, Operation, Outcome, ProcessRegistry,
-    PutOptions, Result, StorageAdapter, Version, WatchScope, async_trait, batch_by_key, increment_with_cas,
-    pair_lists,
+    Backoff, BatchOptions, Body, BoxStream, Capabilities, Capability, DeleteOptions, Entry, GetOptions,
+    GetResult, Key, Limits, ListOptions, Metadata, Operation, Outcome, PutOptions, Result, StorageAdapter,
+    Version, async_trait, batch_by_key, forward_calls, increment_with_cas, pair_lists,
 };
 
 use super::stores::Stores;
@@ -33,6 +32,8 @@ impl fmt::Display for MigrationAdapter {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for MigrationAdapter {
+    forward_calls!([flush, watch, process_registry] to self.0.overlay.new);
+
     fn capabilities(&self) -> Capabilities {
         let (old, new) = (self.0.overlay.old.capabilities(), self.0.overlay.new.capabilities());
         let limits = new.limits();
@@ -107,18 +108,6 @@ impl StorageAdapter for MigrationAdapter {
 
     fn accepts_conditions(&self) -> bool {
         false
-    }
-
-    async fn flush(&self) -> Result<()> {
-        self.0.overlay.new.flush().await
-    }
-
-    async fn watch(&self, scope: &WatchScope) -> Result<Option<ChangeStream>> {
-        self.0.overlay.new.watch(scope).await
-    }
-
-    fn process_registry(&self) -> Option<Arc<dyn ProcessRegistry>> {
-        self.0.overlay.new.process_registry()
     }
 }
 

@@ -9,8 +9,8 @@ use futures_util::{
 use leasehold_core::{
     BatchOptions, Body, BoxFuture, BoxStream, Capabilities, Capability, ChangeStream, DeleteOptions, Entry,
     Environment, Error, ErrorKind, GetOptions, GetResult, Key, Limits, ListOptions, Metadata, Operation,
-    Outcome, Precondition, ProcessRegistry, PutOptions, Result, StorageAdapter, Version, WatchScope,
-    async_trait, batch_by_key,
+    Outcome, Precondition, PutOptions, Result, StorageAdapter, Version, WatchScope, async_trait,
+    batch_by_key, forward_calls,
 };
 
 use super::{copy_task::CopyTask, own_write::OwnWrite, read_copy::ReadRequest, read_order::ReadOrder};
@@ -121,6 +121,8 @@ impl fmt::Display for MirrorAdapter {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for MirrorAdapter {
+    forward_calls!([accepts_conditions, process_registry] to self.home);
+
     fn capabilities(&self) -> Capabilities {
         let home = self.home.capabilities();
         let limits = home.limits();
@@ -229,10 +231,6 @@ impl StorageAdapter for MirrorAdapter {
         results
     }
 
-    fn accepts_conditions(&self) -> bool {
-        self.home.accepts_conditions()
-    }
-
     /// Flushes the primary, and tries once to copy the keys that are due.
     ///
     /// Without that, a program that ends after a few writes would leave them to the next sync.
@@ -255,10 +253,6 @@ impl StorageAdapter for MirrorAdapter {
             // After a notification, a replica could still return the old value.
             Some(_) => Ok(None),
         }
-    }
-
-    fn process_registry(&self) -> Option<Arc<dyn ProcessRegistry>> {
-        self.home.process_registry()
     }
 }
 

@@ -7,10 +7,9 @@ use futures_util::{
     stream::{self, StreamExt},
 };
 use leasehold_core::{
-    Backoff, BatchOptions, Body, BoxStream, Capabilities, Capability, ChangeStream, DeleteOptions, Entry,
-    ErrorKind, GetOptions, GetResult, Key, Limits, ListOptions, Metadata, Operation, Outcome,
-    ProcessRegistry, PutOptions, Result, StorageAdapter, Version, WatchScope, async_trait, batch_by_key,
-    increment_with_cas,
+    Backoff, BatchOptions, Body, BoxStream, Capabilities, Capability, DeleteOptions, Entry, ErrorKind,
+    GetOptions, GetResult, Key, Limits, ListOptions, Metadata, Operation, Outcome, PutOptions, Result,
+    StorageAdapter, Version, async_trait, batch_by_key, forward_calls, increment_with_cas,
 };
 
 use super::{
@@ -35,6 +34,8 @@ impl fmt::Display for TieredAdapter {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for TieredAdapter {
+    forward_calls!([watch, process_registry] to self.0.hot);
+
     fn capabilities(&self) -> Capabilities {
         let (hot, cold) = (self.0.hot.capabilities(), self.0.cold.capabilities());
         let limits = hot.limits();
@@ -141,13 +142,5 @@ impl StorageAdapter for TieredAdapter {
         }
         let hot = self.0.hot.flush().await;
         hot.and(self.0.cold.flush().await)
-    }
-
-    async fn watch(&self, scope: &WatchScope) -> Result<Option<ChangeStream>> {
-        self.0.hot.watch(scope).await
-    }
-
-    fn process_registry(&self) -> Option<Arc<dyn ProcessRegistry>> {
-        self.0.hot.process_registry()
     }
 }
