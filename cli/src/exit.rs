@@ -104,10 +104,7 @@ impl From<Error> for CliError {
         if !causes.is_empty() {
             message = format!("{message} ({})", causes.join(": "));
         }
-        let is_temporary =
-            matches!(error.kind(), ErrorKind::Throttled | ErrorKind::Timeout | ErrorKind::Unavailable);
-        let is_outage = error.is_retryable() || error.is_indeterminate() && is_temporary;
-        Self { is_outage, ..Self::new(code, message) }
+        Self { is_outage: error.is_outage(), ..Self::new(code, message) }
     }
 }
 

@@ -90,30 +90,28 @@ pub(crate) async fn remove(store: &Store, key: &Key) -> Result<()> {
     retry_transient(store.environment(), delete).await
 }
 
-/// Retries `call` until it succeeds or fails with an error that is not transient, for at most 10 s.
-/// `call` must be idempotent.
+/// Retries `call` for at most 10 s, while the store [`may_recover`]. `call` must be idempotent.
 pub(crate) async fn retry_transient<T, F>(environment: &Environment, mut call: impl FnMut() -> F) -> Result<T>
 where
     F: Future<Output = Result<T>>,
 {
-    let start = environment.clock.monotonic();
     let backoff = Backoff { max_backoff: Duration::from_secs(1), ..Backoff::default() };
-    let mut attempt = 0;
+    let mut timer = backoff.timer(RETRY_FOR, environment);
     loop {
-        match call().await {
-            Err(error)
-                if is_transient(&error)
-                    && environment.clock.monotonic().saturating_sub(start) < RETRY_FOR => {}
+        let error = match call().await {
+            Err(error) if may_recover(&error) => error,
             result => return result,
+        };
+        if !timer.wait().await {
+            return Err(error);
         }
-        backoff.wait(attempt, environment).await;
-        attempt += 1;
     }
 }
 
-/// Returns whether the same call may succeed later.
-pub(crate) fn is_transient(error: &Error) -> bool {
-    error.is_retryable()
-        || error.is_indeterminate()
+/// Returns whether `error` is transient, or the store is unavailable and does not expect to return.
+///
+/// Such a store can still return, for example if its file is moved back.
+pub(crate) fn may_recover(error: &Error) -> bool {
+    error.is_transient()
         || matches!(error.kind(), ErrorKind::Throttled | ErrorKind::Timeout | ErrorKind::Unavailable)
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use leasehold_core::{Backoff, Bytes, Error, ErrorKind, Key, Precondition, Result, Store, Version};
 
 use crate::{
-    call::{is_transient, read_with_timeout, write_with_timeout},
+    call::{may_recover, read_with_timeout, write_with_timeout},
     history::History,
 };
 
@@ -104,10 +104,10 @@ impl ConditionalWrite<'_> {
                     Ok(WriteStatus::Rejected) => return Err(Error::conflict(error.message().to_owned())),
                     Ok(WriteStatus::Unknown) => return Err(error.indeterminate()),
                     Ok(WriteStatus::Pending) => {}
-                    Err(error) if is_transient(&error) => {}
+                    Err(error) if may_recover(&error) => {}
                     Err(error) => return Err(error.indeterminate()),
                 }
-            } else if !is_transient(&error) || attempt + 1 == MAX_ATTEMPTS {
+            } else if !may_recover(&error) || attempt + 1 == MAX_ATTEMPTS {
                 return Err(qualified(error, unknown));
             }
             environment.clock.sleep(environment.jitter(BACKOFF.delay(attempt)).min(limit)).await;

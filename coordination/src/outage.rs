@@ -1,20 +1,11 @@
-//! Recognizes an outage of the store, and logs it once.
+//! Waits during an outage of the store, and logs it once.
 
 use std::time::Duration;
 
-use leasehold_core::{Error, ErrorKind};
+use leasehold_core::{Environment, Error, Result};
 
 /// The longest time between two attempts during an outage.
-pub(crate) const OUTAGE_PAUSE: Duration = Duration::from_secs(1);
-
-/// Returns whether `error` may end without a change of the request or of the configuration.
-pub(crate) fn is_outage(error: &Error) -> bool {
-    let is_temporary = matches!(
-        error.kind(),
-        ErrorKind::Throttled | ErrorKind::Timeout | ErrorKind::Unavailable | ErrorKind::Conflict
-    );
-    error.is_retryable() || error.is_indeterminate() && is_temporary
-}
+const OUTAGE_PAUSE: Duration = Duration::from_secs(1);
 
 /// Logs the start and the end of each outage for a task that continues to wait.
 #[derive(Debug, Default)]
@@ -23,6 +14,28 @@ pub(crate) struct OutageLog {
 }
 
 impl OutageLog {
+    /// Waits before the next attempt after `error`, at most until the monotonic time `deadline`.
+    ///
+    /// # Errors
+    /// Returns `error` if it is permanent, or if the deadline has passed.
+    pub(crate) async fn pause_after(
+        &mut self,
+        error: Error,
+        deadline: Option<Duration>,
+        environment: &Environment,
+    ) -> Result<()> {
+        let left = deadline.map(|deadline| deadline.saturating_sub(environment.clock.monotonic()));
+        if !error.is_outage() || left == Some(Duration::ZERO) {
+            return Err(error);
+        }
+        // With a deadline, the caller receives the error if the outage lasts.
+        if deadline.is_none() {
+            self.failed(&error);
+        }
+        environment.clock.sleep(environment.jitter(OUTAGE_PAUSE).min(left.unwrap_or(Duration::MAX))).await;
+        Ok(())
+    }
+
     /// Logs `error` if it is the first one since the last success.
     pub(crate) fn failed(&mut self, error: &Error) {
         if !std::mem::replace(&mut self.is_failing, true) {

@@ -7,7 +7,7 @@ use std::{
 
 use leasehold_core::{Environment, Result};
 
-use crate::outage::{OUTAGE_PAUSE, OutageLog, is_outage};
+use crate::outage::OutageLog;
 
 /// The time limit of a request.
 ///
@@ -68,16 +68,10 @@ impl Wait {
         let mut outage = OutageLog::default();
         loop {
             let error = match call().await {
-                Err(error) if is_outage(&error) => error,
+                Err(error) => error,
                 result => return result.inspect(|_| outage.succeeded()),
             };
-            let mut pause = environment.jitter(OUTAGE_PAUSE);
-            match deadline.map(|deadline| deadline.saturating_sub(environment.clock.monotonic())) {
-                None => outage.failed(&error),
-                Some(Duration::ZERO) => return Err(error),
-                Some(left) => pause = pause.min(left),
-            }
-            environment.clock.sleep(pause).await;
+            outage.pause_after(error, deadline, environment).await?;
         }
     }
 

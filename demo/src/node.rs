@@ -60,7 +60,9 @@ impl Worker {
     async fn run(&self) -> Result<()> {
         let coordinator = loop {
             match self.join().await {
-                Err(error) if is_transient(&error) => time::sleep(self.task.args.ttl / 10).await,
+                Err(error) if error.is_transient() || error.is_conflict() => {
+                    time::sleep(self.task.args.ttl / 10).await
+                }
                 joined => break joined?,
             }
         };
@@ -101,7 +103,7 @@ impl Worker {
         };
         let refused = match result {
             // The next owner continues after the last write that was applied.
-            Err(error) if is_transient(&error) => None,
+            Err(error) if error.is_transient() || error.is_conflict() => None,
             result => result?,
         };
         report(Event::Ended { shard: guard.shard().get() as usize, refused });
@@ -162,11 +164,6 @@ impl Worker {
             Err(error) => Err(error),
         }
     }
-}
-
-/// Returns whether the same call can succeed later.
-fn is_transient(error: &Error) -> bool {
-    error.is_conflict() || error.is_indeterminate() || error.is_retryable()
 }
 
 fn report(event: Event) {

@@ -80,7 +80,7 @@ async fn check_races(context: &CaseContext, series: &[(Start, usize)]) -> CaseRe
             }
             let (mut key, mut results) = race_puts(&handles, start, writers, round).await?;
             // Some servers let each writer of a key wait for a second, so the last ones time out.
-            let is_lost = |error: &Error| error.is_indeterminate() || error.is_retryable();
+            let is_lost = |error: &Error| error.is_transient();
             let is_overloaded = results.iter().any(|result| result.as_ref().is_err_and(is_lost))
                 && results.iter().flatten().count() <= 1;
             if is_overloaded && context.has_time_budget() && writers > FEW_WRITERS {

@@ -8,11 +8,7 @@ use leasehold_core::{Backoff, Bytes, Error, Result, RetryTimer, Store, Version};
 /// The time after the first failure for which a request is retried.
 const RETRY_FOR: Duration = Duration::from_secs(30);
 
-const BACKOFF: Backoff = Backoff {
-    max_attempts: u32::MAX,
-    initial_backoff: Duration::from_millis(10),
-    max_backoff: Duration::from_secs(1),
-};
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
 
 /// The failures of one operation.
 #[derive(Debug)]
@@ -28,12 +24,11 @@ impl<'a> Retries<'a> {
 
     /// Waits before the next attempt. Returns `error` if it is permanent, or has lasted too long.
     ///
-    /// A conflict and an unknown outcome count as transient, so the attempt must be idempotent.
+    /// A conflict and an unknown outcome are retried, too, so the attempt must be idempotent.
     pub(crate) async fn after(&mut self, error: Error) -> Result<()> {
         let store = self.store;
         let timer = self.timer.get_or_insert_with(|| BACKOFF.timer(RETRY_FOR, store.environment()));
-        let is_transient = error.is_retryable() || error.is_indeterminate() || error.is_conflict();
-        if is_transient && timer.wait().await { Ok(()) } else { Err(error) }
+        if (error.is_transient() || error.is_conflict()) && timer.wait().await { Ok(()) } else { Err(error) }
     }
 }
 

@@ -108,7 +108,7 @@ impl OwnedData {
         };
         for _ in 1..MAX_ATTEMPTS {
             match write().await {
-                Err(error) if error.is_retryable() || error.is_indeterminate() => {}
+                Err(error) if error.is_transient() => {}
                 result => return result,
             }
         }

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     Wait,
-    call::is_transient,
+    call::may_recover,
     cas_record::{CasRecord, State, Transition},
     node::check_name,
     wait::without_limit,
@@ -297,7 +297,7 @@ impl BarrierTask {
                 }
                 Ok(None) => {}
                 // The next round checks this session again.
-                Err(error) if is_transient(&error) => {}
+                Err(error) if may_recover(&error) => {}
                 Err(error) => return Err(error),
             }
         }

@@ -14,7 +14,7 @@ use super::{
     state::{Claim, LockState},
     wait_for_graph::{Cycle, LockStates, MAX_LOCKS, find_cycle},
 };
-use crate::{Token, call::is_transient, cas_record::Transition};
+use crate::{Token, call::may_recover, cas_record::Transition};
 
 /// The time for which a request waits for one holder in its own process before it logs a warning.
 const OWN_LOCK_WARNING_DELAY: Duration = Duration::from_secs(10);
@@ -74,7 +74,7 @@ pub(super) async fn store_wait(inner: &LocksInner, owner: &Owner, update: WaitUp
         });
         match changed.await {
             // In another store the name may belong to something else. There is nothing to update.
-            Err(error) if !is_transient(&error) => {}
+            Err(error) if !may_recover(&error) => {}
             result => result?,
         }
     }

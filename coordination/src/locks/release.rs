@@ -16,7 +16,7 @@ use super::{
     state::{ClaimStatus, LockState},
 };
 use crate::{
-    call::is_transient,
+    call::may_recover,
     cas_record::{CasRecord, Transition},
 };
 
@@ -63,7 +63,7 @@ impl HeldClaim {
                     return Err(self.record.with_context(Error::new(ErrorKind::Fenced, message)));
                 }
                 // `change` retries for 10 s only, and the caller waits for a result.
-                Err(error) if (is_transient(&error) || error.is_conflict()) && session_is_valid() => {
+                Err(error) if (may_recover(&error) || error.is_conflict()) && session_is_valid() => {
                     may_be_removed |= error.is_indeterminate();
                 }
                 Err(error) => return Err(error),

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use super::view::SessionView;
 use crate::{
     Lease, Leases, Ttl,
-    call::{is_transient, remove},
+    call::{may_recover, remove},
     lease::{CountDeletion, validity::Validity},
 };
 
@@ -138,7 +138,7 @@ pub(super) async fn collect_expired(
     match fence(leases, id, ttl).await {
         Ok(session) => expired.extend(session.map(|session| (id.to_owned(), session))),
         // The next round checks this session again.
-        Err(error) if is_transient(&error) => {}
+        Err(error) if may_recover(&error) => {}
         Err(error) => return Err(error),
     }
     Ok(())

@@ -3,7 +3,7 @@
 use leasehold_core::{ErrorKind, Result};
 
 use super::events::{EventQueue, ShardEvent};
-use crate::outage::{OutageLog, is_outage};
+use crate::outage::OutageLog;
 
 /// The errors that one task has reported since its last success.
 #[derive(Debug, Default)]
@@ -21,7 +21,7 @@ impl Failures {
                 self.outage.succeeded();
                 self.reported = None;
             }
-            Err(error) if is_outage(&error) => self.outage.failed(&error),
+            Err(error) if error.is_outage() => self.outage.failed(&error),
             // Another node was faster, or has replaced this one.
             Err(error) if error.is_conflict() || error.kind() == ErrorKind::Fenced => {}
             Err(error) => {

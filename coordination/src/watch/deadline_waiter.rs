@@ -6,10 +6,7 @@ use futures_util::future::BoxFuture;
 use leasehold_core::{Error, Key, Prefix, Result, Store, WatchScope};
 
 use super::change_waiter::ChangeWaiter;
-use crate::{
-    Wait,
-    outage::{OUTAGE_PAUSE, OutageLog, is_outage},
-};
+use crate::{Wait, outage::OutageLog};
 
 /// A [`ChangeWaiter`] with a deadline: *read, pause, read, pause*, until the time is over.
 #[derive(Debug)]
@@ -59,16 +56,7 @@ impl DeadlineWaiter {
     /// # Errors
     /// Returns `error` if it is permanent, or if the deadline has passed.
     pub(crate) async fn pause_after(&mut self, error: Error) -> Result<()> {
-        if !is_outage(&error) || self.is_over() {
-            return Err(error);
-        }
-        // With a deadline, the caller receives the error if the outage lasts.
-        if self.deadline.is_none() {
-            self.outage.failed(&error);
-        }
-        let environment = self.store.environment();
-        environment.clock.sleep(self.limit(environment.jitter(OUTAGE_PAUSE))).await;
-        Ok(())
+        self.outage.pause_after(error, self.deadline, self.store.environment()).await
     }
 
     /// Ends the outage that [`pause_after`](Self::pause_after) has logged.

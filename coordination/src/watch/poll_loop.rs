@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use leasehold_core::{Backoff, Error, Result, Store, WatchScope};
 
 use super::change_waiter::ChangeWaiter;
-use crate::{call::is_transient, outage::OutageLog};
+use crate::{call::may_recover, outage::OutageLog};
 
 /// The factor by which the polling interval is longer if the store reports changes.
 const SUBSCRIBED_INTERVAL_FACTOR: u32 = 10;
@@ -135,7 +135,7 @@ impl<S: Source> Reader<S> {
                 }
                 Err(error) => {
                     self.next = NextRead::AfterBackoff(self.backoff());
-                    if !is_transient(&error) || self.has_failed_for(config.retry_for) {
+                    if !may_recover(&error) || self.has_failed_for(config.retry_for) {
                         return Err(self.source.with_context(error));
                     }
                     if self.failures >= LOG_AFTER_FAILURES {

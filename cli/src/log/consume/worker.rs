@@ -11,7 +11,7 @@ use std::{
 
 use futures_util::{FutureExt, StreamExt, future::Fuse, stream::FuturesUnordered};
 use leasehold::{
-    Error, ErrorKind,
+    ErrorKind,
     log::{Batch, Consumer},
 };
 use rustix::process::Signal;
@@ -84,7 +84,7 @@ pub(super) async fn run(
 async fn next_batch(consumer: &mut Consumer) -> Result<Option<Batch<'static>>, CliError> {
     loop {
         match consumer.next().await.map(|batch| batch.map(Batch::into_owned)) {
-            Err(error) if is_transient(&error) => output::print_error(&format!("warning: {error}")),
+            Err(error) if error.is_transient() => output::print_error(&format!("warning: {error}")),
             Ok(None) if !consumer.has_finished() => {
                 let message = "another worker has the same name; use --node to give each its own";
                 return Err(CliError::new(EXIT_LOST, message));
@@ -162,14 +162,10 @@ impl Worker<'_> {
 /// Returns `false` if the commit has failed, and the worker can continue.
 async fn commit(batch: Batch<'_>) -> Result<bool, CliError> {
     match batch.commit().await {
-        Err(error) if error.kind() == ErrorKind::Fenced || is_transient(&error) => {
+        Err(error) if error.kind() == ErrorKind::Fenced || error.is_transient() => {
             output::print_error(&format!("warning: the message may be delivered again: {error}"));
             Ok(false)
         }
         result => Ok(result.map(|()| true)?),
     }
-}
-
-fn is_transient(error: &Error) -> bool {
-    error.is_retryable() || error.is_indeterminate()
 }

@@ -134,8 +134,7 @@ impl Member {
             "block store {:?} cannot be used; mount or start it, or see docs/block-stores.md",
             self.address
         );
-        let is_transient = cause.is_retryable() || cause.is_indeterminate();
-        Error::new(ErrorKind::Unavailable, message).retryable(is_transient).with_source(cause)
+        Error::new(ErrorKind::Unavailable, message).retryable(cause.is_transient()).with_source(cause)
     }
 }
 

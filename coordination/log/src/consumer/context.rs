@@ -48,7 +48,7 @@ impl Context {
     /// Passes an error to the caller of `next`. It never hides a permanent one.
     pub(super) fn report(&self, error: Error) {
         let mut last = self.error.lock();
-        if last.as_ref().is_none_or(|(last, _)| is_transient(last)) {
+        if last.as_ref().is_none_or(|(last, _)| last.is_transient()) {
             *last = Some((error, self.now()));
         }
         self.wakes_caller.notify_one();
@@ -64,14 +64,10 @@ impl Context {
     pub(super) fn take_error(&self) -> Result<()> {
         let Some((error, time)) = self.error.lock().take() else { return Ok(()) };
         // An outage during a job may be over, and must not end a program that stops at an error.
-        if is_transient(&error) && self.now().saturating_sub(time) > ERROR_PAUSE {
+        if error.is_transient() && self.now().saturating_sub(time) > ERROR_PAUSE {
             tracing::warn!(%error, "a request of the consumer has failed, and was retried");
             return Ok(());
         }
         Err(error)
     }
-}
-
-fn is_transient(error: &Error) -> bool {
-    error.is_retryable() || error.is_indeterminate()
 }

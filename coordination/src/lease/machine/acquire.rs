@@ -21,9 +21,8 @@ use super::{
 use crate::{
     LeaseState, Node, Token, Ttl,
     age::MAX_AGE_ERROR,
-    call::{CALL_WITHIN, RETRY_FOR, is_transient},
+    call::{CALL_WITHIN, RETRY_FOR, may_recover},
     lease::record::Record,
-    outage::is_outage,
 };
 
 /// The time between the end of a holder's process and a takeover. The watchdog of a command uses it
@@ -213,7 +212,7 @@ impl AcquireMachine {
                     None => self.claim(now, None),
                 }
             }
-            Event::Failed(error) if is_transient(&error) => self.retry(now, pending, error),
+            Event::Failed(error) if may_recover(&error) => self.retry(now, pending, error),
             Event::Failed(error) => Self::fail(pending.as_ref(), error),
             Event::Unchanged | Event::Woke | Event::Written(_) | Event::Process(_) => {
                 self.reset_failures();
@@ -350,7 +349,7 @@ impl AcquireMachine {
                     self.read(None)
                 } else if error.is_conflict() {
                     self.read(Some(attempt))
-                } else if is_transient(&error) {
+                } else if may_recover(&error) {
                     self.retry(now, Some(attempt), error)
                 } else {
                     Self::fail(Some(&attempt), error)
@@ -403,7 +402,7 @@ impl AcquireMachine {
         match self.wait {
             WaitLimit::Try => has_lasted || self.failures > MAX_QUICK_RETRIES,
             WaitLimit::Until(end) if now.monotonic >= end => has_lasted || self.failures > 3,
-            WaitLimit::Until(_) | WaitLimit::Forever => has_lasted && !is_outage(error),
+            WaitLimit::Until(_) | WaitLimit::Forever => has_lasted && !error.is_outage(),
         }
     }
 

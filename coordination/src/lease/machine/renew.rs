@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     LeaseState, Token, Ttl,
-    call::{CALL_WITHIN, is_transient},
+    call::{CALL_WITHIN, may_recover},
     lease::record::Record,
 };
 
@@ -195,7 +195,7 @@ impl RenewMachine {
     /// after transient errors.
     fn retry(&mut self, now: &Now, attempt: Attempt, error: Error) -> Command<End> {
         let error = attempt.qualify(error);
-        if self.release_as.is_some() && attempt.record.state != LeaseState::Held && !is_transient(&error) {
+        if self.release_as.is_some() && attempt.record.state != LeaseState::Held && !may_recover(&error) {
             return Command::Done(End::ReleaseFailed(error));
         }
         self.failures += 1;

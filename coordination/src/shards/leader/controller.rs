@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use leasehold_core::{Change, ErrorKind, Result};
+use leasehold_core::{Change, Error, ErrorKind, Result};
 
 use super::{
     node::{ELECTION, ShardNode, owner_of_member},
@@ -15,10 +15,9 @@ use super::{
 };
 use crate::{
     FencedStore, Leadership, NodeName, Wait,
-    call::is_transient,
+    call::may_recover,
     locks::session,
     membership::{MemberState, MembershipView, Role},
-    outage::is_outage,
     shards::{candidate::Candidate, failures::Failures, map::ShardMap, planner::plan, shard::ShardId},
     watch::DeadlineWaiter,
 };
@@ -35,9 +34,9 @@ const RESPONSE_TTLS: u32 = 10;
 /// Campaigns and leads until the coordinator is dropped or leaves.
 pub(super) async fn run(node: Weak<ShardNode>) {
     let mut failures = Failures::default();
-    let mut report = |error| {
+    let mut report = |error: Error| {
         // The follower logs an outage.
-        if let Some(node) = node.upgrade().filter(|_| !is_outage(&error)) {
+        if let Some(node) = node.upgrade().filter(|_| !error.is_outage()) {
             failures.report(Err(error), &node.events);
         }
     };
@@ -192,7 +191,7 @@ impl Controller<'_> {
                     continue;
                 }
                 Ok(None) => {}
-                Err(error) if is_transient(&error) => {}
+                Err(error) if may_recover(&error) => {}
                 Err(error) => return Err(error),
             }
             awaits_expiry |= silent.contains(&name) || !candidates.contains_key(&name);
@@ -253,7 +252,7 @@ async fn replace_map(store: &FencedStore, current: &ShardMap, next: &ShardMap) -
     });
     let stored = match replaced.await {
         // The write may have been applied. Only this leader writes the map, so read it back.
-        Err(error) if error.kind() != ErrorKind::Fenced && is_transient(&error) => store.get(MAP).await?,
+        Err(error) if error.kind() != ErrorKind::Fenced && may_recover(&error) => store.get(MAP).await?,
         result => result?,
     };
     stored.map_or_else(|| Ok(current.clone()), |stored| ShardMap::decode(&stored))

@@ -9,7 +9,7 @@ use std::{
     },
 };
 
-use leasehold_core::{BoxFuture, Result, async_trait};
+use leasehold_core::{BoxFuture, Error, Result, async_trait};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
@@ -18,7 +18,6 @@ use crate::{
     EndReason, Lease, Leases, NodeName, Token, Ttl,
     lease::validity::Validity,
     membership::{Member, MemberView, Members},
-    outage::is_outage,
     shards::{
         events::{EventQueue, ShardEvent},
         failures::Failures,
@@ -245,7 +244,7 @@ impl Balancer {
                 }
                 Ok(None) => {}
                 // A transient error does not hide a permanent one.
-                Err(error) if failure.as_ref().is_none_or(is_outage) => failure = Some(error),
+                Err(error) if failure.as_ref().is_none_or(Error::is_outage) => failure = Some(error),
                 Err(_) => {}
             }
         }

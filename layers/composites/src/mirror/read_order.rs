@@ -52,7 +52,7 @@ impl ReadOrder {
     /// Reads from the primary, or from a replica if the primary fails.
     async fn read_home(&self, key: &Key, request: &ReadRequest) -> Result<GetResult> {
         let result = match self.attempt(&self.home_breaker, request.send(&*self.home, key)).await {
-            Err(error) if is_outage(&error) => Box::pin(self.read_copies(key, request)).await.ok_or(error),
+            Err(error) if fails_over(&error) => Box::pin(self.read_copies(key, request)).await.ok_or(error),
             result => result,
         };
         result.map_err(|error| error.with_context(request.operation(), key).with_store(&self.home))
@@ -192,7 +192,7 @@ impl RestOfList {
                     self.options.start_after = Some(entry.key.clone());
                     return Ok(Some((entry, self)));
                 }
-                Err(error) if is_outage(&error) => error,
+                Err(error) if fails_over(&error) => error,
                 Err(error) => return Err(error),
             };
             // A list from an incomplete replica would be shorter.
@@ -228,7 +228,7 @@ impl RestOfBody {
                 None if self.position >= self.end => return Ok(None),
                 None => Error::new(ErrorKind::Unavailable, "the value was interrupted; read it again")
                     .with_context("get", &self.key),
-                Some(Err(error)) if is_outage(&error) => error,
+                Some(Err(error)) if fails_over(&error) => error,
                 Some(Err(error)) => return Err(error),
             };
             self.chunks = self.continue_from_next_store().await.ok_or(error)?;
@@ -261,7 +261,7 @@ impl RestOfBody {
 }
 
 /// Returns `true` if another store can have a value that this one did not return.
-fn is_outage(error: &Error) -> bool {
+fn fails_over(error: &Error) -> bool {
     matches!(
         error.kind(),
         ErrorKind::Unavailable | ErrorKind::Timeout | ErrorKind::Throttled | ErrorKind::Corrupt

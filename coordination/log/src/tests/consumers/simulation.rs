@@ -76,7 +76,7 @@ async fn work(join: Join, jobs: Arc<Mutex<Jobs>>, mut stop: oneshot::Receiver<()
             batch = consumer.next() => match batch {
                 Ok(Some(batch)) => drop(running.spawn(run_job(jobs.clone(), batch.into_owned()))),
                 Ok(None) => break,
-                Err(error) => assert!(error.is_retryable() || error.is_indeterminate(), "{error}"),
+                Err(error) => assert!(error.is_transient(), "{error}"),
             },
             _ = &mut stop => break,
         }
