@@ -1,11 +1,12 @@
 //! Stores in memory with a paused clock and fixed random numbers, so that each failure repeats.
 
 use std::{
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::{Duration, SystemTime},
 };
 
-use leasehold::{BoxFuture, Clock, Environment, Random, Store, coordination::TokioClock, memory::Memory};
+use leasehold::{Environment, Random as _, Store, coordination::TokioClock, memory::Memory};
+use leasehold_testkit::{SeededRandom, TestClock};
 
 /// The time at the start of each run, in seconds since 1970: 2027-01-01, after all samples.
 const START: u64 = 1_798_761_600;
@@ -21,52 +22,12 @@ pub(crate) fn run<T>(work: impl Future<Output = T>) -> T {
 
 /// Returns an empty store. It needs the runtime of [`run`].
 pub(crate) fn store() -> Store {
-    let (clock, random) = (Arc::new(FixedClock(TokioClock::new())), Arc::new(FixedRandom::new()));
-    Store::new(Memory::new()).with_environment(Environment { clock, random })
+    let start = SystemTime::UNIX_EPOCH + Duration::from_secs(START);
+    let clock = Arc::new(TestClock::following(TokioClock::new()).starting_at(start));
+    Store::new(Memory::new()).with_environment(Environment { clock, random: SeededRandom::new(0) })
 }
 
 /// Returns the first random number of each [`store`].
 pub(crate) fn first_random_number() -> u64 {
-    FixedRandom::new().next_u64()
-}
-
-#[derive(Debug)]
-struct FixedRandom(Mutex<fastrand::Rng>);
-
-impl FixedRandom {
-    fn new() -> Self {
-        Self(Mutex::new(fastrand::Rng::with_seed(0)))
-    }
-}
-
-impl Random for FixedRandom {
-    fn next_u64(&self) -> u64 {
-        self.0.lock().expect("the generator does not panic").u64(..)
-    }
-}
-
-/// The clock of the runtime, with a date that starts at [`START`].
-#[derive(Debug)]
-struct FixedClock(TokioClock);
-
-impl Clock for FixedClock {
-    fn monotonic(&self) -> Duration {
-        self.0.monotonic()
-    }
-
-    fn boottime(&self) -> Duration {
-        self.0.boottime()
-    }
-
-    fn wall(&self) -> SystemTime {
-        SystemTime::UNIX_EPOCH + Duration::from_secs(START) + self.monotonic()
-    }
-
-    fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
-        self.0.sleep(duration)
-    }
-
-    fn adopt_task(&self, task: BoxFuture<'static, ()>) -> Option<BoxFuture<'static, ()>> {
-        self.0.adopt_task(task)
-    }
+    SeededRandom::new(0).next_u64()
 }

@@ -23,11 +23,10 @@
 
 mod link;
 mod panics;
-mod paused_clock;
 mod threads;
 mod ticks;
 
+pub use crate::clock::paused_environment;
 pub use panics::catch_panic;
-pub use paused_clock::paused_environment;
 pub use threads::{FirstRuntime, across_runtimes, outside_tokio};
 pub use ticks::Ticks;

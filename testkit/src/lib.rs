@@ -8,10 +8,12 @@
 pub mod callers;
 #[cfg(feature = "captured-log")]
 mod captured_log;
+mod clock;
 #[cfg(feature = "coordinators")]
 pub mod coordinators;
 #[cfg(feature = "etcd")]
 pub mod etcd;
+mod fixed_age;
 #[cfg(target_os = "linux")]
 pub mod fuse;
 mod hooks;
@@ -22,20 +24,22 @@ pub mod postgres;
 pub mod processes;
 #[cfg(all(unix, feature = "raft"))]
 pub mod raft;
+mod random;
 #[cfg(feature = "relayed")]
 pub mod relayed;
 mod skip;
 mod stop;
 mod text;
 mod wait;
-mod wall_clock;
 
 #[cfg(feature = "captured-log")]
 pub use captured_log::CapturedLog;
+pub use clock::{TestClock, with_wall_time};
+pub use fixed_age::FixedAge;
 pub use hooks::{Hooked, Hooks};
 pub use mounted::Mounted;
+pub use random::{SameNumber, SeededRandom};
 pub use skip::skip;
 pub use stop::{Moment, Stop};
 pub use text::text;
 pub use wait::{wait_for, wait_for_at_most, wait_until};
-pub use wall_clock::with_wall_time;

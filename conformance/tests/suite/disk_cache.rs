@@ -3,21 +3,12 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use leasehold_conformance::{Fixture, Subject, conformance_tests};
-use leasehold_core::{BoxFuture, Environment, Random, Result, Store};
+use leasehold_core::{BoxFuture, Environment, Result, Store};
 use leasehold_fs::Fs;
 use leasehold_layers::Cache;
 use leasehold_memory::Memory;
+use leasehold_testkit::SameNumber;
 use tempfile::TempDir;
-
-/// Lets the handles use each other's parts, although the stores of this test are not durable.
-#[derive(Debug)]
-struct SameNumber;
-
-impl Random for SameNumber {
-    fn next_u64(&self) -> u64 {
-        7
-    }
-}
 
 type OpenStore = Box<dyn Fn() -> BoxFuture<'static, Result<Store>> + Send + Sync>;
 
@@ -45,7 +36,8 @@ fn cached(name: &str, cache: fn(u64) -> Cache, home: fn(PathBuf) -> OpenStore) -
                 let disk = Store::new(Fs::open(disk_path).durable(false).await?);
                 // The memory has no space for values, and the disk for only a few.
                 let cache = cache(1).on_disk(disk, 16 << 20);
-                let environment = Environment { random: Arc::new(SameNumber), ..Environment::default() };
+                // The handles use each other's parts, although the store is not durable.
+                let environment = Environment { random: Arc::new(SameNumber(7)), ..Environment::default() };
                 Ok(open_home().await?.layer(cache.with_environment(environment)))
             }
         };

@@ -3,19 +3,15 @@
 //! Several holders write the same keys. The store loses replies and applies writes late, and
 //! futures are dropped before they complete. Each run depends only on its seed.
 
-use std::{
-    collections::HashMap,
-    sync::Arc,
-    time::{Duration, SystemTime},
-};
+use std::{collections::HashMap, sync::Arc};
 
 use futures_util::FutureExt;
 use leasehold_core::{
-    Body, BoxFuture, Bytes, Clock, DeleteOptions, Environment, Error, ErrorKind, GetOptions, GetResult, Key,
-    Precondition, PutOptions, Random, Result, StorageAdapter, Store, Version, async_trait,
+    Body, Bytes, DeleteOptions, Environment, Error, ErrorKind, GetOptions, GetResult, Key, Precondition,
+    PutOptions, Random as _, Result, StorageAdapter, Store, Version, async_trait,
 };
 use leasehold_memory::Memory;
-use leasehold_testkit::{Hooked, Hooks};
+use leasehold_testkit::{Hooked, Hooks, SeededRandom, TestClock};
 use parking_lot::Mutex;
 
 use super::{header::Header, store::FencedStore};
@@ -28,49 +24,20 @@ struct FaultyStore(Arc<FaultyStoreInner>);
 #[derive(Debug)]
 struct FaultyStoreInner {
     memory: Memory,
-    random: SeededRandom,
+    random: Arc<SeededRandom>,
     late_writes: Mutex<Vec<(Key, Bytes, Precondition)>>,
     /// The token of the last write that was applied to each key.
     tokens: Mutex<HashMap<Key, Token>>,
     applied_late: Mutex<usize>,
 }
 
-/// A random number generator that only depends on its seed.
-#[derive(Debug)]
-struct SeededRandom(Mutex<fastrand::Rng>);
-
-impl SeededRandom {
-    fn new(seed: u64) -> Self {
-        Self(Mutex::new(fastrand::Rng::with_seed(seed)))
-    }
-}
-
-impl Random for SeededRandom {
-    fn next_u64(&self) -> u64 {
-        self.0.lock().u64(..)
-    }
-}
-
-/// A clock that stands still. A sleep ends immediately or never, so that the future is dropped.
-#[derive(Debug)]
-struct RandomClock(SeededRandom);
-
-impl Clock for RandomClock {
-    fn monotonic(&self) -> Duration {
-        Duration::ZERO
-    }
-    fn boottime(&self) -> Duration {
-        Duration::ZERO
-    }
-    fn wall(&self) -> SystemTime {
-        SystemTime::UNIX_EPOCH
-    }
-    fn sleep(&self, _: Duration) -> BoxFuture<'static, ()> {
-        match self.0.next_u64() % 4 {
-            0 => Box::pin(std::future::pending()),
-            _ => Box::pin(std::future::ready(())),
-        }
-    }
+/// Returns a clock that stands still. A sleep ends immediately or never, so that a call is dropped.
+fn random_clock(seed: u64) -> TestClock {
+    let random = SeededRandom::new(seed);
+    TestClock::manual().with_sleep(move |_| match random.next_u64() % 4 {
+        0 => Box::pin(std::future::pending()),
+        _ => Box::pin(std::future::ready(())),
+    })
 }
 
 impl FaultyStore {
@@ -186,8 +153,8 @@ impl ExpectedValues {
 fn run(seed: u64) -> (usize, usize, usize) {
     let faulty = FaultyStore::new(seed);
     let environment = Environment {
-        clock: Arc::new(RandomClock(SeededRandom::new(seed ^ 0x5555))),
-        random: Arc::new(SeededRandom::new(seed.wrapping_mul(31))),
+        clock: Arc::new(random_clock(seed ^ 0x5555)),
+        random: SeededRandom::new(seed.wrapping_mul(31)),
     };
     let store = Store::new(Hooked(faulty.clone())).with_environment(environment);
     let stores: Vec<_> = (1..=4).map(|token| fenced_store(&store, token)).collect();

@@ -11,12 +11,12 @@ use std::{
 
 use leasehold_coordination::{Elections, Leases, Locks, Node, TokioClock, membership::Members};
 use leasehold_core::{
-    Body, BoxFuture, Clock, GetOptions, GetResult, Key, Metadata, PutOptions, Result, StorageAdapter, Store,
+    Body, Clock as _, GetOptions, GetResult, Key, Metadata, PutOptions, Result, StorageAdapter, Store,
     Version, async_trait,
 };
 use leasehold_layers::FaultInjection;
 use leasehold_memory::Memory;
-use leasehold_testkit::{Hooked, Hooks};
+use leasehold_testkit::{Hooked, Hooks, TestClock};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
@@ -36,32 +36,6 @@ struct Errors {
 }
 
 const FROZEN: Errors = Errors { freezes_after: Some(0), date: 0, server: 0, holder: 0, taker: 0 };
-
-/// A clock whose time of day is wrong by some seconds.
-#[derive(Debug)]
-struct SkewedClock(TokioClock, i64);
-
-impl Clock for SkewedClock {
-    fn monotonic(&self) -> Duration {
-        self.0.monotonic()
-    }
-
-    fn boottime(&self) -> Duration {
-        self.0.boottime()
-    }
-
-    fn wall(&self) -> SystemTime {
-        shifted(self.0.wall(), self.1)
-    }
-
-    fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
-        self.0.sleep(duration)
-    }
-
-    fn adopt_task(&self, task: BoxFuture<'static, ()>) -> Option<BoxFuture<'static, ()>> {
-        self.0.adopt_task(task)
-    }
-}
 
 fn shifted(time: SystemTime, seconds: i64) -> SystemTime {
     let offset = Duration::from_secs(seconds.unsigned_abs());
@@ -89,7 +63,9 @@ impl Server {
     }
 
     fn store(&self, offset: i64) -> Store {
-        Store::new(Hooked(self.clone())).with_clock(SkewedClock(self.clock.clone(), offset))
+        let right = self.clock.clone();
+        let skewed = TestClock::following(right.clone()).with_wall(move |_| shifted(right.wall(), offset));
+        Store::new(Hooked(self.clone())).with_clock(skewed)
     }
 
     fn holder(&self) -> Store {

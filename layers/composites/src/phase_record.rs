@@ -122,32 +122,14 @@ impl PhaseRecord {
 
 #[cfg(test)]
 mod tests {
-    use leasehold_core::{Clock, GetOptions, StorageAdapter, SystemClock, async_trait};
+    use leasehold_core::{Clock, SystemClock};
     use leasehold_memory::Memory;
-    use leasehold_testkit::{Hooked, Hooks, with_wall_time};
+    use leasehold_testkit::{FixedAge, Hooked, with_wall_time};
 
     use super::*;
     use crate::Migration;
 
     const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-
-    /// A store that reports this age for all values.
-    struct FixedAge(Memory, Duration);
-
-    #[async_trait]
-    impl Hooks for FixedAge {
-        fn inner(&self) -> &dyn StorageAdapter {
-            &self.0
-        }
-
-        async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
-            let mut result = self.0.get(key, options).await?;
-            if let GetResult::Found(object) = &mut result {
-                object.metadata.age = Some(self.1);
-            }
-            Ok(result)
-        }
-    }
 
     #[tokio::test]
     async fn migration_ends_only_if_both_ages_exceed_the_wait() {

@@ -1,55 +1,18 @@
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
-    time::{Duration, SystemTime},
-};
+use std::{sync::Arc, time::Duration};
 
-use futures_util::{
-    FutureExt,
-    future::{BoxFuture, join_all},
-};
+use futures_util::{FutureExt, future::join_all};
 use leasehold_core::{
-    Body, ByteRange, Capability, Clock, Environment, ErrorKind, GetOptions, GetResult, Key, Operation, Store,
+    Body, ByteRange, Capability, Environment, ErrorKind, GetOptions, GetResult, Key, Operation, Store,
     WatchScope,
 };
 use leasehold_memory::Memory;
-use leasehold_testkit::text;
+use leasehold_testkit::{TestClock, text};
 
 use super::{in_flight::InFlight, shared_request::ShareRule};
 use crate::{Cache, Fault, FaultInjection, Metrics, OperationKind};
 
 pub(super) const AGE: Duration = Duration::from_secs(10);
 const CAPACITY: u64 = 1 << 20;
-
-/// A clock that only advances when the test says so.
-#[derive(Debug, Default)]
-pub(super) struct ManualClock(AtomicU64);
-
-impl ManualClock {
-    pub(super) fn advance(&self, by: Duration) {
-        self.0.fetch_add(by.as_nanos() as u64, Relaxed);
-    }
-}
-
-impl Clock for ManualClock {
-    fn monotonic(&self) -> Duration {
-        Duration::from_nanos(self.0.load(Relaxed))
-    }
-
-    fn boottime(&self) -> Duration {
-        self.monotonic()
-    }
-
-    fn wall(&self) -> SystemTime {
-        SystemTime::UNIX_EPOCH
-    }
-
-    fn sleep(&self, _: Duration) -> BoxFuture<'static, ()> {
-        std::future::pending().boxed()
-    }
-}
 
 /// A cached store, the store below it, and the means to observe and control the requests between
 /// them.
@@ -59,12 +22,12 @@ struct CacheSetup {
     cache: Cache,
     metrics: Metrics,
     faults: FaultInjection,
-    clock: Arc<ManualClock>,
+    clock: Arc<TestClock>,
 }
 
 fn setup(cache: Cache) -> CacheSetup {
     let (inner, faults, metrics) = (Store::new(Memory::new()), FaultInjection::new(), Metrics::new());
-    let clock = Arc::new(ManualClock::default());
+    let clock = Arc::new(TestClock::manual());
     let cache =
         cache.with_environment(Environment { clock: clock.clone(), random: Environment::default().random });
     let store = inner.clone().layer(faults.clone()).layer(metrics.clone()).layer(cache.clone());

@@ -2,15 +2,12 @@
 //!
 //! Every acknowledged write must be in the store exactly once, and no failed write may be there.
 
-use std::{
-    collections::HashMap,
-    sync::Arc,
-    time::{Duration, SystemTime},
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use leasehold_conformance::Effort;
-use leasehold_core::{BoxFuture, Clock, Environment, ErrorKind, Random, Store, SystemClock};
+use leasehold_core::{Clock as _, Environment, ErrorKind, Store, SystemClock};
 use leasehold_fault_proxy::{ErrorResponse, Fault, FaultProxy, Gate, Rates, RequestMatcher, Until};
+use leasehold_testkit::{SameNumber, TestClock};
 
 use crate::support::{TestServer, bucket};
 
@@ -355,44 +352,16 @@ async fn throttled_put_is_sent_again_until_attempts_end() {
     assert!(!error.is_conflict() && error.is_retryable());
 }
 
-/// A clock that ends the faults of the server after a second of delays. No delay takes real time.
-#[derive(Debug)]
-struct OutageClock {
-    server: Arc<TestServer>,
-    delayed: parking_lot::Mutex<Duration>,
-}
-
-impl Clock for OutageClock {
-    fn monotonic(&self) -> Duration {
-        *self.delayed.lock()
-    }
-
-    fn boottime(&self) -> Duration {
-        self.monotonic()
-    }
-
-    fn wall(&self) -> SystemTime {
-        SystemClock.wall()
-    }
-
-    fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
-        let mut delayed = self.delayed.lock();
-        *delayed += duration;
-        if *delayed >= Duration::from_secs(1) {
-            self.server.proxy.clear_faults();
+/// Returns a clock that ends the faults of `server` after a second of delays, which take no time.
+fn outage_clock(server: Arc<TestServer>) -> TestClock {
+    let clock = TestClock::manual().with_wall(|_| SystemClock.wall());
+    clock.clone().with_sleep(move |duration| {
+        clock.advance(duration);
+        if clock.monotonic() >= Duration::from_secs(1) {
+            server.proxy.clear_faults();
         }
         Box::pin(std::future::ready(()))
-    }
-}
-
-/// Makes every delay as short as possible.
-#[derive(Debug)]
-struct ShortestJitter;
-
-impl Random for ShortestJitter {
-    fn next_u64(&self) -> u64 {
-        0
-    }
+    })
 }
 
 #[tokio::test]
@@ -401,8 +370,8 @@ async fn calls_succeed_after_one_second_of_throttling() {
     server.direct_store().await.put("old", "v").await.unwrap();
     for response in [ErrorResponse::slow_down(), ErrorResponse::unavailable().without_body()] {
         for call in ["put", "put if absent", "get", "head", "list", "delete"] {
-            let clock = OutageClock { server: server.clone(), delayed: Default::default() };
-            let environment = Environment { clock: Arc::new(clock), random: Arc::new(ShortestJitter) };
+            let clock = outage_clock(server.clone());
+            let environment = Environment { clock: Arc::new(clock), random: Arc::new(SameNumber(0)) };
             // The default delays, unlike those of `TestServer::builder`.
             let store = Store::new(bucket(server.proxy.url()).environment(environment).await.unwrap());
             server.proxy.always(RequestMatcher::any(), Fault::Reject(response.clone()));

@@ -8,48 +8,17 @@ use std::{
 
 use futures_util::{StreamExt, stream};
 use leasehold_core::{
-    Body, BoxFuture, BoxStream, Bytes, ChangeStream, Clock, DeleteOptions, Entry, Environment, Error,
-    ErrorKind, GetOptions, GetResult, Key, Limits, ListOptions, Metadata, PutOptions, Random, Result,
-    StorageAdapter, Store, Version, WatchScope, async_trait,
+    Body, BoxStream, Bytes, ChangeStream, Clock as _, DeleteOptions, Entry, Environment, Error, ErrorKind,
+    GetOptions, GetResult, Key, Limits, ListOptions, Metadata, PutOptions, Result, StorageAdapter, Store,
+    Version, WatchScope, async_trait,
 };
 use leasehold_memory::Memory;
-use leasehold_testkit::{Hooked, Hooks};
+use leasehold_testkit::{Hooked, Hooks, SeededRandom, TestClock};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::oracle::Oracle;
 use crate::{blocks::BLOCKS, settings::LOGS};
-
-/// The clock of Tokio, which tests pause, and seeded random numbers.
-#[derive(Debug)]
-pub(super) struct Simulated {
-    start: Instant,
-    random: Mutex<fastrand::Rng>,
-}
-
-impl Clock for Simulated {
-    fn monotonic(&self) -> Duration {
-        self.start.elapsed()
-    }
-
-    fn boottime(&self) -> Duration {
-        self.monotonic()
-    }
-
-    fn wall(&self) -> SystemTime {
-        SystemTime::UNIX_EPOCH + Duration::from_secs(1_800_000_000) + self.monotonic()
-    }
-
-    fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
-        Box::pin(sleep(duration))
-    }
-}
-
-impl Random for Simulated {
-    fn next_u64(&self) -> u64 {
-        self.random.lock().u64(..)
-    }
-}
 
 /// How the network treats requests.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -67,7 +36,8 @@ pub(super) enum Weather {
 #[derive(Clone, Debug)]
 pub(super) struct Network {
     memory: Memory,
-    simulated: Arc<Simulated>,
+    clock: TestClock,
+    random: Arc<SeededRandom>,
     seed: u64,
     weather: Arc<Mutex<Weather>>,
     pub(super) oracle: Arc<Mutex<Oracle>>,
@@ -77,13 +47,13 @@ pub(super) struct Network {
 
 impl Network {
     pub(super) fn new(seed: u64, max_value_bytes: u64) -> Self {
-        let simulated =
-            Arc::new(Simulated { start: Instant::now(), random: fastrand::Rng::with_seed(seed).into() });
         let memory = Memory::new().limits(Limits { max_value_bytes, ..Limits::default() });
         let weather = Arc::new(Mutex::new(Weather::Instant));
         Self {
             memory,
-            simulated,
+            clock: TestClock::paused()
+                .starting_at(SystemTime::UNIX_EPOCH + Duration::from_secs(1_800_000_000)),
+            random: SeededRandom::new(seed),
             seed,
             weather,
             oracle: Arc::default(),
@@ -93,21 +63,21 @@ impl Network {
     }
 
     pub(super) fn store(&self) -> Store {
-        let environment = Environment { clock: self.simulated.clone(), random: self.simulated.clone() };
+        let environment = Environment { clock: Arc::new(self.clock.clone()), random: self.random.clone() };
         Store::new(Hooked(self.clone())).with_environment(environment)
     }
 
     /// Also restarts the random numbers, so that they do not depend on the test of the store.
     pub(super) fn set_weather(&self, weather: Weather) {
         *self.weather.lock() = weather;
-        self.simulated
-            .random
+        self.random
+            .0
             .lock()
-            .seed(self.seed + self.simulated.monotonic().as_millis() as u64 + ((1 + weather as u64) << 32));
+            .seed(self.seed + self.clock.monotonic().as_millis() as u64 + ((1 + weather as u64) << 32));
     }
 
     pub(super) fn below(&self, limit: u64) -> u64 {
-        self.simulated.random.lock().u64(..limit)
+        self.random.0.lock().u64(..limit)
     }
 
     /// Returns the requests since the last call, such as `2 get, 1 put`.
@@ -174,7 +144,7 @@ impl Hooks for Network {
     async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
         let metadata = self.call("head", key, self.memory.head(key)).await?;
         let age = self.written.lock().get(key).map(Instant::elapsed);
-        Ok(metadata.map(|it| it.age(age).modified_at(self.simulated.wall() - age.unwrap_or_default())))
+        Ok(metadata.map(|it| it.age(age).modified_at(self.clock.wall() - age.unwrap_or_default())))
     }
 
     async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {

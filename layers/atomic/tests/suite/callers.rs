@@ -4,10 +4,10 @@ use std::{cell::Cell, pin::pin, time::Duration};
 
 use futures_util::{FutureExt, future::join_all};
 use leasehold_atomic::Atomic;
-use leasehold_core::{Error, GetOptions, GetResult, Key, Result, StorageAdapter, Store, async_trait};
+use leasehold_core::{Error, Result, Store};
 use leasehold_memory::Memory;
 use leasehold_testkit::{
-    Hooked, Hooks,
+    FixedAge, Hooked,
     callers::{Ticks, across_runtimes, catch_panic, outside_tokio, paused_environment},
 };
 use tokio::time::{Instant, sleep, timeout};
@@ -163,28 +163,10 @@ async fn calls_with_a_deadline_wait_once_for_a_crashed_batch() {
     assert_eq!(start.elapsed().as_secs(), 3);
 }
 
-/// A store whose values all have this age.
-struct Aged(Memory, Duration);
-
-#[async_trait]
-impl Hooks for Aged {
-    fn inner(&self) -> &dyn StorageAdapter {
-        &self.0
-    }
-
-    async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
-        let mut result = self.0.get(key, options).await?;
-        if let GetResult::Found(object) = &mut result {
-            object.metadata.age = Some(self.1);
-        }
-        Ok(result)
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn new_handle_does_not_wait_for_an_old_intent() {
     for (age, wait) in [(3, 3), (4, 0)] {
-        let aged = Aged(Left::PendingIntents.create().await, age * SECOND);
+        let aged = FixedAge(Left::PendingIntents.create().await, age * SECOND);
         let store = Store::new(Hooked(aged)).layer(Atomic::new().with_environment(paused_environment()));
         let start = Instant::now();
         store.put("a", "1").await.unwrap();

@@ -13,7 +13,7 @@ use futures_util::future::join_all;
 use leasehold_atomic::Atomic;
 use leasehold_core::*;
 use leasehold_memory::Memory;
-use leasehold_testkit::{Hooked, Hooks, callers::paused_environment};
+use leasehold_testkit::{Hooked, Hooks, SeededRandom, callers::paused_environment};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
@@ -37,7 +37,7 @@ struct Bucket {
 
 impl Bucket {
     fn new(write_interval: Duration, seed: u64) -> Self {
-        let random = Arc::new(Seeded(Mutex::new(fastrand::Rng::with_seed(seed))));
+        let random = SeededRandom::new(seed);
         let environment = Environment { random, ..paused_environment() };
         Self {
             memory: Memory::new(),
@@ -96,15 +96,6 @@ impl Hooks for Bucket {
             return result;
         }
         Err(Error::new(ErrorKind::Throttled, "too many writes of the key"))
-    }
-}
-
-#[derive(Debug)]
-struct Seeded(Mutex<fastrand::Rng>);
-
-impl Random for Seeded {
-    fn next_u64(&self) -> u64 {
-        self.0.lock().u64(..)
     }
 }
 

@@ -8,9 +8,9 @@ use std::{
 use leasehold_atomic::Atomic;
 use leasehold_core::*;
 use leasehold_memory::Memory;
-use leasehold_testkit::{Hooked, Hooks};
+use leasehold_testkit::{Hooked, Hooks, TestClock};
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 pub(crate) const ROUND_TRIP: Duration = Duration::from_millis(20);
 
@@ -47,8 +47,8 @@ impl Network {
 
     /// Returns a handle with the layer. Handles with the same `record` choose the same records.
     pub(crate) fn open(&self, record: u16) -> Store {
-        let environment =
-            Environment { clock: Arc::new(PausedClock(Instant::now())), random: Arc::new(Choosing(record)) };
+        let clock = Arc::new(TestClock::paused().starting_at(SystemTime::UNIX_EPOCH));
+        let environment = Environment { clock, random: Arc::new(Choosing(record)) };
         let store = Store::new(Hooked(self.clone())).with_environment(environment.clone());
         store.layer(Atomic::new().with_environment(environment))
     }
@@ -167,26 +167,5 @@ impl Random for Choosing {
         static COUNT: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(1);
         // The highest bits choose delays. They are zero, so tests do not affect each other.
         COUNT.fetch_add(1, std::sync::atomic::Ordering::Relaxed) << 10 | u64::from(self.0)
-    }
-}
-
-#[derive(Debug)]
-struct PausedClock(Instant);
-
-impl Clock for PausedClock {
-    fn monotonic(&self) -> Duration {
-        self.0.elapsed()
-    }
-
-    fn boottime(&self) -> Duration {
-        self.monotonic()
-    }
-
-    fn wall(&self) -> SystemTime {
-        SystemTime::UNIX_EPOCH + self.monotonic()
-    }
-
-    fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
-        Box::pin(sleep(duration))
     }
 }

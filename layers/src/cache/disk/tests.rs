@@ -2,28 +2,16 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::StreamExt;
 use leasehold_core::{
-    Bytes, Environment, ErrorKind, GetResult, Key, ListOptions, Random, StorageAdapter as _, Store,
+    Bytes, Environment, ErrorKind, GetResult, Key, ListOptions, StorageAdapter as _, Store,
 };
 use leasehold_memory::Memory;
+use leasehold_testkit::{SameNumber, TestClock};
 
-use crate::{
-    Cache, FaultInjection, Metrics, OperationKind, ReadOnly,
-    cache::tests::{AGE, ManualClock},
-};
+use crate::{Cache, FaultInjection, Metrics, OperationKind, ReadOnly, cache::tests::AGE};
 
 const MEMORY_BYTES: u64 = 64 << 10;
 const DISK_BYTES: u64 = 16 << 20;
 const PART_BYTES: u64 = 1000;
-
-/// Gives all caches of a test the same identity, as if their store were durable.
-#[derive(Debug)]
-struct SameNumber;
-
-impl Random for SameNumber {
-    fn next_u64(&self) -> u64 {
-        7
-    }
-}
 
 /// A store and a disk that several caches can share.
 struct DiskSetup {
@@ -33,7 +21,7 @@ struct DiskSetup {
     disk: Store,
     faults: FaultInjection,
     metrics: Metrics,
-    clock: Arc<ManualClock>,
+    clock: Arc<TestClock>,
 }
 
 impl DiskSetup {
@@ -43,7 +31,7 @@ impl DiskSetup {
             disk: Store::new(Memory::new()),
             faults: FaultInjection::new(),
             metrics: Metrics::new(),
-            clock: Arc::default(),
+            clock: Arc::new(TestClock::manual()),
         }
     }
 
@@ -53,7 +41,8 @@ impl DiskSetup {
     }
 
     fn open_with_disk(&self, cache: Cache, disk: Store, bytes: u64) -> CachedStore {
-        let environment = Environment { clock: self.clock.clone(), random: Arc::new(SameNumber) };
+        // All caches of a test have the same identity, as if their store were durable.
+        let environment = Environment { clock: self.clock.clone(), random: Arc::new(SameNumber(7)) };
         let cache = cache.on_disk(disk, bytes).part_bytes(PART_BYTES).with_environment(environment);
         let store = self.home.clone().layer(self.faults.clone()).layer(self.metrics.clone());
         CachedStore { store: store.layer(cache.clone()), cache }

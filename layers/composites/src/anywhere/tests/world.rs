@@ -6,11 +6,11 @@ use std::{
 };
 
 use futures_util::stream::TryStreamExt;
-use leasehold_core::{BoxFuture, Clock, Environment, Random, Store};
+use leasehold_core::{Environment, Random, Store};
 use leasehold_layers::FaultInjection;
 use leasehold_memory::Memory;
-use parking_lot::Mutex;
-use tokio::time::{Instant, sleep};
+use leasehold_testkit::{SeededRandom, TestClock};
+use tokio::time::sleep;
 
 use crate::{Geo, GeoConflict, MirrorStore};
 
@@ -20,46 +20,12 @@ pub(super) const US: usize = 1;
 pub(super) const ASIA: usize = 2;
 pub(super) const HOUR: Duration = Duration::from_secs(3_600);
 
-/// The paused time of Tokio, with a time of day that is `ahead` of the right one.
-#[derive(Debug)]
-struct WrongClock {
-    start: Instant,
-    ahead: Duration,
-}
-
-impl Clock for WrongClock {
-    fn monotonic(&self) -> Duration {
-        self.start.elapsed()
-    }
-
-    fn boottime(&self) -> Duration {
-        self.monotonic()
-    }
-
-    fn wall(&self) -> SystemTime {
-        SystemTime::UNIX_EPOCH + Duration::from_secs(1_700_000_000) + self.monotonic() + self.ahead
-    }
-
-    fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
-        Box::pin(sleep(duration))
-    }
-}
-
-#[derive(Debug)]
-struct SeededRandom(Mutex<fastrand::Rng>);
-
-impl Random for SeededRandom {
-    fn next_u64(&self) -> u64 {
-        self.0.lock().u64(..)
-    }
-}
-
 /// The stores of the regions. The home of all keys is eu, except for those of `patterns`.
 pub(super) struct World {
     pub(super) stores: [Store; 3],
     /// The write-anywhere patterns of the processes that start from now on.
     pub(super) patterns: Vec<&'static str>,
-    start: Instant,
+    clock: TestClock,
     random: Arc<dyn Random>,
 }
 
@@ -76,8 +42,8 @@ impl World {
         Self {
             stores: [(); 3].map(|()| Store::new(Memory::new())),
             patterns: vec!["carts/**"],
-            start: Instant::now(),
-            random: Arc::new(SeededRandom(Mutex::new(fastrand::Rng::with_seed(1)))),
+            clock: TestClock::paused(),
+            random: SeededRandom::new(1),
         }
     }
 
@@ -87,7 +53,8 @@ impl World {
     }
 
     pub(super) fn geo_with(&self, region: usize, ahead: Duration, links: &[FaultInjection; 3]) -> Geo {
-        let clock = Arc::new(WrongClock { start: self.start, ahead });
+        let start = SystemTime::UNIX_EPOCH + Duration::from_secs(1_700_000_000) + ahead;
+        let clock = Arc::new(self.clock.clone().starting_at(start));
         let environment = Environment { clock, random: self.random.clone() };
         let mut geo = Geo::at(NAMES[region]);
         for ((name, store), link) in NAMES.iter().zip(&self.stores).zip(links) {

@@ -1,59 +1,27 @@
 //! Reads from copies while home fails.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-    time::{Duration, SystemTime},
-};
+use std::time::{Duration, SystemTime};
 
-use leasehold_core::{BoxFuture, Capability, Clock, Environment, ErrorKind, GetResult, Store, SystemClock};
+use leasehold_core::{Capability, Clock as _, ErrorKind, GetResult, Store, SystemClock};
 use leasehold_layers::{Fault, FaultInjection, OperationKind};
+use leasehold_testkit::TestClock;
 
 use super::{Mirror, MirrorStore, memory, text};
-
-/// A clock that only the test advances. Timers use real time.
-#[derive(Debug, Default)]
-struct ManualClock(AtomicU64);
-
-impl ManualClock {
-    fn advance(&self, seconds: u64) {
-        self.0.fetch_add(seconds, Ordering::Relaxed);
-    }
-}
-
-impl Clock for ManualClock {
-    fn monotonic(&self) -> Duration {
-        Duration::from_secs(self.0.load(Ordering::Relaxed))
-    }
-
-    fn boottime(&self) -> Duration {
-        self.monotonic()
-    }
-
-    fn wall(&self) -> SystemTime {
-        SystemTime::UNIX_EPOCH + self.monotonic()
-    }
-
-    fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
-        SystemClock.sleep(duration)
-    }
-}
 
 struct Stores {
     home: Store,
     copy: Store,
     /// Faults between the mirror and home.
     faults: FaultInjection,
-    clock: Arc<ManualClock>,
+    clock: TestClock,
     mirror: MirrorStore,
 }
 
 async fn open() -> Stores {
     let (home, copy) = (memory(), memory());
-    let (faults, clock) = (FaultInjection::new(), Arc::new(ManualClock::default()));
-    let environment = Environment { clock: clock.clone(), ..Environment::default() };
+    let clock =
+        TestClock::manual().starting_at(SystemTime::UNIX_EPOCH).with_sleep(|time| SystemClock.sleep(time));
+    let (faults, environment) = (FaultInjection::new(), clock.environment());
     let reached = home.clone().layer(faults.clone()).with_environment(environment);
     let mirror =
         Mirror::new(reached).copy(copy.clone()).failover_reads().read_timeout(Duration::from_millis(1));
@@ -138,9 +106,9 @@ async fn home_is_asked_again_after_a_pause() {
         assert_eq!(text(mirror.store(), "k").await.unwrap(), "old");
     }
     faults.set_disconnected(false);
-    clock.advance(4);
+    clock.advance(Duration::from_secs(4));
     assert_eq!(text(mirror.store(), "k").await.unwrap(), "old");
-    clock.advance(1);
+    clock.advance(Duration::from_secs(1));
     assert_eq!(text(mirror.store(), "k").await.unwrap(), "new");
 }
 
