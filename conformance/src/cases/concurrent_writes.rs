@@ -8,8 +8,8 @@ use crate::{
     Case, CaseContext, CaseError, CaseResult, Measure, Violation,
     call::describe,
     case::case,
-    context::{ensure, ensure_eq, expect_get, read_value},
-    race::race,
+    context::{ensure, ensure_eq, read_value},
+    race::{race, try_race},
 };
 
 pub(super) const CASES: &[Case] = &[
@@ -100,24 +100,36 @@ async fn check_races(context: &CaseContext, series: &[(Start, usize)]) -> CaseRe
 
 /// Writes keys, leaves them idle until the monotonic time `end`, and then runs one race on each.
 async fn check_idle_races(context: &CaseContext, end: &OnceLock<Duration>) -> CaseResult {
-    let (handles, mut keys) = (context.handles(HANDLES).await?, Vec::new());
-    for round in context.repeat(50) {
-        let key = format!("{}idle{round}", folder(round));
-        keys.push((handles[0].put(&key, "before").await?, SystemClock.monotonic(), key));
-    }
+    let (handles, updates) = (context.handles(HANDLES).await?, context.rounds(20));
+    let keys = try_race((0..context.rounds(50)).map(|round| {
+        let (store, key) = (handles[0].clone(), format!("{}idle{round}", folder(round)));
+        async move {
+            // A server can lose an update later, or apply one again after its client has timed out.
+            let mut version = store.put(&key, "old").await?;
+            for value in (1..updates).map(|update| format!("old {update}")).chain(["last".to_owned()]) {
+                version = store.put(&key, value).if_match(version).await?;
+            }
+            Ok((version, SystemClock.monotonic(), key))
+        }
+    }));
+    let keys = keys.await?;
     while !context.journal().is_closed() && end.get().is_none_or(|end| SystemClock.monotonic() < *end) {
         SystemClock.sleep(IDLE_CHECK_INTERVAL).await;
     }
     let start = SystemClock.monotonic();
     for (round, (version, written, key)) in keys.into_iter().enumerate() {
         let now = SystemClock.monotonic();
-        if round > 1 && context.options().time_budget.is_some_and(|budget| now.saturating_sub(start) > budget)
-        {
-            break;
-        }
+        let is_late = round > 1
+            && context.options().time_budget.is_some_and(|budget| now.saturating_sub(start) > budget);
         // Locks read a key first. Other writers do not, and a read can fill a server's cache.
-        if round % 2 == 1 {
-            expect_get(&handles[0], &key, Some(b"before")).await?;
+        if (is_late || round % 2 == 0)
+            && read_value(&handles[0], &key).await?.is_none_or(|value| value != "last")
+        {
+            let finding = format!("{key:?} lost its last acknowledged write while it was idle");
+            return Err(context.journal().prove(finding, Some(Violation::MissedWrite), Vec::new()));
+        }
+        if is_late {
+            continue;
         }
         let results = race_on(&handles, &key, &Precondition::Matches(version), FEW_WRITERS).await?;
         expect_winner_stored(context, &handles, &key, &results).await?;

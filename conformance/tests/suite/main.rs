@@ -6,6 +6,7 @@ mod content_versions;
 mod defects;
 mod disk_cache;
 mod faults;
+mod idle_keys;
 mod memory;
 mod options;
 mod outcomes;
