@@ -10,6 +10,7 @@ use futures_util::stream::TryStreamExt;
 use leasehold_core::{
     Capability, Change, Error, ErrorKind, Json, Metadata, Result, Store,
     safety::{Encoding, Frame, Identity, InternalFolder, SNAPSHOT_HISTORY},
+    versioned,
 };
 use serde::{Deserialize, Serialize};
 
@@ -223,11 +224,7 @@ async fn read_record(source: &Store) -> Result<Option<SourceRecord>> {
 }
 
 fn parse(stored: &[u8]) -> Result<SourceRecord> {
-    let record: SourceRecord = Json::from_bytes(stored)?;
-    match record.format == FORMAT {
-        true => Ok(record),
-        false => Err(Error::invalid_input("the identity was written in another format")),
-    }
+    versioned::decode(SOURCE, stored, FORMAT)
 }
 
 #[cfg(test)]
