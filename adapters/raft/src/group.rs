@@ -65,6 +65,8 @@ pub(crate) struct Group {
     pub(crate) change: tokio::sync::Mutex<()>,
     /// Whether a leader has sent a message since the last check for a removal.
     pub(crate) has_leader_contact: AtomicBool,
+    /// The last result of the monitor for [`NodeStatus::unreached`](crate::NodeStatus::unreached).
+    pub(crate) unreached: Mutex<Vec<String>>,
     /// The error of all calls after this member has stopped itself.
     pub(crate) stop_reason: OnceLock<Error>,
 }

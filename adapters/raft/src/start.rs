@@ -139,6 +139,7 @@ impl NodeBuilder {
             reads: ReadBarrier::default(),
             change: tokio::sync::Mutex::default(),
             has_leader_contact: false.into(),
+            unreached: Default::default(),
             stop_reason: OnceLock::new(),
         });
         group.check_start(&self.peers).await?;

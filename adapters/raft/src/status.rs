@@ -36,6 +36,11 @@ pub struct NodeStatus {
     pub max_state_bytes: Option<u64>,
     /// The members of the cluster, ordered by name.
     pub members: Vec<MemberStatus>,
+    /// The voters that respond to the leader, but have not responded to this member for 5 s or more.
+    ///
+    /// It is empty unless the [monitor](crate::NodeMonitor) of this member runs.
+    #[serde(default)]
+    pub unreached: Vec<String>,
 }
 
 /// A member as another one sees it.
@@ -125,6 +130,7 @@ impl Group {
             state_bytes: Some(replica.values.bytes() + replica.usage.key_bytes),
             max_state_bytes: Some(self.max_state_bytes),
             members: members_by_name,
+            unreached: self.unreached.lock().clone(),
         }
     }
 }

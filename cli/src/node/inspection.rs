@@ -115,6 +115,7 @@ impl Inspection {
         let failure = response.and_then(|response| response.as_ref().err());
         // A member names a leader only if its own call to that leader succeeds.
         let lacks_leader = matches!(response, Some(Ok(NodeStatus { leader: None, .. })));
+        let unreached = response.and_then(|response| response.as_ref().ok()?.unreached.first());
         let (health, state) = match (&self.status.leader, member.lag_ms, failure) {
             (Some(_), None, _) | (None, _, Some(_)) => {
                 let fact = format!("Member “{name}” does not respond");
@@ -134,7 +135,13 @@ impl Inspection {
                 let fact = format!("Member “{name}” is {} s behind", lag / 1000);
                 (report(fact, "its reads wait until it has caught up"), "behind")
             }
-            _ => (Health::Good, "follows"),
+            _ => match unreached {
+                Some(other) => {
+                    let fact = format!("Member “{name}” does not reach “{other}”, so a failover can fail");
+                    (report(fact, "check the access tokens, certificates and network of both"), "follows")
+                }
+                None => (Health::Good, "follows"),
+            },
         };
         let lag = member.lag.zip(member.lag_ms).map_or_else(String::new, |(entries, ms)| {
             format!("{}, {ms} ms", output::count(entries, "entry", "entries"))

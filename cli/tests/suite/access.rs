@@ -276,3 +276,21 @@ fn voter_whose_token_is_refused_fails_the_check() {
         (outcome.code == 1 && outcome.stderr.contains("“c” does not reach the leader")).then_some(())
     });
 }
+
+#[test]
+fn followers_that_refuse_each_other_fail_the_check() {
+    let site = Site::new();
+    let [a, b, c] = ["of-a", "of-b", "of-c"].map(|secret| token(secret, "member"));
+    site.write("a.tokens", &format!("{a}{b}{c}"));
+    site.write("b.tokens", &format!("{b}{a}{c}"));
+    site.write("c.tokens", &format!("{c}{a}{b}"));
+    let group = site.start_group(|name| format!("tokens = '{name}.tokens'"));
+    let check_exits_with = |code| (site.run("node status a.toml --check").code == code).then_some(());
+    wait_for("the check passes", || check_exits_with(0));
+    // Both still exchange messages with `a`, which leads.
+    expect_after(&group.members[1..], RELOADED, || {
+        site.write("b.tokens", &format!("{b}{a}"));
+        site.write("c.tokens", &format!("{c}{a}"));
+    });
+    wait_for("the check fails", || check_exits_with(1));
+}

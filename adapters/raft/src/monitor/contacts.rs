@@ -27,6 +27,8 @@ const MAX_TIME_WITHOUT_LEADER: Duration = Duration::from_secs(5);
 const REPORT_ROUNDS: u8 = 2;
 /// The time without a response to the leader after which a member is not reached, in milliseconds.
 const MAX_SILENCE_MS: u64 = 2_000;
+/// The number of rounds in which a member can connect again to one that has restarted.
+const RECONNECT_ROUNDS: u8 = 5;
 
 /// The result of the last round.
 #[derive(Clone, Debug, Default)]
@@ -37,11 +39,18 @@ pub(super) struct Contacts {
     pub(super) has_leader: bool,
     /// The rounds that remain of the last report that the leader reaches this member.
     reached_rounds: u8,
+    /// The rounds for which each voter has responded to the leader, but not to this member.
+    unreached_rounds: BTreeMap<String, u8>,
 }
 
 impl Contacts {
     pub(super) fn is_reached(&self) -> bool {
         self.reached_rounds > 0
+    }
+
+    fn unreached(&self) -> Vec<String> {
+        let lasting = self.unreached_rounds.iter().filter(|(_, rounds)| **rounds > RECONNECT_ROUNDS);
+        lasting.map(|(name, _)| name.clone()).collect()
     }
 }
 
@@ -54,6 +63,7 @@ pub(super) async fn report(group: &Group, contacts: &Mutex<Contacts>) -> Infalli
         let responses = join_all(members.iter().map(|(id, member)| ask(group, *id, member))).await;
         let (old, mut new) = (contacts.lock().clone(), Contacts::default());
         new.reached_rounds = old.reached_rounds.saturating_sub(1);
+        let mut seen_by_leader = Vec::new();
         for ((_, Member { name, address, .. }), response) in members.iter().zip(responses) {
             match (&response, old.responds.get(name)) {
                 (Ok(_), Some(false)) => info!(member = name, "a member responds again"),
@@ -68,8 +78,17 @@ pub(super) async fn report(group: &Group, contacts: &Mutex<Contacts>) -> Infalli
                 if leader.members.iter().any(|member| member.name == group.name && responds(member)) {
                     new.reached_rounds = REPORT_ROUNDS;
                 }
+                seen_by_leader = leader.members;
             }
         }
+        for voter in seen_by_leader.into_iter().filter(|member| member.is_voter && responds(member)) {
+            if new.responds.get(&voter.name) == Some(&false) {
+                let rounds =
+                    old.unreached_rounds.get(&voter.name).map_or(1, |rounds| rounds.saturating_add(1));
+                new.unreached_rounds.insert(voter.name, rounds);
+            }
+        }
+        *group.unreached.lock() = new.unreached();
         if new.has_leader && old.is_reached() && !new.is_reached() {
             warn!("the leader does not reach this member; check its address, firewall and certificate");
         }

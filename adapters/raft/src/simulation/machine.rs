@@ -159,6 +159,7 @@ impl Machine {
             reads: ReadBarrier::default(),
             change: tokio::sync::Mutex::default(),
             has_leader_contact: false.into(),
+            unreached: Default::default(),
             stop_reason: OnceLock::new(),
         });
         self.world.set_process(self.number, Some(group.clone()));
