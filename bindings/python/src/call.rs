@@ -5,12 +5,13 @@ use std::{
     mem,
     os::{fd::AsRawFd, unix::net::UnixStream},
     panic::AssertUnwindSafe,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
 use futures_util::FutureExt;
 use leasehold::{BoxFuture, Result};
+use parking_lot::Mutex;
 use pyo3::{IntoPyObjectExt, exceptions::PyRuntimeError, prelude::*};
 use tokio::{task::JoinHandle, time::timeout};
 
@@ -40,10 +41,10 @@ impl Call {
     fn wait(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         loop {
             let slot = self.0.get()?;
-            let state = lock(slot).take().ok_or_else(|| PyRuntimeError::new_err("the call has ended"))?;
+            let state = slot.lock().take().ok_or_else(|| PyRuntimeError::new_err("the call has ended"))?;
             match py.detach(|| self.0.process.runtime.block_on(state.advance())) {
                 Ok(output) => return output.map_err(exception)?(py),
-                Err(task) => *lock(slot) = Some(State::Running(task)),
+                Err(task) => *slot.lock() = Some(State::Running(task)),
             }
             py.check_signals().inspect_err(|_| self.cancel(py))?;
         }
@@ -52,7 +53,7 @@ impl Call {
     /// Starts the call, and adds `id` to `completions` when `wait` can return its result.
     fn start(&self, completions: &Completions, id: u64) -> PyResult<()> {
         let queue = completions.0.get()?.clone();
-        let mut slot = lock(self.0.get()?);
+        let mut slot = self.0.get()?.lock();
         if let Some(State::New(future)) = slot.take() {
             let task = self.0.process.runtime.spawn(future.inspect(move |_| queue.push(id)));
             *slot = Some(State::Running(task));
@@ -62,7 +63,7 @@ impl Call {
 
     /// Drops the operation, or its result. Either releases a lock that it has acquired.
     fn cancel(&self, py: Python<'_>) {
-        let state = self.0.get().ok().and_then(|slot| lock(slot).take());
+        let state = self.0.get().ok().and_then(|slot| slot.lock().take());
         if let Some(State::Running(task)) = state {
             task.abort();
             // An exit right after this call must find that the session is no longer in use.
@@ -120,7 +121,7 @@ impl Completions {
 
     fn take(&self) -> PyResult<Vec<u64>> {
         let queue = self.0.get()?;
-        let mut ids = lock(&queue.ids);
+        let mut ids = queue.ids.lock();
         if !ids.is_empty() {
             (&queue.reader).read_exact(&mut [0])?;
         }
@@ -137,7 +138,7 @@ struct Queue {
 
 impl Queue {
     fn push(&self, id: u64) {
-        let mut ids = lock(&self.ids);
+        let mut ids = self.ids.lock();
         if ids.is_empty() {
             (&self.writer).write_all(&[0]).expect("the socket is open and empty");
         }
@@ -152,7 +153,7 @@ pub fn close_stores(py: Python<'_>, releases: Vec<Py<Call>>, seconds: u64) -> Py
     let process = Process::current(py)?;
     let mut futures = Vec::new();
     for release in releases {
-        if let Some(State::New(future)) = lock(release.get().0.get()?).take() {
+        if let Some(State::New(future)) = release.get().0.get()?.lock().take() {
             futures.push(future);
         }
     }
@@ -163,9 +164,4 @@ pub fn close_stores(py: Python<'_>, releases: Vec<Py<Call>>, seconds: u64) -> Py
         process.exit.closed().await;
     };
     Ok(Call::new(process, async move { Ok(timeout(Duration::from_secs(seconds), close).await.is_ok()) }))
-}
-
-/// Locks a mutex of the standard library. Unlike those of `parking_lot`, it has no global state.
-pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

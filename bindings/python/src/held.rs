@@ -1,20 +1,17 @@
 //! A lock, a permit or a leadership that this process holds.
 
-use std::{
-    future::ready,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{future::ready, sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
 use leasehold::{
     Result, Store,
     coordination::{EndReason, Leadership, Lock, Locks},
 };
+use parking_lot::Mutex;
 use pyo3::prelude::*;
 
 use crate::{
-    call::{Call, lock},
+    call::Call,
     connection::Connection,
     convert::{Fenced, duration, exception},
     process::{Owned, Process},
@@ -45,7 +42,7 @@ struct Holding {
 #[pymethods]
 impl Held {
     fn is_valid(&self) -> bool {
-        self.holding.get().is_ok_and(|holding| match lock(holding).as_ref().map(|holding| &holding.guard) {
+        self.holding.get().is_ok_and(|holding| match holding.lock().as_ref().map(|holding| &holding.guard) {
             Some(Guard::Lock { lock, .. }) => lock.is_valid(),
             Some(Guard::Leadership(leadership)) => leadership.is_valid(),
             None => false,
@@ -54,7 +51,7 @@ impl Held {
 
     fn ended(&self, timeout: Option<&Bound<'_, PyAny>>) -> PyResult<Call> {
         let limit = timeout.map_or(Ok(Duration::MAX), |seconds| duration("timeout", seconds))?;
-        let ended = match lock(self.holding.get()?).as_ref().map(|holding| &holding.guard) {
+        let ended = match self.holding.get()?.lock().as_ref().map(|holding| &holding.guard) {
             Some(Guard::Lock { lock, .. }) => lock.ended().boxed(),
             Some(Guard::Leadership(leadership)) => leadership.ended().boxed(),
             None => ready(EndReason::Released).boxed(),
@@ -65,7 +62,7 @@ impl Held {
     }
 
     fn fenced(&self, namespace: &str) -> PyResult<Values> {
-        let holding = lock(self.holding.get()?);
+        let holding = self.holding.get()?.lock();
         let Some(Holding { guard, store, connection }) = &*holding else {
             return Err(Fenced::new_err("the lock was released; acquire it again"));
         };
@@ -79,7 +76,7 @@ impl Held {
 
     /// Returns `None` if it was released before, or belongs to the parent process.
     fn release(&self) -> Option<Call> {
-        let Holding { guard, connection, .. } = lock(self.holding.get().ok()?).take()?;
+        let Holding { guard, connection, .. } = self.holding.get().ok()?.lock().take()?;
         Some(Call::new(self.holding.process, async move {
             let _connection = connection;
             match guard {
