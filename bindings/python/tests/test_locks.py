@@ -1,0 +1,125 @@
+"""Locks, semaphores and elections, also beside the command and a Rust program."""
+
+import os
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+import pyleasehold
+from pyleasehold import Conflict, Fenced, Store, Timeout, UnknownOutcome
+from support import LONG_TTL, Program, command, is_free, wait_until
+
+
+def break_lock(url: str) -> None:
+    subprocess.run(command(url, "locks", "break", "--now", "job"), check=True)
+
+
+def test_lock_excludes_until_it_is_released(store: Store) -> None:
+    lock = store.lock("job", ttl=LONG_TTL)
+    with lock as first:
+        assert (first.valid, lock.owned(), first.wait_ended(0)) == (True, True, None)
+        with pytest.raises(Timeout):
+            store.lock("job", timeout=0.1).acquire()
+    assert (first.valid, lock.owned(), first.wait_ended()) == (False, False, "it was released")
+    with lock as second:
+        assert second.token > first.token
+
+
+def test_lock_without_a_reference_stays_held() -> None:
+    fenced = pyleasehold.open("mem:").lock("job").acquire().fenced("data")
+    fenced.put("key", b"value")
+
+
+def test_lock_shared_by_threads_excludes_them(store: Store) -> None:
+    lock = store.lock("job", ttl=LONG_TTL)
+
+    def append(_: int) -> None:
+        with lock:
+            store.put("key", (store.get("key") or b"") + b".")
+
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(append, range(20)))
+    assert store.get("key") == b"." * 20
+
+
+def test_shared_lock_and_semaphore_have_several_holders(store: Store) -> None:
+    reader, permit = store.lock("index", shared=True), store.semaphore("uploads", 2)
+    with reader, reader, permit, permit:
+        assert not is_free(store.lock("index"))
+        assert not is_free(permit)
+
+
+def test_election_has_one_visible_leader(url: str, store: Store) -> None:
+    with pyleasehold.open(url, node="one").election("job", proclaim=b"address") as held:
+        assert store.leader("job") == ("one", held.token, b"address")
+        assert not is_free(store.election("job"))
+        held.fenced("plans").put("today", b"restock")
+    assert store.leader("job") is None
+
+
+def test_fenced_store_works_until_the_release(atomic: str) -> None:
+    store = pyleasehold.open(atomic)
+    with store.lock("job") as held:
+        data = held.fenced("data")
+        assert data.increment("a") == 1
+        assert data.update("a", lambda old: (old or b"") + b"0") == b"10"
+        with pytest.raises(Conflict):
+            data.put("a", b"", if_absent=True)
+        data.transaction(lambda transaction: transaction.put("b", transaction.get("a") or b""))
+        data.delete("a")
+        assert (data.list(), data.get("b")) == (["b"], b"10")
+    with pytest.raises(Fenced):
+        data.put("b", b"late")
+    assert (store.read_unfenced("data/a"), store.read_unfenced("data/b")) == (None, b"10")
+
+
+def test_holder_that_is_unaware_of_its_loss_is_fenced(url: str, store: Store) -> None:
+    with pytest.raises(Fenced, match="before it was released"), store.lock("job", ttl=LONG_TTL) as old:
+        break_lock(url)
+        with pyleasehold.open(url).lock("job") as new:
+            new.fenced("data").put("key", b"new")
+        with pytest.raises(Fenced):
+            old.fenced("data").put("key", b"old")
+    assert store.read_unfenced("data/key") == b"new"
+
+
+def test_loss_is_signalled_and_spares_the_next_holder(url: str, store: Store) -> None:
+    lock = store.lock("job")
+    old = lock.acquire()
+    break_lock(url)
+    assert old.wait_ended() and not old.valid
+    with ThreadPoolExecutor(1) as other_thread:
+        new = other_thread.submit(lock.acquire).result()
+    with pytest.raises(Fenced):
+        lock.release()
+    assert new.valid
+    lock.release()
+
+
+def test_failed_release_keeps_the_exception_of_the_block(url: str, store: Store) -> None:
+    with pytest.raises(UnknownOutcome, match="also failed"), store.lock("job"):
+        break_lock(url)
+        raise UnknownOutcome
+
+
+def test_dropped_store_closes_its_session(url: str, store: Store) -> None:
+    with pyleasehold.open(url).lock("job"):
+        assert store.list("_locks/.sessions/")
+    wait_until(lambda: not store.list("_locks/.sessions/"))
+
+
+def test_python_rust_and_the_command_exclude_each_other(url: str, store: Store) -> None:
+    subprocess.run(command(url, "init"), check=True)
+    lock, try_command = store.lock("job"), command(url, "lock", "-n", "-E", "42", "job", "--", "true")
+    with Program(os.environ["LEASEHOLD_LOCK_EXAMPLE"], url, "job") as rust:
+        with lock:
+            assert (rust.ask("try"), subprocess.call(try_command)) == ("false", 42)
+        assert rust.ask("try") == "true"
+        assert (is_free(lock), subprocess.call(try_command)) == (False, 42)
+        rust.ask("release")
+        with Program(*command(url, "lock", "job", "--", "cat")) as holder:
+            assert holder.ask("running") == "running"
+            assert (is_free(lock), rust.ask("try")) == (False, "false")
+            holder.communicate()
+        assert is_free(lock)
