@@ -29,7 +29,12 @@ async fn find(client: &Client, keyspace: &Keyspace, create: bool) -> Result<()> 
     let name = keyspace.own_name("store");
     match first(RangeRequest { key: name.clone(), ..RangeRequest::default() }).await? {
         Some(marker) if marker.value == FORMAT => return Ok(()),
-        Some(_) => return Err(Error::invalid_input("the store has an unknown format; upgrade this program")),
+        Some(_) => {
+            return Err(Error::new(
+                ErrorKind::Corrupt,
+                "the store has an unknown format; use a newer program",
+            ));
+        }
         None => {}
     }
     // A store without a prefix cannot be mistyped.

@@ -2,7 +2,7 @@
 
 use std::{os::fd::AsFd, sync::Arc};
 
-use leasehold_core::{Attributes, Environment, Error, ErrorKind, Result, versioned};
+use leasehold_core::{Attributes, Environment, Error, ErrorKind, Result};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
@@ -113,17 +113,32 @@ fn read(root: &Root) -> Result<Option<Layout>> {
         Err(errno) => return Err(from_errno(errno)),
     };
     let text = read_at(file.as_fd(), 0, 4096).map_err(from_errno)?;
+    let corrupt = |reason: &str| {
+        Error::new(ErrorKind::Corrupt, format!("{INTERNAL_DIR}/{FILE_NAME} {reason}; nothing was changed"))
+    };
     if let Ok(OldLayout { format: format @ (UPGRADING | FORMAT), stripes: stripes @ 1..=4096, names }) =
         serde_json::from_slice(&text)
     {
         let generation = if format == UPGRADING { Generation::Upgrading } else { Generation::Old };
         return Ok(Some(Layout { stripes, generation, ..Layout::new(names) }));
     }
-    let file = format!("{INTERNAL_DIR}/{FILE_NAME}");
-    let problem = "is not the description of a store: restore it, or move it away; nothing was changed";
-    let corrupt = || Error::new(ErrorKind::Corrupt, format!("{file} {problem}"));
-    let layout: Layout = versioned::decode_or(&file, &text, FORMAT, corrupt)?;
-    if (1..=4096).contains(&layout.stripes) { Ok(Some(layout)) } else { Err(corrupt()) }
+    #[derive(Deserialize)]
+    struct FormatNumber {
+        format: u32,
+    }
+    match serde_json::from_slice::<FormatNumber>(&text) {
+        Ok(FormatNumber { format }) if format != FORMAT => {
+            return Err(corrupt(&format!(
+                "has format {format}, and this program knows only format {FORMAT}: use the release that \
+                 created the store"
+            )));
+        }
+        _ => {}
+    }
+    match serde_json::from_slice::<Layout>(&text) {
+        Ok(layout) if (1..=4096).contains(&layout.stripes) => Ok(Some(layout)),
+        _ => Err(corrupt("is not the description of a store: restore it, or move it away")),
+    }
 }
 
 /// Creates the store's internal files. If several processes do this at once, the first format file

@@ -70,11 +70,12 @@ impl Fs {
     ///
     /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if `path` is not a directory, if
     ///   its parent does not exist, if several machines can mount its filesystem (see
-    ///   [`single_host`](FsBuilder::single_host)), if the store needs `leasehold upgrade` or has an
-    ///   unknown format, or if no Tokio runtime is running.
+    ///   [`single_host`](FsBuilder::single_host)), if the store needs `leasehold upgrade`, or if no
+    ///   Tokio runtime is running.
     /// - [`PermissionDenied`](leasehold_core::ErrorKind::PermissionDenied) if the process may not
     ///   read the directory, or if another user created it in a place like `/tmp`.
-    /// - [`Corrupt`](leasehold_core::ErrorKind::Corrupt) if the format file of the store is damaged.
+    /// - [`Corrupt`](leasehold_core::ErrorKind::Corrupt) if the directory is a store of an unknown
+    ///   format.
     /// - [`Unsupported`](leasehold_core::ErrorKind::Unsupported) if a store must be created and the
     ///   filesystem rounds modification times.
     pub fn open(path: impl Into<PathBuf>) -> FsBuilder {

@@ -81,7 +81,7 @@ impl Database {
     }
 
     fn check(&self) -> Result<()> {
-        use ErrorKind::{InvalidInput, Unavailable};
+        use ErrorKind::{Corrupt, InvalidInput, Unavailable};
         let is_store =
             self.comment.as_deref().map_or(self.columns.as_deref() == Some(COLUMNS), |text| text == FORMAT);
         let (kind, problem) = if self.version < MIN_VERSION {
@@ -102,7 +102,7 @@ impl Database {
                 "the table has no primary key, so it may lack values; wait until its restore has ended",
             )
         } else if self.comment.as_ref().is_some_and(|comment| comment.starts_with("Leasehold store")) {
-            (InvalidInput, "the store has an unknown format; upgrade this program")
+            (Corrupt, "the store has an unknown format; use a newer program")
         } else {
             (InvalidInput, "the table belongs to another application; choose another name with ?table=NAME")
         };

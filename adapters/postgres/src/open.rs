@@ -43,12 +43,13 @@ impl Postgres {
     /// `.await` returns:
     ///
     /// - [`InvalidInput`](ErrorKind::InvalidInput) if the URL is not valid, if the database does
-    ///   not exist or cannot contain a store, or if the table has an unknown format or belongs to
-    ///   another application. Such a table is never changed.
+    ///   not exist or cannot contain a store, or if the table belongs to another application. Such
+    ///   a table is never changed.
     /// - [`Unavailable`](ErrorKind::Unavailable) if no host can be reached, or none is the primary.
     /// - [`PermissionDenied`](ErrorKind::PermissionDenied) if the server rejects the user, if it
     ///   may hide rows from the user, or if the user may not create the table. See
     ///   [`schema`](PostgresBuilder::schema).
+    /// - [`Corrupt`](ErrorKind::Corrupt) if the store has an unknown format.
     pub fn open(url: impl Into<String>) -> PostgresBuilder {
         PostgresBuilder {
             url: url.into(),

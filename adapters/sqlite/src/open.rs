@@ -70,10 +70,10 @@ impl Sqlite {
     ///   database or belongs to another application, which is never changed. Also if it has several
     ///   hard links or is mounted without its directory, if its directory does not exist, if
     ///   several machines can mount its filesystem (see
-    ///   [`single_host`](SqliteBuilder::single_host)), if the store has an unknown format, or if no
-    ///   Tokio runtime is running.
+    ///   [`single_host`](SqliteBuilder::single_host)), or if no Tokio runtime is running.
     /// - [`PermissionDenied`](leasehold_core::ErrorKind::PermissionDenied) if the process may not
     ///   read the file, or if another user created it in a place like `/tmp`.
+    /// - [`Corrupt`](leasehold_core::ErrorKind::Corrupt) if the store has an unknown format.
     pub fn open(path: impl Into<PathBuf>) -> SqliteBuilder {
         SqliteBuilder {
             path: path.into(),

@@ -1,6 +1,6 @@
 //! The schema of the database, and how a database is recognised.
 
-use leasehold_core::{Error, ErrorKind, Result, versioned};
+use leasehold_core::{Error, ErrorKind, Result};
 use rusqlite::{Connection, MAIN_DB, OptionalExtension, Transaction, TransactionBehavior};
 
 use crate::error::from_sqlite;
@@ -78,9 +78,13 @@ fn content(connection: &Connection) -> Result<Content> {
     });
     let (application, format, encoding, objects) = columns.map_err(from_sqlite)?;
     match (application, format) {
-        (APPLICATION_ID, _) => {
-            versioned::check("the store", (format as u32).into(), FORMAT as u32).map(|()| Content::Store)
-        }
+        (APPLICATION_ID, FORMAT) => Ok(Content::Store),
+        (APPLICATION_ID, _) => Err(Error::new(
+            ErrorKind::Corrupt,
+            format!(
+                "the store has format {format}, and this program knows only {FORMAT}; use a newer program"
+            ),
+        )),
         // Keys are sorted by the bytes of the database's encoding.
         (0, 0) if objects == 0 && encoding == "UTF-8" => Ok(Content::Nothing),
         (0, 0) if encoding == "UTF-8" && has_table(connection)? => Ok(Content::Restored),

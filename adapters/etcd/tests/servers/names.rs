@@ -74,5 +74,5 @@ async fn stored_records_keep_their_format() {
     let open = |prefix: &str| Etcd::connect(cluster.addresses()).prefix(prefix).create(false);
     let store = Store::new(open("app").await.unwrap());
     assert_eq!(store.head("k").await.unwrap().unwrap().attributes, attributes());
-    assert_eq!(open("newer").await.unwrap_err().kind(), ErrorKind::InvalidInput);
+    assert_eq!(open("newer").await.unwrap_err().kind(), ErrorKind::Corrupt);
 }

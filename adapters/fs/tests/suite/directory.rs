@@ -167,14 +167,14 @@ async fn open_unknown_format_fails_and_changes_nothing() {
     let root = directory();
     fs::create_dir(root.path().join(".leasehold")).unwrap();
     let format = root.path().join(".leasehold/format");
-    for (content, kind, message) in [
-        (r#"{"format":9}"#, ErrorKind::InvalidInput, "format 9"),
-        ("garbage", ErrorKind::Corrupt, "not the description of a store"),
-        ("", ErrorKind::Corrupt, "not the description"),
+    for (content, message) in [
+        (r#"{"format":9}"#, "format 9"),
+        ("garbage", "not the description of a store"),
+        ("", "not the description"),
     ] {
         fs::write(&format, content).unwrap();
         let error = Fs::open(root.path()).await.unwrap_err();
-        assert_eq!(error.kind(), kind);
+        assert_eq!(error.kind(), ErrorKind::Corrupt);
         assert!(error.to_string().contains(message), "{error}");
         assert_eq!(fs::read_to_string(&format).unwrap(), content);
     }

@@ -128,8 +128,8 @@ async fn open_foreign_file_fails_and_changes_nothing() {
     drop(open(&path).await);
     Connection::open(&path).unwrap().pragma_update(None, "user_version", 2).unwrap();
     let error = Sqlite::open(&path).await.unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::InvalidInput, "{error}");
-    assert!(error.to_string().contains("upgrade this program"), "{error}");
+    assert_eq!(error.kind(), ErrorKind::Corrupt, "{error}");
+    assert!(error.to_string().contains("newer program"), "{error}");
 }
 
 #[tokio::test]
