@@ -8,7 +8,7 @@
 
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
-    Capability, Change, Error, ErrorKind, Json, Metadata, Result, Store,
+    Capability, Change, ErrorKind, Json, Metadata, Result, Store,
     safety::{Encoding, Frame, Identity, InternalFolder, SNAPSHOT_HISTORY},
     versioned,
 };

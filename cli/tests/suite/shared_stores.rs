@@ -9,7 +9,8 @@ fn clone_cannot_change_the_key_of_the_catalog() {
         $LH init backup; $LH --store data put a 1; $LH --store data snapshot create old.toml; cp -a data clone"
     ));
     for command in ["create new.toml", "prune new.toml --keep 1"] {
-        workspace.run(&format!("$LH --store clone snapshot {command}")).expect_error(2, "another key");
+        let refused = workspace.run(&format!("$LH --store clone snapshot {command}")).expect(2);
+        assert!(refused.stderr.contains("another key"), "{refused:?}");
     }
     workspace
         .run("$LH check data --repository old.toml; $LH --store data snapshot create new.toml")
