@@ -18,7 +18,7 @@ use leasehold::{
 };
 use serde_json::json;
 
-pub(crate) use self::previous::check_is_lost;
+pub(crate) use self::{previous::check_is_lost, shared::refuse_cloned_cold_store};
 use self::{
     members::{accept_mixed_clones, refuse_empty, renew_clone_ids},
     records::{Records, refuse_shared_blocks},

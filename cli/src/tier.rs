@@ -11,6 +11,7 @@ use leasehold::{
 use serde_json::json;
 
 use crate::{
+    adopt::refuse_cloned_cold_store,
     exit::{CliError, EXIT_FAILED},
     opened_stores, output,
     pass_report::{PassReport, print_problems},
@@ -97,7 +98,9 @@ pub(crate) async fn run(arguments: TierArgs, url: Option<String>) -> Result<u8, 
 
 async fn open(options: &TierOptions, url: Option<String>) -> Result<Vec<TieredStore>, CliError> {
     let url = options.file.or(url)?;
-    let opened = opened_stores::add_complete(Stack::from_url(&url)?.open_existing().await?)?;
+    let stack = Stack::from_url(&url)?;
+    let opened = opened_stores::add_complete(stack.open_existing().await?)?;
+    Box::pin(refuse_cloned_cold_store(&stack)).await?;
     if opened.tiered.is_empty() {
         return Err(CliError::usage(format!("{url} has no hot and cold store; see leasehold tier --help")));
     }

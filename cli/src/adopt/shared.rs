@@ -38,6 +38,31 @@ pub(super) async fn check_shared(stack: &Stack, is_forced: bool) -> Result<Vec<S
     Ok(names)
 }
 
+/// Refuses a hot store with a clone of its cold store, while the previous one exists.
+///
+/// A run would move values to a place where the programs of the original do not find them.
+pub(crate) async fn refuse_cloned_cold_store(stack: &Stack) -> Result<(), CliError> {
+    for tiered in led_by(stack, "hot") {
+        let members = tiered.members();
+        // The run itself reports a store that has failed.
+        let (Ok(hot), Ok(cold)) = (open(members[0].1).await, open(members[1].1).await) else { continue };
+        let Ok([of_hot, of_cold]) = recorded_names(&cold).await else { continue };
+        let (None, Some(previous)) = (other_place(of_hot, &hot), other_place(of_cold, &cold)) else {
+            continue;
+        };
+        // The name also changes if the store joins or leaves a combined store.
+        let name = cold.to_string();
+        let was_combined = previous.split([' ', ',']).any(|part| part == name);
+        if members[1].1.members().is_empty() && !was_combined && !is_lost(&previous).await {
+            return Err(CliError::usage(format!(
+                "{hot} uses the cold store {previous}, and {cold} is a clone of that, so nothing was moved; for \
+                 staging, name a clone of the hot store, too; after a move, see `leasehold adopt --help`"
+            )));
+        }
+    }
+    Ok(())
+}
+
 /// Prints a line of the plan for each shared store.
 pub(super) fn print_takeovers(shared: &[String]) -> Result<(), CliError> {
     for store in shared {

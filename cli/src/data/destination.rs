@@ -23,7 +23,7 @@ pub(crate) async fn open(url: &str, is_dry_run: bool) -> Result<Store, CliError>
 ///
 /// With a wrong key, all values seem to be damaged, so `--replace` would overwrite them. The right
 /// key could not read what the command writes, such as the records of ids.
-async fn check_key(store: &Store) -> Result<(), CliError> {
+pub(crate) async fn check_key(store: &Store) -> Result<(), CliError> {
     let (mut entries, mut unreadable) = (store.list("").stream().take(MAX_SAMPLES), None);
     // The command itself reports an underlying store that has failed.
     while let Some(Ok(entry)) = entries.next().await {

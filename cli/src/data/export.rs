@@ -10,7 +10,9 @@ use std::{
 use clap::Args;
 use futures_util::{StreamExt, TryStreamExt};
 use leasehold::{
-    Error, Key, Object, OmittedNames, Stack, Store, log::backup::LogKey, safety::InternalFolder,
+    Error, Key, Object, OmittedNames, Stack, Store,
+    log::backup::LogKey,
+    safety::{Frame, InternalFolder},
 };
 use tokio::io::AsyncWriteExt;
 
@@ -52,6 +54,14 @@ impl ExportArgs {
         self.transfer.warn_of_missing_slash();
         if stack.encrypts() {
             destination::warn_of_plain_text(&directory.to_string_lossy());
+        }
+        if let Ok(Some((key, layer))) = Frame::find(&store, |_| true).await
+            && key.starts_with(&**prefix)
+        {
+            output::print_error(&format!(
+                "warning: values such as {key:?} are copied as the layer {layer} has stored them; to decode them, use \
+                 the stack file that has this layer"
+            ));
         }
         if !dry_run {
             fs::create_dir_all(directory)

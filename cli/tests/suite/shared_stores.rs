@@ -59,3 +59,50 @@ fn rekey_after_a_change_of_routes_needs_no_old_key() {
     ));
     workspace.run("$LH routes change old.toml stack.toml; $LH rekey").expect(0);
 }
+
+#[test]
+fn maintain_with_a_wrong_key_writes_no_lease() {
+    let workspace = Workspace::new(&format!("{ENCRYPTED}; encrypted stack.toml fs:data 1; $LH put a 1"));
+    workspace.run("printf %064d 2 > key1; $LH maintain").expect_error(2, "cannot be decrypted");
+    workspace.run("printf %064d 1 > key1; $LH maintain").expect(0);
+}
+
+#[test]
+fn export_without_a_layer_warns() {
+    let workspace = Workspace::new(&format!("{ENCRYPTED}; encrypted stack.toml fs:data 1; $LH put a 1"));
+    assert!(workspace.run("$LH --store data export files").expect(0).stderr.contains("layer encrypt"));
+}
+
+#[test]
+fn clone_of_only_the_cold_store_receives_no_value() {
+    let workspace = Workspace::new(
+        r#"echo 'store = { hot = "fs:hot", cold = "fs:cold", min-idle = "0s", min-bytes = "64B" }' > stack.toml
+        seq 100 | $LH put a -; $LH maintain; cp -a cold clone; seq 100 | $LH put b -
+        sed s/fs:cold/fs:clone/ stack.toml > staging.toml"#,
+    );
+    for command in ["maintain", "tier run"] {
+        workspace.run(&format!("$LH {command} staging.toml")).expect_error(2, "nothing was moved");
+    }
+    workspace.run("$LH check --read; $LH adopt staging.toml --force; $LH maintain staging.toml").expect(0);
+}
+
+#[test]
+fn store_with_values_does_not_become_a_replica() {
+    let workspace = Workspace::new(
+        r#"echo 'store = { home = "fs:data", copies = ["fs:other"] }' > stack.toml
+        $LH --store data put a 1; $LH --store other put b 2"#,
+    );
+    workspace.run("$LH get a").expect_error(2, "use an empty store");
+    workspace.run("$LH check data; $LH check other").expect(0);
+}
+
+#[test]
+fn change_of_a_route_to_its_clone_is_refused() {
+    let workspace = Workspace::new(
+        r#"echo 'store = [{ keys = "a", url = "fs:one" }, { url = "fs:two" }]' > stack.toml
+        $LH put a 1; $LH put b 2; cp -a one new-one; cp -a two new-two; sed s/fs:/fs:new-/g stack.toml > new.toml"#,
+    );
+    workspace.run("$LH routes change stack.toml new.toml").expect_error(2, "is a clone");
+    workspace.run("$LH detach new.toml").expect(0);
+    workspace.run("$LH routes change stack.toml new.toml").expect_error(2, "is a clone");
+}

@@ -38,7 +38,7 @@ use leasehold_core::{
 };
 
 use crate::{
-    agreement::{Member, agree_with_available},
+    agreement::{Member, agree_without_hiding},
     reserved_attributes::ReservedAttributes,
     reserved_keys::ReservedKeys,
 };
@@ -219,7 +219,8 @@ impl Mirror {
     /// # Cost
     /// One read for each store.
     pub async fn open(self) -> Result<MirrorStore> {
-        let (reserved, stores) = agree_with_available(&self.members()?, SETTINGS).await?;
+        let (reserved, stores) =
+            agree_without_hiding(&self.members()?, SETTINGS, &|index, _| index > 0).await?;
         let scope = self.scope(reserved);
         let Self { home, waits_for_copies, failover_reads, read_timeout, .. } = self;
         let settings = MirrorSettings {

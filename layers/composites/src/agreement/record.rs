@@ -144,7 +144,7 @@ impl Record {
     }
 
     /// Returns `true` if `other` is of the same combined store, but of another clone of it.
-    pub(super) fn is_other_clone(&self, other: &Self) -> bool {
+    pub(crate) fn is_other_clone(&self, other: &Self) -> bool {
         let awaits = |first: &Self, second: &Self| {
             first.next_clone_id.is_some() && first.next_clone_id == second.clone_id
         };

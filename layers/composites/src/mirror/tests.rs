@@ -256,8 +256,8 @@ async fn conflict_with_an_older_copy_is_repeated() {
 #[tokio::test]
 async fn values_of_other_programs_are_kept() {
     let (home, copy) = (memory(), memory());
-    copy.put("precious", "1").await.unwrap();
     let mirror = open(&home, &copy).await;
+    copy.put("precious", "1").await.unwrap();
     mirror.store().put("precious", "2").await.unwrap();
     assert_eq!(mirror.run().await.unwrap().failed, 1);
     let healed = mirror.heal().await.unwrap();

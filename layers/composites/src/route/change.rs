@@ -94,14 +94,14 @@ impl RouteChange {
         let (reserved, plan) = (ReservedKeys::default(), RoutePlan::default());
         let mut change = Self { stores, reserved, plan, progress: Mutex::default() };
         change.plan.is_done = change.stores.stage == Stage::After;
+        for store in &change.stores.all {
+            if Identity::read(store).await?.is_copy() {
+                return Err(Identity::refuse_copy(store, change.stores.anchor()));
+            }
+        }
         if !change.plan.is_done {
             change.reserved =
                 MemberChange::check(change.stores.anchor(), &change.stores.all_members()).await?;
-            for store in &change.stores.all {
-                if Identity::read(store).await?.is_copy() {
-                    return Err(Identity::refuse_copy(store, change.stores.anchor()));
-                }
-            }
             change.plan = change.count().await?;
         }
         Ok(change)

@@ -56,6 +56,11 @@ impl<'a> Identity<'a> {
         Ok(all)
     }
 
+    fn is_other_clone(&self, other: &Self) -> bool {
+        let records = self.record.as_ref().zip(other.record.as_ref());
+        records.is_some_and(|(record, other)| record.is_other_clone(other)) && self.is_same(other)
+    }
+
     /// Returns `true` if both seem to be one store. [`ChangeStores::begin`] proves it.
     fn is_same(&self, other: &Self) -> bool {
         match (&self.id, &other.id, &self.record, &other.record) {
@@ -85,6 +90,9 @@ impl ChangeStores {
         let (in_old, in_new) = (Identity::read_all(&old).await?, Identity::read_all(&new).await?);
         let (mut all, mut old_indexes) = (new.stores.clone(), Vec::new());
         for identity in &in_old {
+            if let Some(clone) = in_new.iter().find(|other| identity.is_other_clone(other)) {
+                return Err(refuse_clone(identity.store, clone.store));
+            }
             old_indexes.push(in_new.iter().position(|other| identity.is_same(other)).unwrap_or_else(|| {
                 all.push(identity.store.clone());
                 all.len() - 1
@@ -241,6 +249,11 @@ async fn check_same(old: &Store, new: &Store, reserved: &ReservedKeys) -> Result
     new.flush().await?;
     let is_same = old.head(&key).await;
     new.delete(&key).await?;
-    let message = format!("{new} is a clone of {old}, and can lack its newer values; use an empty store");
-    is_same?.map(drop).ok_or_else(|| Error::invalid_input(message))
+    is_same?.map(drop).ok_or_else(|| refuse_clone(old, new))
+}
+
+fn refuse_clone(old: &Store, new: &Store) -> Error {
+    Error::invalid_input(format!(
+        "{new} is a clone of {old}, and can lack its newer values; use an empty store"
+    ))
 }
