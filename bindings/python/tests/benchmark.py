@@ -13,7 +13,7 @@ import boto3
 import filelock
 
 import pyleasehold
-from pyleasehold import aio
+from pyleasehold import _process, aio
 from support import Program, serve_s3, use_test_credentials
 
 ROUNDS = int(os.environ.get("ROUNDS", 21))
@@ -53,6 +53,8 @@ def compare(title: str, url: str, other: str, other_lock: NewLock) -> None:
         for _ in range(1 + ROUNDS):
             rounds.append({name: measure(run) for name, run in contenders})
             contenders.append(contenders.pop(0))
+    # The directory and the server are gone before the exit.
+    _process._close()
     print(title)
     for form in "blocking", "asyncio":
         for base, clock in ("Rust", "time"), (other, "time"), (other, "CPU time"):
