@@ -16,7 +16,7 @@ mod tests;
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
     Error, ErrorKind, Key, ListOptions, Result, Store,
-    safety::{Kind, Membership, Phase, Role},
+    safety::{Kind, Membership, Phase, Role, find_record},
 };
 
 use crate::{
@@ -266,6 +266,12 @@ fn check_later(member: &Member<'_>, first: &Store, known: Record, depth: usize) 
 async fn refuse_hidden_keys(members: &[Member<'_>], is_hidden: IsHidden<'_>) -> Result<()> {
     for (index, member) in members.iter().enumerate() {
         let Some(key) = first_key(member.store, |key| is_hidden(index, key)).await? else { continue };
+        // A replica that has lost only its role still names its primary, which each sync checks.
+        if matches!(member.role, Role::Copy(_))
+            && find_record(member.store, "copy-of-home").await.1?.is_some()
+        {
+            continue;
+        }
         // Another process may have created the combined store, and written the key, in the
         // meantime.
         if current(member.store).await?.is_none() {
