@@ -18,12 +18,12 @@ use leasehold::{
 };
 use serde_json::json;
 
-pub(crate) use self::{previous::check_is_lost, shared::refuse_cloned_cold_store};
 use self::{
     members::{accept_mixed_clones, refuse_empty, renew_clone_ids},
     records::{Records, refuse_shared_blocks},
     shared::{check_shared, find_later_key, print_takeovers, record_cold_names},
 };
+pub(crate) use self::{previous::check_is_lost, shared::refuse_cloned_cold_store};
 use crate::{
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
