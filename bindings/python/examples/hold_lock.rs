@@ -1,6 +1,7 @@
 //! The Rust program beside Python, in the tests and in the benchmark.
 //!
-//! `hold_lock URL NAME` runs the commands on its standard input, and responds to each with one line:
+//! `hold_lock URL NAME` runs the commands on its standard input, and responds to each with one
+//! line:
 //!
 //! - `try` acquires the lock if it is free, and prints `true` or `false`.
 //! - `release` releases it.

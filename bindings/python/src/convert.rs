@@ -55,7 +55,8 @@ impl FromPyObject<'_, '_> for Value {
 /// Converts the argument `name`, which is a number of seconds.
 pub fn duration(name: &str, seconds: &Bound<'_, PyAny>) -> PyResult<Duration> {
     match seconds.extract::<f64>() {
-        // `acquire(True)` waits without a limit in the module `threading`. It must not mean 1 s here.
+        // `acquire(True)` waits without a limit in the module `threading`. It must not mean 1 s
+        // here.
         Ok(number) if !seconds.is_instance_of::<PyBool>() => match number >= 0.0 {
             true => Ok(Duration::try_from_secs_f64(number).unwrap_or(Duration::MAX)),
             false => Err(InvalidInput::new_err(format!("{name} must be 0 or more seconds, not {number}"))),

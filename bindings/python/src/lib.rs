@@ -1,7 +1,7 @@
 //! The native part of `pyleasehold`. The public API is in `python/pyleasehold`.
 //!
-//! Each operation returns a [`Call`](call::Call), for which a thread or an event loop waits. No Rust
-//! thread calls Python or owns a Python object. So none needs the GIL, and none can crash an
+//! Each operation returns a [`Call`](call::Call), for which a thread or an event loop waits. No
+//! Rust thread calls Python or owns a Python object. So none needs the GIL, and none can crash an
 //! interpreter that exits.
 
 mod attempts;

@@ -24,7 +24,8 @@ struct Target {
     fenced: Option<FencedStore>,
 }
 
-/// Evaluates an expression for either kind of store. They have similar methods, but no common trait.
+/// Evaluates an expression for either kind of store. They have similar methods, but no common
+/// trait.
 macro_rules! with_store {
     ($target:ident, |$store:ident| $expression:expr) => {
         match (&$target.fenced, $target.connection.store().await?) {
@@ -100,8 +101,8 @@ impl Values {
 }
 
 impl Target {
-    /// The closure of the library's `update` cannot wait for Python without blocking a thread of the
-    /// runtime. So `function` runs between a read and a compare-and-swap.
+    /// The closure of the library's `update` cannot wait for Python without blocking a thread of
+    /// the runtime. So `function` runs between a read and a compare-and-swap.
     async fn update(self, key: String, function: Function) -> Result<(), Failure> {
         let backoff = Backoff::default();
         for attempt in 0..backoff.max_attempts {

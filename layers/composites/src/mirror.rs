@@ -196,8 +196,8 @@ impl Mirror {
     /// Declares the layers above the mirror that detect damage, such as `Verify` and `Encrypt`.
     ///
     /// Syncs, repairs and restores then prefer an intact value to a damaged one. `add` must put
-    /// these layers on a store. `prefix` is the text that their namespaces put before each key, such
-    /// as `app/`, or empty. A stack file sets both itself.
+    /// these layers on a store. `prefix` is the text that their namespaces put before each key,
+    /// such as `app/`, or empty. A stack file sets both itself.
     pub fn layers_above(
         mut self,
         prefix: &str,

@@ -1,8 +1,9 @@
 //! Replaces `parking_lot` in the Python package with the locks of the standard library.
 //!
-//! `parking_lot` keeps all waiting threads of a process in one table. After `fork`, the table points
-//! to the memory of threads that no longer exist, so the child hangs or crashes even on a new mutex.
-//! The locks of the standard library share no state. As in `parking_lot`, poisoning is ignored.
+//! `parking_lot` keeps all waiting threads of a process in one table. After `fork`, the table
+//! points to the memory of threads that no longer exist, so the child hangs or crashes even on a
+//! new mutex. The locks of the standard library share no state. As in `parking_lot`, poisoning is
+//! ignored.
 
 #![forbid(unsafe_code)]
 

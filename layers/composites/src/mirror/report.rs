@@ -42,7 +42,8 @@ impl Link {
         let Some(object) = self.copy.get(self.report_key()).await? else { return Ok(PassReport::default()) };
         let bytes = object.bytes().await?;
         match versioned::decode(format_args!("{:?}", self.report_key()), &bytes, FORMAT) {
-            // The next sync replaces a damaged report. Until then, the replica counts as incomplete.
+            // The next sync replaces a damaged report. Until then, the replica counts as
+            // incomplete.
             Err(error) if error.kind() == ErrorKind::Corrupt => {
                 Ok(PassReport { error: Some("its report is damaged".to_owned()), ..Default::default() })
             }
