@@ -11,7 +11,7 @@
 //! only this one. It decides which faults happen, what the clients do, how long each message and
 //! each sync takes, and when openraft starts elections. It does not decide in which order tokio
 //! runs tasks that become ready together, so the runs of a seed differ. Some of them repeat the
-//! failure.
+//! failure. For the same reason, a test that needs a call to succeed uses a network without faults.
 //!
 //! `LEASEHOLD_EFFORT=full` runs 15 seeds. `LEASEHOLD_SEEDS=1000` runs that many, which
 //! takes about half an hour.
@@ -31,7 +31,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::try_join_all;
+use futures_util::future::join_all;
 use leasehold_conformance::{
     Effort,
     history::{CheckResult, Recorder, check},
@@ -77,9 +77,9 @@ async fn inject_fault(world: &World, machines: &mut [Machine]) {
     }
 }
 
-/// Ends all faults.
+/// Ends the injected faults.
 async fn repair(world: &World, machines: &mut [Machine]) {
-    *world.network() = Network::default();
+    *world.network() = Network::unsteady();
     for machine in machines {
         if machine.is_leaving {
             machine.replace().await;
@@ -93,6 +93,7 @@ async fn repair(world: &World, machines: &mut [Machine]) {
 async fn run(seed: u64) {
     let (world, recorder) = (World::new(seed, MACHINES), Recorder::new());
     let mut machines: Vec<_> = (0..MACHINES).map(|number| Machine::new(&world, &recorder, number)).collect();
+    *world.network() = Network::unsteady();
     Machine::create_group(&mut machines[..FIRST_MEMBERS]).await;
     for _ in 0..FAULTS {
         world.sleep_millis(1..1_000).await;
@@ -120,6 +121,7 @@ async fn read_everywhere(world: &World, machines: &mut [Machine]) -> Vec<Vec<lea
     for machine in &mut *machines {
         machine.stop_client().await;
     }
+    *world.network() = Network::default();
     // The last writes can still be on the network.
     tokio::time::sleep(Duration::from_secs(5)).await;
     for machine in 0..MACHINES {
@@ -324,8 +326,14 @@ fn member_with_different_values_stops_alone() {
                 (0..FIRST_MEMBERS).map(|number| Machine::new(&world, &recorder, number)).collect();
             Machine::create_group(&mut machines).await;
             let write = async |store: Store, count| {
-                let puts = (0..count).map(|number| store.put(format!("n/{number}"), "1").into_future());
-                try_join_all(puts).await.expect("the cluster works");
+                // A damaged leader stops during the writes, and the election can outlast a call.
+                let put = async |number| {
+                    while store.put(format!("n/{number}"), "1").await.is_err() {
+                        tokio::time::sleep(Duration::from_millis(100)).await;
+                    }
+                };
+                let puts = join_all((0..count).map(put));
+                tokio::time::timeout(MAX_RECOVERY, puts).await.expect("the cluster works");
             };
             write(machines[damaged].store(), 100).await;
             let restarted = (damaged + 1) % FIRST_MEMBERS;

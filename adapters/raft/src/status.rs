@@ -36,7 +36,7 @@ pub struct NodeStatus {
     pub max_state_bytes: Option<u64>,
     /// The members of the cluster, ordered by name.
     pub members: Vec<MemberStatus>,
-    /// The voters that respond to the leader, but have not responded to this member for 5 s or more.
+    /// The voters that respond to the leader, but have not responded to this member for 5 s.
     ///
     /// It is empty unless the [monitor](crate::NodeMonitor) of this member runs.
     #[serde(default)]

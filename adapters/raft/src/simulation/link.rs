@@ -56,7 +56,8 @@ impl Link {
         let content = body.collect().await?.to_bytes();
         let (sender, response) = oneshot::channel();
         let copy = |content: Bytes| http::Request::from_parts(head.clone(), Body::new(Full::new(content)));
-        if self.world.chance(0.02) {
+        let repeated = self.world.network().repeated;
+        if self.world.chance(repeated) {
             // A copy arrives at another time. Its response is ignored.
             let (ignored, _) = oneshot::channel();
             self.world.spawn_detached(self.clone().deliver(copy(content.clone()), ignored));
@@ -100,7 +101,8 @@ impl Link {
 
     /// Waits until a message arrives. Returns `false` if it is lost.
     async fn transfer(&self, from: usize, to: usize) -> bool {
-        let millis = if self.world.chance(0.03) { 1..400 } else { 1..6 };
+        let delayed = self.world.network().delayed;
+        let millis = if self.world.chance(delayed) { 1..400 } else { 1..6 };
         self.world.sleep_millis(millis).await;
         let (is_cut, loss) = {
             let network = self.world.network();

@@ -28,13 +28,24 @@ struct Inner {
     pub(super) clients: AtomicU64,
 }
 
-/// The faults of the network.
+/// The faults of the network. The default has none.
 #[derive(Debug, Default)]
 pub(super) struct Network {
     /// The pairs of a sender and a receiver between which no message arrives.
     pub(super) cuts: HashSet<(usize, usize)>,
     /// The part of the other messages that is lost.
     pub(super) loss: f64,
+    /// The part of the messages that takes up to four heartbeats.
+    pub(super) delayed: f64,
+    /// The part of the requests that arrives twice.
+    pub(super) repeated: f64,
+}
+
+impl Network {
+    /// Returns a network that loses nothing, but can still cause elections and timeouts.
+    pub(super) fn unsteady() -> Self {
+        Self { delayed: 0.03, repeated: 0.02, ..Self::default() }
+    }
 }
 
 impl World {
