@@ -79,8 +79,9 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
         return Err(CliError::usage("the store has no layer encrypt; use the stack file that has the keys"));
     }
     let (mut findings, mut first_error) = (Findings::default(), None);
-    if url.is_some() && !dry_run && !force {
-        for repository in stacks[1..].iter().filter(|stack| stack.encrypts()) {
+    if !dry_run && !force {
+        // The store itself can be a repository.
+        for repository in stacks.iter().filter(|stack| stack.encrypts()) {
             Box::pin(refuse_shared(repository, &stacks[0])).await?;
         }
     }
@@ -114,15 +115,17 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
 /// Refuses a repository with snapshots of other stores, whose backup jobs may lack the new key.
 async fn refuse_shared(repository: &Stack, source: &Stack) -> Result<(), CliError> {
     let (repository, source) = (repository.open_existing().await?.store, source.open_existing().await?.store);
-    for history in SnapshotRepository::new(repository.clone())?.by_source().await? {
+    // A store that cannot be a repository has no snapshots.
+    let Ok(snapshots) = SnapshotRepository::new(repository.clone()) else { return Ok(()) };
+    for history in snapshots.by_source().await? {
         // The newest snapshot lacks the identity if the store was read-only at that time.
         let newest = history.iter().rfind(|snapshot| snapshot.source_id().is_some()).or(history.last());
         if let Some(snapshot) = newest
             && !snapshot.is_of(&source).await?
         {
             return Err(CliError::usage(format!(
-                "{repository} has snapshots of another store, such as {} of {}, so nothing was written; leave it \
-                 out, or give the new key to all its users and then add --force",
+                "{repository} has snapshots of another store, such as {} of {}, so nothing was written; name that \
+                 store with --store, or give the new key to all users of the repository and then add --force",
                 snapshot.id, snapshot.source
             )));
         }

@@ -59,11 +59,11 @@ impl Catalog {
         versioned::decode("the catalog of snapshots", bytes, format::NUMBER)
     }
 
-    /// Replaces a catalog that cannot be read with an empty one.
-    pub(crate) async fn replace_damaged(store: &Store) -> Result<()> {
+    /// Replaces a catalog with an empty one, if `is_lost` holds for the error of its read.
+    pub(crate) async fn replace_damaged(store: &Store, is_lost: impl Fn(&Error) -> bool) -> Result<()> {
         let listed = store.list(CATALOG).await?.into_iter().find(|entry| *entry.key == *CATALOG);
         match (Self::read(store).await, listed) {
-            (Err(error), Some(damaged)) if error.kind() == ErrorKind::Corrupt => {
+            (Err(error), Some(damaged)) if is_lost(&error) => {
                 store.put(CATALOG, Json(Self::default())).if_match(damaged.metadata.version).await.map(drop)
             }
             (read, _) => read.map(drop),
@@ -172,7 +172,7 @@ impl Catalog {
         true
     }
 
-    /// Checks that the originals can still read the catalog after a clone has written it to `store`.
+    /// Checks that the originals can still read the catalog if a clone writes it to `store`.
     pub(crate) fn check_clone_may_write(&self, store: &Store) -> Result<()> {
         let of_original = self.snapshots.iter().rfind(|snapshot| !snapshot.is_of_a_copy());
         if of_original.and_then(Snapshot::encodings).is_none_or(|used| used.repository == Encoding::of(store))

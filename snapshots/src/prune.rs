@@ -1,13 +1,22 @@
 //! [`Prune`]: chooses the snapshots to delete, and stops when in doubt.
 
+use std::collections::HashSet;
+
 use leasehold_core::{
     Error, ErrorKind, Result, Store,
     safety::{Gate, GateOptions},
 };
 
 use crate::{
-    KeepReason, KeepRule, PruneStats, Snapshot, SnapshotProgress, catalog::Catalog, data::StoredData,
-    histories::histories, keep_rules::Quotas, repair::read_current, sweep::sweep, verify::find_missing,
+    KeepReason, KeepRule, PruneStats, Snapshot, SnapshotProgress,
+    catalog::Catalog,
+    data::StoredData,
+    histories::histories,
+    index::SavedValue,
+    keep_rules::Quotas,
+    repair::read_current,
+    sweep::sweep,
+    verify::{find_damaged, find_missing},
 };
 
 /// The number of attempts if other processes delete snapshots at the same time.
@@ -26,7 +35,7 @@ pub struct PruneReport {
     pub remaining: u64,
     /// The deleted data.
     pub stats: PruneStats,
-    /// The ids of snapshots whose data was found missing, each with the number of affected values.
+    /// The ids of snapshots with missing or damaged data, each with the number of affected values.
     /// They were kept, and not counted.
     pub damaged: Vec<(String, u64)>,
     /// The names that several stores have, or may have. Each store has kept its own snapshots.
@@ -149,7 +158,13 @@ impl Prune {
                     .extend(history.into_iter().map(|snapshot| (snapshot, vec![KeepReason::OfOriginal])));
                 continue;
             }
-            let reasons = self.choose(&history, rules, &stored, &mut report.damaged).await?;
+            let reasons = loop {
+                let reasons = self.choose(&history, rules, &stored, &mut report.damaged).await?;
+                match self.verify_successor(&history, &reasons).await? {
+                    Some(damaged) => report.damaged.push(damaged),
+                    None => break reasons,
+                }
+            };
             let mut kept = Vec::new();
             for (snapshot, mut reasons) in history.into_iter().zip(reasons).rev() {
                 match reasons[..] {
@@ -221,6 +236,29 @@ impl Prune {
         Ok(chosen)
     }
 
+    /// Reads the first kept snapshot after a complete one that has no `reasons` to stay.
+    ///
+    /// Returns its id and the number of its damaged values, or `None` if it has none.
+    ///
+    /// Data that both share is not read, because the older snapshot has the same damage. So daily
+    /// prunes read about as much as the snapshots write.
+    async fn verify_successor(
+        &self,
+        history: &[Snapshot],
+        reasons: &[Vec<KeepReason>],
+    ) -> Result<Option<(String, u64)>> {
+        let mut later = history.iter().zip(reasons);
+        later.find(|(snapshot, reasons)| reasons.is_empty() && snapshot.is_complete());
+        let ids: HashSet<String> = later.clone().map(|(snapshot, _)| snapshot.id.clone()).collect();
+        let kept = later.find(|(_, reasons)| !matches!(reasons[..], [] | [KeepReason::Incomplete]));
+        let Some((successor, _)) = kept else { return Ok(None) };
+        let is_new =
+            move |value: &SavedValue| value.data.split_once('/').is_some_and(|(id, _)| ids.contains(id));
+        let damaged =
+            find_damaged(&self.repository, successor, is_new, &SnapshotProgress::default()).await?.count();
+        Ok((damaged > 0).then(|| (successor.id.clone(), damaged)))
+    }
+
     /// Returns whether a snapshot is complete and its data exists. Adds new damage to `damaged`.
     async fn is_good(
         &self,
@@ -228,7 +266,7 @@ impl Prune {
         stored: &StoredData,
         damaged: &mut Vec<(String, u64)>,
     ) -> Result<bool> {
-        if !snapshot.is_complete() {
+        if !snapshot.is_complete() || damaged.iter().any(|(id, _)| *id == snapshot.id) {
             return Ok(false);
         }
         let missing = find_missing(&self.repository, snapshot, stored).await?.count();

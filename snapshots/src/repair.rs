@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::SystemTime};
 
 use futures_util::stream::TryStreamExt;
-use leasehold_core::{Entry, Error, ErrorKind, Result, Store};
+use leasehold_core::{Entry, Error, ErrorKind, Result, Store, safety::MissingKey};
 
 use crate::{
     Snapshot, UnfinishedSnapshot,
@@ -50,15 +50,19 @@ pub(crate) async fn read_current(store: &Store) -> Result<Catalog> {
 }
 
 /// Adds the snapshots to the catalog that it lacks, and returns them.
-pub(crate) async fn repair(store: &Store, is_dry_run: bool) -> Result<Vec<Snapshot>> {
+///
+/// If `key_is_lost`, an object whose encryption key is missing counts as damaged.
+pub(crate) async fn repair(store: &Store, is_dry_run: bool, key_is_lost: bool) -> Result<Vec<Snapshot>> {
+    let is_lost =
+        |error: &Error| error.kind() == ErrorKind::Corrupt || key_is_lost && MissingKey::of(error).is_some();
     let indexes = last_parts(store).await?;
     let (catalog, unreadable) = match Catalog::read(store).await {
-        Err(error) if error.kind() == ErrorKind::Corrupt => (Catalog::default(), Some(error)),
+        Err(error) if is_lost(&error) => (Catalog::default(), Some(error)),
         catalog => (catalog?, None),
     };
     let (mut found, mut can_read) = (Vec::new(), false);
     for (id, part) in indexes.iter().filter(|(id, _)| !catalog.removable().contains(id.as_str())) {
-        let (snapshot, is_readable) = recover(store, id, part).await?;
+        let (snapshot, is_readable) = recover(store, id, part, is_lost).await?;
         can_read |= is_readable;
         // An unfinished snapshot can still be continued.
         if !(snapshot.missing.is_truncated && catalog.knows(id)) {
@@ -78,17 +82,22 @@ pub(crate) async fn repair(store: &Store, is_dry_run: bool) -> Result<Vec<Snapsh
         _ => {}
     }
     if is_damaged {
-        Catalog::replace_damaged(store).await?;
+        Catalog::replace_damaged(store, is_lost).await?;
     }
     Catalog::change(store, |catalog| Ok(catalog.recover(&found))).await?;
     Ok(found)
 }
 
 /// Returns the snapshot whose index ends with `last`, and whether that part can be read.
-async fn recover(store: &Store, id: &str, last: &Entry) -> Result<(Snapshot, bool)> {
+async fn recover(
+    store: &Store,
+    id: &str,
+    last: &Entry,
+    is_lost: impl Fn(&Error) -> bool,
+) -> Result<(Snapshot, bool)> {
     let (_, number) = part_of(last).expect("only parts are listed");
     let header = match read_part(store, id, number).await {
-        Err(error) if error.kind() == ErrorKind::Corrupt => None,
+        Err(error) if is_lost(&error) => None,
         part => Some(part?.0),
     };
     if let Some(snapshot) = header.as_ref().and_then(|header| header.snapshot.clone()) {

@@ -1,6 +1,6 @@
 //! [`SnapshotRepository`]: the operations on the snapshots in a store.
 
-use leasehold_core::{Capability, Error, Result, Store};
+use leasehold_core::{Capability, Error, Result, Store, safety::Encoding};
 
 use crate::{
     AffectedKeys, CreateSnapshot, Prune, PruneStats, Restore, Snapshot, SnapshotProgress, UnfinishedSnapshot,
@@ -140,7 +140,17 @@ impl SnapshotRepository {
     ///   for example with a wrong encryption key.
     /// - The error of the store.
     pub async fn repair(&self) -> Result<Vec<Snapshot>> {
-        repair(&self.0, false).await
+        repair(&self.0, false, false).await
+    }
+
+    /// Works like [`repair`](Self::repair) after an encryption key was destroyed.
+    ///
+    /// A catalog with that key is rebuilt. The snapshots that need it are added as incomplete.
+    ///
+    /// # Errors
+    /// The errors of [`repair`](Self::repair).
+    pub async fn repair_after_key_loss(&self, is_dry_run: bool) -> Result<Vec<Snapshot>> {
+        repair(&self.0, is_dry_run, true).await
     }
 
     /// Returns the snapshots that [`repair`](Self::repair) would add.
@@ -148,7 +158,21 @@ impl SnapshotRepository {
     /// # Errors
     /// The errors of [`repair`](Self::repair).
     pub async fn unlisted(&self) -> Result<Vec<Snapshot>> {
-        repair(&self.0, true).await
+        repair(&self.0, true, false).await
+    }
+
+    /// Returns the name of another store than `name` that a write would lock out of the catalog.
+    ///
+    /// Returns `None` if there is no other store, or if the last snapshot has the current key.
+    ///
+    /// # Errors
+    /// The error of the store.
+    #[doc(hidden)]
+    pub async fn user_of_another_key(&self, name: &str) -> Result<Option<String>> {
+        let (snapshots, current) = (Catalog::read(&self.0).await?.snapshots, Encoding::of(&self.0));
+        let last = snapshots.last().and_then(Snapshot::encodings);
+        let is_changed = last.is_some_and(|last| last.repository != current);
+        Ok(snapshots.into_iter().map(|snapshot| snapshot.source).rfind(|source| is_changed && source != name))
     }
 
     /// Returns the snapshots that are being created, and those whose creation was interrupted.
@@ -204,7 +228,7 @@ impl SnapshotRepository {
         snapshot: &Snapshot,
         progress: &SnapshotProgress,
     ) -> Result<AffectedKeys> {
-        let damaged = find_damaged(&self.0, snapshot, progress).await;
+        let damaged = find_damaged(&self.0, snapshot, |_| true, progress).await;
         self.unless_deleted(snapshot, damaged).await
     }
 
@@ -222,7 +246,8 @@ impl SnapshotRepository {
     /// older ones. Then deletes all data that is not used any more.
     ///
     /// A snapshot is good if it is complete and its data exists. If all that are kept are empty,
-    /// the newest one with values is kept, too.
+    /// the newest one with values is kept, too. A snapshot that replaces deleted ones is good only
+    /// if the data that it does not share with them has the right checksums.
     ///
     /// Other processes can create snapshots at the same time. If this call is interrupted, the next
     /// one continues. A snapshot is kept while another one is being created that builds on it.
@@ -233,8 +258,8 @@ impl SnapshotRepository {
     /// - The errors of [`check_catalog`](Self::check_catalog). Nothing is deleted then.
     ///
     /// # Cost
-    /// Reads the indexes of all remaining snapshots, and lists the repository. Takes about 50 bytes
-    /// of memory for each of its objects.
+    /// Reads the indexes of all remaining snapshots and the new data of one for each source, and
+    /// lists the repository. Takes about 50 bytes of memory for each of its objects.
     pub async fn prune(&self, keep: usize) -> Result<PruneStats> {
         Ok(self.pruning().keep(keep).await?.stats)
     }

@@ -1,16 +1,19 @@
 //! Verifies the data of a snapshot.
 
-use futures_util::stream::TryStreamExt;
-use leasehold_core::{ErrorKind, Result, Store};
+use std::future::ready;
+
+use futures_util::stream::{StreamExt, TryStreamExt};
+use leasehold_core::{Error, ErrorKind, Result, Store, safety::Frame};
 use parking_lot::Mutex;
 
 use crate::{
     AffectedKeys, Snapshot, SnapshotProgress,
     base::is_damaged,
     checksum::Checksum,
-    data::{StoredData, data_key, read_group, read_large},
+    data::{StoredData, data_key, read_group, read_large, read_range},
     groups::{MAX_CONCURRENT_GROUPS, group},
     index::{SavedValue, read_index},
+    source::if_readable,
 };
 
 /// Returns the keys whose data is missing or too short.
@@ -30,16 +33,20 @@ pub(crate) async fn find_missing(
                     head?;
                 }
             }
+            if damaged.count() == 0 {
+                check_layers(store, snapshot, &value).await?;
+            }
             damaged.add(value.key);
         }
     }
     Ok(damaged)
 }
 
-/// Reads all data. Returns the keys whose data is damaged.
+/// Reads the data of the values that `is_read` selects. Returns the keys whose data is damaged.
 pub(crate) async fn find_damaged(
     store: &Store,
     snapshot: &Snapshot,
+    is_read: impl Fn(&SavedValue) -> bool + Send + 'static,
     progress: &SnapshotProgress,
 ) -> Result<AffectedKeys> {
     let damaged = Mutex::new(AffectedKeys::default());
@@ -55,15 +62,34 @@ pub(crate) async fn find_damaged(
             };
             progress.add_values(1);
             match result {
-                Err(error) if error.kind() == ErrorKind::Corrupt => damaged.lock().add(value.key),
+                Err(error) if error.kind() == ErrorKind::Corrupt => {
+                    if damaged.lock().count() == 0 {
+                        check_layers(store, snapshot, &value).await?;
+                    }
+                    damaged.lock().add(value.key);
+                }
                 result => result?,
             }
         }
         Ok(())
     };
-    let groups = group(read_index(store, snapshot), |value| value.size);
+    let values = read_index(store, snapshot).try_filter(move |value| ready(is_read(value)));
+    let groups = group(values.boxed(), |value| value.size);
     groups.try_for_each_concurrent(MAX_CONCURRENT_GROUPS, check_group).await?;
     Ok(damaged.into_inner())
+}
+
+/// Fails if the data of `value` only looks damaged, because `store` lacks a layer.
+async fn check_layers(store: &Store, snapshot: &Snapshot, value: &SavedValue) -> Result<()> {
+    let start = if_readable(read_range(store, &value.data, 0..Frame::START_BYTES).await)?.unwrap_or_default();
+    let Some(frame) = Frame::of(&start).filter(|frame| !snapshot.frames.contains(frame)) else {
+        return Ok(());
+    };
+    let message = format!(
+        "snapshot {} was stored through the layer {frame}; name the stack file of the repository that has it",
+        snapshot.id
+    );
+    Err(Error::invalid_input(message).with_store(store))
 }
 
 async fn check_large(store: &Store, value: &SavedValue, progress: &SnapshotProgress) -> Result<()> {

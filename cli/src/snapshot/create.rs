@@ -82,6 +82,10 @@ impl CreateArgs {
             true => format!("{source} on {}", node_name::host()),
             false => source.to_string(),
         };
+        let other_user = match repository_stack.encrypts() {
+            true => repository.user_of_another_key(self.name.as_ref().unwrap_or(&name)).await?,
+            false => None,
+        };
         let mut create = repository
             .create(&source)
             .default_name(name)
@@ -114,6 +118,12 @@ impl CreateArgs {
         }
         if snapshot.values == 0 && snapshot.is_complete() {
             output::print_error("warning: the store has no values; check its URL");
+        }
+        if let Some(other) = other_user {
+            output::print_error(&format!(
+                "warning: the key of the repository has changed, so the backup of {other} needs the new key, too; add \
+                 it to `keys` there"
+            ));
         }
         if snapshot.is_of_a_copy() {
             output::print_error(

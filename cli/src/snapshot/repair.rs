@@ -1,10 +1,11 @@
 //! The command `snapshot repair`.
 
 use clap::Args;
+use leasehold::safety::MissingKey;
 
 use super::{list::snapshot_json, open_repository};
 use crate::{
-    exit::{CliError, EXIT_NEGATIVE},
+    exit::{CliError, EXIT_FAILED, EXIT_NEGATIVE},
     output,
 };
 
@@ -15,6 +16,9 @@ stored snapshots and adds them again. It deletes no snapshot.")]
 pub(super) struct RepairArgs {
     /// The store with the snapshots
     repository: String,
+    /// Also replace a catalog whose encryption key was destroyed
+    #[arg(long)]
+    key_is_lost: bool,
     /// Print the snapshots that would be added, and write nothing
     #[arg(short = 'n', long)]
     dry_run: bool,
@@ -26,10 +30,19 @@ pub(super) struct RepairArgs {
 impl RepairArgs {
     pub(super) async fn run(self) -> Result<u8, CliError> {
         let repository = open_repository(&self.repository).await?;
-        let (found, verb) = match self.dry_run {
-            true => (repository.unlisted().await?, "would add"),
-            false => (repository.repair().await?, "added"),
+        let found = match (self.key_is_lost, self.dry_run) {
+            (true, is_dry_run) => repository.repair_after_key_loss(is_dry_run).await,
+            (false, true) => repository.unlisted().await,
+            (false, false) => repository.repair().await,
         };
+        let found = found.map_err(|error| match MissingKey::of(&error) {
+            None => error.into(),
+            Some(key) => CliError::new(
+                EXIT_FAILED,
+                format!("the repository needs the key {key:?}; add it to `keys`, or use --key-is-lost if it was destroyed"),
+            ),
+        })?;
+        let verb = if self.dry_run { "would add" } else { "added" };
         for snapshot in &found {
             let state = if snapshot.is_complete() { "" } else { ", incomplete" };
             let (id, values, source) = (&snapshot.id, output::values(snapshot.values), &snapshot.source);
