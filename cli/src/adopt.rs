@@ -21,9 +21,12 @@ use serde_json::json;
 use self::{
     members::{accept_mixed_clones, refuse_empty, renew_clone_ids},
     records::{Records, refuse_shared_blocks},
-    shared::{check_shared, find_later_key, print_takeovers, record_cold_names},
+    shared::{check_shared, find_later_write, print_takeovers, record_cold_names},
 };
-pub(crate) use self::{previous::check_is_lost, shared::refuse_cloned_cold_store};
+pub(crate) use self::{
+    previous::{check_is_lost, check_original_is_gone},
+    shared::refuse_cloned_follower,
+};
 use crate::{
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
@@ -131,7 +134,12 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
     let Records { copied_origins, logs } = Records::find(&opened.store).await?;
     let is_older = Box::pin(check_ages(&opened, &logs, accept_older)).await?;
     let shared = Box::pin(check_shared(&stack, force)).await?;
-    let lacks_keys = match Box::pin(find_later_key(&stack, &shared)).await? {
+    if !logs.is_empty() && !force {
+        for store in own_stores(&stack).await? {
+            Box::pin(check_original_is_gone(&store, "the same block stores")).await?;
+        }
+    }
+    let lacks_writes = match Box::pin(find_later_write(&opened, &shared)).await? {
         Some(refusal) if !accept_older => return Err(refusal),
         refusal => refusal.is_some(),
     };
@@ -178,7 +186,7 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
     for log in &logs {
         output::print_line(&format!("plan: take over the block stores of the log {:?}", log.name()))?;
     }
-    if is_older || lacks_keys {
+    if is_older || lacks_writes {
         output::print_line("plan: delete the values of the later syncs or runs after the grace period")?;
     }
     let result = format!("done: {} is the original", opened.store);

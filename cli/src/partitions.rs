@@ -8,10 +8,12 @@ use clap::{Args, Subcommand};
 use leasehold::{
     Stack,
     layers::{MoveOptions, MoveStats, PartitionedStore},
+    safety::Identity,
 };
 use serde_json::json;
 
 use crate::{
+    adopt::check_original_is_gone,
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
     opened_stores, output,
@@ -110,6 +112,9 @@ pub(crate) async fn run(arguments: PartitionsArgs, url: Option<String>) -> Resul
         PartitionsCommand::Status(options) => print_status(partitioned, &stores, options.json).await?,
         PartitionsCommand::Plan(options) => print_plan(partitioned, &stores, options.json).await?,
         PartitionsCommand::Move(arguments) => {
+            if arguments.accept_table {
+                Box::pin(refuse_takeover(partitioned)).await?;
+            }
             Box::pin(move_partitions(partitioned, arguments)).await?;
             if arguments.accept_table && !arguments.dry_run {
                 Box::pin(arguments.skip_ids.raise_in(&stack)).await?;
@@ -118,6 +123,19 @@ pub(crate) async fn run(arguments: PartitionsArgs, url: Option<String>) -> Resul
         PartitionsCommand::Kept(arguments) => Box::pin(kept::run(partitioned, layers, arguments)).await?,
     }
     Ok(0)
+}
+
+/// Refuses clones beside stores that their originals may still use. A move would delete keys there.
+async fn refuse_takeover(partitioned: &PartitionedStore) -> Result<(), CliError> {
+    for shared in partitioned.stores() {
+        if !Identity::read(shared).await?.is_copy() {
+            for store in partitioned.stores() {
+                check_original_is_gone(store, &shared.to_string()).await?;
+            }
+            break;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the first and the last partition.

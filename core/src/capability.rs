@@ -97,6 +97,7 @@ pub struct Capabilities {
     limits: Limits,
     is_volatile: bool,
     encoding: Encoding,
+    inode: Option<u64>,
     /// The layer that removed each capability, by the number of the capability.
     removed_by: [Option<&'static str>; Capability::ALL.len()],
 }
@@ -109,6 +110,7 @@ impl Capabilities {
             limits,
             is_volatile: false,
             encoding: Encoding::PLAIN,
+            inode: None,
             removed_by: [None; Capability::ALL.len()],
         }
     }
@@ -173,6 +175,7 @@ impl Capabilities {
             limits: self.limits.min(other.limits),
             is_volatile: self.is_volatile || other.is_volatile,
             encoding: self.encoding.union(other.encoding),
+            inode: None,
             removed_by: array::from_fn(|number| self.removed_by[number].or(other.removed_by[number])),
         }
     }
@@ -211,6 +214,17 @@ impl Capabilities {
     #[must_use]
     pub const fn with_encoding(self, encoding: Encoding) -> Self {
         Self { encoding, ..self }
+    }
+
+    /// Sets the inode of the one file that has all values, by which its clones are recognised.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn with_inode(self, inode: Option<u64>) -> Self {
+        Self { inode, ..self }
+    }
+
+    pub(crate) const fn inode(&self) -> Option<u64> {
+        self.inode
     }
 
     /// Replaces the limits.

@@ -27,7 +27,8 @@ impl StorageAdapter for Sqlite {
             .with(Capability::Attributes)
             .with(Capability::ExactListSizes)
             .with(Capability::Watch)
-            .with(Capability::AllKeys);
+            .with(Capability::AllKeys)
+            .with_inode(Some(self.0.file.inode()));
         if self.0.settings.durable && !self.0.file.in_memory {
             capabilities.with(Capability::Durable)
         } else {

@@ -94,6 +94,11 @@ impl DatabaseFile {
         })
     }
 
+    /// Returns the inode. Unlike the number of the device, it stays the same after a reboot.
+    pub(crate) fn inode(&self) -> u64 {
+        self.id.1
+    }
+
     /// Returns the URI with which SQLite reads the file without locks, or `None` if it has them.
     pub(crate) fn immutable_uri(&self) -> Option<String> {
         self.unlocked_since?;

@@ -1,16 +1,15 @@
 //! Finds the stores that `adopt` would take over from another clone.
 
-use std::fs;
+use std::{fs, iter};
 
-use futures_util::stream::TryStreamExt;
 use leasehold::{
-    Entry, Stack, Store,
-    safety::{FOLDER, Identity, find_record},
+    OpenStack, Stack, Store,
+    safety::{Identity, Refusal, find_record},
 };
 use serde_json::Value;
 
 use super::{members::inner_first, open, previous::is_lost};
-use crate::{exit::CliError, opened_stores, output};
+use crate::{exit::CliError, output};
 
 /// The record in which a cold store has its own name.
 const COLD_NAME: &str = "cold-store";
@@ -38,26 +37,31 @@ pub(super) async fn check_shared(stack: &Stack, is_forced: bool) -> Result<Vec<S
     Ok(names)
 }
 
-/// Refuses a hot store with a clone of its cold store, while the previous one exists.
+/// Refuses an original with a clone of its cold store or replica, while the previous one exists.
 ///
-/// A run would move values to a place where the programs of the original do not find them.
-pub(crate) async fn refuse_cloned_cold_store(stack: &Stack) -> Result<(), CliError> {
-    for tiered in led_by(stack, "hot") {
-        let members = tiered.members();
-        // The run itself reports a store that has failed.
-        let (Ok(hot), Ok(cold)) = (open(members[0].1).await, open(members[1].1).await) else { continue };
-        let Ok([of_hot, of_cold]) = recorded_names(&cold).await else { continue };
-        let (None, Some(previous)) = (other_place(of_hot, &hot), other_place(of_cold, &cold)) else {
-            continue;
-        };
-        // The name also changes if the store joins or leaves a combined store.
-        let name = cold.to_string();
-        let was_combined = previous.split([' ', ',']).any(|part| part == name);
-        if members[1].1.members().is_empty() && !was_combined && !is_lost(&previous).await {
-            return Err(CliError::usage(format!(
-                "{hot} uses the cold store {previous}, and {cold} is a clone of that, so nothing was moved; for \
-                 staging, name a clone of the hot store, too; after a move, see `leasehold adopt --help`"
-            )));
+/// A tier run would move values to a place where the programs of the original do not find them. A
+/// sync would replace the recorded name by which `adopt` recognises the clone.
+pub(crate) async fn refuse_cloned_follower(stack: &Stack) -> Result<(), CliError> {
+    for combined in led_by(stack, &["hot", "home"]) {
+        let members = combined.members();
+        for (_, member) in members[1..].iter().filter(|(_, member)| member.members().is_empty()) {
+            // The work itself reports a store that has failed.
+            let (Ok(leader), Ok(follower)) = (open(members[0].1).await, open(member).await) else { continue };
+            let Ok([of_leader, of_follower]) = recorded_names(&follower).await else { continue };
+            let (None, Some(previous)) =
+                (other_place(of_leader, &leader), other_place(of_follower, &follower))
+            else {
+                continue;
+            };
+            // The name also changes if the store joins or leaves a combined store.
+            let name = follower.to_string();
+            let was_combined = previous.split([' ', ',']).any(|part| part == name);
+            if !was_combined && !is_lost(&previous).await {
+                return Err(CliError::usage(format!(
+                    "{leader} uses {previous}, and {follower} is a clone of that, so nothing was moved or copied; for \
+                     staging, name clones of all stores; after a move, see `leasehold adopt --help`"
+                )));
+            }
         }
     }
     Ok(())
@@ -73,7 +77,7 @@ pub(super) fn print_takeovers(shared: &[String]) -> Result<(), CliError> {
 
 /// Records the names of the cold stores, so that later clones are compared with these.
 pub(super) async fn record_cold_names(stack: &Stack) -> Result<(), CliError> {
-    for tiered in led_by(stack, "hot") {
+    for tiered in led_by(stack, &["hot"]) {
         let cold = open(tiered.members()[1].1).await?;
         let folder = find_record(&cold, COLD_NAME).await.0;
         cold.put(format!("{folder}{COLD_NAME}"), cold.to_string()).await?;
@@ -82,34 +86,21 @@ pub(super) async fn record_cold_names(stack: &Stack) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Returns the refusal for a cloned primary that lacks a key of a replica that it takes over.
-///
-/// Writes after the last sync leave no other trace, and the next sync would delete them.
-pub(super) async fn find_later_key(stack: &Stack, shared: &[String]) -> Result<Option<CliError>, CliError> {
-    for mirror in led_by(stack, "home") {
-        let members = mirror.members();
-        let primary = open(members[0].1).await?;
-        for (_, member) in &members[1..] {
-            if !shared.contains(&open(member).await?.to_string()) {
-                continue;
+/// Returns the refusal for a cloned primary that lacks a write of a replica that it takes over.
+pub(super) async fn find_later_write(
+    opened: &OpenStack,
+    shared: &[String],
+) -> Result<Option<CliError>, CliError> {
+    for (mirror, replica) in opened.mirrors.iter().flat_map(|mirror| iter::repeat(mirror).zip(shared)) {
+        match mirror.check_has_writes_of(replica).await {
+            Err(error) if Refusal::of(&error) == Some(Refusal::OldCopy) => {
+                return Ok(Some(CliError::usage(format!(
+                    "{}, so nothing was changed; to keep them, run `leasehold mirror restore` with a new primary, \
+                     or use --accept-older to let a sync move them to the trash",
+                    error.message()
+                ))));
             }
-            // Unlike `open`, this hides the tombstones.
-            let replica = opened_stores::add(member.open().await?).store;
-            let (mut entries, mut own) = (replica.list("").stream(), primary.list("").stream());
-            let mut next = own.try_next().await?;
-            while let Some(Entry { key, .. }) = entries.try_next().await? {
-                while next.as_ref().is_some_and(|next| next.key < key) {
-                    next = own.try_next().await?;
-                }
-                let is_listed = next.as_ref().is_some_and(|next| next.key == key);
-                if !is_listed && !key.starts_with(FOLDER) && primary.head(&key).await?.is_none() {
-                    return Ok(Some(CliError::usage(format!(
-                        "{primary} lacks keys of its replica {replica}, such as {key:?}, so nothing was changed; \
-                         to keep them, run `leasehold mirror restore` with a new primary, or use --accept-older \
-                         to let the next sync move them to the trash"
-                    ))));
-                }
-            }
+            checked => checked?,
         }
     }
     Ok(None)
@@ -217,10 +208,12 @@ fn other_place(recorded: Option<String>, store: &Store) -> Option<String> {
     recorded.filter(|recorded| resolve(recorded) != resolve(&store.to_string()))
 }
 
-/// Returns the tiered stores or the mirrors in `stack`, by the `role` of their first store.
-fn led_by<'a>(stack: &'a Stack, role: &str) -> Vec<&'a Stack> {
+/// Returns the combined stores in `stack` whose first store has one of these `roles`.
+fn led_by<'a>(stack: &'a Stack, roles: &[&str]) -> Vec<&'a Stack> {
     let mut stacks = inner_first(stack);
-    stacks.retain(|stack| !stack.has_regions() && first_role(stack).as_deref() == Some(role));
+    stacks.retain(|stack| {
+        !stack.has_regions() && first_role(stack).is_some_and(|role| roles.contains(&&*role))
+    });
     stacks
 }
 

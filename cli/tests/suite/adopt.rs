@@ -184,7 +184,8 @@ fn copy_of_a_log_deletes_blocks_after_adopt() {
     machine.run("--store moved log delete other --force").expect_error(2, "another clone");
     machine.run("--store moved log delete jobs --force").expect_error(2, "another clone");
     machine.run("detach moved").expect_error(2, "block stores");
-    machine.run("adopt moved").expect(0);
+    machine.run("adopt moved").expect_error(2, "still exists");
+    machine.run("adopt moved --force").expect(0);
     machine.run("--store prod log delete jobs --force").expect_error(2, "another clone");
     machine.run("adopt prod").expect_error(2, "old copy");
     machine.run("--store moved log delete jobs --force").expect(0);

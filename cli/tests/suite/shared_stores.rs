@@ -106,3 +106,96 @@ fn change_of_a_route_to_its_clone_is_refused() {
     workspace.run("$LH detach new.toml").expect(0);
     workspace.run("$LH routes change stack.toml new.toml").expect_error(2, "is a clone");
 }
+
+#[test]
+fn catalog_with_a_lost_key_of_staging_can_be_repaired() {
+    let workspace = Workspace::new(&format!(
+        "{ENCRYPTED}; encrypted old.toml fs:backup 1; encrypted new.toml fs:backup 2 1
+        $LH init backup; $LH --store data put a 1; $LH --store data snapshot create old.toml
+        $LH --store staging snapshot restore old.toml"
+    ));
+    let created = workspace.run("$LH --store staging snapshot create new.toml").expect(0);
+    assert!(created.stderr.contains("needs the new key"), "{created:?}");
+    workspace.run("$LH snapshot repair old.toml").expect_error(4, "--key-is-lost");
+    workspace.run("$LH snapshot repair old.toml --key-is-lost").expect(0);
+    let id = created.stdout.split(' ').next().unwrap();
+    workspace.run(&format!("$LH snapshot prune old.toml {id}")).expect(0);
+    workspace.run("$LH check data --repository old.toml --read").expect(0);
+}
+
+#[test]
+fn rekey_of_a_repository_needs_its_store() {
+    let workspace = Workspace::new(&format!(
+        "{ENCRYPTED}; encrypted old.toml fs:backup 1; encrypted new.toml fs:backup 2 1
+        $LH init backup; $LH --store data put a 1; $LH --store data snapshot create old.toml"
+    ));
+    for command in ["$LH --store new.toml rekey", "unset LEASEHOLD_STORE; $LH rekey new.toml"] {
+        workspace.run(command).expect_error(2, "nothing was written");
+    }
+    workspace.run("$LH check data --repository old.toml; $LH --store data rekey new.toml").expect(0);
+}
+
+#[test]
+fn adopt_of_a_primary_with_an_overwritten_key_is_refused() {
+    let workspace = Workspace::new(
+        r#"echo 'store = { home = "fs:data", copies = ["fs:replica"] }' > stack.toml
+        $LH put a old; $LH maintain; cp -a data backup; $LH put a new; rm -r data; mv backup data"#,
+    );
+    workspace.run("$LH adopt").expect_error(2, "mirror restore");
+    workspace.run("rm -r data; $LH mirror restore").expect(0);
+    assert_eq!(workspace.run("$LH get a").stdout, "new");
+}
+
+#[test]
+fn repository_without_its_layer_marks_no_damage() {
+    let workspace = Workspace::new(
+        r#"printf 'store = "fs:backup"\nlayer = [{ compress = { codec = "lz4" } }]' > backup.toml
+        $LH init backup; yes | head -n 5000 | $LH --store data put a -; $LH --store data snapshot create backup.toml"#,
+    );
+    for command in ["prune backup --keep 1", "verify backup", "verify backup --read"] {
+        workspace.run(&format!("$LH snapshot {command}")).expect_error(2, "layer compress");
+    }
+    workspace.run("$LH check data --repository backup.toml").expect(0);
+}
+
+#[test]
+fn table_of_partly_cloned_partitions_is_not_accepted() {
+    let workspace = Workspace::new(
+        r#"echo 'store = { partitions = ["fs:one", "fs:two"] }' > stack.toml
+        $LH put a 1; cp -a one clone; sed s/one/clone/ stack.toml > clone.toml"#,
+    );
+    let accept = "$LH partitions move clone.toml --accept-table --dry-run";
+    workspace.run(accept).expect_error(2, "still exists");
+    workspace.run(&format!("rm -r one; {accept}")).expect(0);
+}
+
+#[test]
+fn clone_of_only_the_replica_is_not_synced() {
+    let workspace = Workspace::new(
+        r#"echo 'store = { home = "fs:data", copies = ["fs:replica"] }' > stack.toml
+        $LH put a 1; $LH maintain; cp -a replica clone; sed s/replica/clone/ stack.toml > clone.toml"#,
+    );
+    for command in ["maintain", "mirror run", "adopt"] {
+        workspace.run(&format!("$LH {command} clone.toml")).expect_error(2, "so nothing was");
+    }
+    workspace.run("$LH maintain; $LH adopt clone.toml --force; $LH maintain clone.toml").expect(0);
+}
+
+#[test]
+#[cfg(feature = "sqlite")]
+fn copied_database_is_a_clone_and_a_renamed_one_is_not() {
+    let workspace = Workspace::new(
+        r#"echo 'store = { home = "sqlite:data/db", copies = ["fs:replica"] }' > stack.toml
+        mkdir data; $LH put a 1; $LH maintain; $LH init backup; $LH snapshot create backup
+        cp -a data clone; sed s/data/clone/ stack.toml > clone.toml"#,
+    );
+    workspace.run("$LH mirror run clone.toml").expect_error(2, "is a clone");
+    workspace
+        .run("$LH --store clone.toml snapshot create backup; $LH snapshot prune backup --keep 1")
+        .expect(0);
+    workspace.run("mv data moved; sed -i s/data/moved/ stack.toml").expect(0);
+    workspace.run("$LH maintain; $LH check --repository backup").expect(0);
+    workspace
+        .run("cp -a moved data; rm -r moved; sed -i s/moved/data/ stack.toml; $LH adopt; $LH maintain")
+        .expect(0);
+}

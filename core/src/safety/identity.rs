@@ -90,6 +90,17 @@ impl Identity {
         Self::adopt(store).await
     }
 
+    /// Returns the name that the original of `store` had at its first use or its last adoption.
+    ///
+    /// Returns `None` if `store` is not a clone, or if the name was not recorded.
+    ///
+    /// # Errors
+    /// The errors of [`read`](Self::read).
+    pub async fn name_of_original(store: &Store) -> Result<Option<String>> {
+        let origin = Records::find(store).await?.origin();
+        if origin.is_copy().await? { origin.recorded_name().await } else { Ok(None) }
+    }
+
     /// Returns the id, or `None` if the store has none yet.
     pub fn id(&self) -> Option<&StoreId> {
         self.id.as_ref()

@@ -1,12 +1,18 @@
 //! The two records that show whether a store was copied.
 
 use super::InternalFolder;
-use crate::{Bytes, Error, Result, Store};
+use crate::{Attributes, Bytes, Capability, Error, Result, Store};
 
 /// The name of the value whose version is recorded.
 const WITNESS: &str = "origin";
 /// The name of the record with that version.
 const VERSION: &str = "origin-version";
+/// The attribute of that record with the inode of a store that is one file.
+const INODE: &str = "inode";
+/// The attribute of that record with the name of the store.
+const NAME: &str = "store";
+/// The length of the longest recorded name. Combined stores need space for their own attributes.
+const MAX_NAME_BYTES: usize = 256;
 /// The length of the text that an adoption writes into the witness.
 const TOKEN_BYTES: u64 = 32;
 
@@ -14,10 +20,11 @@ const TOKEN_BYTES: u64 = 32;
 ///
 /// A clone has the same content as its original. But in a directory, and wherever values are copied
 /// one by one, a copied value has another version. So the store has one value that never changes,
-/// the witness, and another one with its version.
+/// the witness, and another one with its version. A copied database file keeps its versions, so
+/// that record also has the inode of the file.
 ///
-/// A clone that keeps versions looks like the original. Examples are an image of a disk, a dump of
-/// a database, and a bucket whose versions are hashes of the content.
+/// Any other clone that keeps versions looks like the original. Examples are an image of a disk, a
+/// dump of a database server, and a bucket whose versions are hashes of the content.
 #[derive(Clone, Debug)]
 pub struct Origin {
     store: Store,
@@ -65,12 +72,16 @@ impl Origin {
     /// The error of the store.
     pub async fn record(&self) -> Result<()> {
         let version = self.witness_version().await?;
-        self.store.put(self.key(VERSION), version).await?;
+        self.store.put(self.key(VERSION), version).attributes(self.location()).await?;
         self.store.flush().await
     }
 
     pub(super) async fn read(&self) -> Result<Descent> {
         let Some(recorded) = self.store.get(self.key(VERSION)).await? else { return Ok(Descent::Unrecorded) };
+        let inodes = recorded.metadata.attributes.get(INODE).zip(self.store.capabilities().inode());
+        if inodes.is_some_and(|(recorded, own)| recorded != own.to_string()) {
+            return Ok(Descent::Copy);
+        }
         let recorded = recorded.bytes().await?;
         let witness = self.store.get(self.key(WITNESS)).await?;
         let Some(witness) = witness.filter(|witness| witness.version().as_str().as_bytes() == recorded)
@@ -84,7 +95,7 @@ impl Origin {
     /// Works like [`record`](Self::record), but leaves existing records as they are.
     pub(super) async fn record_if_absent(&self) -> Result<()> {
         let version = self.witness_version().await?;
-        match self.store.put(self.key(VERSION), version).if_absent().await {
+        match self.store.put(self.key(VERSION), version).attributes(self.location()).if_absent().await {
             Err(error) if !error.is_conflict() => Err(error),
             _ => self.store.flush().await,
         }
@@ -94,6 +105,27 @@ impl Origin {
     pub(super) async fn renew(&self) -> Result<()> {
         self.store.put(self.key(WITNESS), self.store.environment().random_id()).await?;
         self.record().await
+    }
+
+    /// Returns the name that the original had when it wrote the records, if it is known.
+    pub(super) async fn recorded_name(&self) -> Result<Option<String>> {
+        let record = self.store.head(self.key(VERSION)).await?;
+        Ok(record.and_then(|mut record| record.attributes.remove(NAME)))
+    }
+
+    /// Returns the attributes that say where the original is, as far as the store accepts them.
+    fn location(&self) -> Attributes {
+        let capabilities = self.store.capabilities();
+        let inode = capabilities.inode().map(|inode| (INODE, inode.to_string()));
+        let name = Some((NAME, self.store.to_string())).filter(|(_, name)| name.len() <= MAX_NAME_BYTES);
+        let mut attributes = Attributes::new();
+        for (attribute, value) in inode.into_iter().chain(name) {
+            // A name that is not ASCII stays unknown.
+            _ = attributes.insert(attribute, &value);
+        }
+        let is_accepted = capabilities.supports(Capability::Attributes)
+            && attributes.bytes() <= capabilities.limits().max_attributes_bytes;
+        if is_accepted { attributes } else { Attributes::new() }
     }
 
     /// Returns the version of the witness, and creates it if there is none.
