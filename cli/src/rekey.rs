@@ -87,7 +87,7 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
     }
     for stack in &stacks {
         let checked = AtomicU64::new(0);
-        let rekey = Box::pin(stack.rekey(dry_run, &checked));
+        let rekey = Box::pin(stack.rekey_among(&stacks, dry_run, &checked));
         let mut report =
             Progress::of_keys("values checked").follow(rekey, || checked.load(Ordering::Relaxed)).await?;
         first_error = first_error.or(report.first_error.take());
@@ -137,9 +137,7 @@ impl Findings {
     fn add(&mut self, report: RekeyReport) {
         self.rewritten += report.rewritten;
         self.failed += report.failed;
-        self.old_keys.extend(report.old_keys);
-        self.old_keys.sort_unstable();
-        self.old_keys.dedup();
+        self.old_keys = report.old_keys;
         self.not_checked.extend(report.unchecked);
         self.needed.extend(report.remaining.into_iter().map(|found| Needed {
             key_id: found.key_id,

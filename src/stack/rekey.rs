@@ -3,7 +3,11 @@
 mod rewrite;
 mod scan;
 
-use std::{collections::BTreeMap, sync::atomic::AtomicU64};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    slice,
+    sync::atomic::AtomicU64,
+};
 
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
@@ -28,7 +32,7 @@ pub struct RekeyReport {
     pub failed: u64,
     /// The reason for one of these values.
     pub first_error: Option<Error>,
-    /// The ids of the keys that the stack has only to decrypt.
+    /// The ids of the keys that a layer of the stack has only to decrypt.
     pub old_keys: Vec<String>,
     /// The values that needed one of these keys at the end.
     pub remaining: Vec<OldKeyUse>,
@@ -87,7 +91,23 @@ impl Stack {
     /// Three or four reads of a few bytes of each value, and one in each replica. A whole read
     /// and a write of each value that has an old key.
     pub async fn rekey(&self, is_dry_run: bool, checked: &AtomicU64) -> Result<RekeyReport> {
-        let mut report = RekeyReport::default();
+        self.rekey_among(slice::from_ref(self), is_dry_run, checked).await
+    }
+
+    /// Works like [`rekey`](Self::rekey), and searches for the old keys of all `stacks`.
+    ///
+    /// A key that one stack file has replaced can still be the first one in another file.
+    ///
+    /// # Errors
+    /// The errors of [`rekey`](Self::rekey).
+    #[doc(hidden)]
+    pub async fn rekey_among(
+        &self,
+        stacks: &[Self],
+        is_dry_run: bool,
+        checked: &AtomicU64,
+    ) -> Result<RekeyReport> {
+        let mut report = RekeyReport { old_keys: old_keys(stacks), ..RekeyReport::default() };
         let mut levels = Vec::new();
         self.find_encrypted(false, &mut levels);
         if levels.is_empty() {
@@ -202,12 +222,7 @@ impl EncryptedLevel<'_> {
 
     /// Searches each store below the layer, because a combined store hides its replicas.
     async fn find_remaining(&self, checked: &AtomicU64, report: &mut RekeyReport) -> Result<()> {
-        let old_keys: Vec<&str> = self.settings.keys.iter().skip(1).map(|key| &*key.id).collect();
-        for id in &old_keys {
-            if !report.old_keys.iter().any(|known| known == id) {
-                report.old_keys.push((*id).to_owned());
-            }
-        }
+        let old_keys = &report.old_keys;
         let below = self.below();
         for stack in below.with_descendants().into_iter().filter(|_| !old_keys.is_empty()) {
             if !stack.source.members().is_empty() {
@@ -221,7 +236,7 @@ impl EncryptedLevel<'_> {
                 // A store keeps these records from before it was combined, and nothing reads them.
                 let is_unused = !below.source.members().is_empty()
                     && Origin::folder_of(&key) == Some("_leasehold/encoded/");
-                if old_keys.contains(&id.as_str()) && !is_unused {
+                if old_keys.iter().any(|old| old == id.as_str()) && !is_unused {
                     uses.entry((id, kind_of(&key))).or_insert((0, key)).0 += 1;
                 }
             }
@@ -255,6 +270,14 @@ impl Stack {
         };
         Some(format!("{what} in {}", self.stores().join(", ")))
     }
+}
+
+/// Returns the ids of the keys that a layer in `stacks` has only to decrypt.
+fn old_keys(stacks: &[Stack]) -> Vec<String> {
+    let mut levels = Vec::new();
+    stacks.iter().for_each(|stack| stack.find_encrypted(false, &mut levels));
+    let keys = levels.iter().flat_map(|level| level.settings.keys.iter().skip(1));
+    Vec::from_iter(keys.map(|key| key.id.clone()).collect::<BTreeSet<_>>())
 }
 
 fn kind_of(key: &str) -> &'static str {
