@@ -9,7 +9,10 @@ mod select;
 mod verify;
 
 use clap::{Args, Subcommand};
-use leasehold::snapshots::{AffectedKeys, Snapshot, SnapshotProgress, SnapshotRepository};
+use leasehold::{
+    Stack,
+    snapshots::{AffectedKeys, Snapshot, SnapshotProgress, SnapshotRepository},
+};
 
 use crate::{
     exit::{CliError, EXIT_FAILED},
@@ -64,6 +67,11 @@ pub(crate) async fn run(arguments: SnapshotArgs, url: Option<String>) -> Result<
 
 async fn open_repository(url: &str) -> Result<SnapshotRepository, CliError> {
     Ok(SnapshotRepository::new(store::open_existing(url).await?)?)
+}
+
+/// Refuses an underlying store of a combined repository, in which intact snapshots look damaged.
+async fn check_may_write(url: &str) -> Result<(), CliError> {
+    Ok(Box::pin(Stack::from_url(url)?.check_is_whole()).await?)
 }
 
 /// Fails with exit code 4 if a snapshot lacks values.

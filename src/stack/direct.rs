@@ -78,5 +78,7 @@ impl Middleware for NoWrites {
 }
 
 fn refusal() -> Error {
-    Error::new(ErrorKind::PermissionDenied, "this handle only reads, and the call needs a write")
+    let message =
+        "this handle only reads, and the call needs a write; to combine new stores, run `leasehold init`";
+    Error::new(ErrorKind::PermissionDenied, message)
 }

@@ -23,6 +23,12 @@ impl Stack {
     ///   forms, or if the change would also concern keys outside of their namespace.
     /// - The errors of [`RouteChange::plan`] and [`open_existing`](Self::open_existing).
     pub async fn plan_route_change(&self, new: &Self, is_dry_run: bool) -> Result<RouteChange> {
+        if self.changing_layers() == new.changing_layers() && !Box::pin(new.can_decode(self)).await? {
+            return Err(Error::invalid_input(
+                "values move as they are stored, and the new stack could not read them; give it the namespace and all \
+                 encryption keys of the old one",
+            ));
+        }
         let old = self.route(new, async |stack| Ok(stack.open_as_member().await?.store)).await?;
         if !new.key_prefix().is_empty() {
             Box::pin(self.check_has_all_keys()).await?;
@@ -98,7 +104,7 @@ impl Stack {
     }
 
     /// Returns the names of the layers that change the key or the content of what is stored.
-    fn changing_layers(&self) -> Vec<&'static str> {
+    pub(super) fn changing_layers(&self) -> Vec<&'static str> {
         let names = self.layers.iter().map(|(_, layer)| layer.name());
         names.filter(|name| super::open::CHANGING_LAYERS.contains(name)).collect()
     }

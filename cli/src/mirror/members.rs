@@ -5,6 +5,7 @@ use leasehold::{CopiedStores, ErrorKind, Stack, Store, layers::MirrorOptions};
 
 use super::pass::run_pass;
 use crate::{
+    adopt::refuse_cloned_follower,
     exit::CliError,
     opened_stores, output,
     store::{self, StackArg},
@@ -28,6 +29,7 @@ pub(super) struct SetCopiesArgs {
 impl SetCopiesArgs {
     pub(super) async fn run(self, url: Option<String>) -> Result<u8, CliError> {
         let stack = Stack::from_url(&self.file.or(url)?)?;
+        Box::pin(refuse_cloned_follower(&stack)).await?;
         let stores = open_members(&stack, |role| role.starts_with("copy "), self.dry_run).await?;
         let CopiedStores::Mirror(mirror) = stack.copied_stores(&stores)? else {
             return Err(CliError::usage(

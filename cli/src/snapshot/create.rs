@@ -15,7 +15,7 @@ use leasehold::{
     store_url::StoreUrl,
 };
 
-use super::{list::snapshot_json, require_complete, run_with_progress};
+use super::{check_may_write, list::snapshot_json, require_complete, run_with_progress};
 use crate::{
     atomic,
     data::destination,
@@ -68,6 +68,7 @@ impl CreateArgs {
         let repository_stack = store::shared(&self.repository)?;
         check_not_inside(&stack, &repository_stack)?;
         let repository = store::open_existing(&self.repository).await?;
+        check_may_write(&self.repository).await?;
         check_outlasts(&repository, &source)?;
         if levels.len() > 1 {
             let below = stack.below_all_layers().open_as_member().await?.store;

@@ -10,7 +10,7 @@ use leasehold::{
 };
 use serde_json::{Value, json};
 
-use super::{open_repository, run_with_progress, select::find_id};
+use super::{check_may_write, open_repository, run_with_progress, select::find_id};
 use crate::{
     exit::{CliError, EXIT_FAILED},
     output, store,
@@ -86,6 +86,7 @@ struct Kept<'a> {
 impl PruneArgs {
     pub(super) async fn run(self, url: Option<String>) -> Result<u8, CliError> {
         let repository = open_repository(&self.repository).await?;
+        check_may_write(&self.repository).await?;
         let rules = self.rules();
         let progress = SnapshotProgress::default();
         let mut prune = repository.pruning().progress(&progress);

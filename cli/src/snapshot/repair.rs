@@ -3,7 +3,7 @@
 use clap::Args;
 use leasehold::safety::MissingKey;
 
-use super::{list::snapshot_json, open_repository};
+use super::{check_may_write, list::snapshot_json, open_repository};
 use crate::{
     exit::{CliError, EXIT_FAILED, EXIT_NEGATIVE},
     output,
@@ -30,6 +30,7 @@ pub(super) struct RepairArgs {
 impl RepairArgs {
     pub(super) async fn run(self) -> Result<u8, CliError> {
         let repository = open_repository(&self.repository).await?;
+        check_may_write(&self.repository).await?;
         let found = match (self.key_is_lost, self.dry_run) {
             (true, is_dry_run) => repository.repair_after_key_loss(is_dry_run).await,
             (false, true) => repository.unlisted().await,

@@ -4,7 +4,9 @@ use clap::Args;
 use leasehold::snapshots::SnapshotProgress;
 use serde_json::json;
 
-use super::{first_keys, open_repository, require_complete, run_with_progress, select::find};
+use super::{
+    check_may_write, first_keys, open_repository, require_complete, run_with_progress, select::find,
+};
 use crate::{
     exit::{CliError, EXIT_FAILED},
     output,
@@ -46,8 +48,12 @@ impl VerifyArgs {
             || self.read && damaged.count() < snapshot.missing.damaged
         {
             snapshot.missing.damaged = damaged.count();
-            if let Err(error) = repository.set_damaged(&snapshot, damaged.count()).await {
-                output::print_error(&format!("warning: the result was not stored: {error}"));
+            let stored = match check_may_write(&self.repository).await {
+                Ok(()) => repository.set_damaged(&snapshot, damaged.count()).await.map_err(CliError::from),
+                refused => refused,
+            };
+            if let Err(CliError { message, .. }) = stored {
+                output::print_error(&format!("warning: the result was not stored: {message}"));
             }
         }
         if self.json {

@@ -175,7 +175,7 @@ fn clone_of_only_the_replica_is_not_synced() {
         r#"echo 'store = { home = "fs:data", copies = ["fs:replica"] }' > stack.toml
         $LH put a 1; $LH maintain; cp -a replica clone; sed s/replica/clone/ stack.toml > clone.toml"#,
     );
-    for command in ["maintain", "mirror run", "adopt"] {
+    for command in ["maintain", "mirror run", "mirror set-copies", "adopt"] {
         workspace.run(&format!("$LH {command} clone.toml")).expect_error(2, "so nothing was");
     }
     workspace.run("$LH maintain; $LH adopt clone.toml --force; $LH maintain clone.toml").expect(0);
@@ -198,4 +198,54 @@ fn copied_database_is_a_clone_and_a_renamed_one_is_not() {
     workspace
         .run("cp -a moved data; rm -r moved; sed -i s/moved/data/ stack.toml; $LH adopt; $LH maintain")
         .expect(0);
+}
+
+#[test]
+fn rekey_finds_an_old_key_that_is_first_in_another_file() {
+    let workspace = Workspace::new(&format!(
+        r#"{ENCRYPTED}; encrypted one.toml fs:one 1; encrypted two.toml fs:two 1; encrypted backup.toml fs:backup 1
+        echo 'store = [{{ keys = "a", url = "one.toml" }}, {{ url = "two.toml" }}]' > stack.toml
+        $LH put a 1; $LH put b 2; $LH init backup; $LH snapshot create backup.toml; encrypted one.toml fs:one 2 1"#
+    ));
+    let report = workspace.run("$LH rekey backup.toml").expect(1).stdout;
+    assert!(report.contains("/two: 1, such as \"b\"") && report.contains("by snapshot objects"), "{report}");
+}
+
+#[test]
+fn part_of_a_combined_repository_is_not_changed() {
+    let workspace = Workspace::new(
+        r#"echo 'store = [{ keys = "_snapshots/data/**", url = "fs:one" }, { url = "fs:two" }]' > backup.toml
+        $LH init backup.toml; $LH --store data put a 1; $LH --store data snapshot create backup.toml"#,
+    );
+    for command in ["create two", "prune two --keep 1", "repair two"] {
+        workspace.run(&format!("$LH --store data snapshot {command}")).expect_error(2, "use the stack file");
+    }
+    workspace.run("$LH snapshot verify two").expect(4);
+    workspace.run("$LH check data --repository backup.toml").expect(0);
+}
+
+#[test]
+fn sync_without_the_layer_of_the_primary_is_refused() {
+    let workspace = Workspace::new(
+        r#"printf 'store = "fs:data"\nlayer = [{ compress = { codec = "lz4" } }]' > data.toml
+        echo 'store = { home = "data.toml", copies = ["fs:replica"] }' > stack.toml
+        sed s/data.toml/fs:data/ stack.toml > old.toml; $LH put a 1; $LH maintain"#,
+    );
+    workspace.run("$LH mirror run old.toml").expect_error(2, "layer compress");
+    workspace.run("$LH maintain; $LH adopt old.toml --skip-ids 0; $LH maintain old.toml").expect(0);
+}
+
+#[test]
+fn route_that_could_not_read_the_values_is_refused() {
+    let workspace = Workspace::new(&format!(
+        r#"{ENCRYPTED}; encrypted stack.toml fs:secret 1; encrypted keys.toml fs:secret 2; $LH put a 1
+        printf 'store = "fs:data"\nlayer = [{{ compress = {{ codec = "lz4" }} }}]' > compressed.toml
+        $LH --store compressed.toml put b 2
+        echo 'store = [{{ keys = "a", url = "fs:one" }}, {{ url = "fs:data" }}]' > plain.toml
+        sed s/data/two/ plain.toml | tee other-key.toml > wrong-key.toml
+        tail -n 1 keys.toml >> other-key.toml; tail -n 1 stack.toml | sed s/key1/key2/ >> wrong-key.toml"#
+    ));
+    for files in ["stack.toml other-key.toml", "stack.toml wrong-key.toml", "compressed.toml plain.toml"] {
+        workspace.run(&format!("$LH routes change {files}")).expect_error(2, "could not read");
+    }
 }

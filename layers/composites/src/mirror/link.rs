@@ -46,6 +46,9 @@ pub(super) struct PassRecord {
     /// All layers through which the replica was written.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     encoding: Option<Encoding>,
+    /// The layers through which the primary was read in the last sync.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    home_encoding: Option<Encoding>,
 }
 
 impl PassRecord {
@@ -69,6 +72,7 @@ impl PassRecord {
             address: Some(link.home.to_string()),
             replica_address: Some(link.copy.to_string()),
             encoding: Some(encoding),
+            home_encoding: Some(Encoding::of(&link.home).without_keys()),
             ..self
         }
     }
@@ -79,9 +83,17 @@ impl Link {
     ///
     /// # Errors
     /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the replica has the
-    /// values of another primary, if the primary has gone back in time, or if it is a clone.
+    /// values of another primary, if the primary has gone back in time, or if it is a clone or
+    /// lacks a layer.
     pub(super) async fn open_gate(&self, options: MirrorOptions) -> Result<Gate> {
-        let (is_tied, name) = (self.check_home().await?, self.gate_name());
+        let (record, name) = (self.own_record().await?, self.gate_name());
+        let (is_tied, recorded) = (record.is_some(), record.and_then(|record| record.home_encoding));
+        // The replica would receive compressed values, and take them for the content.
+        if recorded.is_some_and(|recorded| recorded.exceeds(Encoding::of(&self.home), Frame::Compress)) {
+            let message = "the primary lacks the layer compress of the last sync, so nothing was copied; use the stack \
+                           file of the programs, or, if no value needs that layer, run `leasehold adopt --skip-ids 0`";
+            return Err(Error::invalid_input(message).with_store(&self.home));
+        }
         let gate = match is_tied && options.accepts_older_home {
             true => self.accept_older_home(options.gate).await,
             false => Gate::open(&self.home, &self.copy, &name, options.gate).await,
@@ -123,9 +135,14 @@ impl Link {
     /// # Errors
     /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if it names another one.
     pub(super) async fn check_home(&self) -> Result<bool> {
+        Ok(self.own_record().await?.is_some())
+    }
+
+    /// Works like [`pass_record`](Self::pass_record), but refuses the record of another primary.
+    async fn own_record(&self) -> Result<Option<PassRecord>> {
         match self.pass_record().await? {
-            None => Ok(false),
-            Some(record) if Some(&record.home) == self.home_id().await?.as_ref() => Ok(true),
+            None => Ok(None),
+            Some(record) if Some(&record.home) == self.home_id().await?.as_ref() => Ok(Some(record)),
             Some(_) => {
                 let message = "the replica has the values of another primary, so nothing was changed; check \
                                all URLs, and if that primary is lost, run `leasehold mirror restore`";

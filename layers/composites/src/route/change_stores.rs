@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use leasehold_core::{
     Error, Key, Result, Store,
-    safety::{Phase, Role, StoreId, check_outlasts},
+    safety::{Encoding, Frame, Phase, Role, StoreId, check_outlasts},
 };
 use sha2::{Digest, Sha256};
 
@@ -116,6 +116,15 @@ impl ChangeStores {
                 (None, _) => Stage::Before,
             },
         };
+        for (store, index) in old.stores.iter().zip(&old_indexes).filter(|_| stage == Stage::Before) {
+            let (before, after) = (Encoding::of(store), Encoding::of(&all[*index]));
+            if before.exceeds(after, Frame::Compress) || before.changes_records() && !after.changes_records()
+            {
+                let message = "the new route lacks a layer of this store, so it could not read the values that stay; \
+                               give the store the same layers in both stack files";
+                return Err(Error::invalid_input(message).with_store(store));
+            }
+        }
         Ok(Self { old, new, all, old_indexes, stage })
     }
 
