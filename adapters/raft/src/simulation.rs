@@ -332,8 +332,12 @@ fn member_with_different_values_stops_alone() {
                         tokio::time::sleep(Duration::from_millis(100)).await;
                     }
                 };
-                let puts = join_all((0..count).map(put));
-                tokio::time::timeout(MAX_RECOVERY, puts).await.expect("the cluster works");
+                // A member that lags receives a snapshot, and skips the entry that is compared.
+                for first in (0..count).step_by(10) {
+                    let puts = join_all((first..first + 10).map(put));
+                    tokio::time::timeout(MAX_RECOVERY, puts).await.expect("the cluster works");
+                    tokio::time::sleep(Duration::from_millis(30)).await;
+                }
             };
             write(machines[damaged].store(), 100).await;
             let restarted = (damaged + 1) % FIRST_MEMBERS;
