@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use clap::Args;
+use futures_util::stream::TryStreamExt;
 use leasehold::{RekeyReport, Stack, snapshots::SnapshotRepository};
 use serde_json::json;
 
@@ -79,6 +80,9 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
         return Err(CliError::usage("the store has no layer encrypt; use the stack file that has the keys"));
     }
     let (mut findings, mut first_error) = (Findings::default(), None);
+    for (index, stack) in stacks.iter().enumerate() {
+        Box::pin(refuse_empty(stack, index > 0 || url.is_none())).await?;
+    }
     if !dry_run && !force {
         // The store itself can be a repository.
         for repository in stacks.iter().filter(|stack| stack.encrypts()) {
@@ -110,6 +114,18 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
         return Err(CliError::new(EXIT_FAILED, format!("{values} cannot be encrypted again: {error}")));
     }
     Ok(if findings.needed.is_empty() { 0 } else { EXIT_NEGATIVE })
+}
+
+/// Refuses a store whose URL may be mistyped. It is no evidence that a key is unused.
+async fn refuse_empty(stack: &Stack, is_repository: bool) -> Result<(), CliError> {
+    let store = stack.open_existing().await?.store;
+    let (prefix, content) = if is_repository { ("_snapshots/catalog", "snapshots") } else { ("", "keys") };
+    match store.list(prefix).stream().try_next().await? {
+        Some(_) => Ok(()),
+        None => Err(CliError::usage(format!(
+            "{store} has no {content}, so nothing was written; check its URL and its namespace"
+        ))),
+    }
 }
 
 /// Refuses a repository with snapshots of other stores, whose backup jobs may lack the new key.

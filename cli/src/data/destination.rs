@@ -1,7 +1,11 @@
 //! The store or directory to which a command copies values.
 
-use futures_util::stream::StreamExt;
-use leasehold::{ErrorKind, Stack, Store, memory::Memory};
+use std::future::ready;
+
+use futures_util::stream::{StreamExt, TryStreamExt};
+use leasehold::{
+    Error, ErrorKind, OpenStack, Stack, Store, layers::is_member, memory::Memory, safety::InternalFolder,
+};
 
 use crate::{exit::CliError, output, store};
 
@@ -17,6 +21,34 @@ pub(crate) async fn open(url: &str, is_dry_run: bool) -> Result<Store, CliError>
         check_key(&store).await?;
     }
     Ok(store)
+}
+
+/// Refuses a stack that is not combined yet, if one of its stores has values. Writes nothing.
+///
+/// Such a stack looks like a new store, but its first use changes one that programs may use.
+pub(crate) async fn refuse_uncombined(stack: &Stack) -> Result<(), CliError> {
+    let stack = stack.clone().without_writes();
+    let is_new =
+        |error: Error| matches!(error.kind(), ErrorKind::StoreNotFound | ErrorKind::PermissionDenied);
+    let mut remaining = stack.members();
+    if remaining.is_empty() || !stack.open_existing().await.is_err_and(is_new) {
+        return Ok(());
+    }
+    while let Some((_, member)) = remaining.pop() {
+        let Ok(OpenStack { store, .. }) = member.open_as_member().await else {
+            remaining.extend(member.members());
+            continue;
+        };
+        let has_values =
+            store.list("").stream().try_any(|entry| ready(InternalFolder::of(&entry.key).is_none()));
+        if is_member(&store).await.is_ok_and(|is_member| !is_member) && has_values.await? {
+            return Err(CliError::usage(format!(
+                "{store} has values, and is not combined with the other stores yet, so nothing was written; name a \
+                 new store in its place, or, if all its programs use this stack file, run `leasehold init` first"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Checks that the store has a readable value, or no unreadable one.
@@ -51,7 +83,9 @@ async fn open_or_create(url: &str, is_dry_run: bool) -> Result<Store, CliError> 
     if !is_dry_run {
         return store::open_or_create(url).await;
     }
-    match Stack::from_url(url)?.open_existing().await {
+    let stack = Stack::from_url(url)?;
+    Box::pin(refuse_uncombined(&stack)).await?;
+    match stack.open_existing().await {
         Err(error) if error.kind() == ErrorKind::StoreNotFound => {
             output::print_note("the store does not exist, and would be created");
             Ok(Store::new(Memory::new()))

@@ -57,6 +57,7 @@ impl RestoreArgs {
         let repository = open_repository(&self.repository).await?;
         let snapshot = find(&repository, self.snapshot.as_deref(), self.replace).await?;
         Box::pin(store::refuse_partial_copy(&Stack::from_url(url)?.without_writes())).await?;
+        Box::pin(destination::refuse_uncombined(&Stack::from_url(url)?)).await?;
         // This can create a store, so everything else is checked first.
         let destination = destination::open(url, self.dry_run).await?;
         match Box::pin(Stack::from_url(url)?.check_is_whole()).await {

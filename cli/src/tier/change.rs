@@ -4,14 +4,15 @@ use clap::Args;
 use indicatif::HumanBytes;
 use leasehold::{
     ErrorKind, OpenStack, Stack, Store,
-    layers::{TierChange, TierChangeReport, Tiered, is_member},
+    layers::{TierChange, TierChangeReport, Tiered, check_clone_ids, is_member},
     memory::Memory,
+    safety::{Identity, Refusal},
 };
 use serde_json::json;
 
 use super::TierOptions;
 use crate::{
-    adopt::{check_is_lost, note_outer_store},
+    adopt::{check_is_lost, note_outer_store, refuse_cloned_follower},
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
     output,
@@ -115,11 +116,12 @@ pub(super) async fn recover(arguments: RecoverArgs, url: Option<String>) -> Resu
             .read_only(read_only)
     };
     let pair = Pair::open(members, [true, cold_is_lost]).await?;
-    if !read_only
-        && !force
-        && let Some(name) = recover(pair.tiered()).previous_hot().await?
-    {
-        check_is_lost(&name, pair.hot.1.as_ref().map(|hot| hot.store.clone()).as_slice()).await?;
+    if !read_only && !force {
+        if let Some(name) = recover(pair.tiered()).previous_hot().await? {
+            check_is_lost(&name, pair.hot.1.as_ref().map(|hot| hot.store.clone()).as_slice()).await?;
+        }
+        Box::pin(refuse_cloned_follower(&stack)).await?;
+        pair.refuse_hot_of_another_clone().await?;
     }
     if !read_only && let Some(cold) = &pair.cold.1 {
         skip_ids.check(&cold.store, Some(&stack)).await?;
@@ -192,6 +194,24 @@ impl<'a> Pair<'a> {
             opened.as_ref().map_or_else(|| Store::new(Memory::stand_in()), |opened| opened.store.clone())
         });
         Tiered::new(hot, cold).hot_parts(self.hot.1.iter().flat_map(|hot| hot.parts.clone()))
+    }
+
+    /// Refuses a hot store that is no backup, and belongs with another clone of the cold store.
+    async fn refuse_hot_of_another_clone(&self) -> Result<(), CliError> {
+        let (Some(OpenStack { store: hot, .. }), Some(OpenStack { store: cold, .. })) =
+            (&self.hot.1, &self.cold.1)
+        else {
+            return Ok(());
+        };
+        let compared = check_clone_ids(&[hot.clone(), cold.clone()]).await;
+        let is_mixed = compared.is_err_and(|error| Refusal::of(&error) == Some(Refusal::Foreign));
+        if !is_mixed || Identity::read(hot).await?.is_copy() {
+            return Ok(());
+        }
+        Err(CliError::usage(format!(
+            "{hot} is not known to be a backup, and belongs to another clone than {cold}, so nothing was changed; name \
+             an empty hot store, or use --force if no program uses this one"
+        )))
     }
 
     /// Prints the plan of a change, and applies it.

@@ -249,3 +249,38 @@ fn route_that_could_not_read_the_values_is_refused() {
         workspace.run(&format!("$LH routes change {files}")).expect_error(2, "could not read");
     }
 }
+
+#[test]
+fn restore_does_not_combine_a_store_with_values() {
+    let workspace = Workspace::new(
+        r#"echo 'store = { hot = "fs:data", cold = "fs:cold" }' > stack.toml
+        $LH init backup; $LH --store data put a old; $LH --store data snapshot create backup"#,
+    );
+    for flags in ["--dry-run", "--replace"] {
+        workspace.run(&format!("$LH snapshot restore backup {flags}")).expect_error(2, "has values");
+        workspace.run("$LH init cold").expect(0);
+    }
+    workspace.run("$LH check data --repository backup; $LH init; $LH snapshot restore backup").expect(0);
+}
+
+#[test]
+fn recovery_with_the_hot_store_of_the_original_is_refused() {
+    let workspace = Workspace::new(
+        r#"echo 'store = { hot = "fs:hot", cold = "fs:cold", min-idle = "0s", min-bytes = "64B" }' > stack.toml
+        seq 100 | $LH put a -; $LH maintain; cp -a hot new-hot; cp -a cold new-cold
+        sed s/fs:/fs:new-/g stack.toml > staging.toml; sed s/new-hot/hot/ staging.toml > mixed.toml"#,
+    );
+    workspace.run("$LH tier recover mixed.toml").expect_error(2, "is a clone of that");
+    workspace.run("$LH adopt staging.toml; $LH maintain staging.toml; rm -r new-hot").expect(0);
+    workspace.run("$LH tier recover mixed.toml").expect_error(2, "another clone");
+    workspace.run("$LH tier recover staging.toml; $LH check --read").expect(0);
+}
+
+#[test]
+fn rekey_of_an_empty_store_calls_no_key_unused() {
+    let workspace = Workspace::new(&format!(
+        "{ENCRYPTED}; encrypted stack.toml fs:data 2 1; encrypted typo.toml fs:typo 2 1; $LH put a 1; $LH init typo"
+    ));
+    workspace.run("$LH rekey typo.toml --force").expect_error(2, "has no snapshots");
+    workspace.run("$LH --store typo.toml rekey").expect_error(2, "has no keys");
+}
