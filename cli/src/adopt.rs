@@ -16,7 +16,7 @@ use leasehold::{
     log::Log,
     safety::{Identity, Membership, Refusal, Role, find_record},
 };
-use serde_json::json;
+use serde_json::{Value, json};
 
 use self::{
     members::{accept_mixed_clones, refuse_empty, renew_clone_ids},
@@ -135,9 +135,7 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
     let is_older = Box::pin(check_ages(&opened, &logs, accept_older)).await?;
     let shared = Box::pin(check_shared(&stack, force)).await?;
     if !logs.is_empty() && !force {
-        for store in own_stores(&stack).await? {
-            Box::pin(check_original_is_gone(&store, "the same block stores")).await?;
-        }
+        Box::pin(check_may_take_blocks(&stack)).await?;
     }
     let lacks_writes = match Box::pin(find_later_write(&opened, &shared)).await? {
         Some(refusal) if !accept_older => return Err(refusal),
@@ -192,6 +190,24 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
     let result = format!("done: {} is the original", opened.store);
     output::print_line(if dry_run { "nothing was changed" } else { &result })?;
     Ok(0)
+}
+
+/// Refuses a takeover of block stores by a trial restore or a clone whose original is seen.
+pub(crate) async fn check_may_take_blocks(stack: &Stack) -> Result<(), CliError> {
+    for store in own_stores(&stack.below_all_layers()).await?.into_iter().chain([open(stack).await?]) {
+        if let Ok(Some(trial)) = find_record(&store, "restore").await.1
+            && let Ok(trial) = trial.json::<Value>().await
+            && let Some(original) = trial["address"].as_str().filter(|name| *name != store.to_string())
+            && !previous::is_lost(original).await
+        {
+            return Err(CliError::usage(format!(
+                "{store} is a trial restore of {original}, which still exists and may use the same block stores, so \
+                 nothing was changed; for staging, restore a snapshot instead; after a loss, see `leasehold adopt --help`"
+            )));
+        }
+        Box::pin(check_original_is_gone(&store, "the same block stores")).await?;
+    }
+    Ok(())
 }
 
 /// Names the next step after a recovery of `store`, if it is part of another combined store.

@@ -16,6 +16,8 @@ pub(crate) struct PassReport {
     pub(crate) json: Value,
     /// The messages that are not errors.
     pub(crate) notes: Vec<String>,
+    /// The messages that `--quiet` does not hide, although they are not errors.
+    pub(crate) warnings: Vec<String>,
     /// The errors. A report without any is complete.
     pub(crate) problems: Vec<String>,
 }
@@ -32,6 +34,7 @@ impl PassReport {
             false => output::print_line(&self.lines.join("\n"))?,
         };
         self.notes.iter().for_each(|note| output::print_note(note));
+        self.warnings.iter().for_each(|warning| output::print_error(warning));
         Ok(print_problems(&self.problems))
     }
 }

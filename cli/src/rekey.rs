@@ -137,7 +137,7 @@ async fn refuse_shared(repository: &Stack, source: &Stack) -> Result<(), CliErro
         // The newest snapshot lacks the identity if the store was read-only at that time.
         let newest = history.iter().rfind(|snapshot| snapshot.source_id().is_some()).or(history.last());
         if let Some(snapshot) = newest
-            && !snapshot.is_of(&source).await?
+            && !snapshot.is_only_of(&source).await?
         {
             return Err(CliError::usage(format!(
                 "{repository} has snapshots of another store, such as {} of {}, so nothing was written; name that \

@@ -11,6 +11,7 @@ mod verify;
 use clap::{Args, Subcommand};
 use leasehold::{
     Stack,
+    layers::TierPassOptions,
     snapshots::{AffectedKeys, Snapshot, SnapshotProgress, SnapshotRepository},
 };
 
@@ -72,6 +73,22 @@ async fn open_repository(url: &str) -> Result<SnapshotRepository, CliError> {
 /// Refuses an underlying store of a combined repository, in which intact snapshots look damaged.
 async fn check_may_write(url: &str) -> Result<(), CliError> {
     Ok(Box::pin(Stack::from_url(url)?.check_is_whole()).await?)
+}
+
+/// Returns `true` unless each stub in a tiered repository is known to have its cold value.
+///
+/// Lists show such data as present, so only a read finds that it is lost.
+pub(crate) async fn may_lack_cold_data(repository: &Stack) -> Result<bool, CliError> {
+    if repository.members().is_empty() {
+        return Ok(false);
+    }
+    for tiered in repository.clone().without_writes().open_existing().await?.tiered {
+        let report = Box::pin(tiered.run_with(TierPassOptions::default().dry_run(true))).await;
+        if !report.is_ok_and(|report| report.stats.missing == 0) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Fails with exit code 4 if a snapshot lacks values.

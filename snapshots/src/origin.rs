@@ -203,6 +203,13 @@ pub(crate) async fn has_created(source: &Store, origin: &Origin) -> Result<bool>
     Ok(read_record(source).await?.is_some_and(is_own))
 }
 
+/// Returns `true` if `source` was adopted after its last snapshot.
+pub(crate) async fn is_newly_adopted(source: &Store) -> Result<bool> {
+    let identity = if_readable(Identity::read(source).await)?;
+    let Some(adoption) = identity.as_ref().and_then(Identity::adoption) else { return Ok(false) };
+    Ok(read_record(source).await?.is_some_and(|record| record.adoption.as_deref() != Some(adoption)))
+}
+
 /// The record of a clone stays as it is, for an adoption. Only its version is the clone's own.
 async fn read_id_of_copy(source: &Store) -> Result<Option<String>> {
     let stamp = |record: Metadata| format!("{} {:?}", record.version, record.modified);

@@ -106,6 +106,17 @@ impl Snapshot {
         let Some(origin) = &self.origin else { return Ok(false) };
         crate::origin::has_created(store, origin).await
     }
+
+    /// Works like [`is_of`](Self::is_of), but returns `false` if `store` was adopted since.
+    ///
+    /// The original of an adopted store can still use the snapshot.
+    ///
+    /// # Errors
+    /// The errors of [`Store::get`].
+    #[doc(hidden)]
+    pub async fn is_only_of(&self, store: &Store) -> Result<bool> {
+        Ok(self.is_of(store).await? && !crate::origin::is_newly_adopted(store).await?)
+    }
 }
 
 /// The values that a snapshot lacks. As text, it is a phrase such as `2 unreadable values`.

@@ -27,7 +27,12 @@ pub(crate) async fn check_original_is_gone(store: &Store, shared: &str) -> Resul
     let is_local = |name: &String| {
         matches!(StoreUrl(name).scheme(), Some("fs" | "sqlite")) && !Stack::is_stack_file(name)
     };
-    let Some(name) = Identity::name_of_original(store).await?.filter(is_local) else { return Ok(()) };
+    let name = match Identity::name_of_original(store).await {
+        // The records were written through a layer that this handle lacks.
+        Err(error) if error.kind() == ErrorKind::Corrupt => None,
+        name => name?,
+    };
+    let Some(name) = name.filter(is_local) else { return Ok(()) };
     let read = async { Identity::read(&Stack::from_url(&name)?.open_as_member().await?.store).await };
     let is_gone = match read.await {
         Ok(identity) => identity.is_copy(),

@@ -11,7 +11,7 @@ use leasehold::{
 };
 
 use super::Part;
-use crate::{exit::CliError, health, output, progress::Progress};
+use crate::{exit::CliError, health, output, progress::Progress, snapshot::may_lack_cold_data};
 
 const MAX_CONCURRENT_READS: usize = 16;
 /// The largest expected difference between the clocks of a store and of a host.
@@ -22,6 +22,7 @@ pub(super) struct Backup {
     store: Store,
     repository: SnapshotRepository,
     is_encrypted: bool,
+    may_lack_cold_data: bool,
     /// The finished snapshots of the store, the oldest first.
     snapshots: Vec<Snapshot>,
     /// The number of all other ones.
@@ -48,7 +49,8 @@ impl Backup {
             }
         }
         snapshots.sort_by_key(|snapshot| snapshot.started);
-        Ok(Self { store, repository, is_encrypted: stack.encrypts(), snapshots, others })
+        let may_lack_cold_data = Box::pin(may_lack_cold_data(stack)).await?;
+        Ok(Self { store, repository, is_encrypted: stack.encrypts(), may_lack_cold_data, snapshots, others })
     }
 
     /// Returns the time before which all writes must be in the snapshot that a restore would use.
@@ -88,7 +90,8 @@ impl Backup {
             part.problem(fact, "check that leasehold snapshot create uses this stack file");
         }
         // Only the index shows whether this snapshot needs an object that has another key.
-        let reads_all = reads_all || self.is_encrypted && !self.can_decrypt_all().await;
+        let reads_all =
+            reads_all || self.may_lack_cold_data || self.is_encrypted && !self.can_decrypt_all().await;
         let progress = SnapshotProgress::default();
         let verify = Box::pin(async {
             match reads_all {

@@ -86,7 +86,10 @@ pub(super) async fn mirror(
             true => "run leasehold maintain; if it remains, see leasehold mirror verify --help",
             false => "run leasehold maintain",
         };
-        part.problem(fact, next_step);
+        part.problem(
+            fact,
+            format!("if the primary has lost them, get them from the replica; otherwise {next_step}"),
+        );
     }
     Ok(())
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use clap::{ArgAction, Args};
 use futures_util::TryStreamExt;
 use leasehold::{
-    Error, Result, Store,
+    Error, Result, Stack, Store,
     log::{
         Cut, Log,
         backup::{self, LogKey},
@@ -14,6 +14,7 @@ use leasehold::{
 
 use super::{addresses, blocks, open, opener};
 use crate::{
+    adopt::check_may_take_blocks,
     exit::{CliError, EXIT_FAILED},
     output,
 };
@@ -65,6 +66,9 @@ impl RepairArgs {
     }
 
     async fn repair(&self, log: &Log, url: &str) -> Result<(), CliError> {
+        if self.adopt && log.has_block_stores() {
+            Box::pin(check_may_take_blocks(&Stack::from_url(url)?)).await?;
+        }
         if let [old, new] = &self.replace[..] {
             // A program may have given the log a relative path.
             let is_known =

@@ -28,7 +28,7 @@ impl Printer {
         name: Option<&str>,
         result: Result<PassReport, CliError>,
     ) -> Result<(), CliError> {
-        let PassReport { lines, json, notes, problems } = result
+        let PassReport { lines, json, notes, warnings, problems } = result
             .unwrap_or_else(|error| PassReport { problems: vec![error.message], ..PassReport::default() });
         self.parts += 1;
         self.failed += u64::from(!problems.is_empty());
@@ -46,7 +46,7 @@ impl Printer {
             output::print_line(&format!("{title}: {}", lines.join(", ")))?;
         }
         notes.iter().for_each(|note| output::print_note(&format!("{title}: {note}")));
-        problems.iter().for_each(|problem| output::print_error(&format!("{title}: {problem}")));
+        warnings.iter().chain(&problems).for_each(|text| output::print_error(&format!("{title}: {text}")));
         Ok(())
     }
 

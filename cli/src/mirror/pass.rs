@@ -77,7 +77,8 @@ pub(crate) async fn copy_keys(
         "dry_run": is_dry_run,
     });
     let mut report = PassReport::new(describe(stats, is_dry_run), json);
-    report.notes.extend(describe_kept(stats.kept, is_dry_run));
+    // If the primary has lost files, these are their last copies.
+    report.warnings.extend(describe_kept(stats.kept, is_dry_run));
     report.problems.extend(describe_omitted(stats.omitted));
     if stats.failed > 0 {
         let failed = output::count(stats.failed, "key was", "keys were");

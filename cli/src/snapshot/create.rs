@@ -15,7 +15,7 @@ use leasehold::{
     store_url::StoreUrl,
 };
 
-use super::{check_may_write, list::snapshot_json, require_complete, run_with_progress};
+use super::{check_may_write, list::snapshot_json, may_lack_cold_data, require_complete, run_with_progress};
 use crate::{
     atomic,
     data::destination,
@@ -102,7 +102,7 @@ impl CreateArgs {
         if self.resume {
             create = create.resume();
         }
-        if self.full {
+        if self.full || Box::pin(may_lack_cold_data(&repository_stack)).await? {
             create = create.full();
         }
         let created = run_with_progress(create.into_future(), &progress, None).await;

@@ -1,11 +1,12 @@
 //! The command `snapshot verify`.
 
 use clap::Args;
-use leasehold::snapshots::SnapshotProgress;
+use leasehold::{Stack, snapshots::SnapshotProgress};
 use serde_json::json;
 
 use super::{
-    check_may_write, first_keys, open_repository, require_complete, run_with_progress, select::find,
+    check_may_write, first_keys, may_lack_cold_data, open_repository, require_complete, run_with_progress,
+    select::find,
 };
 use crate::{
     exit::{CliError, EXIT_FAILED},
@@ -32,9 +33,10 @@ pub(super) struct VerifyArgs {
 }
 
 impl VerifyArgs {
-    pub(super) async fn run(self) -> Result<u8, CliError> {
+    pub(super) async fn run(mut self) -> Result<u8, CliError> {
         let repository = open_repository(&self.repository).await?;
         let mut snapshot = find(&repository, self.snapshot.as_deref(), false).await?;
+        self.read = self.read || Box::pin(may_lack_cold_data(&Stack::from_url(&self.repository)?)).await?;
         let progress = SnapshotProgress::default();
         let damaged = match self.read {
             true => {

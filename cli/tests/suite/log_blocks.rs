@@ -130,6 +130,7 @@ fn migrated_or_mirrored_log_deletes_blocks_only_after_adoption() {
         for option in ["--dry-run", "--force"] {
             stores.run(&format!("--store b log delete jobs {option}")).expect_error(2, "--adopt");
         }
+        stores.rename("home", "lost");
         stores.run("--store b log repair jobs --adopt").expect(0);
         stores.run("--store b log trim jobs --before 1 --force").expect(0);
     }

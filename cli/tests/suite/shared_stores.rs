@@ -129,7 +129,8 @@ fn rekey_of_a_repository_needs_its_store() {
         "{ENCRYPTED}; encrypted old.toml fs:backup 1; encrypted new.toml fs:backup 2 1
         $LH init backup; $LH --store data put a 1; $LH --store data snapshot create old.toml"
     ));
-    for command in ["$LH --store new.toml rekey", "unset LEASEHOLD_STORE; $LH rekey new.toml"] {
+    let adopted = "cp -a data clone; $LH adopt clone > plan 2>&1; $LH --store clone rekey new.toml";
+    for command in [adopted, "$LH --store new.toml rekey", "unset LEASEHOLD_STORE; $LH rekey new.toml"] {
         workspace.run(command).expect_error(2, "nothing was written");
     }
     workspace.run("$LH check data --repository old.toml; $LH --store data rekey new.toml").expect(0);
@@ -283,4 +284,40 @@ fn rekey_of_an_empty_store_calls_no_key_unused() {
     ));
     workspace.run("$LH rekey typo.toml --force").expect_error(2, "has no snapshots");
     workspace.run("$LH --store typo.toml rekey").expect_error(2, "has no keys");
+}
+
+#[test]
+fn trial_restore_and_clone_take_no_block_store_over() {
+    let workspace = Workspace::new(
+        r#"echo 'store = { home = "fs:data", copies = ["fs:replica"] }' > stack.toml
+        $LH init blocks; $LH log create jobs --block-store blocks; $LH maintain
+        $LH mirror restore fs:trial fs:replica; cp -a data clone"#,
+    );
+    for command in
+        ["adopt trial", "--store trial log repair jobs --adopt", "--store clone log repair jobs --adopt"]
+    {
+        workspace.run(&format!("$LH {command}")).expect_error(2, "the same block stores");
+    }
+    workspace.run("$LH maintain; rm -r data; $LH mirror restore; $LH adopt").expect(0);
+}
+
+#[test]
+fn lost_cold_data_of_a_repository_is_found_and_not_reused() {
+    let workspace = Workspace::new(
+        r#"echo 'store = { hot = "fs:hot", cold = "fs:cold", min-idle = "0s", min-bytes = "10KiB" }' > backup.toml
+        echo 'store = "fs:data"' > stack.toml; $LH init backup.toml; seq 10000 | $LH put a -
+        $LH snapshot create backup.toml > first; $LH maintain backup.toml; rm -r cold/_snapshots*"#,
+    );
+    workspace.run("$LH check --repository backup.toml").expect(4);
+    workspace.run("$LH snapshot create backup.toml; $LH check --repository backup.toml --read").expect(0);
+    workspace.run("$LH snapshot verify backup.toml $(cut -c 1-16 first)").expect(4);
+}
+
+#[test]
+fn quiet_sync_reports_the_values_that_the_primary_has_lost() {
+    let workspace = Workspace::new(
+        r#"echo 'store = { home = "fs:data", copies = ["fs:replica"] }' > stack.toml
+        $LH put a 1; $LH put b 2; $LH maintain; rm data/a"#,
+    );
+    assert!(workspace.run("$LH maintain -q").expect(0).stderr.contains("in the trash"));
 }

@@ -35,6 +35,9 @@ struct Started {
     /// Whether a read-only restore has ended. Programs may have used the store since.
     #[serde(default)]
     is_filled: bool,
+    /// The name of the primary that the replicas still follow after a read-only restore.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    address: Option<String>,
 }
 
 impl NewHome {
@@ -47,7 +50,13 @@ impl NewHome {
                     check_is_empty(home, composite).await?;
                 }
                 let copies = sources.fingerprints().await?;
-                Started { format: FORMAT, composite: composite.to_owned(), copies, is_filled: false }
+                Started {
+                    format: FORMAT,
+                    composite: composite.to_owned(),
+                    copies,
+                    is_filled: false,
+                    address: None,
+                }
             }
         };
         Ok(Self { sources, started })
@@ -75,7 +84,8 @@ impl NewHome {
         // Otherwise its snapshots would replace those of the primary that continues.
         self.store().delete(SNAPSHOT_HISTORY).await?;
         settle(self.store()).await?;
-        let started = Started { is_filled: true, ..self.started.clone() };
+        let address = self.link().pass_record().await?.and_then(|record| record.address);
+        let started = Started { is_filled: true, address, ..self.started.clone() };
         self.store().put(started_key(self.link()), Json(started)).await?;
         self.store().flush().await
     }
@@ -128,8 +138,13 @@ mod tests {
     #[test]
     fn record_matches_the_sample() {
         let sample = include_str!("../../../../tests/samples/0.1.1/mirror-restore.json").trim_end();
-        let record =
-            Started { format: FORMAT, composite: "7f".to_owned(), copies: vec![17, 4], is_filled: true };
+        let record = Started {
+            format: FORMAT,
+            composite: "7f".to_owned(),
+            copies: vec![17, 4],
+            is_filled: true,
+            address: None,
+        };
         assert_eq!(Json::<Started>::from_bytes(sample.as_bytes()).unwrap(), record);
         assert_eq!(Json(record).to_bytes().unwrap(), sample);
     }
