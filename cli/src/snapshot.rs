@@ -71,8 +71,12 @@ async fn open_repository(url: &str) -> Result<SnapshotRepository, CliError> {
 }
 
 /// Refuses an underlying store of a combined repository, in which intact snapshots look damaged.
+///
+/// Also refuses a clone that may share some of these stores with its original.
 async fn check_may_write(url: &str) -> Result<(), CliError> {
-    Ok(Box::pin(Stack::from_url(url)?.check_is_whole()).await?)
+    let repository = Stack::from_url(url)?;
+    Box::pin(repository.check_is_whole()).await?;
+    Box::pin(store::refuse_partial_copy(&repository)).await
 }
 
 /// Returns `true` unless each stub in a tiered repository is known to have its cold value.

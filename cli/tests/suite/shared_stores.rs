@@ -321,3 +321,23 @@ fn quiet_sync_reports_the_values_that_the_primary_has_lost() {
     );
     assert!(workspace.run("$LH maintain -q").expect(0).stderr.contains("in the trash"));
 }
+
+#[test]
+fn partly_cloned_repository_is_not_pruned() {
+    let workspace = Workspace::new(
+        r#"echo 'store = [{ keys = "_snapshots/data/**", url = "fs:one" }, { url = "fs:two" }]' > backup.toml
+        $LH init backup.toml; $LH --store data put a 1; $LH --store data snapshot create backup.toml > first
+        cp -a two clone; sed s/two/clone/ backup.toml > clone.toml"#,
+    );
+    workspace.run("$LH snapshot prune clone.toml $(cut -c 1-16 first)").expect_error(2, "is a clone");
+    workspace.run("$LH check data --repository backup.toml").expect(0);
+}
+
+#[test]
+fn rekey_above_a_namespace_names_the_other_ones() {
+    let workspace = Workspace::new(&format!(
+        r#"{ENCRYPTED}; encrypted stack.toml fs:data 2 1
+        sed -i 's/layer = \[/&{{ namespace = {{ name = "x" }} }}, /' stack.toml; $LH put a 1"#
+    ));
+    assert!(workspace.run("$LH rekey").expect(0).stdout.contains("not checked: other namespaces"));
+}
