@@ -36,15 +36,15 @@ pub(crate) async fn check_original_is_gone(store: &Store, shared: &str) -> Resul
     let read = async { Identity::read(&Stack::from_url(&name)?.open_as_member().await?.store).await };
     let is_gone = match read.await {
         Ok(identity) => identity.is_copy(),
-        // Layers can make the records unreadable.
-        Err(error) => error.kind() != ErrorKind::Corrupt,
+        // Layers or permissions can make the records of an existing store unreadable.
+        Err(error) => !matches!(error.kind(), ErrorKind::Corrupt | ErrorKind::PermissionDenied),
     };
     if is_gone || name == store.to_string() {
         return Ok(());
     }
     Err(CliError::usage(format!(
         "{store} is a clone of {name}, which still exists and may use {shared}, so nothing was changed; for \
-         staging, restore a snapshot instead; after a move or a restore, rename or remove the original first"
+         staging, restore a snapshot instead; after a move or a restore, rename the original first"
     )))
 }
 
