@@ -60,6 +60,8 @@ impl RunningCommand {
         if setsid().is_ok() {
             own_processes::recognize(own_children);
         }
+        // If the command ran earlier, a Ctrl-Z for it could stop the renewals, too.
+        launcher.release();
         Ok(Self { launcher, child_signals, is_contained, status: None })
     }
 

@@ -5,6 +5,7 @@
 
 use std::{
     io::{self, Read, Write},
+    net::Shutdown,
     os::unix::{net::UnixStream, process::CommandExt},
     process::Command,
     sync::{
@@ -36,7 +37,7 @@ pub(super) struct Launcher {
 }
 
 impl Launcher {
-    /// Starts a process that becomes `command`.
+    /// Starts a process that becomes `command` after [`release`](Self::release).
     ///
     /// This does not wait until the program is loaded. A slow disk must not delay the renewals.
     pub(super) fn start(mut command: Command) -> io::Result<Self> {
@@ -61,12 +62,21 @@ impl Launcher {
         // The setting survives `exec`. Only Linux has it.
         #[cfg(target_os = "linux")]
         let _ = rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL));
+        // The stream ends when the supervisor releases the launcher, or dies.
+        drop(errors);
+        let _ = report.read_exact(&mut [0]);
         // The supervisor may have died before the request.
         if getppid() == Some(supervisor) {
             let number = command.exec().raw_os_error().unwrap_or(Errno::INVAL.raw_os_error());
             let _ = report.write_all(&number.to_ne_bytes());
         }
         low_level::exit(EXIT_NOT_EXECUTABLE.into())
+    }
+
+    /// Lets the launcher become the command.
+    pub(super) fn release(&self) {
+        // This fails only if the launcher has ended, which its status shows.
+        let _ = self.errors.shutdown(Shutdown::Write);
     }
 
     /// Returns an error if the launcher has reported that the command cannot be executed.
