@@ -82,6 +82,12 @@ impl Encoding {
         self.count(frame) > other.count(frame)
     }
 
+    /// Returns `true` if this encoding has a layer or a key that `other` may lack.
+    pub fn needs_more_than(self, other: Self) -> bool {
+        self.union(other).without_keys() != other.without_keys()
+            || self.encrypts() && (self.key, self.other_keys) != (other.key, other.other_keys)
+    }
+
     /// Returns `true` if a layer encrypts values.
     pub fn encrypts(self) -> bool {
         self.encrypt > 0

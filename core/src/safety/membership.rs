@@ -161,6 +161,8 @@ pub enum Phase {
 /// The fields of an underlying store's record that all its formats have.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Membership {
+    #[serde(default)]
+    id: String,
     role: Role,
     settings: String,
     phase: Phase,
@@ -186,6 +188,11 @@ impl Membership {
     /// Returns the part of the store in the combined store.
     pub fn role(&self) -> &Role {
         &self.role
+    }
+
+    /// Returns `true` if `other` has the same role in the same combined store, as a clone does.
+    pub fn has_role_of(&self, other: &Self) -> bool {
+        self.id == other.id && self.role == other.role
     }
 
     /// Returns the kind of the combined store, or `None` for one of a newer release.

@@ -1,7 +1,9 @@
 //! The two records that show whether a store was copied.
 
+use std::time::SystemTime;
+
 use super::InternalFolder;
-use crate::{Attributes, Bytes, Capability, Error, Result, Store};
+use crate::{Attributes, Bytes, Capability, Error, Metadata, Result, Store};
 
 /// The name of the value whose version is recorded.
 const WITNESS: &str = "origin";
@@ -11,6 +13,8 @@ const VERSION: &str = "origin-version";
 const INODE: &str = "inode";
 /// The attribute of that record with the name of the store.
 const NAME: &str = "store";
+/// The attribute of that record with the time of the witness in a bucket, in seconds since 1970.
+const WRITTEN: &str = "written";
 /// The length of the longest recorded name. Combined stores need space for their own attributes.
 const MAX_NAME_BYTES: usize = 256;
 /// The length of the text that an adoption writes into the witness.
@@ -21,10 +25,11 @@ const TOKEN_BYTES: u64 = 32;
 /// A clone has the same content as its original. But in a directory, and wherever values are copied
 /// one by one, a copied value has another version. So the store has one value that never changes,
 /// the witness, and another one with its version. A copied database file keeps its versions, so
-/// that record also has the inode of the file.
+/// that record also has the inode of the file. So does a copied bucket, which is recognised by
+/// another URL together with another time of the witness.
 ///
 /// Any other clone that keeps versions looks like the original. Examples are an image of a disk, a
-/// dump of a database server, and a bucket whose versions are hashes of the content.
+/// dump of a database server, and a bucket that was copied without attributes.
 #[derive(Clone, Debug)]
 pub struct Origin {
     store: Store,
@@ -71,8 +76,8 @@ impl Origin {
     /// # Errors
     /// The error of the store.
     pub async fn record(&self) -> Result<()> {
-        let version = self.witness_version().await?;
-        self.store.put(self.key(VERSION), version).attributes(self.location()).await?;
+        let (version, location) = self.describe().await?;
+        self.store.put(self.key(VERSION), version).attributes(location).await?;
         self.store.flush().await
     }
 
@@ -82,20 +87,28 @@ impl Origin {
         if inodes.is_some_and(|(recorded, own)| recorded != own.to_string()) {
             return Ok(Descent::Copy);
         }
+        let location = recorded.metadata.attributes.clone();
         let recorded = recorded.bytes().await?;
         let witness = self.store.get(self.key(WITNESS)).await?;
         let Some(witness) = witness.filter(|witness| witness.version().as_str().as_bytes() == recorded)
         else {
             return Ok(Descent::Copy);
         };
+        // One bucket can have several URLs, so the name alone proves nothing.
+        let times = location.get(WRITTEN).zip(self.time_in_bucket(&witness.metadata));
+        if times.is_some_and(|(recorded, own)| recorded != own)
+            && location.get(NAME).is_some_and(|name| name != self.store.to_string())
+        {
+            return Ok(Descent::Copy);
+        }
         let token = if witness.metadata.size == TOKEN_BYTES { witness.text().await? } else { String::new() };
         Ok(Descent::Original { token })
     }
 
     /// Works like [`record`](Self::record), but leaves existing records as they are.
     pub(super) async fn record_if_absent(&self) -> Result<()> {
-        let version = self.witness_version().await?;
-        match self.store.put(self.key(VERSION), version).attributes(self.location()).if_absent().await {
+        let (version, location) = self.describe().await?;
+        match self.store.put(self.key(VERSION), version).attributes(location).if_absent().await {
             Err(error) if !error.is_conflict() => Err(error),
             _ => self.store.flush().await,
         }
@@ -114,12 +127,13 @@ impl Origin {
     }
 
     /// Returns the attributes that say where the original is, as far as the store accepts them.
-    fn location(&self) -> Attributes {
+    fn location(&self, witness: &Metadata) -> Attributes {
         let capabilities = self.store.capabilities();
         let inode = capabilities.inode().map(|inode| (INODE, inode.to_string()));
         let name = Some((NAME, self.store.to_string())).filter(|(_, name)| name.len() <= MAX_NAME_BYTES);
+        let written = self.time_in_bucket(witness).map(|time| (WRITTEN, time));
         let mut attributes = Attributes::new();
-        for (attribute, value) in inode.into_iter().chain(name) {
+        for (attribute, value) in inode.into_iter().chain(name).chain(written) {
             // A name that is not ASCII stays unknown.
             _ = attributes.insert(attribute, &value);
         }
@@ -128,8 +142,17 @@ impl Origin {
         if is_accepted { attributes } else { Attributes::new() }
     }
 
-    /// Returns the version of the witness, and creates it if there is none.
-    async fn witness_version(&self) -> Result<String> {
+    /// Returns the time of the witness, if the store is a single bucket.
+    fn time_in_bucket(&self, witness: &Metadata) -> Option<String> {
+        // A combined store, whose name has several words, can move the witness.
+        let is_bucket = !self.store.capabilities().supports(Capability::UniqueVersions)
+            && !self.store.to_string().contains(' ');
+        let time = witness.modified.filter(|_| is_bucket)?.duration_since(SystemTime::UNIX_EPOCH).ok()?;
+        Some(time.as_secs().to_string())
+    }
+
+    /// Returns the content and the attributes of the record. Creates the witness if there is none.
+    async fn describe(&self) -> Result<(String, Attributes)> {
         let key = self.key(WITNESS);
         if self.store.head(&key).await?.is_none()
             && let Err(error) = self.store.put(&key, Bytes::new()).if_absent().await
@@ -141,7 +164,7 @@ impl Origin {
         self.store.flush().await?;
         let deleted = || Error::conflict(format!("{key:?} was deleted while it was created; retry"));
         let witness = self.store.head(&key).await?.ok_or_else(deleted)?;
-        Ok(witness.version.as_str().to_owned())
+        Ok((witness.version.as_str().to_owned(), self.location(&witness)))
     }
 
     fn key(&self, name: &str) -> String {

@@ -5,5 +5,6 @@ mod gate;
 mod list;
 mod middleware;
 mod namespace;
+mod origin;
 mod transaction;
 mod values;
