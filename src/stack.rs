@@ -1,6 +1,7 @@
 //! [`Stack`]: a store and its layers, described in a TOML file.
 
 mod build;
+mod clones;
 mod decode;
 mod direct;
 mod error;
@@ -11,6 +12,7 @@ mod mirror;
 mod open;
 mod order;
 mod rekey;
+mod retired_keys;
 mod route_change;
 mod settings;
 mod source;
@@ -24,6 +26,7 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use self::{
+    direct::NoWrites,
     error::{at_line, in_file, line_number, redact_keys, with_hint},
     settings::LayerSettings,
     source::{Source, SourceSettings},
@@ -149,8 +152,8 @@ pub struct Stack {
     source: Source,
     /// The layers from the bottom to the top, with the number of the line that describes each.
     layers: Vec<(usize, LayerSettings)>,
-    /// Set by [`without_writes`](Self::without_writes).
-    refuses_writes: bool,
+    /// The layer for each store, if the stack may only read.
+    no_writes: Option<NoWrites>,
 }
 
 /// An opened [`Stack`].
@@ -257,7 +260,7 @@ impl Stack {
         if Self::is_stack_file(&url) {
             Self::load_at(url.as_ref(), place.depth)
         } else {
-            Ok(Self { file: None, source: Source::Url(url), layers: Vec::new(), refuses_writes: false })
+            Ok(Self { file: None, source: Source::Url(url), layers: Vec::new(), no_writes: None })
         }
     }
 
@@ -351,7 +354,7 @@ impl Stack {
             layer.resolve_paths(place);
         }
         order::check_order(&layers, &source.members())?;
-        Ok(Self { file: None, source, layers, refuses_writes: false })
+        Ok(Self { file: None, source, layers, no_writes: None })
     }
 
     /// Opens the store and adds the layers. Creates the store if it does not exist, as
@@ -385,7 +388,8 @@ impl Stack {
     }
 
     pub(crate) async fn open_with(&self, if_missing: IfMissing) -> Result<OpenStack> {
-        let mut opened = self.build().await?.open_alone(if_missing).await?;
+        let stack = self.protecting_originals().await;
+        let mut opened = stack.build().await?.open_alone(if_missing).await?;
         // A layer could otherwise acknowledge a write before the store refuses it.
         opened.store = self.restrict(opened.store);
         Ok(opened)

@@ -1,5 +1,6 @@
-//! The commands `adopt` and `detach`: make a clone of a store the original, or independent.
+//! The command `adopt`: makes a clone of a store the original.
 
+mod detach;
 mod members;
 mod previous;
 mod records;
@@ -7,31 +8,28 @@ mod shared;
 
 use clap::Args;
 use futures_util::future::join_all;
-use indicatif::HumanBytes;
 use leasehold::{
     Error, OpenStack, Stack, Store,
-    layers::{
-        MoveOptions, TierChange, TierPassOptions, Tiered, TieredStore, check_detach, detach, is_member,
-    },
+    layers::{MoveOptions, TierPassOptions, TieredStore},
     log::Log,
     safety::{Identity, Membership, Refusal, Role, find_record},
 };
 use serde_json::{Value, json};
 
+pub(crate) use self::{
+    detach::{DetachArgs, run_detach},
+    previous::check_is_lost,
+    shared::refuse_cloned_follower,
+};
 use self::{
     members::{accept_mixed_clones, refuse_empty, renew_clone_ids},
-    records::{Records, refuse_shared_blocks},
+    records::Records,
     shared::{check_shared, find_later_write, print_takeovers, record_cold_names},
-};
-pub(crate) use self::{
-    previous::{check_is_lost, check_original_is_gone},
-    shared::refuse_cloned_follower,
 };
 use crate::{
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
     opened_stores, output,
-    progress::with_progress,
     store::require_url,
 };
 
@@ -85,27 +83,6 @@ pub(crate) struct AdoptArgs {
     force: bool,
     #[command(flatten)]
     skip_ids: SkipIds,
-}
-
-#[derive(Args, Debug)]
-#[command(after_help = "\
-The store is a clone, the primary of a mirror, or a hot store. It keeps its values, and the stores \
-that it has shared are only read. With the stack file of a tiered store, the hot store receives \
-all cold values. Routes and partitions are detached if all their underlying stores are clones. The \
-command refuses a store that needs values of other stores. To keep a clone tiered or mirrored, \
-clone all its stores, and run `leasehold adopt`.
-
-Stop the processes that use the store first. Afterwards, name it alone as `store` in the stack file, \
-and keep the layers.
-
-Example:
-  leasehold detach staging.toml")]
-pub(crate) struct DetachArgs {
-    #[command(flatten)]
-    copy: CopyArgs,
-    /// Detach a store that is not known to be a clone; the other stores never accept it again
-    #[arg(long)]
-    force: bool,
 }
 
 pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Result<u8, CliError> {
@@ -205,9 +182,8 @@ pub(crate) async fn check_may_take_blocks(stack: &Stack) -> Result<(), CliError>
                  nothing was changed; for staging, restore a snapshot instead; after a loss, see `leasehold adopt --help`"
             )));
         }
-        Box::pin(check_original_is_gone(&store, "the same block stores")).await?;
     }
-    Ok(())
+    Ok(Box::pin(stack.check_originals_are_gone("the same block stores")).await?)
 }
 
 /// Names the next step after a recovery of `store`, if it is part of another combined store.
@@ -299,111 +275,8 @@ async fn take_over(opened: &OpenStack, logs: &[Log], accepts_older: bool) -> Res
     Ok(())
 }
 
-pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Result<u8, CliError> {
-    let CopyArgs { url: own_url, dry_run, json } = arguments.copy;
-    let stack = Stack::from_url(&require_url(own_url.or(url))?)?;
-    Box::pin(refuse_empty(&stack)).await?;
-    let members = stack.members();
-    let roles: Vec<_> = members.iter().map(|(role, _)| role.as_str()).collect();
-    let mut copied_members = Vec::new();
-    let (detached, cold) = match roles[..] {
-        // The outermost membership ends first, because it is recorded in the combined store.
-        _ if members.is_empty() || is_outer_member(&stack).await => (&stack, None),
-        ["hot", "cold"] => (members[0].1, Some(open(members[1].1).await?)),
-        ["home", ..] => (members[0].1, None),
-        _ => {
-            copied_members = Box::pin(members_of_full_copy(&stack)).await?;
-            (&stack, None)
-        }
-    };
-    Box::pin(refuse_empty(detached)).await?;
-    Box::pin(refuse_shared_blocks(&stack)).await?;
-    let store = open(detached).await?;
-    let fetch = cold.map(|cold| TierChange::detach(Tiered::new(store.clone(), cold)));
-    let plan = match &fetch {
-        Some(fetch) => with_progress(fetch.plan(), || "counting the cold values".to_owned()).await?,
-        None => check_detach(&store).await.map(|()| Default::default())?,
-    };
-    if !arguments.force && copied_members.is_empty() {
-        refuse_original(&store).await?;
-    }
-    if !json {
-        if plan.copied > 0 {
-            let (values, size) = (output::values(plan.copied), HumanBytes(plan.copied_bytes));
-            output::print_line(&format!("plan: copy {values} ({size}) from the cold store"))?;
-        }
-        output::print_line(&format!("plan: make {store} independent"))?;
-    }
-    if !dry_run && !copied_members.is_empty() {
-        Box::pin(renew_clone_ids(&stack)).await?;
-    }
-    match &fetch {
-        _ if dry_run => {}
-        Some(fetch) => {
-            let progress =
-                || format!("copied {} of {}", fetch.progress().copied, output::values(plan.copied));
-            with_progress(fetch.apply(), progress).await?;
-        }
-        None => detach(&store).await?,
-    }
-    for member in copied_members.iter().filter(|_| !dry_run) {
-        Identity::adopt(member).await?;
-    }
-    if json {
-        output::print_json(&json!({
-            "store": store.to_string(),
-            "copied": plan.copied,
-            "copied_bytes": plan.copied_bytes,
-            "dry_run": dry_run,
-        }))?;
-    } else {
-        let result = format!("done: use {store} alone from now on, with the same layers");
-        output::print_line(if dry_run { "nothing was changed" } else { &result })?;
-    }
-    if !detached.members().is_empty() && copied_members.is_empty() {
-        output::print_note(
-            "that store combines others; if it shares one of them, also detach its own stack file",
-        );
-    }
-    Ok(0)
-}
-
-/// Refuses an original that other stores know. A stack file for staging may name it by mistake.
-async fn refuse_original(store: &Store) -> Result<(), CliError> {
-    let identity = Identity::read(store).await?;
-    if identity.is_copy() || identity.id().is_none() && !is_member(store).await? || is_trial(store).await {
-        return Ok(());
-    }
-    Err(CliError::usage(format!(
-        "{store} is not known to be a clone, so programs may use it, and nothing was changed; write the URL of \
-         the clone in its place, or use --force if this very store must leave its replicas or its cold store for good"
-    )))
-}
-
-/// Returns the underlying stores of a route or of partitions. Fails unless each one is a clone.
-async fn members_of_full_copy(stack: &Stack) -> Result<Vec<Store>, CliError> {
-    let mut copies = Vec::new();
-    for (_, member) in stack.members() {
-        let store = open(member).await?;
-        if stack.has_regions() || !member.members().is_empty() || !Identity::read(&store).await?.is_copy() {
-            return Err(CliError::usage(format!(
-                "the original may use {store}, too, so nothing was changed; copy the values with `leasehold \
-                 export` and `import`"
-            )));
-        }
-        copies.push(store);
-    }
-    Ok(copies)
-}
-
 async fn open(stack: &Stack) -> Result<Store, CliError> {
     Ok(opened_stores::add(stack.open_as_member().await?).store)
-}
-
-/// Returns `true` if the combined store opens, and is itself part of another one.
-async fn is_outer_member(stack: &Stack) -> bool {
-    let Ok(opened) = stack.open_as_member().await else { return false };
-    is_member(&opened.store).await.unwrap_or(false)
 }
 
 /// Opens `stack` and its underlying stores at any depth, without single stores that only follow

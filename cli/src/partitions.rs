@@ -13,7 +13,6 @@ use leasehold::{
 use serde_json::json;
 
 use crate::{
-    adopt::check_original_is_gone,
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
     opened_stores, output,
@@ -113,7 +112,7 @@ pub(crate) async fn run(arguments: PartitionsArgs, url: Option<String>) -> Resul
         PartitionsCommand::Plan(options) => print_plan(partitioned, &stores, options.json).await?,
         PartitionsCommand::Move(arguments) => {
             if arguments.accept_table {
-                Box::pin(refuse_takeover(partitioned)).await?;
+                Box::pin(refuse_takeover(&stack, partitioned)).await?;
             }
             Box::pin(move_partitions(partitioned, arguments)).await?;
             if arguments.accept_table && !arguments.dry_run {
@@ -126,13 +125,10 @@ pub(crate) async fn run(arguments: PartitionsArgs, url: Option<String>) -> Resul
 }
 
 /// Refuses clones beside stores that their originals may still use. A move would delete keys there.
-async fn refuse_takeover(partitioned: &PartitionedStore) -> Result<(), CliError> {
+async fn refuse_takeover(stack: &Stack, partitioned: &PartitionedStore) -> Result<(), CliError> {
     for shared in partitioned.stores() {
         if !Identity::read(shared).await?.is_copy() {
-            for store in partitioned.stores() {
-                check_original_is_gone(store, &shared.to_string()).await?;
-            }
-            break;
+            return Ok(stack.check_originals_are_gone(&shared.to_string()).await?);
         }
     }
     Ok(())

@@ -1,6 +1,9 @@
 //! The command `rekey`: replaces old encryption keys, and reports what still needs them.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::{
+    future::ready,
+    sync::atomic::{AtomicU64, Ordering},
+};
 
 use clap::Args;
 use futures_util::stream::TryStreamExt;
@@ -31,6 +34,9 @@ and cold values return to the hot store. Then it searches all underlying stores,
 still needs an old key. Values in the trash and unused cold values stay until a sync or a tier run \
 deletes them after their grace period.
 
+A key that the command replaces is retired. A process that starts later cannot write with it, for \
+example a timer with an outdated stack file.
+
 Exits with 1 if an old key is still needed, and with 4 if a value cannot be encrypted again.
 
 Examples:
@@ -46,6 +52,9 @@ pub(crate) struct RekeyArgs {
     /// Encrypt a repository again although it has snapshots of other stores
     #[arg(long)]
     force: bool,
+    /// Return to a key that was retired; put it at the start of `keys` first
+    #[arg(long, conflicts_with = "dry_run")]
+    reinstate: bool,
     /// Print one line of JSON
     #[arg(long)]
     json: bool,
@@ -72,7 +81,7 @@ struct Findings {
 }
 
 pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8, CliError> {
-    let RekeyArgs { repositories, dry_run, force, json } = arguments;
+    let RekeyArgs { repositories, dry_run, force, reinstate, json } = arguments;
     let url = if repositories.is_empty() { Some(store::require_url(url)?) } else { url };
     let stacks = url.iter().chain(&repositories).map(|url| Stack::from_url(url));
     let stacks = stacks.collect::<Result<Vec<_>, _>>()?;
@@ -90,6 +99,9 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
         }
     }
     for stack in &stacks {
+        if reinstate {
+            Box::pin(stack.reinstate_keys()).await?;
+        }
         let checked = AtomicU64::new(0);
         let rekey = Box::pin(stack.rekey_among(&stacks, dry_run, &checked));
         let mut report =
@@ -120,9 +132,9 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
 async fn refuse_empty(stack: &Stack, is_repository: bool) -> Result<(), CliError> {
     let store = stack.open_existing().await?.store;
     let (prefix, content) = if is_repository { ("_snapshots/catalog", "snapshots") } else { ("", "keys") };
-    match store.list(prefix).stream().try_next().await? {
-        Some(_) => Ok(()),
-        None => Err(CliError::usage(format!(
+    match store.list(prefix).stream().try_any(|entry| ready(!store::is_trace_of_job(&entry.key))).await? {
+        true => Ok(()),
+        false => Err(CliError::usage(format!(
             "{store} has no {content}, so nothing was written; check its URL and its namespace"
         ))),
     }

@@ -95,6 +95,16 @@ pub(crate) async fn may_lack_cold_data(repository: &Stack) -> Result<bool, CliEr
     Ok(false)
 }
 
+/// Warns that the catalog was written in a form that the backup of `other_user` may not read.
+fn warn_of_new_encoding(other_user: Option<String>) {
+    if let Some(other) = other_user {
+        output::print_error(&format!(
+            "warning: the key or the layers of the repository have changed, so the backup of {other} needs the new \
+             key and layers, too; check its stack file"
+        ));
+    }
+}
+
 /// Fails with exit code 4 if a snapshot lacks values.
 fn require_complete(snapshot: &Snapshot) -> Result<(), CliError> {
     if snapshot.is_complete() {

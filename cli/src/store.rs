@@ -3,11 +3,14 @@
 use std::path::Path;
 
 use clap::Args;
-use leasehold::{ErrorKind, Stack, Store, safety::Membership};
+use leasehold::{
+    ErrorKind, Key, Stack, Store,
+    safety::{FOLDER, Membership, SNAPSHOT_HISTORY},
+};
 
 use crate::{
     exit::{CliError, EXIT_FAILED},
-    opened_stores, output,
+    maintain, opened_stores, output,
 };
 
 #[derive(Args, Debug)]
@@ -101,6 +104,11 @@ pub(crate) fn refuse_other_files(stack: &Stack) -> Result<(), CliError> {
 /// Returns `true` if `directory` is a store.
 pub(crate) fn is_store(directory: &Path) -> bool {
     directory.join(".leasehold/format").exists()
+}
+
+/// Returns `true` if `maintain` or `snapshot create` also writes `key` below a mistyped prefix.
+pub(crate) fn is_trace_of_job(key: &Key) -> bool {
+    key.starts_with(FOLDER) || key.as_str() == SNAPSHOT_HISTORY || maintain::is_own_record(key)
 }
 
 /// Creates the directory or the bucket of a store that does not exist.

@@ -4,9 +4,7 @@
 
 use std::{collections::HashSet, time::SystemTime};
 
-use leasehold_core::{
-    Backoff, Bytes, Capability, Change, Error, ErrorKind, Json, Result, Store, safety::Encoding, versioned,
-};
+use leasehold_core::{Backoff, Bytes, Capability, Change, Error, ErrorKind, Json, Result, Store, versioned};
 use serde::{Deserialize, Serialize};
 
 use crate::{Snapshot, UnfinishedSnapshot, format};
@@ -44,10 +42,13 @@ impl Default for Catalog {
 
 impl Catalog {
     pub(crate) async fn read(store: &Store) -> Result<Self> {
-        let Some(object) = store.get(CATALOG).await? else { return Ok(Self::default()) };
-        Self::parse(&object.bytes().await?).map_err(|error| {
+        let read = async {
+            let Some(object) = store.get(CATALOG).await? else { return Ok(Self::default()) };
+            Self::parse(&object.bytes().await?)
+        };
+        read.await.map_err(|error| {
             let message = "the catalog of snapshots cannot be read; check that the repository has the same \
-                           layers as before, or rebuild the catalog with `leasehold snapshot repair`";
+                           layers and keys as before, or rebuild the catalog with `leasehold snapshot repair`";
             match error.kind() {
                 ErrorKind::Corrupt => Error::new(ErrorKind::Corrupt, message).with_store(store),
                 _ => error.with_store(store),
@@ -170,18 +171,6 @@ impl Catalog {
         self.snapshots.iter_mut().for_each(|snapshot| snapshot.increments = MAX_INCREMENTS);
         self.format = format::NUMBER;
         true
-    }
-
-    /// Checks that the originals can still read the catalog if a clone writes it to `store`.
-    pub(crate) fn check_clone_may_write(&self, store: &Store) -> Result<()> {
-        let of_original = self.snapshots.iter().rfind(|snapshot| !snapshot.is_of_a_copy());
-        if of_original.and_then(Snapshot::encodings).is_none_or(|used| used.repository == Encoding::of(store))
-        {
-            return Ok(());
-        }
-        let message = "the store is a clone, and its original uses this repository with another key or other layers, so \
-                       nothing was written; use another repository, or see `leasehold adopt --help`";
-        Err(Error::invalid_input(message).with_store(store))
     }
 
     /// Returns the last generation of the source with the identity `id`.

@@ -17,8 +17,9 @@ use crate::{
     groups::MAX_CONCURRENT_VALUES,
     index::INDEXES,
     origin::{Encodings, Origin, RecordedLayers},
+    sharing::check_may_create,
     source::check_source,
-    verify::find_missing,
+    verify::{count_damaged_in_sample, find_damaged, find_missing},
     writer::SnapshotWriter,
 };
 
@@ -41,7 +42,8 @@ const ID_DIGITS: usize = 16;
 /// # Errors
 /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the repository is the source, or
 ///   a part of it, or if the source is used through the layer `Atomic` and lacks it. Also for the
-///   reasons of [`check_source`](crate::SnapshotRepository::check_source).
+///   reasons of [`check_source`](crate::SnapshotRepository::check_source), and if the request needs
+///   [`change_encoding`](Self::change_encoding).
 /// - [`Conflict`](leasehold_core::ErrorKind::Conflict) if the snapshot is deleted in the meantime,
 ///   or if another process continues it.
 /// - [`Corrupt`](leasehold_core::ErrorKind::Corrupt) if values cannot be read, or the source has
@@ -61,6 +63,8 @@ const ID_DIGITS: usize = 16;
 /// the versions of the source are derived from the content, as on S3, one `head` request for each
 /// value that the last snapshot read just after its write. Takes up to 300 MB of memory, however
 /// large the values are.
+///
+/// It also reads about 8 MiB of the last snapshot, and copies all values if that finds damage.
 #[must_use = "a request is only sent by .await"]
 #[derive(Debug)]
 pub struct CreateSnapshot {
@@ -70,6 +74,7 @@ pub struct CreateSnapshot {
     default_name: Option<String>,
     resumes: bool,
     is_full: bool,
+    changes_encoding: bool,
     allows_incomplete: bool,
     omitted: Option<OmittedNames>,
     progress: SnapshotProgress,
@@ -85,6 +90,7 @@ impl CreateSnapshot {
             default_name: None,
             resumes: false,
             is_full: false,
+            changes_encoding: false,
             allows_incomplete: false,
             omitted: None,
             progress: SnapshotProgress::default(),
@@ -125,6 +131,14 @@ impl CreateSnapshot {
         self
     }
 
+    /// Lets a store without snapshots in the repository use another key or further layers for it.
+    ///
+    /// The other stores then need these, too, because all share the list of snapshots.
+    pub fn change_encoding(mut self) -> Self {
+        self.changes_encoding = true;
+        self
+    }
+
     /// Accepts names in the source that are not valid keys, and counts them. They are not saved.
     pub fn count_omitted(mut self, omitted: &OmittedNames) -> Self {
         self.omitted = Some(omitted.clone());
@@ -153,6 +167,7 @@ impl CreateSnapshot {
     async fn run(self) -> Result<Snapshot> {
         let (catalog, unfinished) = self.start().await?;
         let base = unfinished.base.as_ref().and_then(|base| catalog.find(base));
+        let base = Box::pin(self.if_intact(base)).await?;
         let writer = SnapshotWriter {
             source: self.source.clone(),
             repository: self.repository.clone(),
@@ -187,13 +202,28 @@ impl CreateSnapshot {
             let _ = Box::pin(Identity::record(&self.source)).await;
         }
         // The repository may have lost data meanwhile, most likely during an interruption.
-        let stored = StoredData::list(&self.repository).await?;
-        match find_missing(&self.repository, &snapshot, &stored).await {
+        let damaged = if self.resumes && base.is_none() && unfinished.base.is_some() {
+            // The values from before the interruption can use the damaged data of the base.
+            find_damaged(&self.repository, &snapshot, |_| true, &SnapshotProgress::default()).await
+        } else {
+            find_missing(&self.repository, &snapshot, &StoredData::list(&self.repository).await?).await
+        };
+        match damaged {
             Ok(missing) => snapshot.missing.damaged = missing.count(),
             Err(error) if error.kind() == ErrorKind::Corrupt => snapshot.missing.is_truncated = true,
             Err(error) => return Err(error),
         }
         self.finish(&snapshot).await
+    }
+
+    /// Returns `base`, unless its data is known or found to be damaged.
+    async fn if_intact<'a>(&self, base: Option<&'a Snapshot>) -> Result<Option<&'a Snapshot>> {
+        let Some(base) = base.filter(|base| base.is_complete()) else { return Ok(None) };
+        let damaged = count_damaged_in_sample(&self.repository, base).await?;
+        if damaged > 0 {
+            Catalog::change(&self.repository, |catalog| Ok(catalog.set_damaged(&base.id, damaged))).await?;
+        }
+        Ok((damaged == 0).then_some(base))
     }
 
     /// Returns the catalog with the unfinished snapshot, and that snapshot.
@@ -208,10 +238,8 @@ impl CreateSnapshot {
             origin: None,
         };
         let mut catalog = Catalog::read(repository).await?;
-        if let Err(refusal) = catalog.check_clone_may_write(repository)
-            && Box::pin(Identity::read(&self.source)).await.is_ok_and(|identity| identity.is_copy())
-        {
-            return Err(refusal);
+        if !self.changes_encoding {
+            Box::pin(check_may_create(&catalog, repository, &self.source, &new.source)).await?;
         }
         let mut resumable = catalog.unfinished.clone();
         resumable.retain(|old| self.resumes && old.source == new.source);

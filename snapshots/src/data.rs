@@ -108,7 +108,11 @@ pub(crate) async fn read_group(store: &Store, values: Vec<SavedValue>) -> Result
         values.iter().map(|value| Ok((value.size == 0).then(Bytes::new))).collect();
     let mut reads = stream::iter(spans)
         .map(|((data, start), (end, members))| async move {
-            let bytes = read_range(store, &data, start..end).await?;
+            let bytes = match read_range(store, &data, start..end).await {
+                // A layer has found damage. It concerns the values in this object, and no others.
+                Err(error) if error.kind() == ErrorKind::Corrupt => Bytes::new(),
+                bytes => bytes?,
+            };
             Ok::<_, Error>((start, bytes, members))
         })
         .buffer_unordered(MAX_CONCURRENT_READS);

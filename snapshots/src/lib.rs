@@ -23,6 +23,7 @@ mod repair;
 mod repository;
 mod restore;
 mod restore_records;
+mod sharing;
 mod snapshot;
 mod source;
 mod sweep;

@@ -15,6 +15,7 @@ use crate::{
     index::SavedValue,
     keep_rules::Quotas,
     repair::read_current,
+    sharing::{check_clone_may_prune, check_is_readable},
     sweep::sweep,
     verify::{find_damaged, find_missing},
 };
@@ -179,6 +180,10 @@ impl Prune {
             }
             report.kept.extend(kept.into_iter().rev());
         }
+        // The sweep reads all remaining indexes, and must not fail after the catalog has changed.
+        for kept in catalog.snapshots.iter().filter(|snapshot| !old.contains(&snapshot.id)) {
+            check_is_readable(&self.repository, kept).await?;
+        }
         let damaged = report.damaged.clone();
         let delete = |catalog: &mut Catalog| {
             if !good.iter().all(|id| catalog.find(id).is_some_and(Snapshot::is_complete)) {
@@ -284,7 +289,7 @@ impl Prune {
     ) -> Result<PruneReport> {
         let store = &self.repository;
         if self.is_for_copy {
-            before.check_clone_may_write(store)?;
+            check_clone_may_prune(before, store)?;
         }
         // A store without snapshots may be a mistyped one, so it receives no records.
         let dry_run = self.options.dry_run || *before == Catalog::default();

@@ -7,8 +7,9 @@ use leasehold_core::{Entry, Error, ErrorKind, Result, Store, safety::MissingKey}
 
 use crate::{
     Snapshot, UnfinishedSnapshot,
-    catalog::Catalog,
+    catalog::{CATALOG, Catalog},
     index::{INDEXES, read_part},
+    sharing::check_has_layers,
 };
 
 /// The name of a store that only the lost catalog knew.
@@ -55,6 +56,7 @@ pub(crate) async fn read_current(store: &Store) -> Result<Catalog> {
 pub(crate) async fn repair(store: &Store, is_dry_run: bool, key_is_lost: bool) -> Result<Vec<Snapshot>> {
     let is_lost =
         |error: &Error| error.kind() == ErrorKind::Corrupt || key_is_lost && MissingKey::of(error).is_some();
+    check_has_layers(store, CATALOG).await?;
     let indexes = last_parts(store).await?;
     let (catalog, unreadable) = match Catalog::read(store).await {
         Err(error) if is_lost(&error) => (Catalog::default(), Some(error)),
@@ -97,7 +99,7 @@ async fn recover(
 ) -> Result<(Snapshot, bool)> {
     let (_, number) = part_of(last).expect("only parts are listed");
     let header = match read_part(store, id, number).await {
-        Err(error) if is_lost(&error) => None,
+        Err(error) if is_lost(&error) => check_has_layers(store, &last.key).await.map(|()| None)?,
         part => Some(part?.0),
     };
     if let Some(snapshot) = header.as_ref().and_then(|header| header.snapshot.clone()) {

@@ -1,6 +1,6 @@
 //! [`SnapshotRepository`]: the operations on the snapshots in a store.
 
-use leasehold_core::{Capability, Error, Result, Store, safety::Encoding};
+use leasehold_core::{Capability, Error, Result, Store};
 
 use crate::{
     AffectedKeys, CreateSnapshot, Prune, PruneStats, Restore, Snapshot, SnapshotProgress, UnfinishedSnapshot,
@@ -8,6 +8,7 @@ use crate::{
     data::StoredData,
     histories::{histories, with_failures},
     repair::{read_current, repair},
+    sharing::last_with_other_encoding,
     source::check_source,
     verify::{find_damaged, find_missing},
 };
@@ -163,16 +164,16 @@ impl SnapshotRepository {
 
     /// Returns the name of another store than `name` that a write would lock out of the catalog.
     ///
-    /// Returns `None` if there is no other store, or if the last snapshot has the current key.
+    /// Returns `None` if there is no other store, or if the last snapshot has this encoding.
     ///
     /// # Errors
     /// The error of the store.
     #[doc(hidden)]
-    pub async fn user_of_another_key(&self, name: &str) -> Result<Option<String>> {
-        let (snapshots, current) = (Catalog::read(&self.0).await?.snapshots, Encoding::of(&self.0));
-        let last = snapshots.last().and_then(Snapshot::encodings);
-        let is_changed = last.is_some_and(|last| last.repository != current);
-        Ok(snapshots.into_iter().map(|snapshot| snapshot.source).rfind(|source| is_changed && source != name))
+    pub async fn user_of_another_encoding(&self, name: Option<&str>) -> Result<Option<String>> {
+        let catalog = Catalog::read(&self.0).await?;
+        let is_changed = last_with_other_encoding(&catalog, &self.0).is_some();
+        let mut sources = catalog.snapshots.into_iter().map(|snapshot| snapshot.source);
+        Ok(sources.rfind(|source| is_changed && Some(&**source) != name))
     }
 
     /// Returns the snapshots that are being created, and those whose creation was interrupted.

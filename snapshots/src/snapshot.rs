@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeSet, fmt, time::SystemTime};
 
-use leasehold_core::{Result, Store, safety::Frame};
+use leasehold_core::{
+    Result, Store,
+    safety::{Encoding, Frame},
+};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -68,6 +71,14 @@ impl Snapshot {
     /// The snapshot was created without these layers, and must be restored without them.
     pub fn undecoded_layers(&self) -> BTreeSet<String> {
         self.frames.iter().map(Frame::to_string).collect()
+    }
+
+    /// Returns `true` if `store` has one of the [undecoded layers](Self::undecoded_layers).
+    ///
+    /// A restore into it is refused, because it would encode values twice.
+    pub fn lacks_layers_of(&self, store: &Store) -> bool {
+        let saved = self.encodings().unwrap_or_default().source;
+        self.frames.iter().any(|frame| Encoding::of(store).exceeds(saved, *frame))
     }
 
     /// Returns the ids of the keys of values that were saved without being decrypted.

@@ -2,7 +2,7 @@
 
 use std::future::ready;
 
-use futures_util::stream::{StreamExt, TryStreamExt};
+use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use leasehold_core::{Error, ErrorKind, Result, Store, safety::Frame};
 use parking_lot::Mutex;
 
@@ -12,9 +12,12 @@ use crate::{
     checksum::Checksum,
     data::{StoredData, data_key, read_group, read_large, read_range},
     groups::{MAX_CONCURRENT_GROUPS, group},
-    index::{SavedValue, read_index},
+    index::{SavedValue, read_index, read_part},
     source::if_readable,
 };
+
+/// The size in bytes of the largest value that [`count_damaged_in_sample`] reads.
+const MAX_SAMPLED_BYTES: u64 = 16 << 20;
 
 /// Returns the keys whose data is missing or too short.
 pub(crate) async fn find_missing(
@@ -49,6 +52,47 @@ pub(crate) async fn find_damaged(
     is_read: impl Fn(&SavedValue) -> bool + Send + 'static,
     progress: &SnapshotProgress,
 ) -> Result<AffectedKeys> {
+    let values = read_index(store, snapshot).try_filter(move |value| ready(is_read(value)));
+    read_values(store, snapshot, values.boxed(), progress).await
+}
+
+/// Reads one random group of the values of a snapshot. Returns the number of damaged ones.
+///
+/// A new snapshot notices missing data and a damaged index without this, so these are not counted.
+pub(crate) async fn count_damaged_in_sample(store: &Store, snapshot: &Snapshot) -> Result<u64> {
+    let random_below = |count: u64| store.environment().random.next_u64() % count.max(1);
+    let mut values = Vec::new();
+    // The last part can be empty.
+    for part in (0..=random_below(snapshot.parts)).rev() {
+        match read_part(store, &snapshot.id, part).await {
+            part if is_damaged(&part) => break,
+            part => values = part?.1,
+        }
+        if !values.is_empty() {
+            break;
+        }
+    }
+    values.retain(|value| value.size <= MAX_SAMPLED_BYTES);
+    let groups: Vec<_> = group(stream::iter(values).map(Ok), |value| value.size).try_collect().await?;
+    let Some(sample) = groups.get(random_below(groups.len() as u64) as usize) else { return Ok(0) };
+    let progress = SnapshotProgress::default();
+    let read = |values: Vec<SavedValue>| {
+        read_values(store, snapshot, stream::iter(values).map(Ok).boxed(), &progress)
+    };
+    if read(sample.clone()).await?.count() == 0 {
+        return Ok(0);
+    }
+    let stored = StoredData::list(store).await?;
+    let present = sample.iter().filter(|value| stored.has(value)).cloned().collect();
+    Ok(read(present).await?.count())
+}
+
+async fn read_values(
+    store: &Store,
+    snapshot: &Snapshot,
+    values: BoxStream<'static, Result<SavedValue>>,
+    progress: &SnapshotProgress,
+) -> Result<AffectedKeys> {
     let damaged = Mutex::new(AffectedKeys::default());
     let check_group = async |values| {
         for (value, content) in read_group(store, values).await? {
@@ -73,8 +117,7 @@ pub(crate) async fn find_damaged(
         }
         Ok(())
     };
-    let values = read_index(store, snapshot).try_filter(move |value| ready(is_read(value)));
-    let groups = group(values.boxed(), |value| value.size);
+    let groups = group(values, |value| value.size);
     groups.try_for_each_concurrent(MAX_CONCURRENT_GROUPS, check_group).await?;
     Ok(damaged.into_inner())
 }

@@ -9,10 +9,13 @@ use leasehold_layers::{
     Timeout, Trace, Verify,
 };
 
-use super::settings::{
-    AtomicSettings, BatchMode, BatchSettings, CacheMode, CacheSettings, CompressSettings, DurationText,
-    EncryptSettings, FaultInjectionSettings, Interval, LayerSettings, LimitSettings, RetrySettings, SizeText,
-    VerifySettings,
+use super::{
+    retired_keys::Retirement,
+    settings::{
+        AtomicSettings, BatchMode, BatchSettings, CacheMode, CacheSettings, CompressSettings, DurationText,
+        EncryptSettings, FaultInjectionSettings, Interval, LayerSettings, LimitSettings, RetrySettings,
+        SizeText, VerifySettings,
+    },
 };
 
 const DEFAULT_DISK_SIZE: SizeText = SizeText(16 << 30);
@@ -34,14 +37,19 @@ fn set<B, T>(builder: B, value: Option<T>, method: impl FnOnce(B, T) -> B) -> B 
 impl LayerSettings {
     /// Creates the layer.
     ///
-    /// Returns `InvalidInput` if a setting is not valid or has no effect.
-    pub(super) async fn build(&self) -> Result<AddLayer> {
+    /// Returns `InvalidInput` if a setting is not valid or has no effect. Adds the record of
+    /// the key that the layer encrypts with to `retirements`.
+    pub(super) async fn build(&self, retirements: &mut Vec<Retirement>) -> Result<AddLayer> {
         Ok(match self {
             Self::Atomic(settings) => add(settings.build()?),
             Self::Batch(settings) => add(settings.build()?),
             Self::Cache(settings) => add(settings.add_disk(settings.build()?).await?),
             Self::Compress(settings) => add(settings.build()?),
-            Self::Encrypt(settings) => add(settings.build()?),
+            Self::Encrypt(settings) => {
+                let keys = settings.key_ring()?;
+                retirements.push(Retirement::of_first(&keys));
+                add(Encrypt::new(keys))
+            }
             Self::FaultInjection(settings) => add(settings.build()?),
             Self::Limit(settings) => add(settings.build()?),
             Self::Metrics(settings) => add(Metrics::with_recorder(&settings.store)),
@@ -186,15 +194,17 @@ impl CompressSettings {
 
 impl EncryptSettings {
     pub(super) fn build(&self) -> Result<Encrypt> {
+        self.key_ring().map(Encrypt::new)
+    }
+
+    pub(super) fn key_ring(&self) -> Result<KeyRing> {
         let Some((first, others)) = self.keys.split_first() else {
             return Err(Error::invalid_input(
                 "encrypt needs a key, for example keys = [{ id = \"2026-11\", file = \"/path\" }]",
             ));
         };
         let keys = KeyRing::new(&first.id, *first.read()?)?;
-        Ok(Encrypt::new(
-            others.iter().try_fold(keys, |keys, source| keys.with_key(&source.id, *source.read()?))?,
-        ))
+        others.iter().try_fold(keys, |keys, source| keys.with_key(&source.id, *source.read()?))
     }
 }
 

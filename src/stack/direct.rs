@@ -14,7 +14,7 @@ impl Stack {
     /// Reads then return what the stores contain, or fail.
     #[must_use]
     pub fn without_caches(mut self) -> Self {
-        self.change_all(|stack| {
+        self.change_all(&|stack| {
             stack.layers.retain(|(_, layer)| !matches!(layer, LayerSettings::Cache(_)));
             if let Source::Copied(source) = &mut stack.source {
                 source.disable_failover();
@@ -33,8 +33,10 @@ impl Stack {
     /// Open the result with [`open_existing`](Self::open_existing), which creates no store.
     #[must_use]
     pub fn without_writes(mut self) -> Self {
-        self.change_all(|stack| {
-            stack.refuses_writes = true;
+        let message =
+            "this handle only reads, and the call needs a write; to combine new stores, run `leasehold init`";
+        self.refuse_writes(ErrorKind::PermissionDenied, message);
+        self.change_all(&|stack| {
             // That layer removes capabilities which the readers of locks and snapshots require.
             stack.layers.retain(|(_, layer)| !matches!(layer, LayerSettings::ReadOnly(_)));
             if let Source::Tiered(source) = &mut stack.source {
@@ -44,12 +46,20 @@ impl Stack {
         self.without_caches()
     }
 
-    /// Makes `store` refuse writes if this stack does.
-    pub(super) fn restrict(&self, store: Store) -> Store {
-        if self.refuses_writes { store.layer(NoWrites.into_layer()) } else { store }
+    /// Makes each write to a store of this stack fail with this error.
+    pub(super) fn refuse_writes(&mut self, kind: ErrorKind, message: &str) {
+        self.change_all(&|stack| stack.no_writes = Some(NoWrites { kind, message: message.to_owned() }));
     }
 
-    fn change_all(&mut self, change: fn(&mut Self)) {
+    /// Makes `store` refuse writes if this stack does.
+    pub(super) fn restrict(&self, store: Store) -> Store {
+        match &self.no_writes {
+            Some(no_writes) => store.layer(no_writes.clone().into_layer()),
+            None => store,
+        }
+    }
+
+    fn change_all(&mut self, change: &impl Fn(&mut Self)) {
         change(self);
         for member in self.source.members_mut() {
             member.change_all(change);
@@ -58,27 +68,31 @@ impl Stack {
 }
 
 /// A layer that refuses writes, as a store does for a client that may only read.
-struct NoWrites;
+#[derive(Clone, Debug)]
+pub(super) struct NoWrites {
+    kind: ErrorKind,
+    message: String,
+}
+
+impl NoWrites {
+    fn error(&self) -> Error {
+        Error::new(self.kind, self.message.clone())
+    }
+}
 
 #[async_trait]
 impl Middleware for NoWrites {
     const ATOMIC_BATCHES: bool = true;
 
     async fn put(&self, _: &dyn StorageAdapter, _: &Key, _: Body, _: PutOptions) -> Result<Version> {
-        Err(refusal())
+        Err(self.error())
     }
 
     async fn delete(&self, _: &dyn StorageAdapter, _: &Key, _: DeleteOptions) -> Result<()> {
-        Err(refusal())
+        Err(self.error())
     }
 
     async fn atomic_batch(&self, _: &dyn StorageAdapter, operations: Vec<Operation>) -> Vec<Result<Outcome>> {
-        operations.iter().map(|_| Err(refusal())).collect()
+        operations.iter().map(|_| Err(self.error())).collect()
     }
-}
-
-fn refusal() -> Error {
-    let message =
-        "this handle only reads, and the call needs a write; to combine new stores, run `leasehold init`";
-    Error::new(ErrorKind::PermissionDenied, message)
 }

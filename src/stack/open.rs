@@ -8,6 +8,7 @@ use super::{
     build::AddLayer,
     error::{at_line, in_file, redact_keys},
     members::open_members,
+    retired_keys::Retirement,
     source::{Source, TieredSource},
 };
 use crate::url::{IfMissing, RoleChecks};
@@ -22,7 +23,15 @@ pub(super) const CHANGING_LAYERS: [&str; 4] = ["compress", "encrypt", "namespace
 pub(super) struct BuiltStack<'a> {
     stack: &'a Stack,
     members: Vec<BuiltStack<'a>>,
-    layers: Vec<(&'static str, AddLayer)>,
+    layers: BuiltLayers,
+}
+
+/// The layers of one stack file.
+#[derive(Default)]
+struct BuiltLayers {
+    named: Vec<(&'static str, AddLayer)>,
+    /// The records that would forbid the keys with which they encrypt.
+    retirements: Vec<Retirement>,
 }
 
 impl Stack {
@@ -32,11 +41,12 @@ impl Stack {
             for member in self.source.members() {
                 members.push(member.build().await?);
             }
-            let mut layers = Vec::new();
+            let mut layers = BuiltLayers::default();
             for (line, settings) in &self.layers {
                 let with_line =
                     |error: Error| in_file(&self.file, at_line(*line, redact_keys(error.message())));
-                layers.push((settings.name(), settings.build().await.map_err(with_line)?));
+                let layer = settings.build(&mut layers.retirements).await.map_err(with_line)?;
+                layers.named.push((settings.name(), layer));
             }
             Ok(BuiltStack { stack: self, members, layers })
         })
@@ -58,7 +68,7 @@ impl<'a> BuiltStack<'a> {
         }
         let checks = RoleChecks::new(!self.members.is_empty());
         // If the whole stack is an underlying store, its record was written through these layers.
-        let changes_records = self.layers.iter().any(|(name, _)| CHANGING_LAYERS.contains(name));
+        let changes_records = self.layers.named.iter().any(|(name, _)| CHANGING_LAYERS.contains(name));
         let mut stack = open_source(self.stack, self.members, if_missing).await?;
         stack.store = checks.add_to(stack.store);
         let mut stack = stack.add_layers(self.layers);
@@ -196,11 +206,15 @@ impl OpenStack {
         Self::new(store, levels)
     }
 
-    fn add_layers(mut self, layers: Vec<(&'static str, AddLayer)>) -> Self {
-        for (name, add_layer) in layers {
+    fn add_layers(mut self, layers: BuiltLayers) -> Self {
+        for (name, add_layer) in layers.named {
             let below = self.store.capabilities();
             self.store = add_layer(self.store);
             self.levels.push(Level::new(name.to_owned(), &self.store, below.iter()));
+        }
+        // On top, so that no layer acknowledges a write before it is refused.
+        for retirement in layers.retirements {
+            self.store = retirement.enforce(self.store, !self.levels[0].members.is_empty());
         }
         self
     }

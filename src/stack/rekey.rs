@@ -12,8 +12,9 @@ use std::{
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
     Error, ErrorKind, Key, Result,
-    safety::{Identity, InternalFolder, KeyId, Membership, Origin},
+    safety::{InternalFolder, KeyId, Membership, Origin},
 };
+use leasehold_layers::Encrypt;
 
 use self::rewrite::Rewriter;
 use super::{
@@ -75,12 +76,15 @@ impl Stack {
     ///
     /// Programs can continue if they have the new key. Each write is conditional, so none of their
     /// writes is lost. But a value receives a new version, and a cold value returns to the hot
-    /// store. A program that still encrypts with an old key is not detected unless it has written.
+    /// store.
+    ///
+    /// Each key that a value had is *retired*: a stack that has it at the start of `keys` refuses
+    /// new values. A process that has written before does not notice that.
     ///
     /// # Errors
     /// - [`InvalidInput`](ErrorKind::InvalidInput) if the stack is only one part of a combined
     ///   store, or a clone that may share underlying stores with its original, or if the first key
-    ///   does not decrypt all values that have its id.
+    ///   is retired or does not decrypt all values that have its id.
     /// - The errors of [`open_existing`](Self::open_existing), and the first one of a store.
     ///
     /// # Cancel safety
@@ -113,13 +117,7 @@ impl Stack {
         if levels.is_empty() {
             return Ok(report);
         }
-        self.check_is_whole().await?;
-        if !is_dry_run && !self.source.members().is_empty() && self.has_copy().await? {
-            return Err(Error::invalid_input(
-                "the store is a clone, and its original may use the same underlying stores, so nothing was written; see \
-                 `leasehold adopt --help`",
-            ));
-        }
+        self.check_may_rekey(is_dry_run).await?;
         let mut rewriters = Vec::new();
         for level in levels.iter().filter(|level| !level.is_frozen) {
             let rewriter = level.rewriter(is_dry_run, checked).await?;
@@ -133,6 +131,31 @@ impl Stack {
             level.find_remaining(checked, &mut report).await?;
         }
         Ok(report)
+    }
+
+    /// Allows the first key of each layer `encrypt` again, if [`rekey`](Self::rekey) has retired it.
+    ///
+    /// # Errors
+    /// The errors of [`rekey`](Self::rekey).
+    pub async fn reinstate_keys(&self) -> Result<()> {
+        self.check_may_rekey(false).await?;
+        let mut levels = Vec::new();
+        self.find_encrypted(false, &mut levels);
+        for level in levels.iter().rev().filter(|level| !level.is_frozen) {
+            level.rewriter(false, &AtomicU64::default()).await?.reinstate_current_key().await?;
+        }
+        Ok(())
+    }
+
+    async fn check_may_rekey(&self, is_dry_run: bool) -> Result<()> {
+        self.check_is_whole().await?;
+        if !is_dry_run && !self.source.members().is_empty() && self.has_copy().await? {
+            return Err(Error::invalid_input(
+                "the store is a clone, and its original may use the same underlying stores, so nothing was written; see \
+                 `leasehold adopt --help`",
+            ));
+        }
+        Ok(())
     }
 
     /// Returns the store or the combined store of this stack, without the layers above it.
@@ -182,24 +205,6 @@ impl Stack {
         }
         Ok(())
     }
-
-    /// Returns `true` if a store of this stack is a clone that was neither adopted nor detached.
-    ///
-    /// # Errors
-    /// The errors of [`open_existing`](Self::open_existing), and the first one of a store.
-    #[doc(hidden)]
-    pub async fn has_copy(&self) -> Result<bool> {
-        // The single stores come first, because a combined store may refuse a clone.
-        for member in self.with_descendants().into_iter().rev() {
-            for stack in [&member.below_all_layers(), member] {
-                let store = stack.open_as_member().await?.store;
-                if if_readable(Identity::read(&store).await)?.is_some_and(|identity| identity.is_copy()) {
-                    return Ok(true);
-                }
-            }
-        }
-        Ok(false)
-    }
 }
 
 impl EncryptedLevel<'_> {
@@ -212,12 +217,13 @@ impl EncryptedLevel<'_> {
 
     async fn rewriter<'a>(&self, is_dry_run: bool, checked: &'a AtomicU64) -> Result<Rewriter<'a>> {
         let below = self.below().open_as_member().await?.store;
-        let encrypted = below.clone().layer(self.settings.build()?);
+        let keys = self.settings.key_ring()?;
+        let encrypted = below.clone().layer(Encrypt::new(keys.clone()));
         let current = KeyId::new(&self.settings.keys[0].id).expect("the layer has accepted the id");
         // Other programs can use the keys outside of a namespace, with other encryption keys.
         let prefix = Stack { layers: self.stack.layers[self.position..].to_vec(), ..self.stack.clone() }
             .namespace_prefix();
-        Ok(Rewriter { below, encrypted, current, prefix, is_dry_run, checked })
+        Ok(Rewriter { below, encrypted, keys, current, prefix, is_dry_run, checked })
     }
 
     /// Searches each store below the layer, because a combined store hides its replicas.
@@ -300,7 +306,7 @@ fn is_in_trash(key: &str) -> bool {
 }
 
 /// Returns `None` for a record that was written through other layers.
-fn if_readable<T>(record: Result<T>) -> Result<Option<T>> {
+pub(super) fn if_readable<T>(record: Result<T>) -> Result<Option<T>> {
     match record {
         Err(error) if scan::is_unreadable(&error) || error.kind() == ErrorKind::InvalidInput => Ok(None),
         record => record.map(Some),

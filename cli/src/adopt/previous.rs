@@ -21,33 +21,6 @@ pub(crate) async fn check_is_lost(name: &str, new: &[Store]) -> Result<(), CliEr
     )))
 }
 
-/// Refuses a takeover of `shared` stores by `store`, if it is a clone whose original is seen.
-pub(crate) async fn check_original_is_gone(store: &Store, shared: &str) -> Result<(), CliError> {
-    // Each process that can write to the store can choose the name, so no server is contacted.
-    let is_local = |name: &String| {
-        matches!(StoreUrl(name).scheme(), Some("fs" | "sqlite")) && !Stack::is_stack_file(name)
-    };
-    let name = match Identity::name_of_original(store).await {
-        // The records were written through a layer that this handle lacks.
-        Err(error) if error.kind() == ErrorKind::Corrupt => None,
-        name => name?,
-    };
-    let Some(name) = name.filter(is_local) else { return Ok(()) };
-    let read = async { Identity::read(&Stack::from_url(&name)?.open_as_member().await?.store).await };
-    let is_gone = match read.await {
-        Ok(identity) => identity.is_copy(),
-        // Layers or permissions can make the records of an existing store unreadable.
-        Err(error) => !matches!(error.kind(), ErrorKind::Corrupt | ErrorKind::PermissionDenied),
-    };
-    if is_gone || name == store.to_string() {
-        return Ok(());
-    }
-    Err(CliError::usage(format!(
-        "{store} is a clone of {name}, which still exists and may use {shared}, so nothing was changed; for \
-         staging, restore a snapshot instead; after a move or a restore, rename the original first"
-    )))
-}
-
 /// Returns `true` if the store `name` is gone, or does not respond.
 pub(super) async fn is_lost(name: &str) -> bool {
     time::timeout(RESPONSE_TIMEOUT, Box::pin(lacks_a_part(name))).await != Ok(false)

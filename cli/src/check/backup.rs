@@ -19,6 +19,7 @@ const MAX_CLOCK_DIFFERENCE: Duration = Duration::from_secs(10 * 60);
 
 /// The snapshots of one store in a repository.
 pub(super) struct Backup {
+    source: Store,
     store: Store,
     repository: SnapshotRepository,
     is_encrypted: bool,
@@ -50,7 +51,15 @@ impl Backup {
         }
         snapshots.sort_by_key(|snapshot| snapshot.started);
         let may_lack_cold_data = Box::pin(may_lack_cold_data(stack)).await?;
-        Ok(Self { store, repository, is_encrypted: stack.encrypts(), may_lack_cold_data, snapshots, others })
+        Ok(Self {
+            source: source.clone(),
+            store,
+            repository,
+            is_encrypted: stack.encrypts(),
+            may_lack_cold_data,
+            snapshots,
+            others,
+        })
     }
 
     /// Returns the time before which all writes must be in the snapshot that a restore would use.
@@ -88,6 +97,13 @@ impl Backup {
                 output::values(*values)
             );
             part.problem(fact, "check that leasehold snapshot create uses this stack file");
+        }
+        for layer in
+            snapshot.undecoded_layers().into_iter().filter(|_| snapshot.lacks_layers_of(&self.source))
+        {
+            let fact =
+                format!("Snapshot {id} lacked the layer {layer}, so it does not restore through this stack");
+            part.problem(fact, "run leasehold snapshot create with this stack file");
         }
         // Only the index shows whether this snapshot needs an object that has another key.
         let reads_all =

@@ -10,7 +10,7 @@ use leasehold::{
 };
 
 use super::Part;
-use crate::{exit::CliError, maintain, output, progress::Progress};
+use crate::{exit::CliError, output, progress::Progress, store};
 
 const MAX_CONCURRENT_READS: usize = 16;
 /// The number of failures after which no more values are read. Each can take as long as a timeout.
@@ -39,7 +39,7 @@ pub(super) async fn check(
         });
         let mut entries = pin!(entries.try_buffered(MAX_CONCURRENT_READS));
         while let Some((key, value)) = entries.try_next().await? {
-            is_empty &= maintain::is_own_record(&key);
+            is_empty &= store::is_trace_of_job(&key);
             match value {
                 Ok(None) => {}
                 Ok(Some((size, frame))) => {

@@ -15,7 +15,10 @@ use leasehold::{
     store_url::StoreUrl,
 };
 
-use super::{check_may_write, list::snapshot_json, may_lack_cold_data, require_complete, run_with_progress};
+use super::{
+    check_may_write, list::snapshot_json, may_lack_cold_data, require_complete, run_with_progress,
+    warn_of_new_encoding,
+};
 use crate::{
     atomic,
     data::destination,
@@ -54,6 +57,9 @@ pub(super) struct CreateArgs {
     /// Leave out files and objects whose names are not keys, and still call the snapshot complete
     #[arg(long)]
     skip_foreign: bool,
+    /// Use another key or further layers than the stores in the repository, which then need them
+    #[arg(long)]
+    change_encoding: bool,
     /// Print one line of JSON
     #[arg(long)]
     json: bool,
@@ -83,10 +89,8 @@ impl CreateArgs {
             true => format!("{source} on {}", node_name::host()),
             false => source.to_string(),
         };
-        let other_user = match repository_stack.encrypts() {
-            true => repository.user_of_another_key(self.name.as_ref().unwrap_or(&name)).await?,
-            false => None,
-        };
+        let other_user =
+            repository.user_of_another_encoding(Some(self.name.as_ref().unwrap_or(&name))).await?;
         let mut create = repository
             .create(&source)
             .default_name(name)
@@ -98,6 +102,9 @@ impl CreateArgs {
         }
         if self.skip_foreign {
             create = create.count_omitted(&OmittedNames::default());
+        }
+        if self.change_encoding {
+            create = create.change_encoding();
         }
         if self.resume {
             create = create.resume();
@@ -120,12 +127,7 @@ impl CreateArgs {
         if snapshot.values == 0 && snapshot.is_complete() {
             output::print_error("warning: the store has no values; check its URL");
         }
-        if let Some(other) = other_user {
-            output::print_error(&format!(
-                "warning: the key of the repository has changed, so the backup of {other} needs the new key, too; add \
-                 it to `keys` there"
-            ));
-        }
+        warn_of_new_encoding(other_user);
         if snapshot.is_of_a_copy() {
             output::print_error(
                 "warning: the store is a clone, so its snapshots are kept apart from those of the original; if it \

@@ -10,7 +10,7 @@ use leasehold::{
 };
 use serde_json::{Value, json};
 
-use super::{check_may_write, open_repository, run_with_progress, select::find_id};
+use super::{check_may_write, open_repository, run_with_progress, select::find_id, warn_of_new_encoding};
 use crate::{
     exit::{CliError, EXIT_FAILED},
     output, store,
@@ -124,6 +124,9 @@ impl PruneArgs {
         let unfinished = if rules.is_empty() { Vec::new() } else { repository.unfinished().await? };
         let kept = report.kept.iter().map(Kept::finished).chain(unfinished.iter().map(Kept::unfinished));
         self.print(&report, &kept.collect::<Vec<_>>())?;
+        if !self.dry_run {
+            warn_of_new_encoding(repository.user_of_another_encoding(None).await?);
+        }
         for name in &report.shared_names {
             output::print_note(&format!(
                 "the snapshots of {name} may be of different stores, so each has kept its own; see leasehold snapshot list"

@@ -55,11 +55,13 @@ mod node;
 mod outage_table;
 #[cfg(all(feature = "etcd", feature = "postgres", target_os = "linux"))]
 mod outages;
+mod partial_clones;
 mod partitions;
 #[cfg(all(feature = "raft", target_os = "linux"))]
 mod rekey;
 mod released;
 mod released_output;
+mod retired_keys;
 mod round_trips;
 mod routes;
 #[cfg(feature = "raft")]

@@ -114,7 +114,8 @@ fn catalog_with_a_lost_key_of_staging_can_be_repaired() {
         $LH init backup; $LH --store data put a 1; $LH --store data snapshot create old.toml
         $LH --store staging snapshot restore old.toml"
     ));
-    let created = workspace.run("$LH --store staging snapshot create new.toml").expect(0);
+    workspace.run("$LH --store staging snapshot create new.toml").expect_error(2, "another key");
+    let created = workspace.run("$LH --store staging snapshot create new.toml --change-encoding").expect(0);
     assert!(created.stderr.contains("needs the new key"), "{created:?}");
     workspace.run("$LH snapshot repair old.toml").expect_error(4, "--key-is-lost");
     workspace.run("$LH snapshot repair old.toml --key-is-lost").expect(0);
@@ -283,6 +284,7 @@ fn rekey_of_an_empty_store_calls_no_key_unused() {
         "{ENCRYPTED}; encrypted stack.toml fs:data 2 1; encrypted typo.toml fs:typo 2 1; $LH put a 1; $LH init typo"
     ));
     workspace.run("$LH rekey typo.toml --force").expect_error(2, "has no snapshots");
+    workspace.run("$LH init backup; $LH --store typo.toml snapshot create backup").expect(0);
     workspace.run("$LH --store typo.toml rekey").expect_error(2, "has no keys");
 }
 
@@ -340,4 +342,14 @@ fn rekey_above_a_namespace_names_the_other_ones() {
         sed -i 's/layer = \[/&{{ namespace = {{ name = "x" }} }}, /' stack.toml; $LH put a 1"#
     ));
     assert!(workspace.run("$LH rekey").expect(0).stdout.contains("not checked: other namespaces"));
+}
+
+#[test]
+fn check_of_a_snapshot_that_lacked_a_layer_fails() {
+    let workspace = Workspace::new(
+        r#"printf 'store = "fs:data"\nlayer = [{ compress = { codec = "lz4" } }]' > stack.toml
+        $LH init backup; yes | head -n 5000 | $LH put a -; $LH --store data snapshot create backup"#,
+    );
+    assert!(workspace.run("$LH check --repository backup").expect(4).stderr.contains("layer compress"));
+    workspace.run("$LH snapshot create backup; $LH check --repository backup").expect(0);
 }

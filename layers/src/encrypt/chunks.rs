@@ -14,6 +14,8 @@ pub(super) const TAG_BYTES: usize = 16;
 const FOOTER: u8 = 2;
 /// The role of the attributes in their nonce.
 const ATTRIBUTES: u8 = 3;
+/// The role in the nonce of the fingerprint of a key. No value uses it.
+const FINGERPRINT: u8 = 4;
 
 /// Returns the nonce of a chunk, the footer or the attributes. It is unique within the value.
 fn nonce(prefix: &[u8; NONCE_PREFIX_BYTES], number: u32, role: u8) -> XNonce {
@@ -27,6 +29,11 @@ fn nonce(prefix: &[u8; NONCE_PREFIX_BYTES], number: u32, role: u8) -> XNonce {
 /// Returns the nonce of the attributes.
 pub(super) fn attributes_nonce(prefix: &[u8; NONCE_PREFIX_BYTES]) -> XNonce {
     nonce(prefix, 0, ATTRIBUTES)
+}
+
+/// Returns the nonce of the fingerprint of a key.
+pub(super) fn fingerprint_nonce() -> XNonce {
+    nonce(&[0; NONCE_PREFIX_BYTES], 0, FINGERPRINT)
 }
 
 #[derive(Clone)]

@@ -9,6 +9,7 @@ use leasehold_core::{
 };
 use zeroize::Zeroizing;
 
+use super::chunks::fingerprint_nonce;
 use crate::frame::corrupt_frame;
 
 /// Encryption keys with their ids. The first key encrypts, and all of them decrypt.
@@ -68,6 +69,16 @@ impl KeyRing {
     /// Returns the ids. The first is that of the key that encrypts.
     pub fn ids(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(|key| key.id.as_str())
+    }
+
+    /// Returns a number that distinguishes keys with the same `id`, or `None` for an unknown id.
+    ///
+    /// It is eight encrypted zeros, so it reveals no more than any value with a known content.
+    #[doc(hidden)]
+    pub fn fingerprint(&self, id: &str) -> Option<u64> {
+        let (key, mut bytes) = (self.0.iter().find(|key| key.id.as_str() == id)?, [0; 8]);
+        key.cipher.encrypt(&fingerprint_nonce(), &[], &mut bytes).ok()?;
+        Some(u64::from_be_bytes(bytes))
     }
 
     /// Returns the id of the key that encrypts.

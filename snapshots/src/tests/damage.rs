@@ -163,11 +163,11 @@ async fn prune_does_not_count_a_snapshot_with_changed_bytes() {
     let good = repository.create(&source).await.unwrap();
     source.put("a", "2").await.unwrap();
     let damaged = repository.create(&source).await.unwrap();
+    // This one shares the damaged data.
+    repository.create(&source).await.unwrap();
     for object in target.list(format!("_snapshots/data/{}/", damaged.id)).await.unwrap() {
         target.put(object.key, "3").await.unwrap();
     }
-    // This one shares the damaged data.
-    repository.create(&source).await.unwrap();
     let report = repository.pruning().keep(1).await.unwrap();
     assert_eq!((report.deleted.len(), report.damaged.len()), (0, 2));
     assert_eq!(repository.list().await.unwrap()[0].id, good.id);

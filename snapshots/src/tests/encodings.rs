@@ -4,7 +4,7 @@ use leasehold_core::{
     ErrorKind, Store,
     safety::{Identity, MissingKey, StoreId},
 };
-use leasehold_layers::{Compress, Encrypt, Fault, FaultInjection, KeyRing, OperationKind};
+use leasehold_layers::{Compress, Encrypt, Fault, FaultInjection, KeyRing, OperationKind, Verify};
 
 use super::{copy, repository, restored, stores, values};
 use crate::{catalog::CATALOG, data::DATA};
@@ -176,6 +176,65 @@ async fn encrypted_source_can_become_a_member_below_its_layer() {
     assert!(repository(&target).create(&encrypted(&clone, &[1])).await.unwrap().is_of_a_copy());
     assert_eq!(StoreId::read(&stored).await.unwrap(), None);
     assert!(!Identity::ensure(&stored).await.unwrap().is_copy());
+}
+
+#[tokio::test]
+async fn new_user_of_a_repository_keeps_its_encoding() {
+    let [source, other, target] = stores();
+    let usual = encrypted(&target, &[1]);
+    repository(&usual).create(&source).source_name("app").await.unwrap();
+    let before = target.list("").await.unwrap();
+    for changed in [encrypted(&target, &[2, 1]), compressed(&usual), usual.clone().layer(Verify::new())] {
+        let error = repository(&changed).create(&other).source_name("app").await.unwrap_err();
+        assert_eq!((error.kind(), &target.list("").await.unwrap()), (ErrorKind::InvalidInput, &before));
+    }
+    repository(&usual).create(&other).source_name("other").await.unwrap();
+    repository(&encrypted(&target, &[2, 1])).create(&source).source_name("app").await.unwrap();
+}
+
+#[tokio::test]
+async fn repair_without_a_layer_changes_nothing() {
+    let [source, target, _] = stores();
+    let verified = repository(&target.clone().layer(Verify::new()));
+    repository(&target).create(&source).await.unwrap();
+    verified.create(&source).await.unwrap();
+    for _ in ["with the catalog", "without it"] {
+        assert!(repository(&target).repair().await.unwrap_err().message().contains("layer verify"));
+        target.delete(CATALOG).await.unwrap();
+    }
+    verified.repair().await.unwrap();
+    assert_eq!(verified.list().await.unwrap().len(), 2);
+}
+
+#[tokio::test]
+async fn prune_that_lacks_a_key_deletes_no_snapshot() {
+    let [source, other, target] = stores();
+    repository(&encrypted(&target, &[1])).create(&other).await.unwrap();
+    let both = repository(&encrypted(&target, &[2, 1]));
+    for _ in 0..2 {
+        both.create(&source).await.unwrap();
+    }
+    assert!(MissingKey::of(&repository(&encrypted(&target, &[2])).prune(1).await.unwrap_err()).is_some());
+    assert_eq!(both.list().await.unwrap().len(), 3);
+}
+
+#[tokio::test]
+async fn snapshot_reuses_no_changed_bytes() {
+    for is_encrypted in [false, true] {
+        let [source, target, _] = stores();
+        fill(&source).await;
+        let repository = repository(&if is_encrypted { encrypted(&target, &[1]) } else { target.clone() });
+        repository.create(&source).await.unwrap();
+        for entry in target.list(DATA).await.unwrap() {
+            let mut bytes = target.get(&entry.key).await.unwrap().unwrap().bytes().await.unwrap().to_vec();
+            let middle = bytes.len() / 2;
+            bytes[middle] ^= 1;
+            target.put(&entry.key, bytes).await.unwrap();
+        }
+        let snapshot = repository.create(&source).await.unwrap();
+        assert_eq!(restored(&repository, &snapshot).await, values(&source).await);
+        assert_eq!(repository.list().await.unwrap(), [snapshot]);
+    }
 }
 
 #[test]

@@ -3,7 +3,7 @@
 //! No layer above it takes part. So a value keeps its compression, its fencing token and its state
 //! in a transaction, byte for byte.
 
-use std::sync::atomic::AtomicU64;
+use std::{collections::BTreeSet, sync::atomic::AtomicU64};
 
 use futures_util::{
     future::{join_all, ready},
@@ -13,11 +13,13 @@ use leasehold_core::{
     BoxStream, Capability, Error, ErrorKind, Key, Result, Store,
     safety::{FOLDER, KeyId, Origin, find_record},
 };
+use leasehold_layers::KeyRing;
 
 use super::{
     RekeyReport, if_readable, is_in_trash,
     scan::{MAX_CONCURRENT_VALUES, encrypted_values, frame, is_unreadable, key_id},
 };
+use crate::stack::retired_keys::Retirement;
 
 /// The number of attempts for a value that other programs write at the same time.
 const MAX_ATTEMPTS: usize = 4;
@@ -27,6 +29,7 @@ pub(super) struct Rewriter<'a> {
     pub(super) below: Store,
     /// The same store with the layer.
     pub(super) encrypted: Store,
+    pub(super) keys: KeyRing,
     pub(super) current: KeyId,
     /// The start of all keys that the layer receives.
     pub(super) prefix: String,
@@ -37,11 +40,19 @@ pub(super) struct Rewriter<'a> {
 impl Rewriter<'_> {
     pub(super) async fn run(&self, report: &mut RekeyReport) -> Result<()> {
         self.below.require(Capability::ConditionalPut)?;
+        let mut seen = BTreeSet::from([self.current]);
         let mut groups = self.values().await?.chunks(MAX_CONCURRENT_VALUES);
         while let Some(group) = groups.next().await {
             let (mut writes, mut origins) = (Vec::new(), Vec::new());
             for value in group {
                 let (key, id) = value?;
+                // A key without values may be the next one, so only those with values are retired.
+                if seen.insert(id)
+                    && !self.is_dry_run
+                    && let Some(retirement) = Retirement::of(&self.keys, id.as_str())
+                {
+                    retirement.write(&self.namespace()?).await?;
+                }
                 match Origin::folder_of(&key) {
                     _ if id == self.current => {}
                     Some(_) => origins.push(key),
@@ -59,6 +70,18 @@ impl Rewriter<'_> {
         self.encrypted.flush().await
     }
 
+    pub(super) async fn reinstate_current_key(&self) -> Result<()> {
+        Retirement::of_first(&self.keys).delete(&self.namespace()?).await
+    }
+
+    /// Returns the part of the store that the programs use.
+    fn namespace(&self) -> Result<Store> {
+        match self.prefix.strip_suffix('/') {
+            Some(name) => self.encrypted.namespace(name),
+            None => Ok(self.encrypted.clone()),
+        }
+    }
+
     /// Returns the encrypted values, each with the id of its key.
     async fn values(&self) -> Result<BoxStream<'_, Result<(Key, KeyId)>>> {
         let mut entries = self.below.list(&self.prefix).stream();
@@ -71,10 +94,14 @@ impl Rewriter<'_> {
         Ok(encrypted_values(&self.below, entries, self.checked))
     }
 
-    /// Refuses a wrong key file. All values would receive a key that the programs do not have.
+    /// Refuses a retired key or a wrong key file, which the programs do not have.
     ///
     /// A readable value proves nothing, because the wrong key may have written it.
     pub(super) async fn check_current_key(&self) -> Result<()> {
+        let retirement = Retirement::of_first(&self.keys);
+        if retirement.exists_in(&self.namespace()?).await? {
+            return Err(retirement.refusal(&self.below));
+        }
         let current = self.current;
         // A value in the trash is encrypted for its former name.
         let values =

@@ -6,6 +6,7 @@ use leasehold_core::{
 };
 
 use super::{
+    has_keys,
     overlap::{find_overlap, same_store},
     record::{Member, Record, find, replaced, update},
 };
@@ -42,6 +43,7 @@ impl<'a> Creation<'a> {
         self.refuse_overlap(members, &first.id).await?;
         if first.phase == Phase::New {
             record_origins(members).await?;
+            warn_of_used_stores(members).await;
             let mut exists = false;
             let activate = |stored: Option<Record>| {
                 let mut record = stored.filter(|record| record.id == first.id);
@@ -105,6 +107,18 @@ impl<'a> Creation<'a> {
     }
 }
 
+/// Warns of the stores that programs can no longer use alone. A draft may name one by mistake.
+async fn warn_of_used_stores(members: &[Member<'_>]) {
+    for Member { role, store, .. } in members {
+        if matches!(role, Role::Hot | Role::Store(_)) && has_keys(store).await.unwrap_or(false) {
+            tracing::warn!(
+                "{store} has values, and becomes {role} of a combined store; all its programs and backup jobs need \
+                 the other stores from now on"
+            );
+        }
+    }
+}
+
 async fn restore(store: &Store, record: Option<Record>) -> Result<()> {
     let (key, _) = find(store).await?;
     match record {
@@ -127,7 +141,9 @@ pub(super) async fn record_origins(members: &[Member<'_>]) -> Result<()> {
         }
         match role {
             Role::Hot | Role::Home => _ = Identity::ensure(store).await?,
-            Role::Store(_) | Role::Region(_) if !store.capabilities().is_volatile() => {
+            Role::Store(_) | Role::Region(_) | Role::Old | Role::New
+                if !store.capabilities().is_volatile() =>
+            {
                 Identity::record(store).await?;
             }
             _ => {}

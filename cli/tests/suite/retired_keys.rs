@@ -1,0 +1,53 @@
+//! Timers whose stack file is from before a `rekey`.
+
+use crate::workspace::{ENCRYPTED, Workspace};
+
+/// Returns a workspace in which the store of `stack.toml` has changed from key 1 to key 2.
+///
+/// The `sed` script `edit` changes all stack files.
+fn after_rekey(edit: &str) -> Workspace {
+    Workspace::new(&format!(
+        r#"{ENCRYPTED}; encrypted old.toml fs:data 1; encrypted both.toml fs:data 1 2; encrypted stack.toml fs:data 2 1
+        sed -i '{edit}' *.toml
+        $LH --store old.toml put a 1; $LH --store both.toml rekey; $LH rekey"#
+    ))
+}
+
+#[test]
+fn retired_key_writes_nothing_until_it_is_reinstated() {
+    for edit in [
+        "",
+        r#"1s/=.*/= { partitions = ["fs:one", "fs:two"] }/"#,
+        r#"s/]$/, { namespace = { name = "x" } }]/"#,
+        "s/]$/, { atomic = {} }]/",
+    ] {
+        let workspace = after_rekey(edit);
+        for command in ["put a 2", "incr n", "rekey"] {
+            workspace
+                .run(&format!("$LH --store both.toml {command}"))
+                .expect_error(2, "has replaced the key");
+        }
+        workspace.run("! $LH --store old.toml put a 2").expect(0);
+        assert_eq!(workspace.run("$LH --store both.toml get a").stdout, "1");
+        workspace
+            .run("$LH check --read; $LH --store both.toml rekey --reinstate; $LH --store old.toml put a 2")
+            .expect(0);
+    }
+}
+
+#[test]
+fn new_key_can_have_the_id_of_a_retired_one() {
+    after_rekey("").run("printf %064d 3 > key1; $LH --store both.toml rekey").expect(0);
+}
+
+#[test]
+fn tier_run_with_a_retired_key_moves_no_value() {
+    let workspace = Workspace::new(&format!(
+        r#"{ENCRYPTED}; encrypted old-cold.toml fs:cold 1 2; encrypted cold.toml fs:cold 2 1
+        echo 'store = {{ hot = "fs:hot", cold = "cold.toml", min-idle = "0s", min-bytes = "64B" }}' > stack.toml
+        sed s/cold.toml/old-cold.toml/ stack.toml > old.toml
+        $LH --store old.toml put b 1; $LH rekey; encrypted cold.toml fs:cold 2; seq 100 | $LH put a -"#
+    ));
+    assert!(workspace.run("$LH maintain old.toml").expect(4).stderr.contains("has replaced the key"));
+    workspace.run("$LH maintain; $LH check --read").expect(0);
+}

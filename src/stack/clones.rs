@@ -1,0 +1,146 @@
+//! Finds the clones in a stack, and protects the stores that they share with their originals.
+
+use leasehold_core::{
+    BoxFuture, Error, ErrorKind, Result, Store,
+    safety::{Identity, Membership},
+    store_url::StoreUrl,
+};
+
+use super::{Stack, open::CHANGING_LAYERS, rekey::if_readable, source::Source};
+
+/// A directory or a database file whose original still exists on this machine.
+struct Cloned {
+    clone: Store,
+    original: String,
+    /// Both have the same role in the same combined store.
+    has_same_role: bool,
+}
+
+impl Stack {
+    /// Returns `true` if a store of this stack is a clone that was neither adopted nor detached.
+    ///
+    /// # Errors
+    /// The errors of [`open_existing`](Self::open_existing), and the first one of a store.
+    #[doc(hidden)]
+    pub async fn has_copy(&self) -> Result<bool> {
+        // The single stores come first, because a combined store may refuse a clone.
+        for member in self.with_descendants().into_iter().rev() {
+            for stack in [&member.below_all_layers(), member] {
+                let store = stack.open_as_member().await?.store;
+                if if_readable(Identity::read(&store).await)?.is_some_and(|identity| identity.is_copy()) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    /// Refuses a takeover of `shared` stores, if a store of this stack has an original that exists.
+    ///
+    /// Only directories and database files on this machine are found.
+    ///
+    /// # Errors
+    /// Also the errors of [`open_existing`](Self::open_existing), and the first one of a store.
+    #[doc(hidden)]
+    pub async fn check_originals_are_gone(&self, shared: &str) -> Result<()> {
+        for stack in self.with_descendants() {
+            if let Some(Cloned { clone, original, .. }) = stack.find_original().await? {
+                return Err(Error::invalid_input(format!(
+                    "{clone} is a clone of {original}, which still exists and may use {shared}, so nothing was \
+                     changed; for staging, restore a snapshot instead; after a move or a restore, rename the \
+                     original first"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns this stack, in which the stores that a clone shares with its original refuse writes.
+    pub(super) async fn protecting_originals(&self) -> Self {
+        let mut stack = self.clone();
+        if self.with_descendants().into_iter().any(Self::has_peers) {
+            stack.protect_peers().await;
+        }
+        stack
+    }
+
+    /// Protects the peers of each clone. Returns a clone that has keys of this stack, if any.
+    fn protect_peers(&mut self) -> BoxFuture<'_, Option<Cloned>> {
+        Box::pin(async move {
+            let mut clones = Vec::new();
+            for member in self.source.members_mut() {
+                clones.extend(member.protect_peers().await);
+            }
+            let Some(found) = clones.pop() else {
+                // The keys of the other stores stay available while one has failed.
+                return self.find_original().await.ok()?.filter(|found| found.has_same_role);
+            };
+            let message = format!(
+                "{} is a clone of {}, which still exists and may use this store, so nothing was written; for \
+                 staging, clone all stores; after a move, rename the original, and restart this process",
+                found.clone, found.original
+            );
+            let has_peers = self.has_peers();
+            for member in self.source.members_mut().into_iter().filter(|_| has_peers) {
+                if !member.has_copy().await.unwrap_or(false) {
+                    member.refuse_writes(ErrorKind::InvalidInput, &message);
+                }
+            }
+            Some(found)
+        })
+    }
+
+    /// Returns `true` if callers write to other underlying stores than the first one.
+    ///
+    /// A cold store and a replica only follow the first store, and have a deletion guard.
+    fn has_peers(&self) -> bool {
+        matches!(self.source, Source::Route(_) | Source::Partitioned(_) | Source::Migration(_))
+            || self.has_regions()
+    }
+
+    /// Looks for the original of a single store, below its layers and above them.
+    async fn find_original(&self) -> Result<Option<Cloned>> {
+        if !matches!(&self.source, Source::Url(url) if is_local(url)) {
+            return Ok(None);
+        }
+        let mut layered = self.clone();
+        layered.layers.retain(|(_, layer)| CHANGING_LAYERS.contains(&layer.name()));
+        if !layered.layers.is_empty()
+            && let Some(found) = layered.read_original().await?
+        {
+            return Ok(Some(found));
+        }
+        self.below_all_layers().read_original().await
+    }
+
+    async fn read_original(&self) -> Result<Option<Cloned>> {
+        let clone = self.open_as_member().await?.store;
+        let name = if_readable(Identity::name_of_original(&clone).await)?.flatten();
+        let Some(original) = name.filter(|name| *name != clone.to_string()) else { return Ok(None) };
+        let url = original.strip_suffix(self.key_prefix().trim_end_matches('/')).unwrap_or(&original);
+        // Each process that can write to the store can choose the name, so no server is contacted.
+        if !is_local(url) {
+            return Ok(None);
+        }
+        let source = Source::Url(url.trim_end_matches('/').to_owned());
+        let read = async {
+            let store = Self { source, ..self.clone() }.open_as_member().await?.store;
+            Ok::<_, Error>((Identity::read(&store).await?, Membership::read(&store).await?))
+        };
+        let own = if_readable(Membership::read(&clone).await)?.flatten().filter(Membership::is_current);
+        let has_same_role = match read.await {
+            Ok((identity, _)) if identity.is_copy() => return Ok(None),
+            Ok((_, member)) => own.zip(member).is_some_and(|(own, member)| own.has_role_of(&member)),
+            // Layers or permissions can make the records of an existing store unreadable.
+            Err(error) if matches!(error.kind(), ErrorKind::Corrupt | ErrorKind::PermissionDenied) => {
+                own.is_some()
+            }
+            Err(_) => return Ok(None),
+        };
+        Ok(Some(Cloned { clone, original, has_same_role }))
+    }
+}
+
+fn is_local(url: &str) -> bool {
+    matches!(StoreUrl(url).scheme(), None | Some("fs" | "sqlite"))
+}

@@ -1,0 +1,157 @@
+//! The records of the encryption keys that `rekey` has replaced, and the layer that obeys them.
+//!
+//! A forgotten timer would otherwise write values that are lost when the old key is destroyed. Only
+//! the name of a record matters, so a process can find it without the new key.
+
+use std::{
+    fmt,
+    sync::{Arc, OnceLock},
+};
+
+use leasehold_core::{
+    BatchOptions, Body, Bytes, Error, ErrorKind, Key, Operation, Outcome, PutOptions, Result, StorageAdapter,
+    Store, Version, async_trait, forward_calls,
+    safety::{MissingKey, find_record},
+};
+use leasehold_layers::KeyRing;
+
+/// The record for one key. It exists in a store that has retired the key.
+#[derive(Clone, Debug)]
+pub(super) struct Retirement {
+    id: String,
+    /// The name in the folder of records. A later key can have the same id, but not the same name.
+    name: String,
+}
+
+impl Retirement {
+    /// Returns the record for the key `id`, or `None` if `keys` lacks it.
+    pub(super) fn of(keys: &KeyRing, id: &str) -> Option<Self> {
+        Some(Self { id: id.to_owned(), name: format!("retired-keys/{id}-{:016x}", keys.fingerprint(id)?) })
+    }
+
+    /// Returns the record for the key that encrypts.
+    pub(super) fn of_first(keys: &KeyRing) -> Self {
+        keys.ids().next().and_then(|id| Self::of(keys, id)).expect("a ring has a key")
+    }
+
+    pub(super) async fn exists_in(&self, store: &Store) -> Result<bool> {
+        match find_record(store, &self.name).await.1 {
+            Err(error) if MissingKey::of(&error).is_some() => Ok(true),
+            record => Ok(record?.is_some()),
+        }
+    }
+
+    pub(super) async fn write(&self, store: &Store) -> Result<()> {
+        store.put(self.key_in(store).await, Bytes::new()).await?;
+        store.flush().await
+    }
+
+    pub(super) async fn delete(&self, store: &Store) -> Result<()> {
+        store.delete(self.key_in(store).await).await?;
+        store.flush().await
+    }
+
+    /// Makes `store` refuse new values if it has this record. Its first put reads the record.
+    pub(super) fn enforce(self, store: Store, is_combined: bool) -> Store {
+        let environment = store.environment().clone();
+        let inner = store.adapter().clone();
+        let check = KeyCheck { retirement: self, store, inner, is_combined, is_retired: OnceLock::new() };
+        Store::new(check).with_environment(environment)
+    }
+
+    /// Returns the error for a process that would encrypt with the key.
+    pub(super) fn refusal(&self, store: &Store) -> Error {
+        let message = format!(
+            "`leasehold rekey` has replaced the key {:?}, so nothing was written; use the current stack file, which \
+             has the new key at the start of `keys` (to return to this key, see `leasehold rekey --help`)",
+            self.id
+        );
+        Error::invalid_input(message).with_store(store)
+    }
+
+    async fn key_in(&self, store: &Store) -> String {
+        find_record(store, &self.name).await.0 + &self.name
+    }
+}
+
+/// A store that refuses new values if their key is retired.
+struct KeyCheck {
+    retirement: Retirement,
+    store: Store,
+    /// The adapter of `store`.
+    inner: Arc<dyn StorageAdapter>,
+    /// The store combines others. If one of them fails, the keys of the others must stay writable.
+    is_combined: bool,
+    is_retired: OnceLock<bool>,
+}
+
+impl KeyCheck {
+    async fn check(&self) -> Result<()> {
+        use ErrorKind::{Corrupt, InvalidInput, PermissionDenied};
+        let is_retired = match self.is_retired.get() {
+            Some(is_retired) => *is_retired,
+            None => match Box::pin(self.retirement.exists_in(&self.store)).await {
+                // The caller may only write, or only use certain keys.
+                Err(error) if matches!(error.kind(), PermissionDenied | InvalidInput) => false,
+                // The record was written through other layers.
+                Err(error) if error.kind() == Corrupt => true,
+                Err(_) if self.is_combined => false,
+                exists => exists?,
+            },
+        };
+        match self.is_retired.get_or_init(|| is_retired) {
+            true => Err(self.retirement.refusal(&self.store)),
+            false => Ok(()),
+        }
+    }
+}
+
+impl fmt::Debug for KeyCheck {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(&self.inner, f)
+    }
+}
+
+impl fmt::Display for KeyCheck {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&self.inner, f)
+    }
+}
+
+#[async_trait]
+#[deny(clippy::missing_trait_methods)]
+impl StorageAdapter for KeyCheck {
+    forward_calls!([capabilities, accepts_conditions, process_registry] to self.inner);
+    forward_calls!([head, get, delete, list, flush, watch] to self.inner);
+
+    async fn put(&self, key: &Key, body: Body, options: PutOptions) -> Result<Version> {
+        self.check().await?;
+        self.inner.put(key, body, options).await
+    }
+
+    async fn increment(&self, key: &Key, delta: i64) -> Result<i64> {
+        self.check().await?;
+        self.inner.increment(key, delta).await
+    }
+
+    async fn batch(&self, operations: Vec<Operation>, options: BatchOptions) -> Vec<Result<Outcome>> {
+        if operations.iter().any(|operation| matches!(operation, Operation::Put(..)))
+            && let Err(error) = self.check().await
+        {
+            return operations.iter().map(|_| Err(error.clone())).collect();
+        }
+        self.inner.batch(operations, options).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn name_of_the_record_matches_the_sample() {
+        let name = |key| Retirement::of_first(&KeyRing::new("2025", [key; 32]).unwrap()).name;
+        assert_eq!(name(1), include_str!("../../tests/samples/0.1.1/retired-key.txt").trim_end());
+        assert_ne!(name(1), name(2));
+    }
+}
