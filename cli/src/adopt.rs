@@ -134,7 +134,7 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
         copies.push(opened.store.to_string());
     }
     if !dry_run {
-        for origin in copied_origins {
+        for (_, origin) in copied_origins {
             origin.record().await?;
         }
         Box::pin(take_over(&opened, &logs, accept_older)).await?;
@@ -171,6 +171,7 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
 
 /// Refuses a takeover of block stores by a trial restore or a clone whose original is seen.
 pub(crate) async fn check_may_take_blocks(stack: &Stack) -> Result<(), CliError> {
+    const SHARED: &str = "the same block stores";
     for store in own_stores(&stack.below_all_layers()).await?.into_iter().chain([open(stack).await?]) {
         if let Ok(Some(trial)) = find_record(&store, "restore").await.1
             && let Ok(trial) = trial.json::<Value>().await
@@ -183,7 +184,24 @@ pub(crate) async fn check_may_take_blocks(stack: &Stack) -> Result<(), CliError>
             )));
         }
     }
-    Ok(Box::pin(stack.check_originals_are_gone("the same block stores")).await?)
+    // The store may have been adopted through another namespace, without these logs.
+    for (folder, _) in Records::find(&open(stack).await?).await?.copied_origins {
+        Box::pin(stack.check_originals_are_gone(SHARED, true)).await?;
+        if let Some((namespace, _)) = folder.split_once("/_cluster/") {
+            Box::pin(stack.in_namespace(namespace).check_originals_are_gone(SHARED, true)).await?;
+        }
+    }
+    Ok(Box::pin(stack.check_originals_are_gone(SHARED, false)).await?)
+}
+
+/// Makes a recovered store the original. Its restored records look like those of a clone.
+pub(crate) async fn adopt_recovered(store: &Store) -> Result<(), CliError> {
+    // An underlying store is adopted with its combined store.
+    let is_whole = Membership::read(store).await.is_ok_and(|member| member.is_none_or(|it| !it.is_current()));
+    if is_whole && Identity::read(store).await.is_ok_and(|identity| identity.is_copy()) {
+        Identity::adopt(store).await?;
+    }
+    Ok(())
 }
 
 /// Names the next step after a recovery of `store`, if it is part of another combined store.

@@ -24,7 +24,7 @@ pub(crate) use addresses::{check as check_address, opener, opener_without_writes
 pub(crate) use blocks::block_problems;
 pub(crate) use found::FoundLogs;
 pub(crate) use manage::compact;
-pub(crate) use repair::cut_restored_logs;
+pub(crate) use repair::{check_recovered_logs, cut_restored_logs};
 pub(crate) use show::describe_retention;
 
 use self::place::Place;

@@ -75,6 +75,8 @@ pub(crate) async fn run(arguments: MaintainArgs, url: Option<String>) -> Result<
             _ = Identity::record(&member.store).await;
         }
     }
+    // The parts report a store that fails, and a dry run refuses the write.
+    _ = Identity::follow_rename(&opened.store).await;
     let mut printer = Printer::new(arguments.json, arguments.dry_run);
     match arguments.dry_run {
         true => Box::pin(arguments.run_parts(&opened, &mut printer)).await?,

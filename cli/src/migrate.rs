@@ -153,6 +153,10 @@ async fn open_old(arguments: &MigrateArgs, old_stack: &Stack, new_stack: &Stack)
         );
     }
     let old = open_existing(&arguments.old).await?;
+    // The migration checks the role of the old store, but not below a namespace.
+    if !old_stack.key_prefix().is_empty() {
+        old_stack.below_all_layers().check_is_whole().await?;
+    }
     refuse_partial_copy(old_stack).await.map(|()| old)
 }
 

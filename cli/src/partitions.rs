@@ -128,7 +128,7 @@ pub(crate) async fn run(arguments: PartitionsArgs, url: Option<String>) -> Resul
 async fn refuse_takeover(stack: &Stack, partitioned: &PartitionedStore) -> Result<(), CliError> {
     for shared in partitioned.stores() {
         if !Identity::read(shared).await?.is_copy() {
-            return Ok(stack.check_originals_are_gone(&shared.to_string()).await?);
+            return Ok(stack.check_originals_are_gone(&shared.to_string(), false).await?);
         }
     }
     Ok(())

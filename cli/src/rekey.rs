@@ -7,7 +7,7 @@ use std::{
 
 use clap::Args;
 use futures_util::stream::TryStreamExt;
-use leasehold::{RekeyReport, Stack, snapshots::SnapshotRepository};
+use leasehold::{RekeyReport, Stack, safety::Frame, snapshots::SnapshotRepository};
 use serde_json::json;
 
 use crate::{
@@ -181,8 +181,11 @@ impl Findings {
         let repository = store::open_existing(url).await?;
         let snapshots = SnapshotRepository::new(repository.clone())?.finished().await?;
         for key_id in &self.old_keys {
-            let mut users =
-                snapshots.iter().filter(|it| it.encryption_keys().is_some_and(|ids| ids.contains(key_id)));
+            let mut users = snapshots.iter().filter(|snapshot| {
+                // The stored form of `verify` hides which key a value has.
+                snapshot.undecoded_layers().contains(&Frame::Verify.to_string())
+                    || snapshot.encryption_keys().is_some_and(|ids| ids.contains(key_id))
+            });
             if let Some(first) = users.next() {
                 let (store, count) = (repository.to_string(), 1 + users.count() as u64);
                 self.needed.push(Needed {

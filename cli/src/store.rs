@@ -128,8 +128,8 @@ pub(crate) async fn create(stack: &Stack) -> Result<Store, CliError> {
 /// Refuses an underlying store of a combined store, for a command whose result is about the whole
 /// store.
 pub(crate) async fn refuse_member(stack: &Stack) -> Result<(), CliError> {
-    let store = stack.clone().without_writes().open_as_member().await?.store;
-    let problem = match Membership::read(&store).await? {
+    let (store, membership) = Box::pin(find_membership(stack)).await?;
+    let problem = match membership {
         Some(member) if member.is_current() => {
             "only a part of a combined store; use the stack file of that store"
         }
@@ -139,6 +139,21 @@ pub(crate) async fn refuse_member(stack: &Stack) -> Result<(), CliError> {
         _ => return Ok(()),
     };
     Err(CliError::usage(format!("{store} is {problem}")))
+}
+
+/// Returns the membership of a stack, or of its store below the layers, with the store that has it.
+pub(crate) async fn find_membership(stack: &Stack) -> Result<(Store, Option<Membership>), CliError> {
+    let open = async |stack: Stack| stack.without_writes().open_as_member().await.map(|opened| opened.store);
+    let store = open(stack.clone()).await?;
+    let own = Membership::read(&store).await;
+    // A namespace hides the record of the store below it, and `encrypt` cannot read that record.
+    if own.is_err() || matches!(own, Ok(None)) && !stack.key_prefix().is_empty() {
+        let below = open(stack.below_all_layers()).await?;
+        if let Ok(Some(membership)) = Membership::read(&below).await {
+            return Ok((below, Some(membership)));
+        }
+    }
+    Ok((store, own?))
 }
 
 /// Refuses a stack with an underlying store that is a clone, if its records may be in a store of

@@ -43,7 +43,7 @@ pub enum KeepReason {
     Incomplete,
     /// An unfinished snapshot builds on it.
     Base,
-    /// It is of an original store, and [only clones](crate::Prune::only_copies) are pruned.
+    /// It is of another store than [the clone](crate::Prune::only_of) that is pruned.
     OfOriginal,
 }
 

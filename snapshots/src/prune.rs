@@ -50,7 +50,8 @@ pub struct PruneReport {
 pub struct Prune {
     repository: Store,
     options: GateOptions,
-    is_for_copy: bool,
+    /// The store whose snapshots the rules may delete, or `None` for all.
+    source: Option<Store>,
     progress: SnapshotProgress,
 }
 
@@ -59,7 +60,7 @@ impl Prune {
         Self {
             repository,
             options: GateOptions::default(),
-            is_for_copy: false,
+            source: None,
             progress: SnapshotProgress::default(),
         }
     }
@@ -71,11 +72,11 @@ impl Prune {
     }
 
     /// Lets [`keep`](Self::keep) and [`keep_by`](Self::keep_by) delete only snapshots
-    /// [of clones](Snapshot::is_of_a_copy).
+    /// [of `source`](Snapshot::is_of).
     ///
     /// Use it in a clone of a store that shares the repository with its original.
-    pub fn only_copies(mut self) -> Self {
-        self.is_for_copy = true;
+    pub fn only_of(mut self, source: &Store) -> Self {
+        self.source = Some(source.clone());
         self
     }
 
@@ -153,7 +154,9 @@ impl Prune {
         let mut report = PruneReport { shared_names: shared_names(&histories), ..PruneReport::default() };
         let (mut good, mut old) = (Vec::new(), Vec::new());
         for history in histories {
-            if self.is_for_copy && !history.iter().all(Snapshot::is_of_a_copy) {
+            if let Some((source, newest)) = self.source.as_ref().zip(history.last())
+                && !newest.is_of(source).await?
+            {
                 report
                     .kept
                     .extend(history.into_iter().map(|snapshot| (snapshot, vec![KeepReason::OfOriginal])));
@@ -288,7 +291,7 @@ impl Prune {
         mut report: PruneReport,
     ) -> Result<PruneReport> {
         let store = &self.repository;
-        if self.is_for_copy {
+        if self.source.is_some() {
             check_clone_may_prune(before, store)?;
         }
         // A store without snapshots may be a mistyped one, so it receives no records.

@@ -4,8 +4,8 @@ use std::{future::ready, mem, pin::pin, sync::Mutex};
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use leasehold_core::{
-    Body, Bytes, Capability, Entry, Error, GetResult, Key, Metadata, OmittedNames, Result, Store, pair_lists,
-    safety::Encoding,
+    Attributes, Body, Bytes, Capability, Entry, Error, GetResult, Key, Metadata, OmittedNames, Result, Store,
+    pair_lists, safety::Encoding,
 };
 use leasehold_log::{
     Opener,
@@ -173,6 +173,9 @@ impl SnapshotWriter {
         let Some(object) = object else { return Ok(None) };
         let stamp = settled_stamp(&self.source, &listed, &object.metadata);
         let Metadata { version, size, attributes, .. } = object.metadata.clone();
+        if is_stub(&attributes) {
+            return Ok(Some(ReadValue::Damaged(key)));
+        }
         let attributes = without_reserved(attributes);
         let body = match segment {
             Some(segment) => Body::from(segment.read(object).await?),
@@ -285,4 +288,11 @@ impl SnapshotWriter {
 fn new_bytes((entry, known): &(Entry, Option<SavedValue>)) -> u64 {
     let is_unchanged = known.as_ref().is_some_and(|known| known.version == entry.metadata.version);
     if is_unchanged { 0 } else { entry.metadata.size }
+}
+
+/// Returns `true` if a namespace of the source is a hot store, which has moved this value away.
+fn is_stub(attributes: &Attributes) -> bool {
+    let mut reserved =
+        attributes.iter().filter_map(|(name, _)| name.strip_prefix(Attributes::RESERVED_PREFIX));
+    reserved.any(|name| name.trim_start_matches(Attributes::RESERVED_PREFIX) == "cold")
 }

@@ -6,12 +6,19 @@ use leasehold_core::{
     store_url::StoreUrl,
 };
 
-use super::{Stack, open::CHANGING_LAYERS, rekey::if_readable, source::Source};
+use super::{
+    Stack,
+    open::CHANGING_LAYERS,
+    rekey::if_readable,
+    settings::{LayerSettings, NamespaceSettings},
+    source::Source,
+};
 
 /// A directory or a database file whose original still exists on this machine.
 struct Cloned {
     clone: Store,
     original: String,
+    is_adopted: bool,
     /// Both have the same role in the same combined store.
     has_same_role: bool,
 }
@@ -37,14 +44,17 @@ impl Stack {
 
     /// Refuses a takeover of `shared` stores, if a store of this stack has an original that exists.
     ///
-    /// Only directories and database files on this machine are found.
+    /// Only directories and database files on this machine are found. An adopted store counts if
+    /// `includes_adopted` is set.
     ///
     /// # Errors
     /// Also the errors of [`open_existing`](Self::open_existing), and the first one of a store.
     #[doc(hidden)]
-    pub async fn check_originals_are_gone(&self, shared: &str) -> Result<()> {
+    pub async fn check_originals_are_gone(&self, shared: &str, includes_adopted: bool) -> Result<()> {
         for stack in self.with_descendants() {
-            if let Some(Cloned { clone, original, .. }) = stack.find_original().await? {
+            if let Some(Cloned { clone, original, is_adopted, .. }) = stack.find_original().await?
+                && (includes_adopted || !is_adopted)
+            {
                 return Err(Error::invalid_input(format!(
                     "{clone} is a clone of {original}, which still exists and may use {shared}, so nothing was \
                      changed; for staging, restore a snapshot instead; after a move or a restore, rename the \
@@ -53,6 +63,15 @@ impl Stack {
             }
         }
         Ok(())
+    }
+
+    /// Returns this stack with the layer `namespace` on top.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn in_namespace(&self, name: &str) -> Self {
+        let mut stack = self.clone();
+        stack.layers.push((0, LayerSettings::Namespace(NamespaceSettings { name: name.to_owned() })));
+        stack
     }
 
     /// Returns this stack, in which the stores that a clone shares with its original refuse writes.
@@ -73,7 +92,11 @@ impl Stack {
             }
             let Some(found) = clones.pop() else {
                 // The keys of the other stores stay available while one has failed.
-                return self.find_original().await.ok()?.filter(|found| found.has_same_role);
+                return self
+                    .find_original()
+                    .await
+                    .ok()?
+                    .filter(|found| found.has_same_role && !found.is_adopted);
             };
             let message = format!(
                 "{} is a clone of {}, which still exists and may use this store, so nothing was written; for \
@@ -115,6 +138,8 @@ impl Stack {
 
     async fn read_original(&self) -> Result<Option<Cloned>> {
         let clone = self.open_as_member().await?.store;
+        // The store may be read-only, and the next process tries again.
+        _ = Identity::follow_rename(&clone).await;
         let name = if_readable(Identity::name_of_original(&clone).await)?.flatten();
         let Some(original) = name.filter(|name| *name != clone.to_string()) else { return Ok(None) };
         let url = original.strip_suffix(self.key_prefix().trim_end_matches('/')).unwrap_or(&original);
@@ -137,7 +162,8 @@ impl Stack {
             }
             Err(_) => return Ok(None),
         };
-        Ok(Some(Cloned { clone, original, has_same_role }))
+        let is_adopted = !Identity::read(&clone).await?.is_copy();
+        Ok(Some(Cloned { clone, original, is_adopted, has_same_role }))
     }
 }
 

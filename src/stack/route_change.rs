@@ -37,7 +37,7 @@ impl Stack {
         let open_or_stand_in = async |stack: &Self| match stack.open_used().await {
             Err(error) if error.kind() == ErrorKind::StoreNotFound => {
                 is_missing.store(true, Ordering::Relaxed);
-                Ok(Store::new(Memory::stand_in()))
+                Ok(stack.open_over(Store::new(Memory::stand_in())).await?.store)
             }
             opened => opened,
         };

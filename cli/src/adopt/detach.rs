@@ -15,7 +15,12 @@ use super::{
     open,
     records::refuse_shared_blocks,
 };
-use crate::{exit::CliError, output, progress::with_progress, store::require_url};
+use crate::{
+    exit::CliError,
+    output,
+    progress::with_progress,
+    store::{find_membership, require_url},
+};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -59,8 +64,15 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
     Box::pin(refuse_shared_blocks(&stack)).await?;
     let store = open(detached).await?;
     let fetch = cold.map(|cold| TierChange::detach(Tiered::new(store.clone(), cold)));
+    // A migration or a route below the layer `encrypt` has left a record that it cannot read.
+    let has_left = is_member(&store).await.is_err()
+        && Box::pin(find_membership(detached))
+            .await?
+            .1
+            .is_some_and(|it| !it.is_current() && !it.is_replaced());
     let plan = match &fetch {
         Some(fetch) => with_progress(fetch.plan(), || "counting the cold values".to_owned()).await?,
+        None if has_left => Default::default(),
         None => check_detach(&store).await.map(|()| Default::default())?,
     };
     if !arguments.force && copied_members.is_empty() {
@@ -83,6 +95,7 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
                 || format!("copied {} of {}", fetch.progress().copied, output::values(plan.copied));
             with_progress(fetch.apply(), progress).await?;
         }
+        None if has_left => _ = Identity::detach(&store).await?,
         None => detach(&store).await?,
     }
     for member in copied_members.iter().filter(|_| !dry_run) {

@@ -15,8 +15,9 @@ use crate::{
 
 /// The records in all namespaces of a store that refer to other stores.
 pub(super) struct Records {
-    /// The origins that logs and shards have for themselves, if they show a clone.
-    pub(super) copied_origins: Vec<Origin>,
+    /// The origins that logs and shards have for themselves, if they show a clone. Each follows the
+    /// name of its folder.
+    pub(super) copied_origins: Vec<(String, Origin)>,
     /// The logs that have block stores.
     pub(super) logs: Vec<Log>,
 }
@@ -28,10 +29,10 @@ impl Records {
         while let Some(Entry { key, .. }) = entries.try_next().await? {
             found.add(&key);
             let folder = Origin::folder_of(&key).filter(|_| InternalFolder::Cluster.contains(&key));
-            if let Some(origin) = folder.map(|folder| Origin::new(store, folder))
+            if let Some((folder, origin)) = folder.map(|folder| (folder, Origin::new(store, folder)))
                 && origin.is_copy().await?
             {
-                records.copied_origins.push(origin);
+                records.copied_origins.push((folder.to_owned(), origin));
             }
         }
         for (name, log) in found.open(store, &log::opener()).await {

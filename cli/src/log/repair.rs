@@ -10,13 +10,15 @@ use leasehold::{
         Cut, Log,
         backup::{self, LogKey},
     },
+    safety::Identity,
 };
 
-use super::{addresses, blocks, open, opener};
+use super::{FoundLogs, addresses, blocks, open, opener};
 use crate::{
     adopt::check_may_take_blocks,
     exit::{CliError, EXIT_FAILED},
-    output,
+    ids::SkipIds,
+    output, store,
 };
 
 #[derive(Args, Debug)]
@@ -47,8 +49,12 @@ pub(super) struct RepairArgs {
     #[arg(long, requires = "replace", conflicts_with = "cut")]
     accept_loss: bool,
     /// Let this clone of the store delete blocks. The original must never be used again
+    ///
+    /// It makes the whole store the original, and raises its sequences and counters.
     #[arg(long, conflicts_with = "cut")]
     adopt: bool,
+    #[command(flatten)]
+    skip_ids: SkipIds,
 }
 
 impl RepairArgs {
@@ -77,6 +83,11 @@ impl RepairArgs {
             log.replace_block_store(&old, &addresses::for_new_store(new, url)?, self.accept_loss).await?;
         }
         if self.adopt {
+            // Afterwards, nothing shows that the original may have allocated more ids.
+            let store = store::open_existing(url).await?;
+            if log.has_block_stores() && Identity::read(&store).await?.is_copy() {
+                self.skip_ids.raise(&store).await?;
+            }
             log.adopt_blocks().await?;
         }
         if let Some(status) = log.repair_blocks().await? {
@@ -118,6 +129,30 @@ pub(crate) async fn cut_restored_logs(stored: &Store, store: &Store, prefix: &st
         }
     }
     Ok(are_whole)
+}
+
+/// Fails if a recovery has mixed old and new keys of a log, so that it needs a repair.
+pub(crate) async fn check_recovered_logs(store: &Store) -> Result<(), CliError> {
+    let (mut entries, mut found, mut names) = (store.list("").stream(), FoundLogs::default(), Vec::new());
+    while let Some(entry) = entries.try_next().await? {
+        found.add(&entry.key);
+    }
+    for (name, log) in found.open(store, &opener()).await {
+        // A log whose settings were lost with the hot store can only return from a backup.
+        if let Ok(log) = log
+            && !log.find_gaps().await.is_ok_and(|gaps| gaps.is_empty())
+        {
+            names.push(name);
+        }
+    }
+    if names.is_empty() {
+        return Ok(());
+    }
+    let message = format!(
+        "the store was recovered, but these logs are not whole: {}; see `leasehold log repair NAME --cut --dry-run`",
+        names.join(", ")
+    );
+    Err(CliError::new(EXIT_FAILED, message))
 }
 
 fn report(log: &str, cut: &Cut, is_dry_run: bool) {

@@ -16,7 +16,7 @@ use super::{
     pass::run_pass,
 };
 use crate::{
-    adopt::{check_is_lost, note_outer_store},
+    adopt::{adopt_recovered, check_is_lost, note_outer_store},
     atomic,
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
@@ -161,6 +161,10 @@ impl RestoreArgs {
             true => (opened_stores::add(first.open_over(stored.clone()).await?).store, first.key_prefix()),
             false => (stored.clone(), String::new()),
         };
+        if !self.read_only && self.regions.is_empty() {
+            adopt_recovered(&stored).await?;
+            adopt_recovered(&store).await?;
+        }
         // Regions cannot allocate ids, because their reads are not current.
         let raised = if self.regions.is_empty() { self.skip_ids.raise(&store).await } else { Ok(()) };
         let has_whole_logs = cut_restored_logs(&stored, &store, &prefix).await?;

@@ -91,6 +91,10 @@ impl CreateArgs {
         };
         let other_user =
             repository.user_of_another_encoding(Some(self.name.as_ref().unwrap_or(&name))).await?;
+        // Unlike a missing directory, a mistyped prefix of a bucket opens as an empty store.
+        if repository_stack.directories().is_empty() && repository.finished().await?.is_empty() {
+            output::print_note("the repository has no snapshots yet; if it should have some, check its URL");
+        }
         let mut create = repository
             .create(&source)
             .default_name(name)

@@ -29,7 +29,7 @@ Periods are in UTC, and weeks start on Monday. Except with --keep, N can be 0 or
 
 The rules count only complete snapshots whose data exists, and also keep the last one with values of a \
 store that is empty. Nothing is deleted if the catalog lacks a stored snapshot. If --store names a \
-clone of a store, the rules delete only snapshots of clones.
+clone of a store, the rules delete only its own snapshots.
 
 Exits with 4 if a snapshot is found to be damaged.
 
@@ -101,7 +101,7 @@ impl PruneArgs {
             output::print_note(
                 "the store is a clone, so the snapshots of its original are kept; see leasehold adopt",
             );
-            prune = prune.only_copies();
+            prune = prune.only_of(&store);
         }
         let report = match rules.is_empty() {
             false => run_with_progress(Box::pin(prune.keep_by(&rules)), &progress, None).await?,

@@ -12,9 +12,10 @@ use serde_json::json;
 
 use super::TierOptions;
 use crate::{
-    adopt::{check_is_lost, note_outer_store, refuse_cloned_follower},
+    adopt::{adopt_recovered, check_is_lost, note_outer_store, refuse_cloned_follower},
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
+    log::check_recovered_logs,
     output,
     progress::with_progress,
     store::refuse_other_files,
@@ -132,7 +133,7 @@ pub(super) async fn recover(arguments: RecoverArgs, url: Option<String>) -> Resu
         false => format!("take over {cold_urls}, which refuses all other hot stores afterwards"),
     };
     let report = pair.run(&options, Some(first_step), recover).await?;
-    let code = print_result(&report, &options);
+    let mut code = print_result(&report, &options);
     if !options.dry_run {
         let alone = (read_only && cold.is_none()).then(|| stack.with_member_alone(members[0]));
         skip_ids.raise_in(alone.as_ref().unwrap_or(&stack)).await?;
@@ -143,6 +144,10 @@ pub(super) async fn recover(arguments: RecoverArgs, url: Option<String>) -> Resu
         }
         if !read_only && let Ok(opened) = stack.open_as_member().await {
             note_outer_store(&opened.store).await;
+            adopt_recovered(&opened.store).await?;
+            if code.is_ok() && !is_member(&opened.store).await.unwrap_or(true) {
+                code = Box::pin(check_recovered_logs(&opened.store)).await.and(code);
+            }
         }
         output::print_note(
             "values that were only in a lost hot store, such as locks, are not restored; if you have a backup, \

@@ -66,6 +66,7 @@ mod round_trips;
 mod routes;
 #[cfg(feature = "raft")]
 mod s3_tls;
+mod second_generation;
 mod serve;
 mod services;
 mod shared_stores;

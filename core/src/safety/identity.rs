@@ -3,7 +3,7 @@
 use super::{
     Encoding, Refusal,
     origin::{Descent, Origin},
-    store_id::{Records, StoreId},
+    store_id::{ENCODED, Records, StoreId},
 };
 use crate::{Error, Result, Store};
 
@@ -90,15 +90,22 @@ impl Identity {
         Self::adopt(store).await
     }
 
-    /// Returns the name that the original of `store` had at its first use or its last adoption.
+    /// Returns the last known name of the store from which `store` was copied.
     ///
-    /// Returns `None` if `store` is not a clone, or if the name was not recorded.
+    /// Returns `None` if `store` has never been a clone, or if the name was not recorded.
     ///
     /// # Errors
     /// The errors of [`read`](Self::read).
     pub async fn name_of_original(store: &Store) -> Result<Option<String>> {
-        let origin = Records::find(store).await?.origin();
-        if origin.is_copy().await? { origin.recorded_name().await } else { Ok(None) }
+        Records::find(store).await?.origin().name_of_original().await
+    }
+
+    /// Records the new name of a renamed original, so that later clones find it.
+    ///
+    /// # Errors
+    /// The errors of [`read`](Self::read), and those of a write.
+    pub async fn follow_rename(store: &Store) -> Result<()> {
+        Records::find(store).await?.origin().follow_rename().await
     }
 
     /// Returns the id, or `None` if the store has none yet.
@@ -138,8 +145,8 @@ pub(super) const COPY_ADVICE: &str =
 impl Records {
     pub(super) fn origin(&self) -> Origin {
         // The store above such a layer and the one below it cannot read each other's records.
-        let level = if Encoding::of(&self.store).changes_records() { "encoded/" } else { "" };
-        Origin::new(&self.store, format!("{}{level}", self.folder))
+        let level = if Encoding::of(&self.store).changes_records() { ENCODED } else { "" };
+        Origin::new(&self.store, format!("{}{level}", self.folder.trim_end_matches(ENCODED)))
     }
 
     async fn record_origin(self) -> Result<Identity> {
@@ -147,6 +154,9 @@ impl Records {
         if descent == Descent::Unrecorded {
             self.origin().record_if_absent().await?;
             descent = Descent::Original { token: String::new() };
+        } else {
+            // The identity is correct without the name, and the store may be read-only.
+            _ = self.origin().follow_rename().await;
         }
         Ok(Identity { id: self.id, descent })
     }

@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use super::InternalFolder;
-use crate::{Attributes, Bytes, Capability, Error, Metadata, Result, Store};
+use crate::{Attributes, Bytes, Capability, Error, Metadata, Result, Store, store_url::StoreUrl};
 
 /// The name of the value whose version is recorded.
 const WITNESS: &str = "origin";
@@ -13,6 +13,8 @@ const VERSION: &str = "origin-version";
 const INODE: &str = "inode";
 /// The attribute of that record with the name of the store.
 const NAME: &str = "store";
+/// The attribute of that record with the name of the store from which an adopted one was copied.
+const PARENT: &str = "parent";
 /// The attribute of that record with the time of the witness in a bucket, in seconds since 1970.
 const WRITTEN: &str = "written";
 /// The length of the longest recorded name. Combined stores need space for their own attributes.
@@ -76,7 +78,11 @@ impl Origin {
     /// # Errors
     /// The error of the store.
     pub async fn record(&self) -> Result<()> {
-        let (version, location) = self.describe().await?;
+        self.write(self.attribute(PARENT).await.unwrap_or_default()).await
+    }
+
+    async fn write(&self, parent: Option<String>) -> Result<()> {
+        let (version, location) = self.describe(parent).await?;
         self.store.put(self.key(VERSION), version).attributes(location).await?;
         self.store.flush().await
     }
@@ -107,7 +113,7 @@ impl Origin {
 
     /// Works like [`record`](Self::record), but leaves existing records as they are.
     pub(super) async fn record_if_absent(&self) -> Result<()> {
-        let (version, location) = self.describe().await?;
+        let (version, location) = self.describe(None).await?;
         match self.store.put(self.key(VERSION), version).attributes(location).if_absent().await {
             Err(error) if !error.is_conflict() => Err(error),
             _ => self.store.flush().await,
@@ -116,24 +122,46 @@ impl Origin {
 
     /// Works like [`record`](Self::record), with a new token that no other clone has.
     pub(super) async fn renew(&self) -> Result<()> {
+        // An adoption also replaces records that cannot be read.
+        let parent = self.name_of_original().await.unwrap_or_default();
         self.store.put(self.key(WITNESS), self.store.environment().random_id()).await?;
-        self.record().await
+        self.write(parent).await
     }
 
-    /// Returns the name that the original had when it wrote the records, if it is known.
-    pub(super) async fn recorded_name(&self) -> Result<Option<String>> {
+    pub(super) async fn name_of_original(&self) -> Result<Option<String>> {
+        self.attribute(if self.is_copy().await? { NAME } else { PARENT }).await
+    }
+
+    pub(super) async fn follow_rename(&self) -> Result<()> {
+        let name = self.store.to_string();
+        // Only a local store can be renamed. Its name on a server must not replace its path.
+        if !matches!(StoreUrl(&name).scheme(), Some("fs" | "sqlite")) {
+            return Ok(());
+        }
+        let Some(record) = self.store.get(self.key(VERSION)).await? else { return Ok(()) };
+        let Metadata { mut attributes, version, .. } = record.metadata;
+        if attributes.get(NAME).is_none_or(|recorded| recorded == name) || self.is_copy().await? {
+            return Ok(());
+        }
+        let (_, location) = self.describe(attributes.remove(PARENT)).await?;
+        self.store.put(self.key(VERSION), record.body).attributes(location).if_match(version).await?;
+        self.store.flush().await
+    }
+
+    async fn attribute(&self, name: &str) -> Result<Option<String>> {
         let record = self.store.head(self.key(VERSION)).await?;
-        Ok(record.and_then(|mut record| record.attributes.remove(NAME)))
+        Ok(record.and_then(|mut record| record.attributes.remove(name)))
     }
 
     /// Returns the attributes that say where the original is, as far as the store accepts them.
-    fn location(&self, witness: &Metadata) -> Attributes {
+    fn location(&self, witness: &Metadata, parent: Option<String>) -> Attributes {
         let capabilities = self.store.capabilities();
         let inode = capabilities.inode().map(|inode| (INODE, inode.to_string()));
         let name = Some((NAME, self.store.to_string())).filter(|(_, name)| name.len() <= MAX_NAME_BYTES);
         let written = self.time_in_bucket(witness).map(|time| (WRITTEN, time));
+        let parent = parent.map(|name| (PARENT, name));
         let mut attributes = Attributes::new();
-        for (attribute, value) in inode.into_iter().chain(name).chain(written) {
+        for (attribute, value) in [inode, name, written, parent].into_iter().flatten() {
             // A name that is not ASCII stays unknown.
             _ = attributes.insert(attribute, &value);
         }
@@ -152,7 +180,7 @@ impl Origin {
     }
 
     /// Returns the content and the attributes of the record. Creates the witness if there is none.
-    async fn describe(&self) -> Result<(String, Attributes)> {
+    async fn describe(&self, parent: Option<String>) -> Result<(String, Attributes)> {
         let key = self.key(WITNESS);
         if self.store.head(&key).await?.is_none()
             && let Err(error) = self.store.put(&key, Bytes::new()).if_absent().await
@@ -164,7 +192,7 @@ impl Origin {
         self.store.flush().await?;
         let deleted = || Error::conflict(format!("{key:?} was deleted while it was created; retry"));
         let witness = self.store.head(&key).await?.ok_or_else(deleted)?;
-        Ok((witness.version.as_str().to_owned(), self.location(&witness)))
+        Ok((witness.version.as_str().to_owned(), self.location(&witness, parent)))
     }
 
     fn key(&self, name: &str) -> String {

@@ -4,11 +4,13 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::find_record;
+use super::{Encoding, find_record};
 use crate::{Capability, Error, ErrorKind, Object, Result, Store};
 
 /// The length of an id in hexadecimal digits.
 const DIGITS: usize = 32;
+/// The subfolder for records above `Encrypt` or `Verify`, which the store below cannot read.
+pub(super) const ENCODED: &str = "encoded/";
 
 /// The random identity of a store, which is stored in the store itself.
 ///
@@ -62,6 +64,13 @@ impl Records {
     /// Reads the identity of `store`.
     pub(super) async fn find(store: &Store) -> Result<Self> {
         let (folder, record) = find_record(store, "id").await;
+        // A migration or a route below the layers leaves an id that they cannot read.
+        if record.as_ref().is_err_and(|error| error.kind() == ErrorKind::Corrupt)
+            && has_id_below_layers(store, &folder).await?
+        {
+            let folder = folder + ENCODED;
+            return Ok(Self { store: store.clone(), id: read_id(store, &folder).await?, folder });
+        }
         let id = parse_id(store, &folder, record?).await?;
         Ok(Self { store: store.clone(), folder, id })
     }
@@ -90,6 +99,12 @@ impl Records {
         let deleted = || Error::conflict("the id of the store was deleted while it was created; retry");
         self.id.clone().ok_or_else(|| deleted().with_store(&self.store))
     }
+}
+
+/// Distinguishes a plain id from one with a wrong key by its stored size, which lists return.
+async fn has_id_below_layers(store: &Store, folder: &str) -> Result<bool> {
+    let listed = store.list(format!("{folder}id")).await?;
+    Ok(Encoding::of(store).changes_records() && listed.iter().any(|id| id.metadata.size == DIGITS as u64))
 }
 
 async fn read_id(store: &Store, folder: &str) -> Result<Option<StoreId>> {

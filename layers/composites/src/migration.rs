@@ -4,7 +4,7 @@ mod adapter;
 mod copy;
 mod finish;
 mod plan;
-mod records;
+pub(crate) mod records;
 mod release;
 mod stores;
 #[cfg(test)]

@@ -75,7 +75,7 @@ impl ReservedKeys {
 ///
 /// A move would give it another version. Without it, the store is the original at its next use.
 pub(crate) fn is_origin(key: &Key) -> bool {
-    leasehold_core::safety::Origin::folder_of(key).is_some_and(|folder| folder.ends_with(FOLDER))
+    leasehold_core::safety::Origin::folder_of(key).is_some_and(|folder| folder.contains(FOLDER))
 }
 
 #[cfg(test)]

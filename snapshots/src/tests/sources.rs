@@ -83,7 +83,7 @@ async fn copy_that_is_saved_first_has_its_own_history() {
     clone.put("key", "scrubbed").await.unwrap();
     let (first, second) = (create(&repository, &clone).await, create(&repository, &clone).await);
     assert!(second.is_of_a_copy() && second.source_id() != originals[1].source_id());
-    assert_eq!(repository.pruning().only_copies().keep(1).await.unwrap().deleted, [first.id]);
+    assert_eq!(repository.pruning().only_of(&clone).keep(1).await.unwrap().deleted, [first.id]);
     assert_eq!(repository.pruning().keep(1).await.unwrap().deleted, [originals[0].id.clone()]);
     assert_eq!(create(&repository, &source).await.source_id(), originals[1].source_id());
 }

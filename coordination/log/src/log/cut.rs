@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures_util::TryStreamExt;
-use leasehold_core::{ErrorKind, Result};
+use leasehold_core::{Error, ErrorKind, Result, safety::Frame};
 
 use super::Log;
 use crate::{
@@ -165,6 +165,9 @@ impl Survey {
         let has_all_segments = first == root.first && floor.offset >= root.floor.offset && excess.is_empty();
         let is_whole = stored.is_some() && has_all_segments && !has_gap;
         excess.extend(numbers.range(end.slot..).map(|number| partition.slot_key(*number)));
+        for key in excess.iter().chain([&partition.key("root")]).filter(|_| !is_whole) {
+            check_has_layers(partition, key).await?;
+        }
         Ok(Self { first, floor, end, excess, is_whole, has_old_root: floor != root.floor })
     }
 
@@ -184,6 +187,15 @@ impl Survey {
         compact(partition, Goal::Reach(self.end)).await?;
         write_root(Root::at(Cursor { closed: is_closed, ..self.end }, self.first)).await.map(drop)
     }
+}
+
+/// Fails if the value of `key` only looks damaged, because the store lacks a layer.
+async fn check_has_layers(partition: &Partition, key: &str) -> Result<()> {
+    let stored = unless_damaged(retry::read(&partition.store, key).await)?.flatten();
+    let Some(layer) = stored.and_then(|(bytes, _)| Frame::of(&bytes)) else { return Ok(()) };
+    Err(Error::invalid_input(format!(
+        "{key:?} was written through the layer {layer}; open the store with that layer"
+    )))
 }
 
 fn unless_damaged<T>(result: Result<T>) -> Result<Option<T>> {

@@ -1,7 +1,7 @@
 //! Writes the records of new underlying stores, and takes them back if the stores overlap.
 
 use leasehold_core::{
-    Capability, Error, Json, Result, Store,
+    Capability, Error, ErrorKind, Json, Result, Store,
     safety::{Identity, Phase, Role, SNAPSHOT_HISTORY},
 };
 
@@ -144,7 +144,11 @@ pub(super) async fn record_origins(members: &[Member<'_>]) -> Result<()> {
             Role::Store(_) | Role::Region(_) | Role::Old | Role::New
                 if !store.capabilities().is_volatile() =>
             {
-                Identity::record(store).await?;
+                match Identity::record(store).await {
+                    // The layers above the combined store have written the id of this store.
+                    Err(error) if error.kind() == ErrorKind::Corrupt => {}
+                    recorded => _ = recorded?,
+                }
             }
             _ => {}
         }

@@ -107,7 +107,7 @@ pub(super) async fn prepare(old: &Store, new: &Store) -> Result<()> {
 }
 
 /// Fails if the first values of `old` have the stored form of a layer that only `new` has.
-pub(super) async fn refuse_second_encoding(old: &Store, new: &Store) -> Result<()> {
+pub(crate) async fn refuse_second_encoding(old: &Store, new: &Store) -> Result<()> {
     let (in_old, in_new) = (Encoding::of(old), Encoding::of(new));
     if in_new.without_keys() == in_old.without_keys() {
         return Ok(());

@@ -11,6 +11,7 @@ use sha2::{Digest, Sha256};
 use super::Route;
 use crate::{
     agreement::{Member, MemberChange, Record, find},
+    migration::records::refuse_second_encoding,
     phase_record::PhaseRecord,
     reserved_keys::ReservedKeys,
 };
@@ -117,6 +118,9 @@ impl ChangeStores {
             },
         };
         for (store, index) in old.stores.iter().zip(&old_indexes).filter(|_| stage == Stage::Before) {
+            for target in &new.stores {
+                refuse_second_encoding(store, target).await?;
+            }
             let (before, after) = (Encoding::of(store), Encoding::of(&all[*index]));
             if before.exceeds(after, Frame::Compress) || before.changes_records() && !after.changes_records()
             {

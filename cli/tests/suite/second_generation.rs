@@ -1,0 +1,158 @@
+//! Stores that were renamed, moved or recovered, or whose records are at another level of layers.
+
+use crate::workspace::{ENCRYPTED, Workspace};
+
+/// Defines `stack FILE STORE LAYER`, and the layers `$app`, `$lz4` and `$secret`.
+const STACKS: &str = r#"
+stack() { printf 'store = %s\nlayer = [%s]' "$2" "$3" > $1; }
+(umask 077; printf %064d 1 > key); secret='{ encrypt = { keys = [{ id = "1", file = "key" }] } }'
+app='{ namespace = { name = "app" } }' lz4='{ compress = { codec = "lz4" } }'
+$LH init backup; $LH init blocks
+"#;
+
+fn workspace(script: &str) -> Workspace {
+    Workspace::new(&format!("{STACKS}{script}"))
+}
+
+#[test]
+fn renamed_original_keeps_its_blocks_and_routes() {
+    let single = workspace(
+        "$LH init old; $LH --store old log create jobs --block-store blocks
+        mv old data; $LH maintain data; cp -a data clone",
+    );
+    single.run("$LH adopt clone").expect_error(2, "the same block stores");
+    let route = workspace(
+        r#"for name in old data clone; do stack $name.toml "[{ keys = 'a', url = 'one' }, { url = '$name' }]"; done
+        $LH init old.toml; mv old data; $LH --store data.toml put a 1; cp -a data clone"#,
+    );
+    route.run("$LH --store clone.toml del a").expect_error(2, "still exists");
+}
+
+#[test]
+fn adoption_through_another_namespace_takes_no_blocks() {
+    for (store, first) in
+        [("'data'", "true"), ("{ home = 'data', copies = ['replica'] }", "$LH adopt clone/other.toml")]
+    {
+        let workspace = workspace(&format!(
+            r#"mkdir live; stack live/app.toml "{store}" "$app"; stack live/all.toml "{store}"
+            sed s/app/other/ live/app.toml > live/other.toml; $LH init live/app.toml
+            $LH --store live/app.toml log create jobs --block-store blocks; $LH maintain live/app.toml
+            cp -a live clone; {first}"#
+        ));
+        for file in ["app", "all"] {
+            workspace.run(&format!("$LH adopt clone/{file}.toml")).expect_error(2, "the same block stores");
+        }
+        workspace.run("rm -r live; $LH adopt clone/app.toml").expect(0);
+    }
+}
+
+#[test]
+fn moved_or_recovered_store_is_no_clone() {
+    for (store, command) in [
+        ("{ home = 'data', copies = ['replica'] }", "rm -r data; $LH mirror restore"),
+        ("{ hot = 'data', cold = 'cold' }", "cp -a data new; rm -r data; $LH tier recover"),
+        ("{ hot = 'data', cold = 'cold' }", "$LH tier move --from data"),
+        ("[{ keys = 'a', url = 'one' }, { url = 'data' }]", "$LH routes change old.toml stack.toml"),
+        ("'data'", "$LH migrate data new --offline"),
+    ] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{store}" "$secret"; $LH put a 1; $LH maintain; $LH snapshot create backup
+            cp stack.toml old.toml; sed -i s/data/new/ stack.toml; {command}"#
+        ));
+        let timers = workspace.run("$LH maintain; $LH snapshot create backup; $LH check --repository backup");
+        assert!(!timers.expect(0).stderr.contains("clone"), "{command}");
+    }
+}
+
+#[test]
+fn encrypted_store_that_migrated_by_url_has_clones() {
+    let workspace = workspace(
+        r#"for name in stack new clone blocks; do stack $name.toml "'$name'" "$secret"; done
+        $LH put a 1; $LH log create jobs --block-store blocks.toml; $LH migrate stack new --offline
+        $LH adopt new.toml --force; $LH maintain new.toml; $LH --store new.toml log delete jobs
+        cp -a new clone"#,
+    );
+    let create = "$LH --store clone.toml snapshot create backup";
+    assert!(workspace.run(create).expect(0).stderr.contains("is a clone"));
+    assert!(
+        !workspace.run(&format!("$LH detach clone.toml; {create}")).expect(0).stderr.contains("is a clone")
+    );
+}
+
+#[test]
+fn clone_prunes_no_snapshot_of_another_clone() {
+    let workspace = workspace(
+        "$LH --store old put a 1; $LH --store old snapshot create backup; cp -a old data
+        for day in 1 2; do $LH --store data snapshot create backup; done; cp -a data clone",
+    );
+    let pruned = workspace.run("$LH --store clone snapshot prune backup --keep 1").expect(0);
+    assert!(pruned.stdout.contains("3 complete snapshots remain"), "{pruned:?}");
+}
+
+#[test]
+fn snapshot_of_stubs_in_a_namespace_is_incomplete() {
+    let workspace = workspace(
+        r#"stack app.toml "'data'" "$app"
+        stack stack.toml "{ hot = 'app.toml', cold = 'cold', min-idle = '0s', min-bytes = '64B' }"
+        seq 100 | $LH put a -; $LH --store data snapshot create backup; $LH maintain"#,
+    );
+    assert!(
+        workspace.run("$LH --store data snapshot create backup").expect(4).stderr.contains("1 unreadable")
+    );
+}
+
+#[test]
+fn namespace_of_an_underlying_store_is_not_whole() {
+    let workspace = workspace(
+        r#"stack old.toml "'data'" "$app"; stack stack.toml "[{ keys = 'app/a', url = 'one' }, { url = 'data' }]" "$app"
+        $LH put a 1; $LH put b 2"#,
+    );
+    for command in ["check old.toml", "migrate old.toml new --offline"] {
+        workspace.run(&format!("$LH {command}")).expect_error(2, "use the stack file");
+    }
+}
+
+#[test]
+fn command_without_compress_moves_and_cuts_nothing() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'" "$lz4"; stack one.toml "'one'" "$lz4"
+        stack new.toml "[{ keys = 'a', url = 'one.toml' }, { url = 'two' }]"
+        yes | head -n 5000 > lines; $LH put a @lines; $LH log append jobs < lines"#,
+    );
+    for command in ["routes change data new.toml", "--store data log repair jobs --cut"] {
+        workspace.run(&format!("$LH {command}")).expect_error(2, "layer compress");
+    }
+    workspace.run("$LH log read jobs | cmp - lines; $LH routes change stack.toml new.toml").expect(0);
+}
+
+#[test]
+fn snapshot_below_verify_may_need_the_old_key() {
+    let workspace = workspace(&format!(
+        r"{ENCRYPTED}; encrypted old.toml fs:data 1; encrypted stack.toml fs:data 2 1
+        sed -i 's/layer = \[/&{{ verify = {{}} }}, /' *.toml
+        $LH --store old.toml put a 1; $LH --store data snapshot create backup"
+    ));
+    assert!(workspace.run("$LH rekey backup").expect(1).stdout.contains("needed by snapshots"));
+}
+
+#[test]
+fn adoption_of_blocks_repeats_no_id() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; $LH init; $LH log create jobs --block-store blocks; cp -a data monday"#,
+    );
+    let allocate = || workspace.run("$LH ids allocate orders 5").expect(0).stdout;
+    let used = allocate();
+    workspace.run("rm -r data; mv monday data; $LH log repair jobs --adopt").expect(0);
+    assert_ne!(allocate(), used);
+}
+
+#[test]
+fn recovery_of_tiers_reports_a_log_with_an_old_root() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ hot = 'data', cold = 'cold', min-idle = '0s', min-bytes = '2KiB' }"; $LH init
+        day() { seq 1000 | $LH log append jobs; $LH maintain; }
+        day; cp -a data monday; day; rm -r data; mv monday data"#,
+    );
+    assert!(workspace.run("$LH tier recover").expect(4).stderr.contains("log repair"));
+    workspace.run("$LH log repair jobs --cut; $LH check --read").expect(0);
+}
