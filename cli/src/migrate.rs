@@ -85,6 +85,9 @@ pub(crate) struct MigrateArgs {
 }
 
 pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
+    if let Some(new) = &arguments.new {
+        Box::pin(Stack::from_url(&arguments.old)?.check_is_no_partial_clone(&Stack::from_url(new)?)).await?;
+    }
     let Some(new) = arguments.new.as_ref().filter(|_| !arguments.release) else {
         return Box::pin(release::run(&arguments)).await;
     };

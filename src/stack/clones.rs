@@ -65,6 +65,24 @@ impl Stack {
         Ok(())
     }
 
+    /// Refuses two underlying stores, if only one of them is a clone and its original exists.
+    ///
+    /// A store that cannot be read is accepted, because the caller reports its error.
+    ///
+    /// # Errors
+    /// Returns [`InvalidInput`](ErrorKind::InvalidInput) for such a pair.
+    #[doc(hidden)]
+    pub async fn check_is_no_partial_clone(&self, peer: &Self) -> Result<()> {
+        for (one, other) in [(self, peer), (peer, self)] {
+            if let Ok(Some(Cloned { has_same_role: true, .. })) = one.find_original().await
+                && other.has_copy().await.is_ok_and(|is_copy| !is_copy)
+            {
+                one.check_originals_are_gone("the other store", false).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Returns this stack with the layer `namespace` on top.
     #[doc(hidden)]
     #[must_use]

@@ -67,7 +67,8 @@ pub(super) struct CreateArgs {
 
 impl CreateArgs {
     pub(super) async fn run(self, url: &str) -> Result<u8, CliError> {
-        let stack = Stack::from_url(url)?;
+        // Old values from a replica or a cache would replace the last good snapshot.
+        let stack = Stack::from_url(url)?.without_caches();
         let OpenStack { store: source, mirrors, levels, .. } =
             opened_stores::add(stack.open_existing().await?);
         store::refuse_partial_copy(&stack).await?;

@@ -41,3 +41,19 @@ fn clone_that_shares_no_store_accepts_writes() {
     assert!(workspace.run("$LH init combined.toml").expect(0).stderr.contains("has values, and becomes"));
     workspace.run("$LH --store combined.toml put a new").expect(0);
 }
+
+#[test]
+fn partial_clone_ends_no_migration() {
+    let workspace = Workspace::new(
+        r#"echo 'store = { old = "fs:old", new = "fs:new" }' > stack.toml
+        $LH --store old put a 1; $LH init; cp -a old old-clone; cp -a new new-clone"#,
+    );
+    for stores in ["old-clone new", "old new-clone"] {
+        for flag in ["--offline", "--release"] {
+            workspace.run(&format!("$LH migrate {stores} {flag}")).expect_error(2, "still exists");
+        }
+    }
+    workspace
+        .run("$LH migrate old-clone new-clone --offline; $LH put b 2; $LH migrate old new --offline")
+        .expect(0);
+}

@@ -156,3 +156,23 @@ fn recovery_of_tiers_reports_a_log_with_an_old_root() {
     assert!(workspace.run("$LH tier recover").expect(4).stderr.contains("log repair"));
     workspace.run("$LH log repair jobs --cut; $LH check --read").expect(0);
 }
+
+#[test]
+fn clone_with_the_same_name_prunes_no_read_only_original() {
+    let workspace = workspace(
+        r#"for name in data clone; do stack $name.toml "'$name'" '{ read-only = {} }'; done
+        $LH --store data put a 1; $LH init first; $LH --store data snapshot create first; cp -a data clone
+        for name in data clone; do $LH --store $name.toml snapshot create backup --name app; done"#,
+    );
+    workspace.run("$LH --store clone.toml snapshot prune backup --keep 1").expect(0);
+    workspace.run("$LH check data.toml --repository backup --name app").expect(0);
+}
+
+#[test]
+fn snapshot_reads_no_replica_in_place_of_its_primary() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'], failover-reads = true }"
+        $LH put a 1; $LH maintain; rm -r data; $LH get a"#,
+    );
+    workspace.run("$LH snapshot create backup").expect(4);
+}
