@@ -133,7 +133,7 @@ impl Stack {
         Ok(report)
     }
 
-    /// Allows the first key of each layer `encrypt` again, if [`rekey`](Self::rekey) has retired it.
+    /// Allows the first key of each layer `encrypt` again, if it is [retired](Self::rekey).
     ///
     /// # Errors
     /// The errors of [`rekey`](Self::rekey).

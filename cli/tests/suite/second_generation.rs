@@ -140,7 +140,7 @@ fn adoption_of_blocks_repeats_no_id() {
     let workspace = workspace(
         r#"stack stack.toml "'data'"; $LH init; $LH log create jobs --block-store blocks; cp -a data monday"#,
     );
-    let allocate = || workspace.run("$LH ids allocate orders 5").expect(0).stdout;
+    let allocate = || workspace.run("$LH ids allocate orders 5 > range; cut -d: -f2 range").expect(0).stdout;
     let used = allocate();
     workspace.run("rm -r data; mv monday data; $LH log repair jobs --adopt").expect(0);
     assert_ne!(allocate(), used);
