@@ -42,6 +42,19 @@ async fn write_during_a_partition_is_replicated_after_it() {
     assert_eq!((text(asia.store(), "carts/a").await, keys(asia.store()).await.len()), (None, 0));
 }
 
+#[tokio::test(start_paused = true)]
+async fn flush_after_a_partition_sends_a_rewritten_key() {
+    let world = World::new();
+    let [eu, us, _] = world.start_all().await;
+    us.set_isolated(true);
+    us.store().put("carts/a", "tea").await.unwrap();
+    sleep(SETTLE).await;
+    us.set_isolated(false);
+    us.store().put("carts/a", "coffee").await.unwrap();
+    us.store().flush().await.unwrap();
+    assert_eq!(text(eu.store(), "carts/a").await.unwrap(), "coffee");
+}
+
 async fn keys_with(process: &world::Process, prefix: &str) -> Vec<String> {
     process.store().list(prefix).await.unwrap().iter().map(|entry| entry.key.to_string()).collect()
 }

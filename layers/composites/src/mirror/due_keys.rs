@@ -51,6 +51,8 @@ struct DueKey {
     number: u64,
     is_queued: bool,
     failures: u32,
+    /// Whether copying has failed since the last write.
+    is_tried: bool,
     /// The first write of this process that the primary has acknowledged, unless copying has failed
     /// since.
     own_write: Option<OwnWrite>,
@@ -84,10 +86,12 @@ impl DueKeys {
             // The copying has not started yet, and will read the new value.
             Some(due) if due.is_queued => {
                 due.own_write = due.own_write.or(own_write);
+                due.is_tried = false;
                 return;
             }
             Some(due) => {
                 due.own_write = due.own_write.or(own_write);
+                due.is_tried = false;
                 due.number = number;
                 due.since = now;
                 due.is_queued = true;
@@ -98,7 +102,8 @@ impl DueKeys {
                 return;
             }
             None => {
-                let due = DueKey { since: now, number, is_queued: true, failures: 0, own_write };
+                let due =
+                    DueKey { since: now, number, is_queued: true, failures: 0, is_tried: false, own_write };
                 state.keys.insert(key.clone(), due);
             }
         }
@@ -166,6 +171,7 @@ impl DueKeys {
         }
         let pause = PAUSES.delay(due.failures);
         due.failures += 1;
+        due.is_tried = true;
         // The primary could be replaced by an old clone during a long outage.
         due.own_write = None;
         due.is_queued = true;
@@ -173,12 +179,12 @@ impl DueKeys {
         self.changed.notify_one();
     }
 
-    /// Returns the keys that could be copied now: those that have not failed before.
+    /// Returns the keys whose copying has not failed since their last write.
     ///
     /// Each has the result of [`own_write`](Self::own_write).
     pub(crate) fn untried(&self) -> Vec<(Key, Option<OwnWrite>)> {
         let state = self.state.lock();
-        let untried = state.keys.iter().filter(|(_, due)| due.failures == 0);
+        let untried = state.keys.iter().filter(|(_, due)| !due.is_tried);
         untried.map(|(key, due)| (key.clone(), due.own_write)).collect()
     }
 

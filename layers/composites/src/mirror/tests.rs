@@ -145,6 +145,19 @@ async fn tombstone_is_deleted_by_the_second_complete_pass() {
     assert_eq!(keys(&copy).await, [""; 0]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn flush_after_an_outage_copies_a_rewritten_key() {
+    let (home, copy, network) = (memory(), memory(), FaultInjection::new());
+    let mirror = open_with_gate(&home, &copy.clone().layer(network.clone())).await;
+    network.set_disconnected(true);
+    mirror.store().put("k", "1").await.unwrap();
+    tokio::time::sleep(Duration::from_secs(120)).await;
+    network.set_disconnected(false);
+    mirror.store().put("k", "2").await.unwrap();
+    mirror.store().flush().await.unwrap();
+    assert_eq!(text(&copy, "k").await.unwrap(), "2");
+}
+
 #[tokio::test]
 async fn copy_that_is_away_catches_up() {
     let (home, copy) = (memory(), memory());
