@@ -167,7 +167,7 @@ impl Upgrade {
             return Ok(UpgradeReport { old_directory, ..report });
         }
         let store = crate::url::open_url(url, IfMissing::Fail).await?;
-        conversion(store, encrypt).run(&stack.namespace_prefix(), holders).await
+        conversion(store, encrypt).run(&stack.key_prefix(), holders).await
     }
 }
 

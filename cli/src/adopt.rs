@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 pub(crate) use self::{
     detach::{DetachArgs, run_detach},
     previous::check_is_lost,
-    shared::refuse_cloned_follower,
+    shared::{check_follower, refuse_cloned_follower},
 };
 use self::{
     members::{accept_mixed_clones, refuse_empty, renew_clone_ids},
@@ -78,7 +78,8 @@ pub(crate) struct AdoptArgs {
     accept_older: bool,
     /// Take over shared stores although the original may exist; it never works with them again
     ///
-    /// Routes, partitions and regions need it if only some of their stores are clones.
+    /// Routes, partitions, regions and migrations need it if only some of their stores are clones.
+    /// A clone with block stores always needs it.
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -113,6 +114,15 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
     let shared = Box::pin(check_shared(&stack, force)).await?;
     if !logs.is_empty() && !force {
         Box::pin(check_may_take_blocks(&stack)).await?;
+        // An original that is not found may have moved, or may be on another machine.
+        if !copied_origins.is_empty() || Identity::read(&opened.store).await?.is_copy() {
+            return Err(CliError::usage(format!(
+                "log {:?} has the same block stores as the original, whose messages a takeover can delete, so \
+                 nothing was changed; for staging, restore a snapshot instead; if this store has replaced the \
+                 original permanently, use --force",
+                logs[0].name()
+            )));
+        }
     }
     let lacks_writes = match Box::pin(find_later_write(&opened, &shared)).await? {
         Some(refusal) if !accept_older => return Err(refusal),

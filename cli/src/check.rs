@@ -144,5 +144,18 @@ impl CheckArgs {
         let mut part = Part::new("Snapshots");
         let result = Box::pin(async { backup?.check(&mut part, self.max_age, self.read, older).await }).await;
         report.add(part, result);
+        if let Some(repository) = repository.filter(|stack| !stack.members().is_empty()) {
+            let mut part = Part::new("Repository");
+            let result = Box::pin(self.check_repository(&mut part, repository)).await;
+            report.add(part, result);
+        }
+    }
+
+    /// Checks the stores of a combined repository, because a restore after a loss needs its replicas.
+    async fn check_repository(&self, part: &mut Part, repository: &Stack) -> Result<(), CliError> {
+        for mirror in open(repository, part).await?.mirrors {
+            composites::mirror(part, &mirror, self.max_age, self.read).await?;
+        }
+        Ok(())
     }
 }

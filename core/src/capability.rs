@@ -97,9 +97,19 @@ pub struct Capabilities {
     limits: Limits,
     is_volatile: bool,
     encoding: Encoding,
-    inode: Option<u64>,
+    inode: Inode,
     /// The layer that removed each capability, by the number of the capability.
     removed_by: [Option<&'static str>; Capability::ALL.len()],
+}
+
+/// The inode of a store. All are equal, because two stores of one kind have equal capabilities.
+#[derive(Clone, Copy, Eq)]
+struct Inode(Option<u64>);
+
+impl PartialEq for Inode {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
 }
 
 impl Capabilities {
@@ -110,7 +120,7 @@ impl Capabilities {
             limits,
             is_volatile: false,
             encoding: Encoding::PLAIN,
-            inode: None,
+            inode: Inode(None),
             removed_by: [None; Capability::ALL.len()],
         }
     }
@@ -175,7 +185,7 @@ impl Capabilities {
             limits: self.limits.min(other.limits),
             is_volatile: self.is_volatile || other.is_volatile,
             encoding: self.encoding.union(other.encoding),
-            inode: None,
+            inode: Inode(None),
             removed_by: array::from_fn(|number| self.removed_by[number].or(other.removed_by[number])),
         }
     }
@@ -216,15 +226,15 @@ impl Capabilities {
         Self { encoding, ..self }
     }
 
-    /// Sets the inode of the one file that has all values, by which its clones are recognised.
+    /// Sets the inode of the file or directory with all values, by which clones are recognised.
     #[doc(hidden)]
     #[must_use]
     pub const fn with_inode(self, inode: Option<u64>) -> Self {
-        Self { inode, ..self }
+        Self { inode: Inode(inode), ..self }
     }
 
     pub(crate) const fn inode(&self) -> Option<u64> {
-        self.inode
+        self.inode.0
     }
 
     /// Replaces the limits.

@@ -18,7 +18,11 @@ use crate::{
     groups::group,
     index::SavedValue,
     origin::RecordedLayers,
+    source::if_readable,
 };
+
+/// The record of ids that each restore writes.
+const ID_FLOOR: &str = "_cluster/id-floor";
 
 /// Returns the frame of a value, and its unchanged content.
 pub(crate) async fn peek(body: Body) -> Result<(Option<Frame>, Body)> {
@@ -76,7 +80,7 @@ pub(crate) async fn check_destination(
             (has_sealed, has_others) = (has_sealed || is_sealed, has_others || !is_sealed);
         }
     }
-    if let Some(frame) = RecordedLayers::read(destination).await?.frame.filter(|_| !has_sealed) {
+    if let Some(frame) = missing_layer(destination).await?.filter(|_| !has_sealed) {
         let message = format!(
             "the store is used through the layer {frame}, so nothing was written; restore through the stack \
              file that has this layer, or into a new store"
@@ -84,6 +88,15 @@ pub(crate) async fn check_destination(
         return Err(Error::invalid_input(message).with_store(destination));
     }
     Ok(has_sealed && !has_others)
+}
+
+/// Returns a layer through which a snapshot or a restore has used `store`, and which it lacks.
+async fn missing_layer(store: &Store) -> Result<Option<Frame>> {
+    if let Some(frame) = RecordedLayers::read(store).await?.frame {
+        return Ok(Some(frame));
+    }
+    let Some(record) = if_readable(store.get(ID_FLOOR).await)?.flatten() else { return Ok(None) };
+    Ok(if_readable(record.bytes().await)?.and_then(|stored| Frame::of(&stored)))
 }
 
 /// Reads the frames of values whose index does not have them. Leaves out damaged values.

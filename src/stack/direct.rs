@@ -23,6 +23,18 @@ impl Stack {
         self
     }
 
+    /// Works like [`without_caches`](Self::without_caches), and makes regions
+    /// [read their primaries](leasehold_composites::Geo::read_primaries).
+    #[must_use]
+    pub fn without_replica_reads(mut self) -> Self {
+        self.change_all(&|stack| {
+            if let Source::Copied(source) = &mut stack.source {
+                source.reads_primaries = true;
+            }
+        });
+        self.without_caches()
+    }
+
     /// Works like [`without_caches`](Self::without_caches), and makes each store refuse writes.
     ///
     /// The layer `read-only` refuses only the writes of callers. This also refuses those of the

@@ -164,6 +164,8 @@ pub(super) struct CopiedSource {
     pub(super) members: Vec<(String, Stack)>,
     kind: Kind,
     read_timeout: Option<Duration>,
+    /// Whether regions read each key in its primary.
+    pub(super) reads_primaries: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -188,7 +190,12 @@ impl MirrorSettings {
         }
         let Self { wait_for_copies, failover_reads, read_timeout, .. } = self;
         let read_timeout = read_timeout.map(|DurationText(time)| time);
-        Ok(CopiedSource { members, kind: Kind::Mirror { wait_for_copies, failover_reads }, read_timeout })
+        Ok(CopiedSource {
+            members,
+            kind: Kind::Mirror { wait_for_copies, failover_reads },
+            read_timeout,
+            reads_primaries: false,
+        })
     }
 }
 
@@ -230,6 +237,7 @@ impl GeoSettings {
             members,
             kind: Kind::Geo { region, patterns, anywhere, read_missing_from },
             read_timeout,
+            reads_primaries: false,
         })
     }
 }
@@ -300,7 +308,7 @@ impl CopiedSource {
                 if let Some(time) = self.read_timeout {
                     geo = geo.read_timeout(time);
                 }
-                Ok(CopiedStores::Geo(geo))
+                Ok(CopiedStores::Geo(if self.reads_primaries { geo.read_primaries() } else { geo }))
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Opens the stores of a stack and adds the layers.
 
 use leasehold_composites::{Migration, Partitioned, Route, Tiered};
-use leasehold_core::{BoxFuture, Capabilities, Capability, Error, Result, Store};
+use leasehold_core::{BoxFuture, Capabilities, Capability, Error, Result, Store, safety::Encoding};
 
 use super::{
     Level, MemberStore, OpenStack, Stack,
@@ -207,14 +207,18 @@ impl OpenStack {
     }
 
     fn add_layers(mut self, layers: BuiltLayers) -> Self {
+        let mut outer = Vec::new();
         for (name, add_layer) in layers.named {
+            if name == "namespace" && Encoding::of(&self.store).encrypts() {
+                outer.push(self.store.clone());
+            }
             let below = self.store.capabilities();
             self.store = add_layer(self.store);
             self.levels.push(Level::new(name.to_owned(), &self.store, below.iter()));
         }
         // On top, so that no layer acknowledges a write before it is refused.
         for retirement in layers.retirements {
-            self.store = retirement.enforce(self.store, !self.levels[0].members.is_empty());
+            self.store = retirement.enforce(self.store, outer.clone(), !self.levels[0].members.is_empty());
         }
         self
     }

@@ -221,8 +221,8 @@ impl EncryptedLevel<'_> {
         let encrypted = below.clone().layer(Encrypt::new(keys.clone()));
         let current = KeyId::new(&self.settings.keys[0].id).expect("the layer has accepted the id");
         // Other programs can use the keys outside of a namespace, with other encryption keys.
-        let prefix = Stack { layers: self.stack.layers[self.position..].to_vec(), ..self.stack.clone() }
-            .namespace_prefix();
+        let prefix =
+            Stack { layers: self.stack.layers[self.position..].to_vec(), ..self.stack.clone() }.key_prefix();
         Ok(Rewriter { below, encrypted, keys, current, prefix, is_dry_run, checked })
     }
 

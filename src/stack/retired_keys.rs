@@ -8,6 +8,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
+use futures_util::future::try_join_all;
 use leasehold_core::{
     BatchOptions, Body, Bytes, Error, ErrorKind, Key, Operation, Outcome, PutOptions, Result, StorageAdapter,
     Store, Version, async_trait, forward_calls,
@@ -52,10 +53,13 @@ impl Retirement {
     }
 
     /// Makes `store` refuse new values if it has this record. Its first put reads the record.
-    pub(super) fn enforce(self, store: Store, is_combined: bool) -> Store {
+    ///
+    /// The record also counts in the `outer` stores, of which `store` is a namespace.
+    pub(super) fn enforce(self, store: Store, outer: Vec<Store>, is_combined: bool) -> Store {
         let environment = store.environment().clone();
         let inner = store.adapter().clone();
-        let check = KeyCheck { retirement: self, store, inner, is_combined, is_retired: OnceLock::new() };
+        let check =
+            KeyCheck { retirement: self, store, outer, inner, is_combined, is_retired: OnceLock::new() };
         Store::new(check).with_environment(environment)
     }
 
@@ -78,6 +82,8 @@ impl Retirement {
 struct KeyCheck {
     retirement: Retirement,
     store: Store,
+    /// The stores of which `store` is a namespace.
+    outer: Vec<Store>,
     /// The adapter of `store`.
     inner: Arc<dyn StorageAdapter>,
     /// The store combines others. If one of them fails, the keys of the others must stay writable.
@@ -87,21 +93,28 @@ struct KeyCheck {
 
 impl KeyCheck {
     async fn check(&self) -> Result<()> {
-        use ErrorKind::{Corrupt, InvalidInput, PermissionDenied};
         let is_retired = match self.is_retired.get() {
             Some(is_retired) => *is_retired,
-            None => match Box::pin(self.retirement.exists_in(&self.store)).await {
-                // The caller may only write, or only use certain keys.
-                Err(error) if matches!(error.kind(), PermissionDenied | InvalidInput) => false,
-                // The record was written through other layers.
-                Err(error) if error.kind() == Corrupt => true,
-                Err(_) if self.is_combined => false,
-                exists => exists?,
-            },
+            None => {
+                let stores = self.outer.iter().chain([&self.store]);
+                try_join_all(stores.map(|store| self.is_retired_in(store))).await?.contains(&true)
+            }
         };
         match self.is_retired.get_or_init(|| is_retired) {
             true => Err(self.retirement.refusal(&self.store)),
             false => Ok(()),
+        }
+    }
+
+    async fn is_retired_in(&self, store: &Store) -> Result<bool> {
+        use ErrorKind::{Corrupt, InvalidInput, PermissionDenied};
+        match self.retirement.exists_in(store).await {
+            // The caller may only write, or only use certain keys.
+            Err(error) if matches!(error.kind(), PermissionDenied | InvalidInput) => Ok(false),
+            // The record was written through other layers.
+            Err(error) if error.kind() == Corrupt => Ok(true),
+            Err(_) if self.is_combined => Ok(false),
+            exists => exists,
         }
     }
 }

@@ -25,15 +25,6 @@ impl Stack {
         });
         layer.transpose().map_err(|error| Error::invalid_input(super::error::redact_keys(error.message())))
     }
-
-    /// Returns the prefix that the layers `namespace` add to all keys.
-    pub(crate) fn namespace_prefix(&self) -> String {
-        let prefixes = self.layers.iter().filter_map(|(_, layer)| match layer {
-            LayerSettings::Namespace(settings) => Some(format!("{}/", settings.name)),
-            _ => None,
-        });
-        prefixes.collect()
-    }
 }
 
 impl Place<'_> {

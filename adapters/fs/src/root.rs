@@ -37,6 +37,8 @@ pub(crate) fn attempts_exhausted() -> Error {
 #[derive(Debug)]
 pub(crate) struct Root {
     directory: OwnedFd,
+    /// The inode of the directory. A copy that consists of hard links has another one.
+    pub(crate) inode: u64,
     /// Set if the filesystem is in memory, so that no read or write waits for a device.
     pub(crate) in_memory: bool,
     /// Set if the filesystem can store a value's attributes.
@@ -94,6 +96,7 @@ impl Root {
         let in_memory = is_memory_filesystem(directory.as_fd());
         Ok(Self {
             supports_attributes: attributes::are_supported(directory.as_fd()),
+            inode: fs::fstat(&directory).map_err(from_errno)?.st_ino,
             directory,
             in_memory,
             has_openat2: true.into(),

@@ -4,7 +4,7 @@ use std::{fs, iter};
 
 use leasehold::{
     OpenStack, Stack, Store,
-    safety::{Identity, Refusal, find_record},
+    safety::{FOLDER, Identity, MAX_DEPTH, Refusal, find_record},
 };
 use serde_json::Value;
 
@@ -21,7 +21,7 @@ pub(super) async fn check_shared(stack: &Stack, is_forced: bool) -> Result<Vec<S
     let mut names = Vec::new();
     for combined in inner_first(stack) {
         let found = match first_role(combined).as_deref() {
-            None | Some("old") if !combined.has_regions() => Vec::new(),
+            None => Vec::new(),
             Some("hot" | "home") if !combined.has_regions() => Box::pin(of_followers(combined)).await?,
             _ => Box::pin(of_peers(combined)).await?,
         };
@@ -47,24 +47,27 @@ pub(crate) async fn refuse_cloned_follower(stack: &Stack) -> Result<(), CliError
         for (_, member) in members[1..].iter().filter(|(_, member)| member.members().is_empty()) {
             // The work itself reports a store that has failed.
             let (Ok(leader), Ok(follower)) = (open(members[0].1).await, open(member).await) else { continue };
-            let Ok([of_leader, of_follower]) = recorded_names(&follower).await else { continue };
-            let (None, Some(previous)) =
-                (other_place(of_leader, &leader), other_place(of_follower, &follower))
-            else {
-                continue;
-            };
-            // The name also changes if the store joins or leaves a combined store.
-            let name = follower.to_string();
-            let was_combined = previous.split([' ', ',']).any(|part| part == name);
-            if !was_combined && !is_lost(&previous).await {
-                return Err(CliError::usage(format!(
-                    "{leader} uses {previous}, and {follower} is a clone of that, so nothing was moved or copied; for \
-                     staging, name clones of all stores; after a move, see `leasehold adopt --help`"
-                )));
-            }
+            check_follower(&leader, &follower).await?;
         }
     }
     Ok(())
+}
+
+/// Works like [`refuse_cloned_follower`] for one pair of stores.
+pub(crate) async fn check_follower(leader: &Store, follower: &Store) -> Result<(), CliError> {
+    let Ok([of_leader, of_follower]) = recorded_names(follower).await else { return Ok(()) };
+    let (None, Some(previous)) = (other_place(of_leader, leader), other_place(of_follower, follower)) else {
+        return Ok(());
+    };
+    // The name also changes if the store joins or leaves a combined store.
+    let name = follower.to_string();
+    if previous.split([' ', ',']).any(|part| part == name) || is_lost(&previous).await {
+        return Ok(());
+    }
+    Err(CliError::usage(format!(
+        "{leader} uses {previous}, and {follower} is a clone of that, so nothing was moved or copied; for \
+         staging, name clones of all stores; after a move, see `leasehold adopt --help`"
+    )))
 }
 
 /// Prints a line of the plan for each shared store.
@@ -166,7 +169,7 @@ async fn of_followers(stack: &Stack) -> Result<Vec<Shared>, CliError> {
     Ok(found)
 }
 
-/// Returns the originals among routes, partitions or regions, if another of these is a clone.
+/// Returns the originals among the stores to which callers write, if another of these is a clone.
 async fn of_peers(stack: &Stack) -> Result<Vec<Shared>, CliError> {
     let (mut originals, mut has_clone, mut remaining) = (Vec::new(), false, vec![stack]);
     while let Some(stack) = remaining.pop() {
@@ -176,7 +179,7 @@ async fn of_peers(stack: &Stack) -> Result<Vec<Shared>, CliError> {
                 store if Identity::read(&store).await?.is_copy() => has_clone = true,
                 store => originals.push(Shared { name: store.to_string(), previous: Previous::Unknown }),
             },
-            Some("hot" | "home" | "old") if !stack.has_regions() => remaining.extend(members.take(1)),
+            Some("hot" | "home") if !stack.has_regions() => remaining.extend(members.take(1)),
             Some(_) => remaining.extend(members.rev()),
         }
     }
@@ -186,14 +189,17 @@ async fn of_peers(stack: &Stack) -> Result<Vec<Shared>, CliError> {
 /// Returns the names that the hot store or primary, and `follower` itself, had in the last run or
 /// sync.
 async fn recorded_names(follower: &Store) -> Result<[Option<String>; 2], CliError> {
-    if let Some(record) = find_record(follower, "copy-of-home").await.1? {
-        let record: Value = record.json().await?;
-        return Ok(["address", "replica_address"].map(|field| record[field].as_str().map(str::to_owned)));
-    }
     let mut names = [None, None];
     for (name, record) in names.iter_mut().zip(["hot-store", COLD_NAME]) {
         if let Some(record) = find_record(follower, record).await.1? {
             *name = Some(record.text().await?);
+        }
+    }
+    // The records of a mirror are one folder deeper for each combined store in it.
+    for depth in (0..MAX_DEPTH).filter(|_| names == [None, None]) {
+        if let Some(record) = find_record(follower, &(FOLDER.repeat(depth) + "copy-of-home")).await.1? {
+            let record: Value = record.json().await?;
+            return Ok(["address", "replica_address"].map(|field| record[field].as_str().map(str::to_owned)));
         }
     }
     Ok(names)

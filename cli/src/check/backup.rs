@@ -11,7 +11,12 @@ use leasehold::{
 };
 
 use super::Part;
-use crate::{exit::CliError, health, output, progress::Progress, snapshot::may_lack_cold_data};
+use crate::{
+    exit::CliError,
+    health, output,
+    progress::Progress,
+    snapshot::{is_replaced, may_lack_cold_data},
+};
 
 const MAX_CONCURRENT_READS: usize = 16;
 /// The largest expected difference between the clocks of a store and of a host.
@@ -34,6 +39,11 @@ impl Backup {
     /// Finds the snapshots with the identity of `source`. Those without one must have `name`.
     pub(super) async fn find(stack: &Stack, source: &Store, name: Option<&str>) -> Result<Self, CliError> {
         let store = stack.open_existing().await?.store;
+        if is_replaced(stack).await {
+            return Err(CliError::usage(
+                "the repository was migrated, and receives no snapshots; name the new store",
+            ));
+        }
         let repository = SnapshotRepository::new(store.clone())?;
         let (mut snapshots, mut others) = (Vec::new(), 0);
         for history in repository.by_source().await? {

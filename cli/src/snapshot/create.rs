@@ -10,6 +10,7 @@ use indicatif::HumanBytes;
 use leasehold::{
     OmittedNames, OpenStack, Stack,
     adapter::is_loopback,
+    layers::MirrorStore,
     safety::check_outlasts,
     snapshots::{SnapshotProgress, SnapshotRepository},
     store_url::StoreUrl,
@@ -68,7 +69,7 @@ pub(super) struct CreateArgs {
 impl CreateArgs {
     pub(super) async fn run(self, url: &str) -> Result<u8, CliError> {
         // Old values from a replica or a cache would replace the last good snapshot.
-        let stack = Stack::from_url(url)?.without_caches();
+        let stack = Stack::from_url(url)?.without_replica_reads();
         let OpenStack { store: source, mirrors, levels, .. } =
             opened_stores::add(stack.open_existing().await?);
         store::refuse_partial_copy(&stack).await?;
@@ -117,6 +118,7 @@ impl CreateArgs {
         if self.full || Box::pin(may_lack_cold_data(&repository_stack)).await? {
             create = create.full();
         }
+        Box::pin(merge_regions(&mirrors)).await?;
         let created = run_with_progress(create.into_future(), &progress, None).await;
         let can_continue = created.as_ref().is_err_and(|error| error.code != EXIT_USAGE);
         if can_continue && repository.unfinished().await.is_ok_and(|unfinished| !unfinished.is_empty()) {
@@ -163,6 +165,21 @@ impl CreateArgs {
         repository.check_catalog().await?;
         Ok(0)
     }
+}
+
+/// Brings the writes of multi-primary keys into the region of this process, which is saved.
+async fn merge_regions(mirrors: &[MirrorStore]) -> Result<(), CliError> {
+    for mirror in mirrors {
+        // A backup job may only have the permission to read.
+        if let failed @ 1.. = mirror.merge_regions().await?.failed {
+            output::print_error(&format!(
+                "warning: {} could not be merged, so the snapshot may lack writes of other regions; run \
+                 `leasehold maintain` before it",
+                output::count(failed, "multi-primary key", "multi-primary keys")
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Returns `true` if the URL has another meaning on another machine.

@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::TierOptions;
 use crate::{
-    adopt::{adopt_recovered, check_is_lost, note_outer_store, refuse_cloned_follower},
+    adopt::{adopt_recovered, check_follower, check_is_lost, note_outer_store, refuse_cloned_follower},
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
     log::check_recovered_logs,
@@ -162,6 +162,11 @@ pub(super) async fn move_hot(arguments: MoveArgs, url: Option<String>) -> Result
         open(&Stack::from_url(&arguments.from)?, false).await?.expect("a missing store is an error").store;
     let stack = arguments.change.stack(url)?;
     let pair = Pair::open(members(&stack)?, [true, false]).await?;
+    if let (stack, Some(cold)) = &pair.cold
+        && stack.members().is_empty()
+    {
+        Box::pin(check_follower(&old, &cold.store)).await?;
+    }
     let report =
         pair.run(&arguments.change, None, |tiered| TierChange::move_hot(tiered, old.clone())).await?;
     print_result(&report, &arguments.change)

@@ -55,6 +55,7 @@ mod node;
 mod outage_table;
 #[cfg(all(feature = "etcd", feature = "postgres", target_os = "linux"))]
 mod outages;
+mod outdated_stores;
 mod partial_clones;
 mod partitions;
 #[cfg(all(feature = "raft", target_os = "linux"))]

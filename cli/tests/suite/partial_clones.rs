@@ -57,3 +57,45 @@ fn partial_clone_ends_no_migration() {
         .run("$LH migrate old-clone new-clone --offline; $LH put b 2; $LH migrate old new --offline")
         .expect(0);
 }
+
+#[test]
+fn adopted_migration_refuses_the_stores_of_its_original() {
+    let workspace = Workspace::new(
+        r#"echo 'store = { old = "fs:old", new = "fs:new" }' > stack.toml
+        $LH --store old put a 1; $LH init; cp -a old clone-old; cp -a new clone-new
+        sed s/fs:/fs:clone-/ stack.toml > partial.toml; sed s/fs:/fs:clone-/g stack.toml > whole.toml"#,
+    );
+    workspace.run("$LH adopt partial.toml").expect_error(2, "would stop the original");
+    workspace.run("$LH adopt whole.toml").expect(0);
+    for command in
+        ["--store partial.toml del a", "migrate clone-old new --offline", "migrate clone-old new --release"]
+    {
+        workspace.run(&format!("$LH {command}")).expect_error(2, "different clones");
+    }
+    workspace.run("$LH migrate clone-old clone-new --offline; $LH --store whole.toml del a").expect(0);
+    assert_eq!(workspace.run("$LH get a").stdout, "1");
+}
+
+#[test]
+fn hot_store_does_not_move_to_a_cloned_cold_store() {
+    let workspace = Workspace::new(
+        r#"echo 'store = { hot = "fs:hot", cold = "fs:cold" }' > stack.toml
+        $LH put a 1; $LH maintain; cp -a cold new-cold; sed s/fs:/fs:new-/g stack.toml > new.toml"#,
+    );
+    workspace.run("$LH tier move new.toml --from hot").expect_error(2, "is a clone of that");
+    workspace.run("$LH put a 2; rm -r cold; $LH tier move new.toml --from hot").expect(0);
+}
+
+#[test]
+fn full_clone_of_a_mirror_over_tiers_needs_no_force() {
+    let workspace = Workspace::new(
+        r#"mkdir live; echo 'store = { hot = "fs:hot", cold = "fs:cold" }' > live/tiers.toml
+        echo 'store = { home = "tiers.toml", copies = ["fs:replica"] }' > live/stack.toml
+        $LH --store live/stack.toml put a 1; $LH maintain live/stack.toml; cp -a live clone
+        sed s,fs:,fs:../live/, clone/stack.toml > clone/partial.toml"#,
+    );
+    workspace.run("$LH adopt clone/partial.toml").expect_error(2, "would stop the original");
+    workspace
+        .run("$LH adopt clone/stack.toml; $LH maintain clone/stack.toml; $LH maintain live/stack.toml")
+        .expect(0);
+}

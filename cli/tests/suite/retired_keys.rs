@@ -51,3 +51,9 @@ fn tier_run_with_a_retired_key_moves_no_value() {
     assert!(workspace.run("$LH maintain old.toml").expect(4).stderr.contains("has replaced the key"));
     workspace.run("$LH maintain; $LH check --read").expect(0);
 }
+
+#[test]
+fn retired_key_writes_nothing_in_a_namespace() {
+    let script = r#"sed -i 's/]$/, { namespace = { name = "x" } }]/' old.toml; $LH --store old.toml put a 2"#;
+    after_rekey("").run(script).expect_error(2, "has replaced the key");
+}

@@ -10,7 +10,7 @@ app='{ namespace = { name = "app" } }' lz4='{ compress = { codec = "lz4" } }'
 $LH init backup; $LH init blocks
 "#;
 
-fn workspace(script: &str) -> Workspace {
+pub(crate) fn workspace(script: &str) -> Workspace {
     Workspace::new(&format!("{STACKS}{script}"))
 }
 
@@ -42,7 +42,7 @@ fn adoption_through_another_namespace_takes_no_blocks() {
         for file in ["app", "all"] {
             workspace.run(&format!("$LH adopt clone/{file}.toml")).expect_error(2, "the same block stores");
         }
-        workspace.run("rm -r live; $LH adopt clone/app.toml").expect(0);
+        workspace.run("rm -r live; $LH adopt clone/app.toml --force").expect(0);
     }
 }
 
@@ -175,4 +175,37 @@ fn snapshot_reads_no_replica_in_place_of_its_primary() {
         $LH put a 1; $LH maintain; rm -r data; $LH get a"#,
     );
     workspace.run("$LH snapshot create backup").expect(4);
+}
+
+#[test]
+fn original_that_is_not_found_keeps_its_blocks() {
+    for change in ["mv old data; mv copy clone", "$LH migrate copy clone --offline; mv old data"] {
+        let workspace = workspace(&format!(
+            "$LH init old; $LH --store old log create jobs --block-store blocks; cp -a old copy; {change}"
+        ));
+        workspace.run("$LH adopt clone").expect_error(2, "the same block stores");
+        workspace.run("$LH maintain data; $LH adopt data").expect(0);
+    }
+}
+
+#[test]
+fn clone_of_hard_links_prunes_no_snapshot_of_its_original() {
+    for (store, layer) in [("'data'", "$secret"), ("{ hot = 'data', cold = 'cold' }", "$app")] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{store}" "{layer}"; $LH put a live; $LH maintain; $LH snapshot create backup
+            cp -al data clone; sed s/data/clone/ stack.toml > clone.toml; LEASEHOLD_STORE=clone.toml
+            $LH put a test; $LH snapshot create backup; $LH snapshot prune backup --keep 1"#
+        ));
+        assert_eq!(workspace.run("$LH snapshot list backup --json").expect(0).stdout.lines().count(), 2);
+        workspace.run("$LH maintain; $LH check --repository backup").expect(0);
+    }
+}
+
+#[test]
+fn restored_store_refuses_a_restore_without_its_layer() {
+    let workspace = workspace(
+        r#"$LH --store data put a 1; $LH --store data snapshot create backup
+        stack stack.toml "'new'" "$secret"; $LH snapshot restore backup; $LH del a"#,
+    );
+    workspace.run("$LH --store new snapshot restore backup").expect_error(2, "the layer encrypt");
 }

@@ -300,7 +300,7 @@ fn trial_restore_and_clone_take_no_block_store_over() {
     {
         workspace.run(&format!("$LH {command}")).expect_error(2, "the same block stores");
     }
-    workspace.run("$LH maintain; rm -r data; $LH mirror restore; $LH adopt").expect(0);
+    workspace.run("$LH maintain; rm -r data; $LH mirror restore; $LH adopt --force").expect(0);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use crate::{Attributes, Bytes, Capability, Error, Metadata, Result, Store, store
 const WITNESS: &str = "origin";
 /// The name of the record with that version.
 const VERSION: &str = "origin-version";
-/// The attribute of that record with the inode of a store that is one file.
+/// The attribute of that record with the inode of a store that is a file or a directory.
 const INODE: &str = "inode";
 /// The attribute of that record with the name of the store.
 const NAME: &str = "store";
@@ -26,9 +26,9 @@ const TOKEN_BYTES: u64 = 32;
 ///
 /// A clone has the same content as its original. But in a directory, and wherever values are copied
 /// one by one, a copied value has another version. So the store has one value that never changes,
-/// the witness, and another one with its version. A copied database file keeps its versions, so
-/// that record also has the inode of the file. So does a copied bucket, which is recognised by
-/// another URL together with another time of the witness.
+/// the witness, and another one with its version. A copied database file keeps its versions, and so
+/// do hard links. So that record also has the inode of the file or the directory. A copied bucket
+/// is recognised by another URL together with another time of the witness.
 ///
 /// Any other clone that keeps versions looks like the original. Examples are an image of a disk, a
 /// dump of a database server, and a bucket that was copied without attributes.

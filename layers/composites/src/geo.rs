@@ -92,6 +92,7 @@ pub struct Geo {
     anywhere: BTreeSet<String>,
     read_missing_from: Vec<String>,
     read_timeout: Duration,
+    reads_replicas: bool,
     above: Option<LayersAbove>,
 }
 
@@ -105,6 +106,7 @@ impl Geo {
             anywhere: BTreeSet::new(),
             read_missing_from: Vec::new(),
             read_timeout: READ_TIMEOUT,
+            reads_replicas: true,
             above: None,
         }
     }
@@ -170,6 +172,15 @@ impl Geo {
     /// Sets the time after which a read asks the next region. The default is 2 s.
     pub fn read_timeout(mut self, timeout: Duration) -> Self {
         self.read_timeout = timeout;
+        self
+    }
+
+    /// Makes each read use the primary region of its key, and fail while that region fails.
+    ///
+    /// Use it for backups, because a replica can be outdated. Multi-primary keys are still read in
+    /// the region of the process. [`MirrorStore::merge_regions`] updates these.
+    pub fn read_primaries(mut self) -> Self {
+        self.reads_replicas = false;
         self
     }
 
@@ -247,7 +258,7 @@ impl Geo {
             let others = stores.iter().enumerate().filter(|(index, _)| *index != home);
             let (indexes, copies): (Vec<_>, Vec<_>) = others.unzip();
             let nearest = indexes.iter().position(|index| *index == at);
-            let reads = Some(ReadSettings { nearest, timeout: self.read_timeout });
+            let reads = self.reads_replicas.then_some(ReadSettings { nearest, timeout: self.read_timeout });
             let scope = self.scope(home, &regions, &reserved);
             let settings = MirrorSettings { waits_for_copies: false, reads };
             let (adapter, copies) = connect(store, &copies, scope, settings);

@@ -6,7 +6,7 @@
 
 use leasehold_core::{
     Result, Store,
-    safety::{Kind, Phase, Role},
+    safety::{Phase, Role},
 };
 
 use super::record::{Record, find, update};
@@ -14,7 +14,7 @@ use super::record::{Record, find, update};
 /// Makes `stores`, all underlying stores of one combined store, refuse the clones of each other.
 ///
 /// With `accepts_mixed`, they can belong to different clones, as after the restore of one of them.
-/// Returns `false` and writes nothing for a migration, and for stores that are not combined.
+/// Returns `false` and writes nothing for stores that are not combined.
 ///
 /// # Errors
 /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the stores belong to different
@@ -76,8 +76,7 @@ fn compare(members: Option<Vec<(Store, Record)>>) -> Result<()> {
 
 /// Returns the stores with their records, starting with the one that others are compared with.
 ///
-/// Returns `None` unless they are one combined store that has clone ids. A migration has none,
-/// because released programs rewrite one of its records without the id.
+/// Returns `None` unless they are one combined store.
 async fn read_members(stores: &[Store]) -> Result<Option<Vec<(Store, Record)>>> {
     let mut members = Vec::new();
     for store in stores {
@@ -88,9 +87,8 @@ async fn read_members(stores: &[Store]) -> Result<Option<Vec<(Store, Record)>>> 
     members.sort_by_key(|(_, record)| record.role != Role::Store(1));
     let is_combined = members.iter().all(|(_, record)| {
         record.id == members[0].1.id
-            && record.phase == Phase::Active
+            && !matches!(record.phase, Phase::New | Phase::Ended)
             && record.changing.is_none()
-            && Kind::of_settings(record.settings()) != Some(Kind::Migration)
     });
     Ok((is_combined && !members.is_empty()).then_some(members))
 }

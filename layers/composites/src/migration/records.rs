@@ -11,7 +11,7 @@ use leasehold_core::{
 };
 
 use crate::{
-    agreement::{Member, agree_with_available, has_unrelated_keys},
+    agreement::{Member, agree_with_available, check_clone_ids, has_unrelated_keys},
     phase_record::PhaseRecord,
     reserved_keys::{FOLDER, ReservedKeys},
 };
@@ -51,6 +51,7 @@ impl Records {
                                    use the current one";
                     return Err(Error::invalid_input(message).with_store(new));
                 }
+                check_clone_ids(&[old.clone(), new.clone()]).await?;
                 return Ok(Some(Self { old: Some(in_old), new: in_new }));
             }
             (in_old, Some(in_new)) if in_new.last_known() != Phase::Ended => {

@@ -110,6 +110,18 @@ impl MirrorStore {
         Ok(*counters.lock())
     }
 
+    /// Works like [`run`](MirrorStore::run), but only merges the multi-primary keys.
+    ///
+    /// # Errors
+    /// The error of a region whose keys cannot be listed.
+    pub async fn merge_regions(&self) -> Result<MirrorStats> {
+        let counters = Mutex::default();
+        if let Some(anywhere) = &self.anywhere {
+            Box::pin(anywhere.regions().run_pass(false, &counters)).await?;
+        }
+        Ok(counters.into_inner())
+    }
+
     /// Returns the progress of the last sync that was started, or its result.
     pub fn progress(&self) -> MirrorStats {
         *self.counters.last().lock()
