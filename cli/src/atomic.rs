@@ -4,8 +4,9 @@ use leasehold::{Stack, Store, store_url::StoreUrl};
 
 use crate::exit::{CliError, EXIT_FAILED};
 
+const MARKER: &str = "_cluster/atomic/format";
 /// The records that show that the layer has written to a store, or to one of its namespaces.
-const RECORDS: [&str; 2] = ["_cluster/atomic/format", "_cluster/atomic/namespaces"];
+const RECORDS: [&str; 2] = [MARKER, "_cluster/atomic/namespaces"];
 
 /// Returns `true` if `store` is known to be used through the layer. It only decides about messages.
 pub(crate) async fn is_used(store: &Store) -> bool {
@@ -15,6 +16,13 @@ pub(crate) async fn is_used(store: &Store) -> bool {
         }
     }
     false
+}
+
+/// Returns `true` if `stack` has the layer, and no program has written through it.
+pub(crate) async fn awaits_first_write(stack: &Stack) -> bool {
+    let Some(below) = stack.below_atomic() else { return false };
+    let marker = async { below.open_as_member().await?.store.head(MARKER).await };
+    matches!(Box::pin(marker).await, Ok(None))
 }
 
 /// Returns the error for a transaction on the store at `url`, which needs the layer for it.

@@ -184,7 +184,7 @@ impl Capabilities {
             bits: self.bits & other.bits,
             limits: self.limits.min(other.limits),
             is_volatile: self.is_volatile || other.is_volatile,
-            encoding: self.encoding.union(other.encoding),
+            encoding: self.encoding.beside(other.encoding),
             inode: Inode(None),
             removed_by: array::from_fn(|number| self.removed_by[number].or(other.removed_by[number])),
         }

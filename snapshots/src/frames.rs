@@ -67,7 +67,7 @@ pub(crate) async fn check_destination(
             values = with_frames(repository, values).await?;
         }
         for SavedValue { key, frame, .. } in values {
-            if let Some(frame) = frame.filter(|frame| current.exceeds(saved.unwrap_or_default(), *frame)) {
+            if let Some(frame) = frame.filter(|frame| current.may_exceed(saved.unwrap_or_default(), *frame)) {
                 let message = format!(
                     "snapshot {} was created without the layer {frame}, so values such as {key:?} would be \
                      encoded twice, and nothing was written; restore it without that layer, and then use the \

@@ -45,6 +45,10 @@ pub enum KeepReason {
     Base,
     /// It is of another store than [the clone](crate::Prune::only_of) that is pruned.
     OfOriginal,
+    /// It is the newest good snapshot before the name of the store changed, and at most 35 days old.
+    ///
+    /// The later ones may be of an identical clone, such as a disk image on another host.
+    LastWithFormerName,
 }
 
 /// The rules with the periods for which each has kept a snapshot of one store.
@@ -132,6 +136,7 @@ impl fmt::Display for KeepReason {
             Self::Incomplete => f.write_str("incomplete"),
             Self::Base => f.write_str("base of an unfinished one"),
             Self::OfOriginal => f.write_str("of the original store"),
+            Self::LastWithFormerName => f.write_str("last with its former name"),
         }
     }
 }

@@ -15,6 +15,7 @@ mod histories;
 mod index;
 mod keep_rules;
 mod key_kind;
+mod limits;
 mod logs;
 mod origin;
 mod progress;

@@ -1,6 +1,6 @@
 //! [`Prune`]: chooses the snapshots to delete, and stops when in doubt.
 
-use std::collections::HashSet;
+use std::{collections::HashSet, time::Duration};
 
 use leasehold_core::{
     Error, ErrorKind, Result, Store,
@@ -22,6 +22,8 @@ use crate::{
 
 /// The number of attempts if other processes delete snapshots at the same time.
 const MAX_ATTEMPTS: u32 = 5;
+/// The time in which an original creates its next snapshot, even if it is saved only monthly.
+const MAX_FORMER_NAME_AGE: Duration = Duration::from_secs(35 * 24 * 60 * 60);
 
 /// The result of a [`Prune`]. After a dry run, it has what would happen.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -241,7 +243,28 @@ impl Prune {
             reasons.extend(unused.into_iter().map(KeepReason::Oldest));
             break;
         }
+        for index in (0..self.recent_rename(history).unwrap_or(0)).rev() {
+            let is_good = self.is_good(&history[index], stored, damaged).await?;
+            if chosen[index].is_empty() {
+                chosen[index].push(if is_good {
+                    KeepReason::LastWithFormerName
+                } else {
+                    KeepReason::Incomplete
+                });
+            }
+            if is_good {
+                break;
+            }
+        }
         Ok(chosen)
+    }
+
+    /// Returns the index of the first snapshot after the last change of the name, if that is recent.
+    fn recent_rename(&self, history: &[Snapshot]) -> Option<usize> {
+        let index = history.windows(2).rposition(|pair| pair[0].source != pair[1].source)? + 1;
+        // The snapshots with the new name are pruned, so only the one before them has a fixed time.
+        let age = self.repository.environment().clock.wall().duration_since(history[index - 1].started);
+        (age.unwrap_or_default() < MAX_FORMER_NAME_AGE).then_some(index)
     }
 
     /// Reads the first kept snapshot after a complete one that has no `reasons` to stay.

@@ -7,6 +7,7 @@ use crate::{
     catalog::Catalog,
     data::StoredData,
     histories::{histories, with_failures},
+    limits::find_unfit,
     repair::{read_current, repair},
     sharing::last_with_other_encoding,
     source::check_source,
@@ -217,6 +218,14 @@ impl SnapshotRepository {
     pub async fn verify(&self, snapshot: &Snapshot) -> Result<AffectedKeys> {
         let damaged = find_missing(&self.0, snapshot, &StoredData::list_with_sizes(&self.0).await?).await;
         self.unless_deleted(snapshot, damaged).await
+    }
+
+    /// Returns the keys of the saved values whose size or attributes `store` does not accept.
+    ///
+    /// # Errors
+    /// The errors of [`verify`](Self::verify).
+    pub async fn find_unfit(&self, snapshot: &Snapshot, store: &Store) -> Result<AffectedKeys> {
+        find_unfit(&self.0, snapshot, store).await
     }
 
     /// Reads all values of a snapshot and verifies their checksums. Returns the keys of the damaged

@@ -22,6 +22,7 @@ use crate::{
     groups::{MAX_CONCURRENT_GROUPS, MAX_CONCURRENT_VALUES, group},
     index::{SavedValue, read_index, without_reserved},
     key_kind::KeyKind,
+    limits::{Unfit, check_fits},
     logs::LogRestore,
     repository::check_exists,
     restore_records::RecordRestore,
@@ -72,6 +73,7 @@ pub struct Restore {
     permits: Semaphore,
     /// The values that cannot be restored, because their saved data is damaged.
     damaged: Mutex<AffectedKeys>,
+    unfit: Mutex<Unfit>,
 }
 
 impl Restore {
@@ -87,6 +89,7 @@ impl Restore {
             progress: SnapshotProgress::default(),
             permits: Semaphore::new(MAX_CONCURRENT_VALUES),
             damaged: Mutex::default(),
+            unfit: Mutex::default(),
         }
     }
 
@@ -173,7 +176,9 @@ impl Restore {
         }
         self.destination.flush().await?;
         records?;
-        let Some(first) = damaged.first().first() else { return Ok(stats) };
+        let Some(first) = damaged.first().first() else {
+            return self.unfit.lock().check(&self.destination).map(|()| stats);
+        };
         let message = format!(
             "the saved data of some values is damaged: {}, the first one is {first:?}; an older snapshot may have \
              them, and the restore has continued with all others",
@@ -288,6 +293,10 @@ impl Restore {
         exists: bool,
         stats: &Mutex<RestoreStats>,
     ) -> Result<()> {
+        if let Err(reason) = check_fits(&value, &self.destination) {
+            self.unfit.lock().add(&value, reason);
+            return Ok(());
+        }
         let permit = self.permits.acquire().await.expect("the semaphore is never closed");
         let body = match content {
             Some(content) => {

@@ -78,7 +78,7 @@ impl Snapshot {
     /// A restore into it is refused, because it would encode values twice.
     pub fn lacks_layers_of(&self, store: &Store) -> bool {
         let saved = self.encodings().unwrap_or_default().source;
-        self.frames.iter().any(|frame| Encoding::of(store).exceeds(saved, *frame))
+        self.frames.iter().any(|frame| Encoding::of(store).may_exceed(saved, *frame))
     }
 
     /// Returns the ids of the keys of values that were saved without being decrypted.

@@ -140,7 +140,7 @@ impl SnapshotWriter {
     fn lacks_layer(&self, value: &SavedValue) -> bool {
         // A restore must understand the records of ids and shards. It only copies other values.
         value.frame.is_some_and(|frame| {
-            self.layers.exceeds(Encoding::of(&self.source), frame)
+            self.layers.may_exceed(Encoding::of(&self.source), frame)
                 || KeyKind::of(&value.key) != KeyKind::Value
         })
     }

@@ -58,6 +58,13 @@ impl Stack {
         self.without_caches()
     }
 
+    /// Returns the stack below the layer `atomic`, or `None` if this stack file lacks that layer.
+    #[doc(hidden)]
+    pub fn below_atomic(&self) -> Option<Self> {
+        let position = self.layers.iter().position(|(_, layer)| matches!(layer, LayerSettings::Atomic(_)))?;
+        Some(Self { layers: self.layers[..position].to_vec(), ..self.clone() })
+    }
+
     /// Makes each write to a store of this stack fail with this error.
     pub(super) fn refuse_writes(&mut self, kind: ErrorKind, message: &str) {
         self.change_all(&|stack| stack.no_writes = Some(NoWrites { kind, message: message.to_owned() }));

@@ -139,6 +139,15 @@ impl Backup {
                 "the data is lost, damaged or has another key; run leasehold snapshot create --full",
             );
         }
+        let unfit = self.repository.find_unfit(snapshot, &self.source).await?;
+        if unfit.count() > 0 {
+            let (values, keys) =
+                (output::values(unfit.count()), output::first_keys(unfit.first(), unfit.count()));
+            part.warning(
+                format!("This stack does not accept the size or the attributes of {values} of snapshot {id}: {keys}"),
+                "restore it without layers such as atomic, and add them afterwards",
+            );
+        }
         Ok(())
     }
 

@@ -4,7 +4,8 @@ use std::future::ready;
 
 use futures_util::stream::{StreamExt, TryStreamExt};
 use leasehold::{
-    Error, ErrorKind, OpenStack, Stack, Store, layers::is_member, memory::Memory, safety::InternalFolder,
+    Error, ErrorKind, Limits, OpenStack, Stack, Store, layers::is_member, memory::Memory,
+    safety::InternalFolder,
 };
 
 use crate::{exit::CliError, output, store};
@@ -88,7 +89,8 @@ async fn open_or_create(url: &str, is_dry_run: bool) -> Result<Store, CliError> 
     match stack.open_existing().await {
         Err(error) if error.kind() == ErrorKind::StoreNotFound => {
             output::print_note("the store does not exist, and would be created");
-            Ok(Store::new(Memory::new()))
+            // Only the limits of the layers are known.
+            Ok(stack.open_over(Store::new(Memory::new().limits(Limits::default()))).await?.store)
         }
         opened => Ok(opened?.store),
     }

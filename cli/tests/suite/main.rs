@@ -41,6 +41,7 @@ mod memory_cap;
 mod migrate;
 mod mirror;
 mod mirror_damage;
+mod misplaced_layers;
 #[cfg(target_os = "linux")]
 mod mistakes;
 #[cfg(feature = "raft")]

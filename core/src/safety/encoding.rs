@@ -10,6 +10,8 @@ use crate::{Entry, Error, ErrorKind, Key, ListOptions, Result, Store};
 
 /// The number of values in which [`Frame::find`] looks.
 const SAMPLED_VALUES: usize = 100;
+/// The arrangement of a store that was used with several. It differs from that of each handle.
+const SEVERAL_ARRANGEMENTS: u32 = u32::MAX;
 
 /// The layers that change the values of a store, and the keys with which they encrypt.
 ///
@@ -32,11 +34,17 @@ pub struct Encoding {
     /// A hash of the ids of further such keys, because capabilities have a fixed size.
     #[serde(skip_serializing_if = "is_default")]
     other_keys: u32,
+    /// A hash of the order of the layers, and of the underlying stores that have them.
+    ///
+    /// It is 0 if all values pass the same layers, in the order compress, verify, encrypt.
+    #[serde(skip_serializing_if = "is_default")]
+    arrangement: u32,
 }
 
 impl Encoding {
     /// The encoding of a store whose values no layer changes.
-    pub const PLAIN: Self = Self { compress: 0, verify: 0, encrypt: 0, key: None, other_keys: 0 };
+    pub const PLAIN: Self =
+        Self { compress: 0, verify: 0, encrypt: 0, key: None, other_keys: 0, arrangement: 0 };
 
     /// Returns the encoding of `store`. Sends no request.
     pub fn of(store: &Store) -> Self {
@@ -47,14 +55,30 @@ impl Encoding {
     #[must_use]
     pub fn with(self, frame: Frame) -> Self {
         let count = self.count(frame).saturating_add(1);
-        match frame {
+        let added = match frame {
             Frame::Compress => Self { compress: count, ..self },
             Frame::Verify => Self { verify: count, ..self },
             Frame::Encrypt(key) => self.union(Self { encrypt: count, key: Some(key), ..Self::PLAIN }),
-        }
+        };
+        let is_in_order = match frame {
+            Frame::Compress => true,
+            Frame::Verify => self.compress == 0,
+            Frame::Encrypt(_) => self.compress == 0 && self.verify == 0,
+        };
+        let arrangement = if is_in_order && self.arrangement == 0 { 0 } else { self.hash_with(added) };
+        Self { arrangement, ..added }
     }
 
     /// Returns the encoding of a store that has its values in stores with these two encodings.
+    #[must_use]
+    pub fn beside(self, other: Self) -> Self {
+        match self.without_keys() == other.without_keys() {
+            true => self.union(other),
+            false => Self { arrangement: self.hash_with(other), ..self.union(other) },
+        }
+    }
+
+    /// Returns the layers and keys of one store that was used with both encodings.
     #[must_use]
     pub fn union(self, other: Self) -> Self {
         let second_key =
@@ -65,9 +89,14 @@ impl Encoding {
             encrypt: self.encrypt.max(other.encrypt),
             key: self.key.max(other.key),
             other_keys: second_key
-                .map_or(0, KeyId::fnv1a)
+                .map_or(0, |key| fnv1a(key.0))
                 .wrapping_add(self.other_keys)
                 .wrapping_add(other.other_keys),
+            arrangement: match (self, other) {
+                (Self::PLAIN, only) | (only, Self::PLAIN) => only.arrangement,
+                _ if self.arrangement == other.arrangement => self.arrangement,
+                _ => SEVERAL_ARRANGEMENTS,
+            },
         }
     }
 
@@ -80,6 +109,15 @@ impl Encoding {
     /// Returns `true` if this encoding has more layers of the kind of `frame` than `other`.
     pub fn exceeds(self, other: Self, frame: Frame) -> bool {
         self.count(frame) > other.count(frame)
+    }
+
+    /// Returns `true` if this encoding may decode a value that `other` returns with `frame`.
+    ///
+    /// That needs a further layer, or the same layer at another place.
+    pub fn may_exceed(self, other: Self, frame: Frame) -> bool {
+        // A misplaced `Encrypt` fails, unlike the other layers, which pass unknown values on.
+        let may_be_misplaced = frame.key().is_none() && self.arrangement != other.arrangement;
+        self.exceeds(other, frame) || self.count(frame) > 0 && may_be_misplaced
     }
 
     /// Returns `true` if this encoding has a layer or a key that `other` may lack.
@@ -96,6 +134,13 @@ impl Encoding {
     /// Returns `true` if a layer changes every value, so also the small records of Leasehold.
     pub fn changes_records(self) -> bool {
         self.encrypt > 0 || self.verify > 0
+    }
+
+    /// Returns a hash of the layers of both encodings, without their keys.
+    fn hash_with(self, other: Self) -> u32 {
+        let bytes =
+            |it: Self| [it.compress, it.verify, it.encrypt].into_iter().chain(it.arrangement.to_le_bytes());
+        fnv1a(bytes(self).chain(bytes(other)))
     }
 
     fn count(self, frame: Frame) -> u8 {
@@ -153,9 +198,20 @@ impl Frame {
     /// # Errors
     /// The error of the list.
     pub async fn find(store: &Store, is_searched: impl Fn(Self) -> bool) -> Result<Option<(Key, Self)>> {
+        Self::find_in_first(SAMPLED_VALUES, store, is_searched).await
+    }
+
+    /// Works like [`find`](Self::find), but reads up to `count` values.
+    ///
+    /// # Errors
+    /// The error of the list.
+    pub async fn find_in_first(
+        count: usize,
+        store: &Store,
+        is_searched: impl Fn(Self) -> bool,
+    ) -> Result<Option<(Key, Self)>> {
         let entries = store.adapter().list(ListOptions::default());
-        let mut entries =
-            entries.try_filter(|entry| ready(!entry.key.starts_with(FOLDER))).take(SAMPLED_VALUES);
+        let mut entries = entries.try_filter(|entry| ready(!entry.key.starts_with(FOLDER))).take(count);
         while let Some(Entry { key, .. }) = entries.try_next().await? {
             let Ok(Some(start)) = store.get(&key).range(0..Self::START_BYTES).await else { continue };
             let frame = Self::of(&start.bytes().await.unwrap_or_default());
@@ -202,10 +258,6 @@ impl KeyId {
     /// Returns the id as text.
     pub fn as_str(&self) -> &str {
         str::from_utf8(&self.0).expect("an id is ASCII").trim_end_matches('\0')
-    }
-
-    fn fnv1a(self) -> u32 {
-        self.0.iter().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193))
     }
 }
 
@@ -258,6 +310,10 @@ impl fmt::Display for MissingKey {
 
 impl error::Error for MissingKey {}
 
+fn fnv1a(bytes: impl IntoIterator<Item = u8>) -> u32 {
+    bytes.into_iter().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
+}
+
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
@@ -277,6 +333,26 @@ mod tests {
         assert_eq!(serde_json::to_string(&encoding).unwrap(), sample);
         assert_eq!(serde_json::from_str::<Encoding>(sample).unwrap(), encoding);
         assert!(serde_json::from_str::<Encoding>(r#"{"key":"not an id"}"#).is_err());
+    }
+
+    #[test]
+    fn each_order_and_placement_has_its_own_encoding() {
+        let (plain, compressed) = (Encoding::PLAIN, Encoding::PLAIN.with(Frame::Compress));
+        let all = [
+            compressed.beside(compressed),
+            compressed.beside(plain),
+            plain.beside(compressed),
+            compressed.beside(plain).beside(plain),
+            compressed.with(Frame::Verify),
+        ];
+        for (index, one) in all.iter().enumerate() {
+            for (other_index, other) in all.iter().enumerate() {
+                assert_eq!(one.may_exceed(*other, Frame::Compress), index != other_index);
+                assert_eq!(one.union(*other).may_exceed(*other, Frame::Compress), index != other_index);
+            }
+        }
+        let sample = include_str!("../../../tests/samples/0.1.1/encoding-arrangement.json");
+        assert_eq!(serde_json::to_string(&all[4]).unwrap(), sample.trim_end());
     }
 
     #[test]

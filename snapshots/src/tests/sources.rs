@@ -1,7 +1,10 @@
 //! Stores that have the same name, are copies of each other, or cannot be written.
 
-use leasehold_core::{ErrorKind, Store, safety::Identity};
+use std::time::Duration;
+
+use leasehold_core::{Clock, ErrorKind, Store, SystemClock, safety::Identity};
 use leasehold_layers::{Codec, Compress, ReadOnly, Verify};
+use leasehold_testkit::with_wall_time;
 
 use super::{copy, repository, restored, stores, values};
 use crate::{SnapshotRepository, catalog::CATALOG};
@@ -38,7 +41,12 @@ async fn renamed_or_read_only_store_continues_its_snapshots() {
     let repository = repository(&target);
     repository.create(&source).default_name("host-1").await.unwrap();
     assert_eq!(repository.create(&source).default_name("host-2").await.unwrap().new_bytes, 0);
-    assert_eq!(repository.pruning().keep(1).await.unwrap().deleted.len(), 1);
+    // A disk image on another host looks the same, and must not take the last snapshot away.
+    for (days, deleted) in [(34, 0), (36, 1)] {
+        let later = with_wall_time(move || SystemClock.wall() + Duration::from_secs(days * 24 * 60 * 60));
+        let repository = super::repository(&target.clone().with_environment(later));
+        assert_eq!(repository.pruning().keep(1).await.unwrap().deleted.len(), deleted);
+    }
 
     let (read_only, repository) = (source.layer(ReadOnly), super::repository(&other_target));
     create(&repository, &read_only).await;

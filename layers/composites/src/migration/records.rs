@@ -113,7 +113,7 @@ pub(crate) async fn refuse_second_encoding(old: &Store, new: &Store) -> Result<(
     if in_new.without_keys() == in_old.without_keys() {
         return Ok(());
     }
-    let Some((key, frame)) = Frame::find(old, |frame| in_new.exceeds(in_old, frame)).await? else {
+    let Some((key, frame)) = Frame::find(old, |frame| in_new.may_exceed(in_old, frame)).await? else {
         return Ok(());
     };
     let message = format!(

@@ -61,8 +61,8 @@ impl PassRecord {
     /// Returns `true` if `copy` would return compressed values, because it lacks that layer.
     ///
     /// Without one of the other layers, this record could not have been read.
-    pub(super) fn lacks_layers(&self, copy: &Store) -> bool {
-        self.encoding.is_some_and(|written| written.exceeds(Encoding::of(copy), Frame::Compress))
+    pub(super) async fn lacks_layers(&self, copy: &Store) -> Result<bool> {
+        Box::pin(lacks_compress(copy, self.encoding.unwrap_or_default())).await
     }
 
     /// Returns this record with the current addresses and layers of `link`.
@@ -78,6 +78,17 @@ impl PassRecord {
     }
 }
 
+/// Returns `true` if `store` lacks a layer `Compress` of `recorded`, or has it at a wrong place.
+async fn lacks_compress(store: &Store, recorded: Encoding) -> Result<bool> {
+    let current = Encoding::of(store);
+    if recorded.exceeds(current, Frame::Compress) {
+        return Ok(true);
+    }
+    // A correct change, such as a new route, also moves layers. Only the values show a mistake.
+    Ok(recorded.may_exceed(current, Frame::Compress)
+        && Frame::find_in_first(usize::MAX, store, |frame| frame == Frame::Compress).await?.is_some())
+}
+
 impl Link {
     /// Opens the deletion guard for a sync or a repair, and makes a checkpoint.
     ///
@@ -89,7 +100,9 @@ impl Link {
         let (record, name) = (self.own_record().await?, self.gate_name());
         let (is_tied, recorded) = (record.is_some(), record.and_then(|record| record.home_encoding));
         // The replica would receive compressed values, and take them for the content.
-        if recorded.is_some_and(|recorded| recorded.exceeds(Encoding::of(&self.home), Frame::Compress)) {
+        if let Some(recorded) = recorded
+            && Box::pin(lacks_compress(&self.home, recorded)).await?
+        {
             let message = "the primary lacks the layer compress of the last sync, so nothing was copied; use the stack \
                            file of the programs, or, if no value needs that layer, run `leasehold adopt --skip-ids 0`";
             return Err(Error::invalid_input(message).with_store(&self.home));

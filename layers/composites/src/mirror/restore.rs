@@ -329,7 +329,7 @@ async fn check_sources(sources: &Sources, has_record: &[bool]) -> Result<Option<
         let message = match copy.link.pass_record().await? {
             None if *has_record => continue,
             None => "the store is not a replica of a mirror, so nothing was restored; check the URL",
-            Some(record) if record.lacks_layers(&copy.link.copy) => {
+            Some(record) if record.lacks_layers(&copy.link.copy).await? => {
                 "the replica was written through other layers, such as compress, so nothing was restored; name the \
                  stack file of the replica in place of its URL"
             }

@@ -41,7 +41,7 @@ impl StorageAdapter for TieredAdapter {
         let limits = hot.limits();
         let max_attributes_bytes = limits.max_attributes_bytes.saturating_sub(ATTRIBUTE_BYTES);
         let tiered = hot
-            .with_encoding(hot.encoding().union(cold.encoding()))
+            .with_encoding(hot.encoding().beside(cold.encoding()))
             .with_limits(Limits { max_attributes_bytes, ..limits })
             .weakened("a tiered store", [Capability::AtomicBatch]);
         match cold.supports(Capability::Durable) {

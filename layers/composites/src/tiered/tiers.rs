@@ -155,8 +155,10 @@ impl Tiers {
         };
         let Some(object) = found.found() else { return Ok(None) };
         if object.metadata.size != mark.size {
-            let message =
-                format!("the cold store has {} bytes instead of {}", object.metadata.size, mark.size);
+            let message = format!(
+                "the cold store has {} bytes instead of {}; check its layers, such as compress",
+                object.metadata.size, mark.size
+            );
             return Err(Error::new(ErrorKind::Corrupt, message).with_context("get", key));
         }
         Ok(Some(Object::new(mark.clone().metadata(stored, &self.attributes), object.range, object.body)))
