@@ -11,7 +11,7 @@ use crate::{
     output,
     store::StackArg,
 };
-pub(crate) use conflicts::warn_of_conflicts;
+pub(crate) use conflicts::{merge_regions, warn_of_conflicts};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\

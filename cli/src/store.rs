@@ -65,12 +65,16 @@ pub(crate) async fn open_shared(url: &str) -> Result<Store, CliError> {
 /// # Errors
 /// Exit code 2 if the directory contains other files: the keys of values could be their names.
 pub(crate) async fn open_or_create(url: &str) -> Result<Store, CliError> {
-    let stack = Stack::from_url(url)?;
+    open_or_create_stack(&Stack::from_url(url)?).await
+}
+
+/// Works like [`open_or_create`].
+pub(crate) async fn open_or_create_stack(stack: &Stack) -> Result<Store, CliError> {
     match stack.open_existing().await {
         Err(error) if error.kind() == ErrorKind::StoreNotFound => {}
         result => return Ok(opened_stores::add(result?).store),
     }
-    create_in_empty_directories(&stack).await
+    create_in_empty_directories(stack).await
 }
 
 /// Creates a missing store and says so.

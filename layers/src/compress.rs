@@ -209,7 +209,7 @@ impl FrameCodec for Compress {
         false
     }
 
-    fn check_unframed(&self) -> Result<()> {
+    fn check_unframed(&self, _: &Key) -> Result<()> {
         Ok(())
     }
 

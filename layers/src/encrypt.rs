@@ -9,7 +9,8 @@ mod tests;
 use std::{fmt, sync::Arc};
 
 use leasehold_core::{
-    Attributes, Environment, Error, ErrorKind, Key, Layer, Result, StorageAdapter, safety::Frame,
+    Attributes, Environment, Error, ErrorKind, Key, Layer, Result, StorageAdapter,
+    safety::{FOLDER, Frame},
 };
 
 pub use key_ring::KeyRing;
@@ -196,7 +197,13 @@ impl FrameCodec for Encrypt {
         true
     }
 
-    fn check_unframed(&self) -> Result<()> {
+    fn check_unframed(&self, key: &Key) -> Result<()> {
+        // The programs that have written such a record could not read it after the advice below.
+        if key.contains(FOLDER) {
+            let message = "the value is not encrypted, because the store is used without the layer encrypt at this \
+                           place; use the stack file of its programs, or encrypt it with `leasehold migrate`";
+            return Err(Error::new(ErrorKind::Corrupt, message));
+        }
         let message = "the value is not encrypted and may be forged; if a program without the layer encrypt \
                        wrote it, stop that program, and run `leasehold --store URL get KEY > value && leasehold \
                        --store STACK put KEY @value --force`";

@@ -153,7 +153,7 @@ impl FrameCodec for Verify {
         true
     }
 
-    fn check_unframed(&self) -> Result<()> {
+    fn check_unframed(&self, _: &Key) -> Result<()> {
         if !self.strict {
             return Ok(());
         }

@@ -1,13 +1,18 @@
 //! Refuses the stores of which a snapshot would look complete, and not be.
 
+use std::future::ready;
+
 use futures_util::stream::TryStreamExt;
-use leasehold_core::{Error, ErrorKind, Result, Store, safety::Membership};
+use leasehold_core::{
+    Entry, Error, ErrorKind, Result, Store,
+    safety::{FOLDER, InternalFolder, MEMBER_RECORD, Membership},
+};
 
 use crate::{catalog::CATALOG, key_kind::KeyKind};
 
 /// Checks that `source` is not only a part of a store, or only a repository.
 pub(crate) async fn check_source(source: &Store) -> Result<()> {
-    let member = if_readable(Membership::read(source).await)?.flatten();
+    let member = if_readable(Membership::read_outermost(source).await)?.flatten();
     let message = match member.filter(|member| !member.has_all_values()) {
         Some(member) if member.is_replaced() => {
             "the store is the old store of a migration, so it lacks later writes; save the store that the \
@@ -27,6 +32,22 @@ pub(crate) async fn check_source(source: &Store) -> Result<()> {
         None => return Ok(()),
     };
     Err(Error::invalid_input(message).with_store(source))
+}
+
+/// Returns `true` if `key` shows that all values of `source` are in one namespace, which is only
+/// a part of a combined store.
+pub(crate) async fn shows_partial_namespace(source: &Store, key: &str) -> Result<bool> {
+    let prefix = key.strip_suffix(MEMBER_RECORD).and_then(|folder| folder.strip_suffix(FOLDER));
+    let Some(prefix) = prefix.filter(|prefix| InternalFolder::of(prefix).is_none()) else { return Ok(false) };
+    let Some(name) = prefix.strip_suffix('/') else { return Ok(false) };
+    let member = if_readable(Membership::read_outermost(&source.namespace(name)?).await)?.flatten();
+    if member.is_none_or(|member| member.has_all_values()) {
+        return Ok(false);
+    }
+    // The other underlying stores can be namespaces of the same store.
+    let is_inside =
+        |entry: Entry| ready(entry.key.starts_with(prefix) || KeyKind::of(&entry.key) != KeyKind::Value);
+    source.list("").stream().try_all(is_inside).await
 }
 
 /// Returns `None` for a record that was written through other layers, or that the caller may not

@@ -5,7 +5,8 @@ use std::{future::ready, mem, pin::pin, sync::Mutex};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use leasehold_core::{
     Attributes, Body, Bytes, Capability, Entry, Error, GetResult, Key, Metadata, OmittedNames, Result, Store,
-    pair_lists, safety::Encoding,
+    pair_lists,
+    safety::{Encoding, MEMBER_RECORD},
 };
 use leasehold_log::{
     Opener,
@@ -24,6 +25,7 @@ use crate::{
     index::{IndexWriter, SavedValue, without_reserved},
     key_kind::{KeyKind, check_not_below_atomic},
     logs::{LogArchiver, placeholder},
+    source::shows_partial_namespace,
 };
 
 /// Writes the data of one snapshot.
@@ -153,6 +155,9 @@ impl SnapshotWriter {
             self.check_not_inside(&key).await?;
         }
         check_not_below_atomic(&key).map_err(|error| error.with_store(&self.source))?;
+        if key.ends_with(MEMBER_RECORD) && Box::pin(shows_partial_namespace(&self.source, &key)).await? {
+            return Ok(Some(ReadValue::Damaged(key)));
+        }
         let segment = self.check_log_key(&key).await?;
         match KeyKind::of(&key) {
             KeyKind::Excluded => return Ok(None),

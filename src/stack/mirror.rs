@@ -3,7 +3,7 @@
 use std::{sync::OnceLock, time::Duration};
 
 use leasehold_composites::{Geo, Mirror, MirrorStore};
-use leasehold_core::{Error, KeyPattern, Result, Store};
+use leasehold_core::{Error, ErrorKind, KeyPattern, Result, Store};
 use leasehold_layers::Compress;
 use serde::Deserialize;
 
@@ -44,7 +44,7 @@ impl Stack {
     /// opened then.
     ///
     /// # Errors
-    /// Returns [`InvalidInput`](crate::ErrorKind::InvalidInput) if the stack has neither `copies`
+    /// Returns [`InvalidInput`](ErrorKind::InvalidInput) if the stack has neither `copies`
     /// nor `regions`, or another number of underlying stores.
     pub fn copied_stores(&self, stores: &[Store]) -> Result<CopiedStores> {
         match &self.source {
@@ -60,12 +60,34 @@ impl Stack {
         }
     }
 
+    /// Brings the writes of multi-primary keys from all regions into that of this process.
+    ///
+    /// Work on all keys needs this first, because it lists and reads only that region.
+    ///
+    /// # Errors
+    /// Returns [`Unavailable`](ErrorKind::Unavailable) if a key was not merged, and the first error
+    /// of a store.
+    #[doc(hidden)]
+    pub async fn merge_regions(&self) -> Result<()> {
+        for stack in self.with_descendants() {
+            if matches!(&stack.source, Source::Copied(source) if source.writes_anywhere())
+                && let Some(regions) =
+                    stack.protecting_originals().await.open_as_member().await?.mirrors.pop()
+                && regions.merge_regions().await?.failed > 0
+            {
+                let message = "some multi-primary keys could not be merged; run `leasehold maintain` first";
+                return Err(Error::new(ErrorKind::Unavailable, message));
+            }
+        }
+        Ok(())
+    }
+
     /// Adds the layers of this stack to `store`, which takes the place of its own store.
     ///
     /// Use it for a store that was restored from an underlying store.
     ///
     /// # Errors
-    /// Returns [`InvalidInput`](crate::ErrorKind::InvalidInput) if a setting is not valid.
+    /// Returns [`InvalidInput`](ErrorKind::InvalidInput) if a setting is not valid.
     pub async fn open_over(&self, store: Store) -> Result<OpenStack> {
         Ok(self.build().await?.over(store))
     }

@@ -118,6 +118,9 @@ impl Stack {
             return Ok(report);
         }
         self.check_may_rekey(is_dry_run).await?;
+        if !is_dry_run {
+            Box::pin(self.merge_regions()).await?;
+        }
         let mut rewriters = Vec::new();
         for level in levels.iter().filter(|level| !level.is_frozen) {
             let rewriter = level.rewriter(is_dry_run, checked).await?;
@@ -196,7 +199,7 @@ impl Stack {
     pub async fn check_is_whole(&self) -> Result<()> {
         for stack in [&self.below_all_layers(), self] {
             let store = stack.open_as_member().await?.store;
-            if let Some(Some(member)) = if_readable(Membership::read(&store).await)?
+            if let Some(Some(member)) = if_readable(Membership::read_outermost(&store).await)?
                 && !member.has_all_values()
             {
                 let message = format!("the store is {member}; use the stack file that the programs use");
@@ -233,9 +236,9 @@ impl EncryptedLevel<'_> {
         for stack in below.with_descendants().into_iter().filter(|_| !old_keys.is_empty()) {
             let prefix = stack.key_prefix();
             if !prefix.is_empty() {
-                report
-                    .unchecked
-                    .push(format!("other namespaces than {prefix:?}; run it with their stack files"));
+                report.unchecked.push(format!(
+                    "other namespaces than {prefix:?}; run it with their stack files, or without that layer"
+                ));
             }
             if !stack.source.members().is_empty() {
                 report.unchecked.extend(stack.hidden_values());
@@ -276,7 +279,7 @@ impl Stack {
         let what = match &self.source {
             _ if self.layers.iter().any(wraps) => "copies, cold values and kept values",
             Source::Copied(source) if source.writes_anywhere() => {
-                "kept values and conflicts of write-anywhere keys"
+                "unsynced writes, kept values and conflicts of write-anywhere keys"
             }
             _ => return None,
         };

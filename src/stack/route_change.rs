@@ -23,6 +23,15 @@ impl Stack {
     ///   forms, or if the change would also concern keys outside of their namespace.
     /// - The errors of [`RouteChange::plan`] and [`open_existing`](Self::open_existing).
     pub async fn plan_route_change(&self, new: &Self, is_dry_run: bool) -> Result<RouteChange> {
+        // A replica that lags behind would hide keys that must move.
+        let [old, new] = [self, new].map(|stack| stack.clone().without_replica_reads());
+        if !is_dry_run {
+            Box::pin(old.merge_regions()).await?;
+        }
+        Box::pin(old.plan_moves(&new, is_dry_run)).await
+    }
+
+    async fn plan_moves(&self, new: &Self, is_dry_run: bool) -> Result<RouteChange> {
         if self.changing_layers() == new.changing_layers() && !Box::pin(new.can_decode(self)).await? {
             return Err(Error::invalid_input(
                 "values move as they are stored, and the new stack could not read them; give it the namespace and all \

@@ -110,7 +110,7 @@ impl Member {
         if let Some(role) = self.role.get() {
             return Ok(*role);
         }
-        let role = match Box::pin(Membership::read(&self.store)).await {
+        let role = match Box::pin(Membership::read_outermost(&self.store)).await {
             Ok(membership) => membership.as_ref().map_or(Effect::Plain, Effect::of),
             // The caller may only write, or the record was written through other layers.
             Err(error)

@@ -8,7 +8,7 @@ use leasehold::{
     safety::InternalFolder,
 };
 
-use crate::{exit::CliError, output, store};
+use crate::{exit::CliError, geo, output, store};
 
 /// The number of values of which one must be readable in an encrypted store.
 const MAX_SAMPLES: usize = 100;
@@ -81,10 +81,13 @@ pub(crate) async fn check_key(store: &Store) -> Result<(), CliError> {
 }
 
 async fn open_or_create(url: &str, is_dry_run: bool) -> Result<Store, CliError> {
+    // An outdated replica would make a changed value look equal.
+    let stack = Stack::from_url(url)?.without_replica_reads();
     if !is_dry_run {
-        return store::open_or_create(url).await;
+        let store = store::open_or_create_stack(&stack).await?;
+        geo::merge_regions(&stack).await;
+        return Ok(store);
     }
-    let stack = Stack::from_url(url)?;
     Box::pin(refuse_uncombined(&stack)).await?;
     match stack.open_existing().await {
         Err(error) if error.kind() == ErrorKind::StoreNotFound => {

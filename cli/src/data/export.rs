@@ -10,7 +10,7 @@ use std::{
 use clap::Args;
 use futures_util::{StreamExt, TryStreamExt};
 use leasehold::{
-    Error, Key, Object, OmittedNames, Stack, Store,
+    Capability, Error, Key, Object, OmittedNames, Stack, Store,
     log::backup::LogKey,
     safety::{Frame, InternalFolder},
 };
@@ -52,6 +52,12 @@ impl ExportArgs {
         self.transfer.check_apart(&stack)?;
         let store = store::open_existing(url).await?;
         self.transfer.warn_of_missing_slash();
+        // Unlike a snapshot, an export must also work after the loss of a primary.
+        if !stack.members().is_empty() && !store.capabilities().supports(Capability::Linearizable) {
+            output::print_error(
+                "warning: this stack can read outdated replicas; for a backup, use `leasehold snapshot create`",
+            );
+        }
         if stack.encrypts() {
             destination::warn_of_plain_text(&directory.to_string_lossy());
         }

@@ -5,6 +5,7 @@ use futures_util::stream::StreamExt;
 use leasehold::{
     Key, Stack,
     layers::{GeoConflict, GeoValue, MirrorStore},
+    safety::MissingKey,
 };
 use serde_json::json;
 
@@ -120,6 +121,13 @@ impl ConflictsArgs {
         }
         let kept =
             self.keep.as_ref().map(find).transpose()?.or(self.keep_current.then_some(&conflict.current));
+        if let Some((stack, content)) = layers.zip(kept.and_then(|kept| kept.content.clone()))
+            && let Err(error) = stack.decode(&conflict.key, content.into()).await
+            && MissingKey::of(&error).is_some()
+        {
+            // The only readable value would be discarded.
+            return Err(error.into());
+        }
         if let Some(kept) = kept.filter(|_| !self.dry_run) {
             store.resolve(&conflict.key, &kept.id).await?;
         }
@@ -153,6 +161,13 @@ impl ConflictsArgs {
         }
         let size = size.map_or_else(|| "deleted".to_owned(), |size| size.to_string());
         output::print_line(&format!("{id}  {state:9}  {region:8}  {written}  {size:>7}  {key}"))
+    }
+}
+
+/// Merges the multi-primary keys. Only warns of a failure, as a job may lack the permission to write.
+pub(crate) async fn merge_regions(stack: &Stack) {
+    if let Err(error) = Box::pin(stack.merge_regions()).await {
+        output::print_error(&format!("warning: the last writes of other regions may be left out: {error}"));
     }
 }
 

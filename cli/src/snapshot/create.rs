@@ -10,7 +10,6 @@ use indicatif::HumanBytes;
 use leasehold::{
     OmittedNames, OpenStack, Stack,
     adapter::is_loopback,
-    layers::MirrorStore,
     safety::check_outlasts,
     snapshots::{SnapshotProgress, SnapshotRepository},
     store_url::StoreUrl,
@@ -24,7 +23,7 @@ use crate::{
     atomic,
     data::destination,
     exit::{CliError, EXIT_USAGE},
-    geo::warn_of_conflicts,
+    geo::{merge_regions, warn_of_conflicts},
     log, node_name, opened_stores, output, store,
 };
 
@@ -120,7 +119,7 @@ impl CreateArgs {
         if self.full || Box::pin(may_lack_cold_data(&repository_stack)).await? {
             create = create.full();
         }
-        Box::pin(merge_regions(&mirrors)).await?;
+        merge_regions(&stack).await;
         let created = run_with_progress(create.into_future(), &progress, None).await;
         let can_continue = created.as_ref().is_err_and(|error| error.code != EXIT_USAGE);
         if can_continue && repository.unfinished().await.is_ok_and(|unfinished| !unfinished.is_empty()) {
@@ -167,21 +166,6 @@ impl CreateArgs {
         repository.check_catalog().await?;
         Ok(0)
     }
-}
-
-/// Brings the writes of multi-primary keys into the region of this process, which is saved.
-async fn merge_regions(mirrors: &[MirrorStore]) -> Result<(), CliError> {
-    for mirror in mirrors {
-        // A backup job may only have the permission to read.
-        if let failed @ 1.. = mirror.merge_regions().await?.failed {
-            output::print_error(&format!(
-                "warning: {} could not be merged, so the snapshot may lack writes of other regions; run \
-                 `leasehold maintain` before it",
-                output::count(failed, "multi-primary key", "multi-primary keys")
-            ));
-        }
-    }
-    Ok(())
 }
 
 /// Returns `true` if the URL has another meaning on another machine.

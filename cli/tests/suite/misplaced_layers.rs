@@ -65,3 +65,12 @@ fn value_from_before_atomic_is_reported_and_blocks_no_other() {
         assert_eq!(workspace.run("$LH --store new.toml get b").stdout, "2");
     }
 }
+
+#[test]
+fn error_does_not_advise_to_encrypt_a_record() {
+    let workspace = workspace(
+        r#"stack stack.toml "[{ keys = 'a', url = 'one' }, { url = 'two' }]"; $LH init
+        stack one.toml "'one'" "$secret"; sed -i s/one/one.toml/ stack.toml"#,
+    );
+    workspace.run("$LH get a").expect_error(4, "use the stack file of its programs");
+}

@@ -1,20 +1,85 @@
-//! Backups that read from, or rely on, a store that lacks later writes.
+//! Commands that read from, or rely on, a store that lacks later writes.
 
-use crate::second_generation::workspace;
+use crate::{second_generation::workspace, workspace::Workspace};
+
+/// Returns regions of which that of `stack.toml` has missed the write of `new` to `keys`.
+///
+/// The repository `backup` has the state before, in which the key `a` is `old`.
+fn lagging_region(layer: &str, keys: &str) -> Workspace {
+    workspace(&format!(
+        r#"regions="[{{ name = 'us', url = 'us', keys = 'a' }}, {{ name = 'eu', url = 'eu' }}]"
+        for at in eu us; do stack $at.toml "{{ region = '$at', write-anywhere = 'm/*', regions = $regions }}" "{layer}"; done
+        cp eu.toml stack.toml; $LH put a old; $LH maintain; $LH snapshot create backup
+        mv eu away; for key in {keys}; do $LH --store us.toml put $key new; done; mv away eu"#
+    ))
+}
 
 #[test]
 fn snapshot_in_a_lagging_region_has_the_last_writes() {
+    let workspace = lagging_region("", "a m/1");
+    workspace.run("$LH snapshot create backup; $LH --store trial snapshot restore backup").expect(0);
+    assert_eq!(workspace.run("$LH --store trial get a; $LH --store trial get m/1").stdout, "newnew");
+}
+
+#[test]
+fn restore_and_import_in_a_lagging_region_replace_values() {
+    for command in ["snapshot restore backup", "import files"] {
+        let workspace = lagging_region("", "a");
+        assert!(workspace.run("$LH export files").expect(0).stderr.contains("outdated replicas"));
+        workspace.run(&format!("$LH {command} --replace")).expect(0);
+        assert_eq!(workspace.run("$LH --store us.toml get a").stdout, "old");
+    }
+}
+
+#[test]
+fn rekey_in_a_lagging_region_finds_the_last_writes() {
+    let rotate = r#"(umask 077; printf %064d 2 > next); sed -i 's/keys = \[/&{ id = "2", file = "next" }, /' stack.toml"#;
+    assert!(
+        lagging_region("$secret", "m/1")
+            .run(&format!("{rotate}; $LH rekey"))
+            .expect(4)
+            .stderr
+            .contains("m/1")
+    );
+}
+
+#[test]
+fn change_of_routes_moves_the_keys_of_a_lagging_region() {
+    let workspace = lagging_region("", "a m/1");
+    let route = r#"echo "store = [{ keys = ['a', 'm/*'], url = 'one' }, { url = 'eu.toml' }]" > route.toml"#;
+    for (old, new) in [("eu.toml", "route.toml"), ("route.toml", "eu.toml")] {
+        workspace.run(&format!("{route}; $LH routes change {old} {new}")).expect(0);
+        assert_eq!(
+            workspace.run(&format!("$LH --store {new} get a; $LH --store {new} get m/1")).stdout,
+            "newnew"
+        );
+    }
+}
+
+#[test]
+fn store_inside_of_an_underlying_store_is_not_whole() {
+    let mirror = "{ home = 'data', copies = ['replica'] }";
+    for (store, layer, timer, code) in
+        [(mirror, "", "data", 2), (mirror, "$secret", "timer.toml", 2), ("'data'", "$app", "data", 4)]
+    {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{store}" "{layer}"; stack timer.toml "'data'" "{layer}"
+            stack route.toml "[{{ keys = 'a', url = 'one' }}, {{ url = 'stack.toml' }}]"
+            $LH put a 1; $LH put b 2; $LH --store {timer} snapshot create backup; $LH routes change stack.toml route.toml"#
+        ));
+        workspace.run(&format!("$LH --store {timer} snapshot create backup")).expect(code);
+    }
+}
+
+#[test]
+fn primary_of_a_migrated_mirror_accepts_no_write() {
     let workspace = workspace(
-        r#"regions="[{ name = 'us', url = 'us', keys = 'a' }, { name = 'eu', url = 'eu' }]"
-        for at in eu us; do stack $at.toml "{ region = '$at', write-anywhere = 'm/*', regions = $regions }"; done
-        LEASEHOLD_STORE=us.toml; $LH put a old; $LH put m/1 old; $LH maintain
-        mv eu away; for key in a m/1 m/2; do $LH put $key new; done; mv away eu
-        $LH --store eu.toml snapshot create backup; $LH --store trial snapshot restore backup"#,
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a 1; $LH migrate stack.toml new --offline"#,
     );
-    assert_eq!(
-        workspace.run("for key in a m/1 m/2; do $LH --store trial get $key; done").stdout,
-        "new".repeat(3)
-    );
+    for command in ["put a 2", "snapshot create backup"] {
+        workspace.run(&format!("$LH --store data {command}")).expect_error(2, "old store of a migration");
+    }
+    workspace.run("$LH migrate stack.toml --release; $LH --store data put a 2").expect(0);
 }
 
 #[test]

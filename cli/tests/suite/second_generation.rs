@@ -94,7 +94,7 @@ fn snapshot_of_stubs_in_a_namespace_is_incomplete() {
     let workspace = workspace(
         r#"stack app.toml "'data'" "$app"
         stack stack.toml "{ hot = 'app.toml', cold = 'cold', min-idle = '0s', min-bytes = '64B' }"
-        seq 100 | $LH put a -; $LH --store data snapshot create backup; $LH maintain"#,
+        seq 100 | $LH put a -; $LH --store data put b 1; $LH --store data snapshot create backup; $LH maintain"#,
     );
     assert!(
         workspace.run("$LH --store data snapshot create backup").expect(4).stderr.contains("1 unreadable")

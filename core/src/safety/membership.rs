@@ -7,8 +7,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{FOLDER, find_record};
-use crate::{Json, Key, Result, Store};
+use super::{FOLDER, MAX_DEPTH, find_record};
+use crate::{ErrorKind, Json, Key, Result, Store};
 
 /// The name of the record in the [folder](find_record) of an underlying store.
 pub const MEMBER_RECORD: &str = "composite";
@@ -174,9 +174,45 @@ impl Membership {
     /// The record remains after a combined store has ended. See [`is_current`](Self::is_current).
     ///
     /// # Errors
-    /// The error of the store, or [`Corrupt`](crate::ErrorKind::Corrupt) for a damaged record.
+    /// The error of the store, or [`Corrupt`](ErrorKind::Corrupt) for a damaged record.
     pub async fn read(store: &Store) -> Result<Option<Self>> {
-        let Some(object) = find_record(store, MEMBER_RECORD).await.1? else { return Ok(None) };
+        Self::read_named(store, MEMBER_RECORD).await
+    }
+
+    /// Works like [`read`](Self::read), but a primary has the role of its mirror, if that mirror
+    /// lacks values.
+    ///
+    /// Use it to decide whether `store` can be used alone.
+    ///
+    /// # Errors
+    /// The errors of [`read`](Self::read).
+    ///
+    /// # Cost
+    /// One read, and up to seven more for a primary.
+    pub async fn read_outermost(store: &Store) -> Result<Option<Self>> {
+        let own = Self::read(store).await;
+        let may_be_primary = match &own {
+            Ok(member) => {
+                member.as_ref().is_some_and(|member| member.is_current() && member.has_all_values())
+            }
+            // The layers above a mirror can read only the outer records.
+            Err(error) => error.kind() == ErrorKind::Corrupt,
+        };
+        if !may_be_primary {
+            return own;
+        }
+        for depth in 1..MAX_DEPTH {
+            match Self::read_named(store, &(FOLDER.repeat(depth) + MEMBER_RECORD)).await {
+                Ok(Some(outer)) if !outer.has_all_values() => return Ok(Some(outer)),
+                Err(error) if error.is_retryable() => return Err(error),
+                _ => {}
+            }
+        }
+        own
+    }
+
+    async fn read_named(store: &Store, name: &str) -> Result<Option<Self>> {
+        let Some(object) = find_record(store, name).await.1? else { return Ok(None) };
         Json::from_bytes(&object.bytes().await?).map(Some).map_err(|error| error.with_store(store))
     }
 

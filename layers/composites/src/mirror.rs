@@ -298,7 +298,15 @@ pub(crate) fn connect(
     let waits_for_copies = settings.waits_for_copies;
     let home = home.adapter().clone();
     let (reserved, environment) = (scope.reserved, environment.clone());
-    let adapter =
-        MirrorAdapter { home, copies: tasks, reserved, attributes, reads, waits_for_copies, environment };
+    let adapter = MirrorAdapter {
+        home,
+        copies: tasks,
+        reserved,
+        attributes,
+        reads,
+        is_region: scope.region.is_some(),
+        waits_for_copies,
+        environment,
+    };
     (adapter, copies)
 }

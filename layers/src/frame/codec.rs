@@ -62,7 +62,7 @@ pub(crate) trait FrameCodec: Clone + fmt::Debug + Send + Sync + 'static {
     fn preserves_length(&self) -> bool;
 
     /// Returns an error if this layer does not accept values without a frame.
-    fn check_unframed(&self) -> Result<()>;
+    fn check_unframed(&self, key: &Key) -> Result<()>;
 
     /// Returns the codec id for a new frame. `encoded` is `false` if the chunks are to be stored
     /// unchanged.

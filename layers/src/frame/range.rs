@@ -47,7 +47,7 @@ impl<C: FrameCodec> FramedAdapter<C> {
                 ValueTail::Whole(bytes) if C::KIND.looks_like(&bytes) => {
                     Layout::of_frame(&self.frame_codec, key, &bytes)?.value_metadata(metadata).map(Some)
                 }
-                ValueTail::Whole(_) => self.frame_codec.check_unframed().map(|()| Some(metadata)),
+                ValueTail::Whole(_) => self.frame_codec.check_unframed(key).map(|()| Some(metadata)),
                 ValueTail::Unframed if !self.starts_unframed(key, &metadata.version).await? => continue,
                 ValueTail::Unframed => Ok(Some(metadata)),
             };
@@ -113,7 +113,7 @@ impl<C: FrameCodec> FramedAdapter<C> {
             return Ok(TailRead::Tail(metadata, ValueTail::Whole(tail)));
         }
         if !C::KIND.ends_like_frame(&tail) {
-            self.frame_codec.check_unframed()?;
+            self.frame_codec.check_unframed(key)?;
             return Ok(TailRead::Tail(metadata, ValueTail::Unframed));
         }
         let footer = Footer::parse(&C::KIND, &tail, stored_len)?;

@@ -115,7 +115,7 @@ impl<C: FrameCodec> FramedAdapter<C> {
         range: ByteRange,
     ) -> Result<Decoded<C>> {
         if !C::KIND.looks_like(bytes) {
-            self.frame_codec.check_unframed()?;
+            self.frame_codec.check_unframed(key)?;
             let range = range.resolve(metadata.size)?;
             let bytes = bytes.slice(range.start as usize..range.end as usize);
             return Ok(Decoded::Done(Object::new(metadata, range, Body::from_bytes(bytes))));
@@ -184,7 +184,7 @@ impl<C: FrameCodec> FramedAdapter<C> {
             }
         }
         if !C::KIND.starts_like_frame(input.peek(usize::MAX)) {
-            self.frame_codec.check_unframed()?;
+            self.frame_codec.check_unframed(key)?;
             let pieces = detect_truncation::<C>(input.take_all(), source);
             return Ok(ReadAttempt::Value(self.object_from_stream(key, metadata, range, pieces)?));
         }

@@ -32,6 +32,8 @@ pub(crate) struct MirrorAdapter {
     /// The order in which reads ask the primary and the replicas. `None` if they ask only the
     /// primary.
     pub(super) reads: Option<Arc<ReadOrder>>,
+    /// Whether the primary is a region, whose other processes read replicas in any case.
+    pub(super) is_region: bool,
     /// Whether a write returns only after all replicas have it.
     pub(super) waits_for_copies: bool,
     pub(super) environment: Environment,
@@ -129,8 +131,8 @@ impl StorageAdapter for MirrorAdapter {
         let max_attributes_bytes = limits.max_attributes_bytes.saturating_sub(ATTRIBUTE_BYTES);
         let mirror = home.with_limits(Limits { max_attributes_bytes, ..limits });
         match self.reads {
-            None => mirror,
-            Some(_) => mirror
+            None if !self.is_region => mirror,
+            _ => mirror
                 .weakened("a mirror that reads from replicas", [Capability::Linearizable, Capability::Watch]),
         }
     }
@@ -249,9 +251,9 @@ impl StorageAdapter for MirrorAdapter {
 
     async fn watch(&self, scope: &WatchScope) -> Result<Option<ChangeStream>> {
         match self.reads {
-            None => self.home.watch(scope).await,
+            None if !self.is_region => self.home.watch(scope).await,
             // After a notification, a replica could still return the old value.
-            Some(_) => Ok(None),
+            _ => Ok(None),
         }
     }
 }

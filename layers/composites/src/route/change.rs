@@ -214,12 +214,26 @@ impl RouteChange {
     }
 
     async fn copy(&self, key: Key) -> Result<()> {
-        let (source, target) = self.stores.source_and_target(&key);
-        let Some(object) = source.adapter().get(&key, GetOptions::default()).await?.found() else {
+        match self.copy_if(&key, Precondition::Absent).await {
+            // A multi-primary key has no conditions.
+            Err(error) if error.kind() == ErrorKind::Unsupported(Capability::ConditionalPut) => {
+                if self.is_copied(&key).await? {
+                    Ok(())
+                } else {
+                    self.copy_if(&key, Precondition::None).await
+                }
+            }
+            copied => copied,
+        }
+    }
+
+    async fn copy_if(&self, key: &Key, condition: Precondition) -> Result<()> {
+        let (source, target) = self.stores.source_and_target(key);
+        let Some(object) = source.adapter().get(key, GetOptions::default()).await?.found() else {
             return Ok(());
         };
-        let options = PutOptions::from(Precondition::Absent).attributes(object.metadata.attributes);
-        match target.adapter().put(&key, object.body, options).await {
+        let options = PutOptions::from(condition).attributes(object.metadata.attributes);
+        match target.adapter().put(key, object.body, options).await {
             // The values are compared before the deletion.
             Err(error) if error.is_conflict() && !error.is_indeterminate() => Ok(()),
             result => result.map(|_| self.progress.lock().copied += 1),
@@ -238,7 +252,12 @@ impl RouteChange {
             true => DeleteOptions::matching(original.version),
             false => DeleteOptions::default(),
         };
-        gate.delete(&key, options, Evidence::Superseded).await?;
+        match gate.delete(&key, options, Evidence::Superseded).await {
+            Err(error) if error.kind() == ErrorKind::Unsupported(Capability::ConditionalDelete) => {
+                gate.delete(&key, DeleteOptions::default(), Evidence::Superseded).await?
+            }
+            deleted => deleted?,
+        };
         self.progress.lock().deleted += 1;
         Ok(())
     }
