@@ -151,7 +151,7 @@ impl CheckArgs {
         }
     }
 
-    /// Checks the stores of a combined repository, because a restore after a loss needs its replicas.
+    /// Checks the stores of a combined repository, whose replicas a restore may need.
     async fn check_repository(&self, part: &mut Part, repository: &Stack) -> Result<(), CliError> {
         for mirror in open(repository, part).await?.mirrors {
             composites::mirror(part, &mirror, self.max_age, self.read).await?;

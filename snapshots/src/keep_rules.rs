@@ -45,7 +45,7 @@ pub enum KeepReason {
     Base,
     /// It is of another store than [the clone](crate::Prune::only_of) that is pruned.
     OfOriginal,
-    /// It is the newest good snapshot before the name of the store changed, and at most 35 days old.
+    /// It is the newest good snapshot before a change of the store's name, and at most 35 days old.
     ///
     /// The later ones may be of an identical clone, such as a disk image on another host.
     LastWithFormerName,

@@ -259,7 +259,7 @@ impl Prune {
         Ok(chosen)
     }
 
-    /// Returns the index of the first snapshot after the last change of the name, if that is recent.
+    /// Returns the index of the first snapshot with the current name, after a recent change.
     fn recent_rename(&self, history: &[Snapshot]) -> Option<usize> {
         let index = history.windows(2).rposition(|pair| pair[0].source != pair[1].source)? + 1;
         // The snapshots with the new name are pruned, so only the one before them has a fixed time.

@@ -159,6 +159,10 @@ async fn of_followers(stack: &Stack) -> Result<Vec<Shared>, CliError> {
         let is_recorded = of_leader.is_some();
         let (shared, previous) = match (other_place(of_leader, leader), other_place(of_follower, follower)) {
             (Some(previous), None) => (follower, Previous::Named(previous)),
+            // The original still needs its other store, so that one was renamed, and not cloned.
+            (Some(previous), Some(former)) if is_lost(&former).await && !is_lost(&previous).await => {
+                (follower, Previous::Named(previous))
+            }
             (None, Some(previous)) => (leader, Previous::Named(previous)),
             (None, None) if is_clone && is_recorded => (follower, Previous::Replaced),
             (None, None) if is_clone => (follower, Previous::Unknown),

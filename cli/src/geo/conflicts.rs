@@ -164,7 +164,7 @@ impl ConflictsArgs {
     }
 }
 
-/// Merges the multi-primary keys. Only warns of a failure, as a job may lack the permission to write.
+/// Merges the multi-primary keys. Only warns of a failure, because a job may be unable to write.
 pub(crate) async fn merge_regions(stack: &Stack) {
     if let Err(error) = Box::pin(stack.merge_regions()).await {
         output::print_error(&format!("warning: the last writes of other regions may be left out: {error}"));

@@ -209,3 +209,45 @@ fn restored_store_refuses_a_restore_without_its_layer() {
     );
     workspace.run("$LH --store new snapshot restore backup").expect_error(2, "the layer encrypt");
 }
+
+#[test]
+fn renamed_cold_store_or_replica_stays_with_its_original() {
+    for store in ["{ hot = 'data', cold = 'first' }", "{ home = 'data', copies = ['first'] }"] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{store}"; $LH put a 1; $LH maintain; mv first second; sed -i s/first/second/ stack.toml
+            cp -a data clone; sed s/data/clone/ stack.toml > clone.toml"#
+        ));
+        workspace.run("$LH adopt clone.toml").expect_error(2, "would stop the original");
+        workspace.run("$LH maintain").expect(0);
+    }
+}
+
+#[test]
+fn new_regions_hide_no_existing_key() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ region = 'eu', regions = [{ name = 'us', url = 'us', keys = 'a' }, { name = 'eu', url = 'eu' }] }"
+        $LH --store eu put a 1; $LH --store eu put b 2"#,
+    );
+    workspace.run("$LH init").expect_error(2, "would hide keys");
+    assert_eq!(workspace.run("$LH --store eu del a; $LH get b").stdout, "2");
+}
+
+#[test]
+fn restored_log_that_has_changed_is_not_equal() {
+    for change in [
+        "$LH log trim jobs --before 200 --force",
+        "echo test | $LH log append jobs",
+        "find new -type f -path '*segments*' -delete",
+        "find new -type f -path '*segments*' -exec truncate -s 100 {} +",
+    ] {
+        let workspace = workspace(
+            r#"$LH init data; seq 300 | $LH --store data log append jobs; $LH --store data snapshot create backup
+            stack stack.toml "'new'"; $LH snapshot restore backup; $LH snapshot restore backup"#,
+        );
+        workspace.run(change).expect(0);
+        assert!(
+            workspace.run("$LH snapshot restore backup").expect(1).stderr.contains("were kept"),
+            "{change}"
+        );
+    }
+}

@@ -35,6 +35,9 @@ pub(crate) struct Settings {
     /// The name of the backup from which the log was restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) restored_from: Option<String>,
+    /// The checksum of the log's other keys at the end of that restore.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) restored_checksum: Option<u32>,
     /// The stores that have the segments, unless that is the store of the log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) blocks: Option<Layout>,

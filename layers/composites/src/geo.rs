@@ -13,7 +13,7 @@ use leasehold_core::{
 };
 
 use crate::{
-    agreement::{Member, Record, agree_with_available},
+    agreement::{Member, Record, agree_without_hiding},
     anywhere::{AnywhereAdapter, MissingReads, Regions, Replication},
     mirror::{
         LayersAbove, MirrorSettings, MirrorStore, READ_TIMEOUT, ReadSettings, RestorePlan, Scope, connect,
@@ -198,7 +198,8 @@ impl Geo {
     ///
     /// # Errors
     /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if a region is not known or is
-    ///   there twice, or if other processes use other regions or patterns.
+    ///   there twice, or if other processes use other regions or patterns. Also if the regions are
+    ///   new, and one has keys of another.
     /// - [`Unsupported`](leasehold_core::ErrorKind::Unsupported) if a store lacks a capability.
     /// - The error of a store that cannot be read. If the regions were opened before, it is enough
     ///   that one of them is available.
@@ -209,10 +210,14 @@ impl Geo {
         // A wrong name must be refused before the settings are stored.
         self.index(&self.region)?;
         self.missing_reads()?;
-        let (members, settings, _) = self.layout()?;
+        let (members, settings, patterns) = self.layout()?;
+        let is_hidden = |index: usize, key: &Key| {
+            // The index after the last region is that of multi-primary keys.
+            ![index, members.len()].contains(patterns.get(key).unwrap_or(&0))
+        };
         let now = |member: &Member<'_>| member.store.environment().clock.boottime();
         let started: Vec<_> = members.iter().map(now).collect();
-        let (reserved, stores) = agree_with_available(&members, &settings).await?;
+        let (reserved, stores) = agree_without_hiding(&members, &settings, &is_hidden).await?;
         let guard = |(store, started)| PatternGuard::wrap(store, self.anywhere.clone(), started);
         self.combine(&stores.into_iter().zip(started).map(guard).collect::<Vec<_>>(), reserved)
     }

@@ -2,10 +2,11 @@
 
 use std::mem;
 
+use crc_fast::{CrcAlgorithm, Digest};
 use futures_util::TryStreamExt;
-use leasehold_core::{BoxStream, Bytes, Error, ErrorKind, Result, Store};
+use leasehold_core::{BoxStream, Bytes, Entry, Error, ErrorKind, Result, Store};
 
-use super::{Frame, RECORD_FRAME, SLOT_FRAME, SegmentName};
+use super::{Frame, LogKey, RECORD_FRAME, SLOT_FRAME, SegmentName};
 use crate::{
     Log, Position,
     partition::Partition,
@@ -28,9 +29,9 @@ pub enum ImportStart {
     Ready(Box<Import>),
     /// The archive has no log.
     Nothing,
-    /// The log was restored from the same backup before.
+    /// The log was restored from the same backup before, and has not changed since.
     Restored,
-    /// Another log has the name.
+    /// Another log has the name, or the restored one has changed.
     Exists,
 }
 
@@ -64,7 +65,11 @@ impl Import {
         let new = match &old {
             Some(old) if is_same && old.state == State::Restoring => old.clone(),
             Some(old) if is_same && matches!(old.state, State::Open | State::Resizing(_)) => {
-                return Ok(ImportStart::Restored);
+                return match checksum(store, folder, true).await {
+                    Ok(current) if old.restored_checksum == Some(current) => Ok(ImportStart::Restored),
+                    Err(error) if error.kind() != ErrorKind::Corrupt => Err(error),
+                    _ => Ok(ImportStart::Exists),
+                };
             }
             Some(old) if !matches!(old.state, State::Deleted | State::Restoring) => {
                 return Ok(ImportStart::Exists);
@@ -137,7 +142,8 @@ impl Import {
         // The stream may verify a checksum at its end.
         while archive.chunks.try_next().await?.is_some() {}
         let restored_from = self.new.restored_from.clone().filter(|_| self.is_whole);
-        let open = Settings { state: State::Open, restored_from, ..self.new.clone() };
+        let restored_checksum = Some(checksum(self.log.store(), &self.log.key(""), false).await?);
+        let open = Settings { state: State::Open, restored_from, restored_checksum, ..self.new.clone() };
         replace_settings(&self.log, Some(&self.new), &open).await
     }
 
@@ -147,6 +153,27 @@ impl Import {
         let generation = self.new.generations.get(index as usize).ok_or_else(invalid)?.number;
         self.log.partition_at(&self.new, Position::new(generation, number, 0)).map_err(|_| invalid())
     }
+}
+
+/// Returns a checksum of the keys of the log in `folder`, and of its roots, slots and offsets.
+///
+/// Segments have checksums of their own, which are compared if `reads_segments` is set.
+async fn checksum(store: &Store, folder: &str, reads_segments: bool) -> Result<u32> {
+    let (mut entries, mut digest) = (store.list(folder).stream(), Digest::new(CrcAlgorithm::Crc32Iscsi));
+    while let Some(Entry { key, .. }) = entries.try_next().await? {
+        digest.update(&key.as_bytes()[folder.len()..]);
+        let segment = match LogKey::parse(&key) {
+            Some((_, LogKey::Segment(name))) if reads_segments => Some(name),
+            Some((_, LogKey::Other)) => None,
+            _ => continue,
+        };
+        let Some(object) = store.get(&key).await? else { continue };
+        match segment {
+            Some(name) => _ = name.read(object).await?,
+            None => digest.update(&object.bytes().await?),
+        }
+    }
+    Ok(digest.finalize() as u32)
 }
 
 async fn restore_partition(partition: &Partition, archive: &mut Archive) -> Result<()> {
@@ -169,11 +196,14 @@ async fn restore_partition(partition: &Partition, archive: &mut Archive) -> Resu
 }
 
 async fn replace_settings(log: &Log, old: Option<&Settings>, new: &Settings) -> Result<()> {
-    let replace = |stored: Option<Settings>| match stored.as_ref() == old || stored.as_ref() == Some(new) {
-        true => Ok(new.clone()),
-        false => {
-            Err(Error::conflict(format!("another process has changed log {:?}; restore again", log.name())))
-        }
+    // A concurrent restore of the same backup may have seen the log before its first use.
+    let is_new = |stored: &Settings| {
+        Settings { restored_checksum: stored.restored_checksum, ..new.clone() } == *stored
+    };
+    let replace = |stored: Option<Settings>| match stored {
+        Some(stored) if is_new(&stored) => Ok(stored),
+        _ if stored.as_ref() == old => Ok(new.clone()),
+        _ => Err(Error::conflict(format!("another process has changed log {:?}; restore again", log.name()))),
     };
     record::update(log.store(), &log.key(SETTINGS), replace).await.map(drop)
 }

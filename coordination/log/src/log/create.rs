@@ -118,6 +118,7 @@ impl CreateLog {
                 generations: vec![Generation { number, partitions: self.partitions.unwrap_or(1) }],
                 retention: self.retention.unwrap_or_default(),
                 restored_from: None,
+                restored_checksum: None,
                 blocks: self.admit_block_stores().await?,
             };
             let log = Log::new(&self.store, &folder, &new).with_opener(&self.opener);
