@@ -20,7 +20,7 @@ use crate::{
 /// The places in which a key can be in use without a trace in the stores that were searched.
 const ALWAYS_UNCHECKED: [&str; 3] = [
     "programs that still encrypt with an old key; restart them, and run this command again",
-    "repositories that were not named, and block stores of logs; run it with each stack file as --store",
+    "repositories that were not named, and block stores of logs; name each repository, and give each block store as --store",
     "copies that other programs have made, such as disk images and old versions in a bucket",
 ];
 

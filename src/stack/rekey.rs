@@ -236,9 +236,9 @@ impl EncryptedLevel<'_> {
         for stack in below.with_descendants().into_iter().filter(|_| !old_keys.is_empty()) {
             let prefix = stack.key_prefix();
             if !prefix.is_empty() {
-                report.unchecked.push(format!(
-                    "other namespaces than {prefix:?}; run it with their stack files, or without that layer"
-                ));
+                report
+                    .unchecked
+                    .push(format!("other namespaces than {prefix:?}; run it with their stack files"));
             }
             if !stack.source.members().is_empty() {
                 report.unchecked.extend(stack.hidden_values());
