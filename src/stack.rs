@@ -176,7 +176,8 @@ pub struct OpenStack {
     /// The three lists above lack their stores.
     pub failed_members: Vec<Error>,
     /// The stores between which the keys are divided, for
-    /// [`Tiered::hot_parts`](crate::layers::Tiered::hot_parts).
+    /// [`Tiered::hot_parts`](crate::layers::Tiered::hot_parts) and
+    /// [`Mirror::home_parts`](crate::layers::Mirror::home_parts).
     pub parts: Vec<Store>,
 }
 

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 pub(crate) use self::{
     detach::{DetachArgs, run_detach},
     previous::check_is_lost,
-    shared::{check_follower, refuse_cloned_follower},
+    shared::{check_follower, is_partial_clone, refuse_cloned_follower},
 };
 use self::{
     members::{accept_mixed_clones, refuse_empty, renew_clone_ids},

@@ -34,6 +34,16 @@ impl CopiedStores {
             Self::Geo(geo) => geo.open().await,
         }
     }
+
+    /// Names the parts of each primary. `members` are the underlying stores with their roles.
+    pub(super) fn with_parts_of(self, members: &[(String, OpenStack)]) -> Self {
+        match self {
+            Self::Mirror(mirror) => Self::Mirror(mirror.home_parts(members[0].1.parts.clone())),
+            Self::Geo(geo) => Self::Geo(
+                members.iter().fold(geo, |geo, (name, region)| geo.region_parts(name, region.parts.clone())),
+            ),
+        }
+    }
 }
 
 impl Stack {
@@ -107,11 +117,7 @@ impl Stack {
         // A value of `Atomic` cannot be read in one underlying store alone.
         let layers = self.layers.iter().take_while(|(_, layer)| !matches!(layer, LayerSettings::Atomic(_)));
         let above = Self { layers: layers.cloned().collect(), ..self.clone() };
-        if !above
-            .layers
-            .iter()
-            .any(|(_, layer)| matches!(layer, LayerSettings::Encrypt(_) | LayerSettings::Verify(_)))
-        {
+        if above.changing_layers().iter().all(|name| *name == "namespace") {
             return stores;
         }
         let (prefix, encrypt) = (above.key_prefix(), OnceLock::new());

@@ -116,7 +116,7 @@ async fn open_source(
             combine("migration", migration.store().clone(), members)
         }
         Source::Copied(source) => {
-            let mirror = stack.copied_stores(&stores)?.open().await?;
+            let mirror = stack.copied_stores(&stores)?.with_parts_of(&members).open().await?;
             let mut stack = combine(source.name(), mirror.store().clone(), members);
             stack.mirrors.push(mirror);
             stack

@@ -70,6 +70,11 @@ pub(crate) async fn check_follower(leader: &Store, follower: &Store) -> Result<(
     )))
 }
 
+/// Returns `true` if some stores of a route or of partitions are clones, and others are not.
+pub(crate) async fn is_partial_clone(stack: &Stack) -> Result<bool, CliError> {
+    Ok(stack.divides_keys() && !Box::pin(of_peers(stack)).await?.is_empty())
+}
+
 /// Prints a line of the plan for each shared store.
 pub(super) fn print_takeovers(shared: &[String]) -> Result<(), CliError> {
     for store in shared {

@@ -3,13 +3,14 @@
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
+    future::ready,
     time::Duration,
 };
 
 use clap::{ArgGroup, Args};
 use futures_util::stream::TryStreamExt;
 use leasehold::{
-    Clock, Key, SystemClock,
+    Body, Clock, ErrorKind, Key, OpenStack, Stack, SystemClock,
     layers::{KeptCopy, MirrorStore},
     log::backup::LogKey,
 };
@@ -75,7 +76,7 @@ impl KeptArgs {
 
 impl RecoverArgs {
     pub(super) async fn run(self, url: Option<String>) -> Result<u8, CliError> {
-        let mirrors = self.stack.open(url).await?;
+        let (stack, OpenStack { mirrors, .. }) = self.stack.open_stack(url).await?;
         let mut chosen = Vec::new();
         for mirror in &mirrors {
             chosen.extend(self.choose(mirror).await?.into_iter().map(|value| (mirror, value)));
@@ -95,7 +96,13 @@ impl RecoverArgs {
             ));
         }
         for (mirror, value) in &chosen {
-            if self.dry_run || Box::pin(mirror.recover(value)).await? {
+            if Box::pin(would_damage(&stack, mirror, value)).await? {
+                code = EXIT_FAILED;
+                output::print_error(&format!(
+                    "{:?} was not replaced, because it is intact, and its value in the trash is damaged",
+                    value.key
+                ));
+            } else if self.dry_run || Box::pin(mirror.recover(value)).await? {
                 recovered += 1;
                 print(value, self.stack.json)?;
             } else {
@@ -118,8 +125,7 @@ impl RecoverArgs {
             Some(since) => SystemClock.wall().duration_since(value.removed).unwrap_or_default() <= since,
             None => self.ids.contains(&value.id),
         };
-        let values: Vec<_> =
-            mirror.kept().try_filter(|value| std::future::ready(is_chosen(value))).try_collect().await?;
+        let values: Vec<_> = mirror.kept().try_filter(|value| ready(is_chosen(value))).try_collect().await?;
         Ok(if self.since.is_some() { first_of_each_key(values) } else { values })
     }
 }
@@ -138,6 +144,18 @@ async fn continued_logs(chosen: &[(&MirrorStore, KeptCopy)]) -> Result<BTreeSet<
         }
     }
     Ok(folders)
+}
+
+/// Returns `true` if the layers of `stack` reject `value`, and read the one that it would replace.
+async fn would_damage(stack: &Stack, mirror: &MirrorStore, value: &KeptCopy) -> Result<bool, CliError> {
+    let read = async |stored: Body| {
+        stack.decode(&value.key, stored).await?.into_stream().try_for_each(|_| ready(Ok(()))).await
+    };
+    if !read(value.read().await?.0).await.is_err_and(|error| error.kind() == ErrorKind::Corrupt) {
+        return Ok(false);
+    }
+    let Some(current) = mirror.store().get(&value.key).await? else { return Ok(false) };
+    Ok(read(current.body).await.is_ok())
 }
 
 fn unknown(id: &str) -> CliError {

@@ -36,7 +36,8 @@ impl SetCopiesArgs {
                 "each region is a replica of all others; to replace one, run leasehold mirror restore",
             ));
         };
-        let plan = mirror.plan_copies().await?;
+        let home = opened_stores::add(stack.members()[0].1.open_as_member().await?);
+        let plan = mirror.home_parts(home.parts).plan_copies().await?;
         for (((role, _), store), is_new) in stack.members().iter().zip(&stores).skip(1).zip(&plan.is_new) {
             let name = if is_stand_in(store) { "a new store".to_owned() } else { store.to_string() };
             output::print_line(&format!("{} {name} as {role}", if *is_new { "add" } else { "keep" }))?;

@@ -16,7 +16,7 @@ use super::{
     pass::run_pass,
 };
 use crate::{
-    adopt::{adopt_recovered, check_is_lost, note_outer_store},
+    adopt::{adopt_recovered, check_is_lost, is_partial_clone, note_outer_store},
     atomic,
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
@@ -127,7 +127,13 @@ impl RestoreArgs {
         is_dry_run: bool,
     ) -> Result<(CopiedStores, Vec<Store>, RestorePlan), CliError> {
         let (stores, members) = self.open(first, is_dry_run).await?;
-        let plan = with_progress(self.plan(&stores), || "counting the values".to_owned()).await?;
+        let mut plan = with_progress(self.plan(&stores), || "counting the values".to_owned()).await?;
+        if self.regions.is_empty() && Box::pin(self.has_only_partial_clones(first)).await? {
+            plan.gaps.push(
+                "an underlying store of the replica is a clone, which can be older than the last sync"
+                    .to_owned(),
+            );
+        }
         let plan = if self.allow_incomplete { plan.allow_incomplete() } else { plan };
         let plan = if self.accept_changes { plan.accept_changes() } else { plan };
         let plan = if self.read_only { plan.read_only() } else { plan };
@@ -137,6 +143,21 @@ impl RestoreArgs {
         plan.check()?;
         Box::pin(self.check_layers(first, &members)).await?;
         Ok((stores, members, plan))
+    }
+
+    /// Returns `true` if the record of the last sync speaks for only a part of each replica.
+    async fn has_only_partial_clones(&self, first: &Stack) -> Result<bool, CliError> {
+        let mut replicas =
+            self.copies.iter().map(|url| Stack::from_url(url)).collect::<Result<Vec<_>, _>>()?;
+        if replicas.is_empty() {
+            replicas.extend(first.members().into_iter().skip(1).map(|(_, replica)| replica.clone()));
+        }
+        for replica in &replicas {
+            if !is_partial_clone(replica).await? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Refuses a restore after which ids would repeat, for lack of a layer such as `encrypt`.

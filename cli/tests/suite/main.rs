@@ -11,8 +11,10 @@ mod check;
 mod cloud_credentials;
 mod cluster;
 mod conformance;
+mod damaged_replicas;
 mod data;
 mod demo;
+mod divided_mirrors;
 mod documents;
 #[cfg(feature = "raft")]
 mod drills;

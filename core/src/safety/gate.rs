@@ -56,6 +56,8 @@ impl Default for GateOptions {
 #[doc(alias = "deletion guard")]
 pub struct Gate {
     pair: Pair,
+    /// The pairs of the guards that this one includes.
+    parts: Vec<Pair>,
     kept: KeptValues,
     options: GateOptions,
     is_new: bool,
@@ -147,7 +149,15 @@ impl Gate {
         let (decider, target) = (Records::find(decider).await?, Records::find(target).await?);
         let kept = KeptValues::new(&target, name);
         let pair = Pair { decider, target, name: name.to_owned() };
-        Ok(Self { pair, kept, options, is_new: true, is_contested: false })
+        Ok(Self { pair, parts: Vec::new(), kept, options, is_new: true, is_contested: false })
+    }
+
+    /// Adds the guard of one of the stores that the deciding store combines.
+    ///
+    /// Checkpoints then cover that store, and this guard is contested if the added one is.
+    pub fn include(&mut self, part: Self) {
+        self.is_contested |= part.is_contested;
+        self.parts.extend(part.parts.into_iter().chain([part.pair]));
     }
 
     /// Checks the deciding store again, and makes all clones of it that exist recognisable as old.
@@ -157,9 +167,14 @@ impl Gate {
     /// # Errors
     /// The errors of [`open`](Self::open).
     pub async fn checkpoint(&self) -> Result<()> {
-        let mut pair = Pair { decider: Records::find(&self.pair.decider.store).await?, ..self.pair.clone() };
-        let standing = pair.check(self.options.dry_run).await?;
-        if self.options.dry_run { Ok(()) } else { pair.advance(standing).await }
+        for pair in [&self.pair].into_iter().chain(&self.parts) {
+            let mut pair = Pair { decider: Records::find(&pair.decider.store).await?, ..pair.clone() };
+            let standing = pair.check(self.options.dry_run).await?;
+            if !self.options.dry_run {
+                pair.advance(standing).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns `true` if the target had not seen the deciding store before this deletion guard was

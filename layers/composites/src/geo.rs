@@ -6,7 +6,12 @@ mod stored_patterns;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::BTreeSet, fmt::Write, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Write,
+    sync::Arc,
+    time::Duration,
+};
 
 use leasehold_core::{
     Capability, Error, Key, KeyPattern, PatternMap, Prefix, Result, StorageAdapter, Store, safety::Role,
@@ -87,6 +92,8 @@ pub struct Geo {
     /// The region of this process.
     region: String,
     regions: Vec<(String, Store)>,
+    /// The underlying stores of the regions, by the name of the region.
+    parts: BTreeMap<String, Vec<Store>>,
     patterns: Vec<(KeyPattern, String)>,
     /// The valid patterns of the keys without a primary.
     anywhere: BTreeSet<String>,
@@ -102,6 +109,7 @@ impl Geo {
         Self {
             region: region.to_owned(),
             regions: Vec::new(),
+            parts: BTreeMap::new(),
             patterns: Vec::new(),
             anywhere: BTreeSet::new(),
             read_missing_from: Vec::new(),
@@ -117,6 +125,12 @@ impl Geo {
     /// others are asked in this order.
     pub fn region(mut self, name: &str, store: Store) -> Self {
         self.regions.push((name.to_owned(), store));
+        self
+    }
+
+    /// Works like [`Mirror::home_parts`](crate::Mirror::home_parts) for the store of `region`.
+    pub fn region_parts(mut self, region: &str, parts: impl IntoIterator<Item = Store>) -> Self {
+        self.parts.insert(region.to_owned(), parts.into_iter().collect());
         self
     }
 
@@ -209,6 +223,7 @@ impl Geo {
     pub async fn open(self) -> Result<MirrorStore> {
         // A wrong name must be refused before the settings are stored.
         self.index(&self.region)?;
+        self.parts.keys().try_for_each(|region| self.index(region).map(drop))?;
         self.missing_reads()?;
         let (members, settings, patterns) = self.layout()?;
         let is_hidden = |index: usize, key: &Key| {
@@ -331,7 +346,8 @@ impl Geo {
     /// Returns the keys of the region at `index`.
     fn scope(&self, index: usize, regions: &Arc<PatternMap<usize>>, reserved: &ReservedKeys) -> Scope {
         let (home, region) = (self.regions[index].0.clone(), Some((regions.clone(), index)));
-        Scope { reserved: reserved.clone(), home, region, above: self.above.clone() }
+        let parts = self.parts.get(&home).cloned().unwrap_or_default();
+        Scope { reserved: reserved.clone(), home, parts, region, above: self.above.clone() }
     }
 
     fn index(&self, region: &str) -> Result<usize> {

@@ -18,6 +18,7 @@ mod agreement;
 mod anywhere;
 mod deferred;
 mod detach;
+mod gates;
 mod geo;
 mod marks;
 mod merge_lists;

@@ -2,6 +2,7 @@
 
 mod adapter;
 mod circuit_breaker;
+mod contents;
 mod copy;
 mod copy_task;
 mod due_keys;
@@ -132,6 +133,7 @@ const SETTINGS: &str = Kind::Mirror.as_str();
 #[doc(alias("primary", "replica", "replication"))]
 pub struct Mirror {
     home: Store,
+    home_parts: Vec<Store>,
     copies: Vec<Store>,
     waits_for_copies: bool,
     failover_reads: bool,
@@ -144,6 +146,7 @@ impl Mirror {
     pub fn new(home: Store) -> Self {
         Self {
             home,
+            home_parts: Vec::new(),
             copies: Vec::new(),
             waits_for_copies: false,
             failover_reads: false,
@@ -156,6 +159,15 @@ impl Mirror {
     #[doc(alias = "replica")]
     pub fn copy(mut self, store: Store) -> Self {
         self.copies.push(store);
+        self
+    }
+
+    /// Names the underlying stores of a primary that is a route or has partitions.
+    ///
+    /// The replicas then also refuse the primary if only one of these is a clone or a backup. A
+    /// stack file sets them itself.
+    pub fn home_parts(mut self, parts: impl IntoIterator<Item = Store>) -> Self {
+        self.home_parts = parts.into_iter().collect();
         self
     }
 
@@ -234,7 +246,8 @@ impl Mirror {
 
     /// Returns all keys of callers.
     fn scope(&self, reserved: ReservedKeys) -> Scope {
-        Scope { reserved, home: "home".to_owned(), region: None, above: self.above.clone() }
+        let (parts, above) = (self.home_parts.clone(), self.above.clone());
+        Scope { reserved, home: "home".to_owned(), parts, region: None, above }
     }
 
     /// Returns the primary and the replicas with their roles, after checking their capabilities.

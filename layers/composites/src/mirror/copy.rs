@@ -54,6 +54,8 @@ pub(crate) struct Scope {
     pub(crate) reserved: ReservedKeys,
     /// The name of the primary in this combined store.
     pub(crate) home: String,
+    /// The stores between which the keys of the primary are divided.
+    pub(crate) parts: Vec<Store>,
     /// The patterns of all regions, and the index of the region. `None` for all keys.
     pub(crate) region: Option<(Arc<PatternMap<usize>>, usize)>,
     pub(crate) above: Option<LayersAbove>,
@@ -143,7 +145,7 @@ impl MirrorCopy {
         Self {
             home: home.adapter().clone(),
             store: store.adapter().clone(),
-            link: Link { home: home.clone(), copy: store.clone(), folder, name },
+            link: Link { home: home.clone(), parts: scope.parts.clone(), copy: store.clone(), folder, name },
             gate: SharedGate::default(),
             attributes: ReservedAttributes::new(&scope.reserved),
             scope,

@@ -1,7 +1,10 @@
 //! Decides whether the value in a replica can be replaced without moving it to the trash.
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use leasehold_core::{Body, Error, ErrorKind, GetOptions, Key, Metadata, Object, Result, safety::Evidence};
+use leasehold_core::{
+    Body, Error, ErrorKind, GetOptions, Key, Metadata, Object, Result,
+    safety::{Evidence, Frame, SNAPSHOT_HISTORY},
+};
 
 use super::{
     copy::{CopyRules, MirrorCopy},
@@ -16,6 +19,9 @@ use crate::{
 /// The size of the largest value that waits in memory while the one in the replica is read or moved
 /// to the trash.
 const MAX_BUFFERED_BYTES: u64 = 1 << 20;
+/// The next step if other programs have their data inside a replica.
+const MOVE_ADVICE: &str =
+    "change the URL of the replica to a new, empty store, and run `leasehold mirror set-copies`";
 
 impl MirrorCopy {
     /// Returns the evidence for replacing the copy of `copied` by `home`, the value in the primary.
@@ -39,7 +45,8 @@ impl MirrorCopy {
         if self.is_redundant(key, copied, &home.metadata, rules).await? {
             return Ok(Some(Evidence::Superseded));
         }
-        if self.scope.is_rejected(&self.link.home, key).await?
+        if (self.scope.is_rejected(&self.link.home, key).await?
+            || self.was_emptied(key, &home.metadata).await?)
             && !self.scope.is_rejected(&self.link.copy, key).await?
         {
             let message = "the value is damaged in the primary, so the replica keeps its intact one; read it there, \
@@ -71,6 +78,7 @@ impl MirrorCopy {
             self.release_connection(key, home).await?;
         }
         self.check_is_not_nested(key).await?;
+        self.check_has_no_other_owner(key).await?;
         if stored.attributes.is_empty()
             && (has_same_size && has_same_content(&*self.home, &*self.store, key).await?
                 || self.is_bare_tombstone(key, stored.size).await?)
@@ -112,14 +120,43 @@ impl MirrorCopy {
                 record => record?,
             };
             if record.map(|record| self.read_stored(record)).transpose()? == Some(Stored::Foreign) {
-                let message = format!(
-                    "{folder:?} contains another store, whose values are not changed; change the URL of the replica \
-                     to a new, empty store, and run `leasehold mirror set-copies`"
-                );
+                let message =
+                    format!("{folder:?} contains another store, whose values are not changed; {MOVE_ADVICE}");
                 return Err(Error::invalid_input(message).with_context("copy", key).with_store(&self.store));
             }
         }
         Ok(())
+    }
+
+    /// Refuses the key of a repository or of a block store that uses the replica directly.
+    async fn check_has_no_other_owner(&self, key: &Key) -> Result<()> {
+        for (name, content) in [("_snapshots/", "snapshots"), ("_cluster/blocks/", "blocks of a log")] {
+            let Some(start) = key.find(name).filter(|start| *start == 0 || key[..*start].ends_with('/'))
+            else {
+                continue;
+            };
+            let folder = &key[..start + name.len()];
+            if !key.ends_with(SNAPSHOT_HISTORY)
+                && self.link.home.list(folder).stream().try_next().await?.is_none()
+            {
+                let message = format!("{folder:?} contains {content}, which are not changed; {MOVE_ADVICE}");
+                return Err(Error::invalid_input(message).with_context("copy", key).with_store(&self.store));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns `true` if the primary's value is empty, and the replica's value has checksums.
+    ///
+    /// A crash can leave an empty file. `Verify` never writes one, but rejects it only if strict.
+    async fn was_emptied(&self, key: &Key, home: &Metadata) -> Result<bool> {
+        if home.size > 0 || self.scope.above.is_none() {
+            return Ok(false);
+        }
+        let Some(start) = self.link.copy.get(key).range(0..Frame::START_BYTES).await? else {
+            return Ok(false);
+        };
+        Ok(Frame::of(&start.bytes().await?) == Some(Frame::Verify))
     }
 
     /// Returns `true` if the value in the replica equals the one in the primary, as after a

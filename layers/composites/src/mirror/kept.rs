@@ -4,7 +4,7 @@ use std::{sync::Arc, time::SystemTime};
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use leasehold_core::{
-    Attributes, Body, BoxStream, Error, Key, Metadata, Object, Precondition, PutOptions, Result,
+    Attributes, Body, BoxStream, Error, Key, Metadata, Object, Precondition, PutOptions, Result, Version,
     safety::{InternalFolder, Kept, KeptValues},
 };
 
@@ -30,6 +30,8 @@ pub struct KeptCopy {
     pub copy: String,
     pub(super) source: Arc<MirrorCopy>,
     kept: Kept,
+    /// The version that the value had in the primary.
+    version: Version,
 }
 
 impl KeptCopy {
@@ -61,9 +63,9 @@ impl MirrorCopy {
 
     async fn describe(self: Arc<Self>, values: KeptValues, kept: Kept) -> Result<Option<KeptCopy>> {
         let Some(object) = values.get(&kept).await? else { return Ok(None) };
-        let Metadata { size, modified, .. } = self.original(&object)?;
+        let Metadata { size, modified, version, .. } = self.original(&object)?;
         let (id, key, removed, copy) = (kept.id.clone(), kept.key.clone(), kept.since, self.to_string());
-        Ok(Some(KeptCopy { id, key, size, written: modified, removed, copy, source: self, kept }))
+        Ok(Some(KeptCopy { id, key, size, written: modified, removed, copy, source: self, kept, version }))
     }
 
     /// Writes a value from the trash to the primary. Returns `false` if a record of coordination
@@ -71,7 +73,9 @@ impl MirrorCopy {
     pub(super) async fn recover(&self, value: &KeptCopy) -> Result<bool> {
         let key = &value.key;
         let current = self.home.head(key).await?;
-        if current.is_some() && InternalFolder::is_coordination(key) {
+        // A repair has kept the same write with other bytes. That is no older state.
+        let is_other_write = current.as_ref().is_some_and(|current| current.version != value.version);
+        if is_other_write && InternalFolder::is_coordination(key) {
             return Ok(false);
         }
         // The replica must have the current value, so that it can move it to the trash in turn.

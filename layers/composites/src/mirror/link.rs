@@ -9,6 +9,7 @@ use leasehold_core::{
 use serde::{Deserialize, Serialize};
 
 use super::options::MirrorOptions;
+use crate::gates::PartGates;
 
 /// The next step if the primary has gone back in time.
 const OLDER_HOME_ADVICE: &str = "if the current primary is lost, run `leasehold mirror restore` with a new, empty \
@@ -18,6 +19,8 @@ const OLDER_HOME_ADVICE: &str = "if the current primary is lost, run `leasehold 
 #[derive(Clone, Debug)]
 pub(super) struct Link {
     pub(super) home: Store,
+    /// The stores between which the keys of the primary are divided.
+    pub(super) parts: Vec<Store>,
     pub(super) copy: Store,
     /// The start of the keys of the records.
     pub(super) folder: String,
@@ -97,7 +100,7 @@ impl Link {
     /// values of another primary, if the primary has gone back in time, or if it is a clone or
     /// lacks a layer.
     pub(super) async fn open_gate(&self, options: MirrorOptions) -> Result<Gate> {
-        let (record, name) = (self.own_record().await?, self.gate_name());
+        let record = self.own_record().await?;
         let (is_tied, recorded) = (record.is_some(), record.and_then(|record| record.home_encoding));
         // The replica would receive compressed values, and take them for the content.
         if let Some(recorded) = recorded
@@ -109,7 +112,7 @@ impl Link {
         }
         let gate = match is_tied && options.accepts_older_home {
             true => self.accept_older_home(options.gate).await,
-            false => Gate::open(&self.home, &self.copy, &name, options.gate).await,
+            false => Box::pin(self.gates().open(options.gate)).await,
         };
         self.tie(gate, is_tied).await
     }
@@ -117,8 +120,8 @@ impl Link {
     /// Works like [`open_gate`](Self::open_gate), but writes only if the stores meet for the first
     /// time.
     pub(super) async fn open_gate_without_checkpoint(&self) -> Result<Gate> {
-        let (is_tied, name) = (self.check_home().await?, self.gate_name());
-        let gate = Gate::open_without_checkpoint(&self.home, &self.copy, &name, GateOptions::default()).await;
+        let is_tied = self.check_home().await?;
+        let gate = Box::pin(self.gates().open_without_checkpoint()).await;
         self.tie(gate, is_tied).await
     }
 
@@ -130,12 +133,12 @@ impl Link {
     /// Checks that the primary has not gone back in time. Accepts a clone, and writes nothing.
     pub(super) async fn check_age(&self) -> Result<()> {
         self.check_home().await?;
-        Gate::check_age(&self.home, &self.copy, &self.gate_name()).await.map(drop)
+        self.gates().check_age().await.map(drop).map_err(explain_refusal)
     }
 
     /// Makes the replica follow a primary that was restored from it, or adopted.
     pub(super) async fn replace_home(&self) -> Result<()> {
-        Gate::replace_decider(&self.home, &self.copy, &self.gate_name(), GateOptions::default()).await?;
+        self.gates().replace_decider(GateOptions::default()).await?;
         let home = self.ensure_home_id().await?;
         let follow = |record: Option<PassRecord>| {
             Change::Put(PassRecord { home: home.clone(), ..record.unwrap_or_default() }.seen_through(self))
@@ -213,9 +216,10 @@ impl Link {
     async fn accept_older_home(&self, options: GateOptions) -> Result<Gate> {
         // The deletion guard of a dry run would refuse a primary that is not adopted yet. It writes
         // nothing.
-        let needs_adoption = self.adopt_backup(options.dry_run).await? && options.dry_run;
-        let decider = if needs_adoption { &self.copy } else { &self.home };
-        Gate::replace_decider(decider, &self.copy, &self.gate_name(), options).await
+        match self.adopt_backup(options.dry_run).await? && options.dry_run {
+            true => Gate::replace_decider(&self.copy, &self.copy, &self.gate_name(), options).await,
+            false => Box::pin(self.gates().replace_decider(options)).await,
+        }
     }
 
     /// Adopts the primary and returns `true` if it is a backup in the place of the original.
@@ -223,25 +227,35 @@ impl Link {
     /// A clone in another place has not replaced the original.
     pub(super) async fn adopt_backup(&self, is_dry_run: bool) -> Result<bool> {
         let address = self.pass_record().await?.and_then(|record| record.address);
-        let is_backup = address.is_none_or(|address| address == self.home.to_string())
+        Ok(address.is_none_or(|address| address == self.home.to_string())
             && self.check_home().await?
-            && Identity::read(&self.home).await?.is_copy();
-        if is_backup && !is_dry_run {
-            Identity::adopt(&self.home).await?;
+            && self.adopt_clones(is_dry_run).await?)
+    }
+
+    /// Adopts the primary and each of its parts that is a clone. Returns `false` if none is one.
+    pub(super) async fn adopt_clones(&self, is_dry_run: bool) -> Result<bool> {
+        let mut has_clone = false;
+        for store in self.gates().deciders().await? {
+            let is_clone = Identity::read(store).await?.is_copy();
+            if is_clone && !is_dry_run {
+                Identity::adopt(store).await?;
+            }
+            has_clone |= is_clone;
         }
-        Ok(is_backup)
+        Ok(has_clone)
     }
 
     /// Stores the ID of the primary in the replica, after the deletion guard has accepted the
     /// primary.
     async fn tie(&self, gate: Result<Gate>, is_tied: bool) -> Result<Gate> {
-        let gate = gate.map_err(|error| match Refusal::of(&error) {
-            Some(refusal @ (Refusal::OldCopy | Refusal::Foreign)) => {
-                Error::invalid_input(format!("{}, or, {OLDER_HOME_ADVICE}", error.message()))
-                    .with_refusal(refusal)
+        let gate = match gate {
+            // The advice for a clone is `adopt`, which refuses an old one.
+            Err(error) if Refusal::of(&error) == Some(Refusal::Copy) && self.check_age().await.is_err() => {
+                let message = format!("{}; {OLDER_HOME_ADVICE}", error.message());
+                return Err(Error::invalid_input(message).with_refusal(Refusal::Copy));
             }
-            _ => error,
-        })?;
+            gate => gate.map_err(explain_refusal)?,
+        };
         if !is_tied && !gate.is_dry_run() {
             let record =
                 PassRecord { home: self.ensure_home_id().await?, ..Default::default() }.seen_through(self);
@@ -251,6 +265,10 @@ impl Link {
             }
         }
         Ok(gate)
+    }
+
+    fn gates(&self) -> PartGates<'_> {
+        PartGates { decider: &self.home, parts: &self.parts, target: &self.copy, name: self.gate_name() }
     }
 
     fn gate_name(&self) -> String {
@@ -281,6 +299,17 @@ impl Link {
             Err(error) if error.is_conflict() => self.home_id().await?.ok_or(error),
             result => result.map(|_| id),
         }
+    }
+}
+
+/// Adds the next step to the error of a deletion guard that has refused an old or foreign primary.
+fn explain_refusal(error: Error) -> Error {
+    match Refusal::of(&error) {
+        Some(refusal @ (Refusal::OldCopy | Refusal::Foreign)) => {
+            Error::invalid_input(format!("{}, or, {OLDER_HOME_ADVICE}", error.message()))
+                .with_refusal(refusal)
+        }
+        _ => error,
     }
 }
 

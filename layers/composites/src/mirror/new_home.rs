@@ -72,10 +72,10 @@ impl NewHome {
     }
 
     /// Writes the values that the store lacks.
-    pub(super) async fn fill(&self, stats: &Mutex<RestoreStats>) -> Result<()> {
+    pub(super) async fn fill(&self, accepts_ambiguous: bool, stats: &Mutex<RestoreStats>) -> Result<()> {
         self.store().put(started_key(self.link()), Json(&self.started)).await?;
         self.store().flush().await?;
-        self.sources.copy_to_home(stats).await?;
+        self.sources.copy_to_home(accepts_ambiguous, stats).await?;
         self.store().flush().await
     }
 

@@ -168,7 +168,7 @@ impl RestorePlan {
     /// Returns `false` for an old backup of that primary, and for a store that cannot be read.
     pub async fn is_old_home(&self, store: &Store) -> bool {
         for copy in self.homes.iter().flat_map(|home| &home.sources.0) {
-            let link = Link { home: store.clone(), ..copy.link.clone() };
+            let link = Link { home: store.clone(), parts: Vec::new(), ..copy.link.clone() };
             if link.check_home().await.is_ok_and(|is_tied| is_tied) && link.check_gate().await.is_ok() {
                 return true;
             }
@@ -239,7 +239,7 @@ impl RestorePlan {
     /// again. It continues then.
     ///
     /// # Cost
-    /// Reads and writes all values.
+    /// Reads all values in all replicas, and writes each one once.
     pub async fn run(&self) -> Result<RestoreStats> {
         self.check()?;
         let members = as_members(&self.members);
@@ -247,12 +247,19 @@ impl RestorePlan {
             // Restoring its values again would undo the deletes of programs that have used it.
             if !home.is_filled() {
                 begin_alone(member, &members, &self.settings, COMMAND).await?;
-                home.fill(&self.stats).await?;
+                home.fill(self.allows_incomplete, &self.stats).await?;
             }
         }
         let stats = self.progress();
         if stats.damaged > 0 {
             self.check_is_allowed(&format!("{} of the values in the replicas are damaged", stats.damaged))?;
+        }
+        if stats.ambiguous > 0 && !self.allows_incomplete {
+            return Err(Error::invalid_input(format!(
+                "{} of the values are damaged in a replica, and nothing shows in which one; read these keys in each \
+                 replica, name the intact one first, and run the command again with --allow-incomplete",
+                stats.ambiguous
+            )));
         }
         if self.is_read_only {
             for home in &self.homes {

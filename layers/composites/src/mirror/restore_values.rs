@@ -10,7 +10,7 @@ use leasehold_core::{
 };
 use parking_lot::Mutex;
 
-use super::{copy::MirrorCopy, index::fingerprint, source_mark::Stored};
+use super::{contents::intact_contents, copy::MirrorCopy, index::fingerprint, source_mark::Stored};
 use crate::{pass::visit_all, same_value::read_digest};
 
 /// The progress or the result of [`RestorePlan::run`](super::RestorePlan::run).
@@ -24,6 +24,9 @@ pub struct RestoreStats {
     /// The number of restored values that the [layers above](crate::Mirror::layers_above) reject.
     /// They are damaged in all replicas, or the encryption key is wrong.
     pub unreadable: u64,
+    /// The number of writes whose content differs between the replicas, without a majority. Only an
+    /// [incomplete restore](super::RestorePlan::allow_incomplete) takes that of the first replica.
+    pub ambiguous: u64,
 }
 
 /// The replicas of one lost primary. There is at least one.
@@ -99,7 +102,7 @@ struct Newest<'a> {
     candidate: Candidate<'a>,
     /// `true` if another replica has a state that can be newer.
     is_in_doubt: bool,
-    /// The other replicas that have the same write.
+    /// All replicas that have this write.
     equals: Vec<&'a MirrorCopy>,
 }
 
@@ -168,10 +171,21 @@ impl Sources {
     }
 
     /// Writes the newest value of each key to the primary, unless the primary has the key.
-    pub(super) async fn copy_to_home(&self, stats: &Mutex<RestoreStats>) -> Result<()> {
+    pub(super) async fn copy_to_home(
+        &self,
+        accepts_ambiguous: bool,
+        stats: &Mutex<RestoreStats>,
+    ) -> Result<()> {
         for (index, copy) in self.0.iter().enumerate() {
             let restore = |Entry { key, .. }| async move {
-                let Some(source) = self.source(index, &key).await? else { return Ok(()) };
+                let Some((source, is_ambiguous)) = self.source(index, &key).await? else { return Ok(()) };
+                if is_ambiguous {
+                    tracing::warn!(%key, "the replicas have different contents for one write");
+                    stats.lock().ambiguous += 1;
+                    if !accepts_ambiguous {
+                        return Ok(());
+                    }
+                }
                 match restore_value(source, &key).await {
                     Ok(()) => {
                         let is_unreadable =
@@ -220,7 +234,7 @@ impl Sources {
     async fn differs(&self, key: &Key) -> Result<bool> {
         let restored = match self.source(0, key).await? {
             None => None,
-            Some(copy) => match read_digest(&*copy.store, key).await {
+            Some((copy, _)) => match read_digest(&*copy.store, key).await {
                 // A restore leaves it out.
                 Err(error) if error.kind() == ErrorKind::Corrupt => None,
                 read => read?.map(|(_, digest)| digest),
@@ -231,18 +245,17 @@ impl Sources {
 
     /// Returns a replica with the [newest](Self::newest) value, and prefers an intact one.
     ///
-    /// Returns `None` if there is no value to restore.
-    async fn source(&self, index: usize, key: &Key) -> Result<Option<&MirrorCopy>> {
+    /// Also returns `true` if nothing shows which one is intact. Returns `None` if there is no
+    /// value to restore.
+    async fn source(&self, index: usize, key: &Key) -> Result<Option<(&MirrorCopy, bool)>> {
         let newest = self.newest(index, key).await?.filter(|newest| !newest.candidate.is_tombstone());
         let Some(Newest { candidate, equals, .. }) = newest else { return Ok(None) };
-        let mut source = candidate.copy;
-        for other in equals {
-            if !source.is_damaged(&source.link.copy, key).await? {
-                break;
-            }
-            source = other;
-        }
-        Ok(Some(source))
+        let contents = match &candidate.stored {
+            Stored::Copy(home) if equals.len() > 1 => intact_contents(&equals, key, &home.version).await?,
+            _ => Vec::new(),
+        };
+        let is_ambiguous = matches!(&contents[..], [first, second, ..] if first.votes == second.votes);
+        Ok(Some((contents.first().map_or(candidate.copy, |content| content.copy), is_ambiguous)))
     }
 
     /// Returns the newest state of a key that the replica at `index` lists.
@@ -265,7 +278,8 @@ impl Sources {
         Ok(newest.map(|candidate| {
             let is_in_doubt = others.iter().any(|other| candidate.is_in_doubt_beside(other));
             others.retain(|other| candidate.is_same_write(other));
-            Newest { candidate, is_in_doubt, equals: others.iter().map(|other| other.copy).collect() }
+            let equals = [&candidate].into_iter().chain(&others).map(|other| other.copy).collect();
+            Newest { candidate, is_in_doubt, equals }
         }))
     }
 }

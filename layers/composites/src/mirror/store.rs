@@ -6,10 +6,7 @@ use futures_util::{
     future::{join_all, try_join_all},
     stream::{self, StreamExt},
 };
-use leasehold_core::{
-    BoxStream, Error, Key, Prefix, Result, Store,
-    safety::{Identity, Refusal},
-};
+use leasehold_core::{BoxStream, Error, Key, Prefix, Result, Store, safety::Refusal};
 use parking_lot::Mutex;
 
 use super::{
@@ -169,9 +166,7 @@ impl MirrorStore {
                 Err(error) if accepts_older && Refusal::of(&error) == Some(Refusal::OldCopy) => {}
                 checked => checked?,
             }
-            if Identity::read(&link.home).await?.is_copy() {
-                Identity::adopt(&link.home).await?;
-            }
+            link.adopt_clones(false).await?;
             link.replace_home().await?;
         }
         Ok(())
@@ -285,8 +280,8 @@ impl MirrorStore {
     ///
     /// Values in the replicas are replaced by the value in the primary. If the value in the primary
     /// is [damaged](leasehold_core::ErrorKind::Corrupt) and a replica has the same version of it,
-    /// that copy replaces it. Only a store that checks its values reports damage, such as one with
-    /// the layer `Verify`.
+    /// that copy replaces it. A value counts as damaged if a layer such as `Verify` rejects it, or
+    /// if at least two replicas have its version, and all of them have the same other content.
     ///
     /// Replaced values that are not damaged go to the [trash](MirrorStore::kept).
     ///
@@ -329,7 +324,7 @@ impl MirrorStore {
         }
         // One after the other: healing one replica can change the primary.
         for copy in self.copies.iter() {
-            copy.clone().check(mode, &check).await?;
+            copy.clone().check(mode, &self.copies, &check).await?;
         }
         let mut check = check.lock().clone();
         check.keys.sort();

@@ -9,6 +9,7 @@ use leasehold_core::{
 use parking_lot::Mutex;
 
 use super::{
+    contents::intact_contents,
     copy::{Copied, CopyRules, MirrorCopy},
     options::MirrorOptions,
     pairs::visit_pairs,
@@ -62,11 +63,16 @@ pub(super) enum CheckMode {
 }
 
 impl MirrorCopy {
-    /// Compares all keys, and adds the result to `check`.
+    /// Compares all keys, and adds the result to `check`. `all` are the replicas of all primaries.
     ///
     /// # Errors
     /// The error of a list or of the deletion guard, or the first key that cannot be read.
-    pub(super) async fn check(self: Arc<Self>, mode: CheckMode, check: &Mutex<MirrorCheck>) -> Result<()> {
+    pub(super) async fn check(
+        self: Arc<Self>,
+        mode: CheckMode,
+        all: &[Arc<Self>],
+        check: &Mutex<MirrorCheck>,
+    ) -> Result<()> {
         let gate = match mode {
             CheckMode::Heal(options) => Some((self.link.open_gate(options).await?, options)),
             CheckMode::Versions | CheckMode::Contents => None,
@@ -75,7 +81,7 @@ impl MirrorCopy {
         let omitted = OmittedNames::default();
         let mut batches = self.pairs(&omitted);
         while let Some(batch) = batches.try_next().await? {
-            visit_pairs(batch, |pair| self.check_key(pair.key, mode, rules, check)).await?;
+            visit_pairs(batch, |pair| self.check_key(pair.key, mode, rules, all, check)).await?;
         }
         check.lock().omitted += omitted.count();
         match gate {
@@ -90,11 +96,12 @@ impl MirrorCopy {
         key: Key,
         mode: CheckMode,
         rules: Option<CopyRules<'_>>,
+        all: &[Arc<Self>],
         check: &Mutex<MirrorCheck>,
     ) -> Result<()> {
         let is_same = unless_damaged(self.is_same(&key, !matches!(mode, CheckMode::Versions)).await)?;
         let repair = match rules {
-            Some(rules) if !is_same => unless_damaged(self.heal(&key, rules).await)?,
+            Some(rules) if !is_same => unless_damaged(self.heal(&key, rules, all).await)?,
             _ => None,
         };
         if repair == Some(Copied::HomeIsOlder) {
@@ -133,8 +140,8 @@ impl MirrorCopy {
     }
 
     /// Repairs a value in the primary or its copy. Returns `None` if neither has an intact value.
-    async fn heal(&self, key: &Key, rules: CopyRules<'_>) -> Result<Option<Copied>> {
-        if self.is_damaged(&self.link.home, key).await? {
+    async fn heal(&self, key: &Key, rules: CopyRules<'_>, all: &[Arc<Self>]) -> Result<Option<Copied>> {
+        if self.is_damaged(&self.link.home, key).await? || Box::pin(self.is_outvoted(key, all)).await? {
             if !self.restore_home(key, rules.gate.is_dry_run()).await? {
                 return Ok(None);
             }
@@ -146,12 +153,24 @@ impl MirrorCopy {
     }
 
     /// Returns `true` if a layer of `store`, or one above the mirror, rejects the value of `key`.
-    pub(super) async fn is_damaged(&self, store: &Store, key: &Key) -> Result<bool> {
+    async fn is_damaged(&self, store: &Store, key: &Key) -> Result<bool> {
         match read_digest(&**store.adapter(), key).await {
             Err(error) if error.kind() == ErrorKind::Corrupt => Ok(true),
             Err(error) => Err(error),
             Ok(_) => self.scope.is_rejected(store, key).await,
         }
+    }
+
+    /// Returns `true` if several replicas agree on another content for the write in the primary.
+    async fn is_outvoted(&self, key: &Key, all: &[Arc<Self>]) -> Result<bool> {
+        let copies: Vec<_> = all.iter().map(|copy| &**copy).filter(|copy| copy.scope.contains(key)).collect();
+        if copies.len() < 2 {
+            return Ok(false);
+        }
+        let Some((home, digest)) = read_digest(&*self.home, key).await? else { return Ok(false) };
+        // A replica that has failed must not stop the repair of this one. Its own check reports it.
+        let contents = intact_contents(&copies, key, &home.version).await.unwrap_or_default();
+        Ok(matches!(&contents[..], [only] if only.votes > 1 && only.digest != digest))
     }
 
     /// Replaces a damaged value in the primary by its copy, if the replica has the same version.

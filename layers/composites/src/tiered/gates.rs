@@ -6,8 +6,8 @@ use leasehold_core::{
 };
 
 use crate::{
-    agreement::{check_clone_ids, find, renew_clone_id},
-    pass::precheck_gate,
+    agreement::{check_clone_ids, renew_clone_id},
+    gates::PartGates,
 };
 
 /// The name of the deletion guard through which runs delete.
@@ -18,9 +18,6 @@ const HOT_NAME: &str = "hot-store";
 const COLD_NAME: &str = "cold-store";
 
 /// The stores between which the deletion guards are.
-///
-/// A combined hot store has its record of a deletion guard in only one of its parts. Any other part
-/// can be an old clone, too, so each has a guard of its own.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Gates<'a> {
     pub(super) hot: &'a Store,
@@ -28,46 +25,35 @@ pub(super) struct Gates<'a> {
     pub(super) cold: &'a Store,
 }
 
-impl Gates<'_> {
+impl<'a> Gates<'a> {
     /// Checks that no deletion guard refuses its store, and makes no checkpoint.
     pub(super) async fn check(self, is_dry_run: bool) -> Result<()> {
         check_clone_ids(&[self.hot.clone(), self.cold.clone()]).await?;
-        for (decider, name) in self.deciders().await? {
-            precheck_gate(&decider, self.cold, &name, is_dry_run).await.map_err(explain_refusal)?;
-        }
-        Ok(())
+        self.all().check(is_dry_run).await.map_err(explain_refusal)
     }
 
     /// Works like [`check`](Self::check), but accepts a clone that is not old. Writes nothing.
     ///
     /// Returns `false` if the cold store has never seen a hot store.
     pub(super) async fn check_age(self) -> Result<bool> {
-        let mut is_known = false;
-        for (decider, name) in self.deciders().await? {
-            is_known |= Gate::check_age(&decider, self.cold, &name).await.map_err(explain_refusal)?;
-        }
-        Ok(is_known)
+        self.all().check_age().await.map_err(explain_refusal)
     }
 
-    /// Opens all deletion guards. Returns one that is contested, or else the one through which runs
-    /// delete.
+    /// Opens the deletion guard through which runs delete.
     pub(super) async fn open(self, options: GateOptions) -> Result<Gate> {
-        let mut gates = Vec::new();
-        for (decider, name) in self.deciders().await? {
-            gates.push(Gate::open(&decider, self.cold, &name, options).await.map_err(explain_refusal)?);
-        }
+        let gate = self.all().open(options).await.map_err(explain_refusal)?;
         if !options.dry_run {
             self.record_hot_name().await?;
         }
-        Ok(gates.swap_remove(gates.iter().position(Gate::is_contested).unwrap_or(0)))
+        Ok(gate)
     }
 
     /// Makes the hot store the original, and the only one that the deletion guards accept.
     pub(super) async fn take_over(self) -> Result<()> {
-        for (decider, name) in self.deciders().await? {
-            Identity::adopt(&decider).await?;
-            Gate::replace_decider(&decider, self.cold, &name, GateOptions::default()).await?;
+        for decider in self.all().deciders().await? {
+            Identity::adopt(decider).await?;
         }
+        self.all().replace_decider(GateOptions::default()).await?;
         self.record_hot_name().await
     }
 
@@ -105,16 +91,8 @@ impl Gates<'_> {
         self.cold.flush().await
     }
 
-    /// Returns the hot store and then its parts, each with the name of its deletion guard.
-    async fn deciders(self) -> Result<Vec<(Store, String)>> {
-        let mut deciders = vec![(self.hot.clone(), GATE.to_owned())];
-        for part in self.parts {
-            // Unlike the id of a store, this record is in each clone that was made of the
-            // underlying store.
-            let Some(record) = find(part).await?.1 else { continue };
-            deciders.push((part.clone(), format!("{GATE}-{}-{}", record.id, record.role).replace(' ', "-")));
-        }
-        Ok(deciders)
+    fn all(self) -> PartGates<'a> {
+        PartGates { decider: self.hot, parts: self.parts, target: self.cold, name: GATE.to_owned() }
     }
 }
 

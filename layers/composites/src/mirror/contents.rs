@@ -1,0 +1,45 @@
+//! Compares the contents that several replicas have for one write.
+
+use std::cmp::Reverse;
+
+use leasehold_core::{ErrorKind, Key, Result, Version};
+
+use super::{copy::MirrorCopy, source_mark::Stored};
+use crate::same_value::read_digest;
+
+/// The bytes that some replicas have for a write.
+pub(super) struct Content<'a> {
+    pub(super) digest: [u8; 32],
+    /// The first replica that has these bytes.
+    pub(super) copy: &'a MirrorCopy,
+    /// The number of replicas that have them.
+    pub(super) votes: usize,
+}
+
+/// Returns the contents of the write `version` in `copies`, the most frequent one first.
+///
+/// Leaves out those that a layer rejects. If several remain, all but one are damaged, too.
+pub(super) async fn intact_contents<'a>(
+    copies: &[&'a MirrorCopy],
+    key: &Key,
+    version: &Version,
+) -> Result<Vec<Content<'a>>> {
+    let mut contents = Vec::<Content<'_>>::new();
+    for copy in copies {
+        let read = match read_digest(&*copy.store, key).await {
+            Err(error) if error.kind() == ErrorKind::Corrupt => None,
+            read => read?,
+        };
+        let Some((stored, digest)) = read else { continue };
+        if !matches!(copy.read_stored(stored), Ok(Stored::Copy(home)) if home.version == *version) {
+            continue;
+        }
+        if let Some(content) = contents.iter_mut().find(|content| content.digest == digest) {
+            content.votes += 1;
+        } else if !copy.scope.is_rejected(&copy.link.copy, key).await? {
+            contents.push(Content { digest, copy, votes: 1 });
+        }
+    }
+    contents.sort_by_key(|content| Reverse(content.votes));
+    Ok(contents)
+}
