@@ -6,7 +6,10 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
-use leasehold_core::{BoxFuture, Capability, Error, Result, Store, safety::StoreId};
+use leasehold_core::{
+    BoxFuture, Capability, Error, Result, Store,
+    safety::{Membership, StoreId},
+};
 
 use super::Member;
 use crate::{retry::retry, segment::MAX_SEGMENT_BYTES};
@@ -63,8 +66,12 @@ impl Opener {
     pub(crate) async fn admit(&self, address: &str, home: &Store, others: &[Member]) -> Result<Member> {
         let store = self.function()?(address.to_owned()).await?;
         store.require(Capability::Linearizable)?;
+        // A record that was written through other layers cannot be read.
+        let member = Membership::read_outermost(&store).await.unwrap_or_default();
         let problem = if store.capabilities().limits().max_value_bytes < MAX_SEGMENT_BYTES {
             "does not accept values of 64 MiB"
+        } else if member.is_some_and(|member| !member.has_all_values()) {
+            "is part of a combined store, which can move or delete its values"
         } else {
             let id = retry(home, || StoreId::ensure(&store)).await?;
             let is_home = retry(home, || StoreId::read(home)).await?.as_ref() == Some(&id);

@@ -71,7 +71,7 @@ impl Log {
         let replaced = layout.stores.remove(index);
         if blocks.opener.connect(&replaced).await.is_ok() {
             return Err(Error::invalid_input(format!(
-                "block store {old:?} works; replace only a lost one, or rename it first if it was migrated"
+                "block store {old:?} works; replace only a lost one, or rename it first if it was migrated or combined"
             )));
         }
         let member = blocks.opener.admit(new, &self.store, &layout.stores).await?;
