@@ -67,6 +67,8 @@ pub(crate) async fn run(arguments: MaintainArgs, url: Option<String>) -> Result<
         // With a wrong key, the right one could never read the lease.
         Box::pin(destination::check_key(&opened.store)).await?;
     }
+    // A compaction writes the messages of the programs with the key of this process.
+    Box::pin(stack.sample_current_keys()).await?;
     if stack.divides_keys() && !arguments.dry_run {
         // The underlying stores of an earlier release have no origin yet. The parts report a failed
         // underlying store.

@@ -150,6 +150,21 @@ impl Stack {
         Ok(())
     }
 
+    /// Checks with a sample that the programs have the first key of each layer `encrypt`, too.
+    ///
+    /// # Errors
+    /// Returns [`InvalidInput`](ErrorKind::InvalidInput) if they have other bytes under its id.
+    #[doc(hidden)]
+    pub async fn sample_current_keys(&self) -> Result<()> {
+        let (stack, checked, mut levels) = (self.clone().without_writes(), AtomicU64::default(), Vec::new());
+        stack.find_encrypted(false, &mut levels);
+        for level in levels {
+            let Ok(rewriter) = level.rewriter(true, &checked).await else { continue };
+            rewriter.sample_current_key().await?;
+        }
+        Ok(())
+    }
+
     async fn check_may_rekey(&self, is_dry_run: bool) -> Result<()> {
         self.check_is_whole().await?;
         if !is_dry_run && !self.source.members().is_empty() && self.has_copy().await? {

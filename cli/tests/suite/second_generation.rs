@@ -251,3 +251,17 @@ fn restored_log_that_has_changed_is_not_equal() {
         );
     }
 }
+
+#[test]
+fn timer_with_other_bytes_for_the_new_key_compacts_nothing() {
+    for store in ["'data'", "{ home = 'data', copies = ['replica'] }"] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{store}" "$secret"; $LH init; seq 300 | $LH log append jobs
+            (umask 077; printf %064d 2 > right; printf %064d 3 > wrong)
+            sed -i 's/keys = ./&{{ id = "2", file = "right" }}, /' stack.toml; $LH put a 1
+            sed s/right/wrong/ stack.toml > timer.toml"#
+        ));
+        workspace.run("$LH maintain timer.toml").expect_error(2, "does not decrypt");
+        workspace.run("$LH maintain; $LH log read jobs").expect(0);
+    }
+}

@@ -23,6 +23,8 @@ use crate::stack::retired_keys::Retirement;
 
 /// The number of attempts for a value that other programs write at the same time.
 const MAX_ATTEMPTS: usize = 4;
+/// The number of encrypted values in which a sample looks for the current key.
+const MAX_SAMPLED_VALUES: usize = 1_000;
 
 /// Replaces the old keys of one layer.
 pub(super) struct Rewriter<'a> {
@@ -112,6 +114,22 @@ impl Rewriter<'_> {
             join_all(checks).await.into_iter().collect::<Result<()>>()?;
         }
         Ok(())
+    }
+
+    /// Refuses the current key if sampled values have its id, and it decrypts none of them.
+    pub(super) async fn sample_current_key(&self) -> Result<()> {
+        // The work itself reports a store that has failed.
+        let Ok(values) = self.values().await else { return Ok(()) };
+        let (mut values, mut result) = (values.take(MAX_SAMPLED_VALUES), Ok(()));
+        while let Some(Ok((key, id))) = values.next().await {
+            if id == self.current && !is_in_trash(&key) {
+                match self.check_decrypts(key).await {
+                    Err(error) if error.kind() == ErrorKind::InvalidInput => result = Err(error),
+                    _ => return Ok(()),
+                }
+            }
+        }
+        result
     }
 
     async fn check_decrypts(&self, key: Key) -> Result<()> {
