@@ -22,7 +22,7 @@ use tokio::time;
 
 pub(crate) use addresses::{check as check_address, opener, opener_without_writes};
 pub(crate) use blocks::block_problems;
-pub(crate) use found::FoundLogs;
+pub(crate) use found::{FoundLogs, block_stores};
 pub(crate) use manage::compact;
 pub(crate) use repair::{check_recovered_logs, cut_restored_logs};
 pub(crate) use show::describe_retention;

@@ -12,7 +12,7 @@ use serde_json::json;
 
 use crate::{
     exit::{CliError, EXIT_FAILED, EXIT_NEGATIVE},
-    output,
+    log, output,
     progress::Progress,
     store,
 };
@@ -20,7 +20,7 @@ use crate::{
 /// The places in which a key can be in use without a trace in the stores that were searched.
 const ALWAYS_UNCHECKED: [&str; 3] = [
     "programs that still encrypt with an old key; restart them, and run this command again",
-    "repositories that were not named, and block stores of logs; name each repository, and give each block store as --store",
+    "repositories that were not named; name each one",
     "copies that other programs have made, such as disk images and old versions in a bucket",
 ];
 
@@ -30,8 +30,8 @@ First put the new key at the start of `keys` in each stack file, and restart the
 continue while this command runs. If it is interrupted, run it again.
 
 It also encrypts locks, ids, logs and Leasehold's other records again. Each value receives a new version, \
-and cold values return to the hot store. Then it searches all underlying stores, and lists what \
-still needs an old key. Values in the trash and unused cold values stay until a sync or a tier run \
+and cold values return to the hot store. Then it searches all underlying stores and block stores, and lists \
+what still needs an old key. Values in the trash and unused cold values stay until a sync or a tier run \
 deletes them after their grace period.
 
 A key that the command replaces is retired. A process that starts later cannot write with it, for \
@@ -109,6 +109,7 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
         first_error = first_error.or(report.first_error.take());
         findings.add(report);
     }
+    Box::pin(findings.add_block_stores(&stacks)).await?;
     for url in &repositories {
         findings.add_snapshots(url).await?;
     }
@@ -174,6 +175,29 @@ impl Findings {
             count: found.values,
             first: found.first.to_string(),
         }));
+    }
+
+    /// Adds the values in the block stores of the first stack that need an old key.
+    ///
+    /// They are only read, because the logs of other stores can use them, too.
+    async fn add_block_stores(&mut self, stacks: &[Stack]) -> Result<(), CliError> {
+        // The error of a failed value comes first. That value can be a record of a log.
+        if self.old_keys.is_empty() || self.failed > 0 {
+            return Ok(());
+        }
+        let store = stacks[0].clone().without_writes().open_existing().await?.store;
+        for address in log::block_stores(&store).await? {
+            let (blocks, checked) = (Stack::from_url(&address)?, AtomicU64::new(0));
+            let mut report = Box::pin(blocks.rekey_among(stacks, true, &checked)).await?;
+            (report.rewritten, report.failed) = (0, 0);
+            if !report.remaining.is_empty() {
+                output::print_note(&format!(
+                    "a block store needs an old key; run this command with --store {address}"
+                ));
+            }
+            self.add(report);
+        }
+        Ok(())
     }
 
     /// Adds the snapshots that have values as `encrypt` had stored them. These never change.

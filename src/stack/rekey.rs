@@ -49,7 +49,7 @@ pub struct OldKeyUse {
     pub key_id: String,
     /// The URL of the store.
     pub store: String,
-    /// `values`, `kept values`, `snapshot objects` or `records`.
+    /// `values`, `kept values`, `siblings`, `snapshot objects` or `records`.
     pub kind: &'static str,
     /// The number of values.
     pub values: u64,
@@ -158,7 +158,8 @@ impl Stack {
     pub async fn sample_current_keys(&self) -> Result<()> {
         let (stack, checked, mut levels) = (self.clone().without_writes(), AtomicU64::default(), Vec::new());
         stack.find_encrypted(false, &mut levels);
-        for level in levels {
+        // A process whose only key is wrong reads no value that it could write again.
+        for level in levels.iter().filter(|level| level.settings.keys.len() > 1) {
             let Ok(rewriter) = level.rewriter(true, &checked).await else { continue };
             rewriter.sample_current_key().await?;
         }
@@ -255,19 +256,24 @@ impl EncryptedLevel<'_> {
                     .unchecked
                     .push(format!("other namespaces than {prefix:?}; run it with their stack files"));
             }
-            if !stack.source.members().is_empty() {
-                report.unchecked.extend(stack.hidden_values());
-                continue;
-            }
-            let store = stack.open_as_member().await?.store;
-            let mut uses = BTreeMap::new();
-            let mut values = scan::encrypted_values(&store, store.list("").stream(), checked);
+            report.unchecked.extend(stack.hidden_values());
+            let opened = stack.open_as_member().await?;
+            let (store, mut uses) = (&opened.store, BTreeMap::new());
+            let (mut values, kind) = match (&stack.source, opened.mirrors.last()) {
+                (Source::Copied(source), Some(regions)) if source.writes_anywhere() => {
+                    (scan::encrypted_siblings(regions), Some("siblings"))
+                }
+                (source, _) if source.members().is_empty() => {
+                    (scan::encrypted_values(store, store.list("").stream(), checked), None)
+                }
+                _ => continue,
+            };
             while let Some((key, id)) = values.try_next().await? {
                 // A store keeps these records from before it was combined, and nothing reads them.
                 let is_unused = !below.source.members().is_empty()
                     && Origin::folder_of(&key) == Some("_leasehold/encoded/");
                 if old_keys.iter().any(|old| old == id.as_str()) && !is_unused {
-                    uses.entry((id, kind_of(&key))).or_insert((0, key)).0 += 1;
+                    uses.entry((id, kind.unwrap_or(kind_of(&key)))).or_insert((0, key)).0 += 1;
                 }
             }
             for ((id, kind), (values, first)) in uses {
@@ -292,9 +298,10 @@ impl Stack {
             matches!(layer, LayerSettings::Atomic(_) | LayerSettings::Encrypt(_))
         };
         let what = match &self.source {
+            source if source.members().is_empty() => return None,
             _ if self.layers.iter().any(wraps) => "copies, cold values and kept values",
             Source::Copied(source) if source.writes_anywhere() => {
-                "unsynced writes, kept values and conflicts of write-anywhere keys"
+                "unsynced writes and kept values of write-anywhere keys"
             }
             _ => return None,
         };

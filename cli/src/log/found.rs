@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures_util::TryStreamExt;
 use leasehold::{
     Result, Store,
     log::{
@@ -9,6 +10,8 @@ use leasehold::{
         backup::{self, LogKey},
     },
 };
+
+use super::addresses::opener_without_writes;
 
 /// The folder of the logs in a namespace.
 const LOGS: &str = "_cluster/logs/";
@@ -56,4 +59,19 @@ impl FoundLogs {
         }
         logs
     }
+}
+
+/// Returns the addresses of the block stores of all logs in `store`. Fails if one cannot be used.
+pub(crate) async fn block_stores(store: &Store) -> Result<BTreeSet<String>> {
+    let (mut entries, mut found) = (store.list("").stream(), FoundLogs::default());
+    while let Some(entry) = entries.try_next().await? {
+        found.add(&entry.key);
+    }
+    let mut addresses = BTreeSet::new();
+    for (_, log) in found.open(store, &opener_without_writes()).await {
+        for store in log?.block_status().await?.into_iter().flat_map(|status| status.stores) {
+            addresses.insert(store.problem.map_or(Ok(store.address), Err)?);
+        }
+    }
+    Ok(addresses)
 }

@@ -2,7 +2,11 @@
 
 use std::{fs, os::unix::fs::PermissionsExt, process::Command};
 
-use crate::{site::Site, support::run, workspace::Workspace};
+use crate::{second_generation::workspace, site::Site, support::run, workspace::Workspace};
+
+/// Puts the key 2 at the start of `keys` in all stack files.
+const ROTATE: &str =
+    r#"(umask 077; printf %064d 2 > next); sed -i 's/keys = ./&{ id = "2", file = "next" }, /' *.toml"#;
 
 /// Writes the stack file `name.toml`, which encrypts `store` with the keys `k1`, `k2` and so on.
 fn encrypted(site: &Site, name: &str, store: &str, keys: &[u8], layers_above: &str) {
@@ -269,4 +273,32 @@ fn advice_for_a_plain_record_repairs_locks_and_ids() {
         workspace.run(&format!("{advice}; $LH {command}")).expect(0);
     }
     assert_eq!(workspace.run("$LH ids allocate o 1 --json").expect(0).json()["start"], 20);
+}
+
+#[test]
+fn old_key_is_needed_while_a_block_has_it() {
+    let workspace = workspace(&format!(
+        r#"stack stack.toml "'data'" "$secret"; stack blocks.toml "'blocks'" "$secret"; $LH init
+        $LH log create jobs --block-store blocks.toml; echo a | $LH log append jobs; $LH log compact jobs
+        {ROTATE}"#
+    ));
+    assert!(workspace.run("$LH rekey").expect(1).stderr.contains("blocks.toml"));
+    workspace.run("mv blocks away; $LH rekey").expect_error(4, "cannot be used");
+    workspace.run("mv away blocks; $LH --store blocks.toml rekey; $LH rekey").expect(0);
+    assert_eq!(workspace.run("printf %064d 3 > key; $LH log read jobs").expect(0).stdout, "a\n");
+}
+
+#[test]
+fn old_key_is_needed_while_a_sibling_has_it() {
+    for layers in ["$secret", "{ verify = {} }, $secret"] {
+        let workspace = workspace(&format!(
+            r#"regions="[{{ name = 'us', url = 'us', keys='a' }}, {{ name = 'eu', url = 'eu' }}]"
+            for at in eu us; do stack $at.toml "{{ region = '$at', write-anywhere = 'm', regions = $regions }}" "{layers}"; done
+            mv eu.toml stack.toml; $LH init; $LH maintain
+            mv eu away; $LH --store us.toml put m old; mv away eu
+            {ROTATE}; $LH put m new; $LH maintain"#
+        ));
+        assert!(workspace.run("$LH rekey").expect(1).stdout.contains("needed by siblings"));
+        workspace.run("$LH geo conflicts --keep-current; $LH maintain --grace 0s; $LH rekey").expect(0);
+    }
 }

@@ -6,6 +6,7 @@ use futures_util::{
     future::{join_all, ready},
     stream::{self, StreamExt, TryStreamExt},
 };
+use leasehold_composites::MirrorStore;
 use leasehold_core::{
     BoxStream, Entry, Error, ErrorKind, Key, Result, Store,
     safety::{Frame, KeyId, MissingKey},
@@ -30,6 +31,18 @@ pub(super) fn encrypted_values<'a>(
     let groups =
         entries.chunks(MAX_CONCURRENT_VALUES).then(move |group| join_all(group.into_iter().map(read)));
     groups.flat_map(stream::iter).try_filter_map(|found| ready(Ok(found))).boxed()
+}
+
+/// Works like [`encrypted_values`] for the siblings of multi-primary keys, which no read returns.
+pub(super) fn encrypted_siblings(regions: &MirrorStore) -> BoxStream<'_, Result<(Key, KeyId)>> {
+    let siblings = regions.conflicts("").map_ok(|conflict| {
+        let contents = conflict.losers.into_iter().filter_map(|sibling| sibling.content);
+        // The header of another layer can come first.
+        let ids =
+            contents.filter_map(|bytes| (0..bytes.len()).find_map(|start| Frame::of(&bytes[start..])?.key()));
+        stream::iter(ids.map(move |id| Ok((conflict.key.clone(), id))))
+    });
+    siblings.try_flatten().boxed()
 }
 
 /// Returns the id of the key of a value, or `None` if no layer `Encrypt` can read it from `store`.
