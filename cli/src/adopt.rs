@@ -194,8 +194,10 @@ pub(crate) async fn check_may_take_blocks(stack: &Stack) -> Result<(), CliError>
             )));
         }
     }
+    let store = open(stack).await?;
     // The store may have been adopted through another namespace, without these logs.
-    for (folder, _) in Records::find(&open(stack).await?).await?.copied_origins {
+    for (folder, _) in Records::find(&store).await?.copied_origins {
+        Box::pin(previous::check_migrated_clone(&store)).await?;
         Box::pin(stack.check_originals_are_gone(SHARED, true)).await?;
         if let Some((namespace, _)) = folder.split_once("/_cluster/") {
             Box::pin(stack.in_namespace(namespace).check_originals_are_gone(SHARED, true)).await?;

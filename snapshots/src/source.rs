@@ -3,10 +3,7 @@
 use std::future::ready;
 
 use futures_util::stream::TryStreamExt;
-use leasehold_core::{
-    Entry, Error, ErrorKind, Result, Store,
-    safety::{FOLDER, InternalFolder, MEMBER_RECORD, Membership},
-};
+use leasehold_core::{Entry, Error, ErrorKind, Result, Store, safety::Membership};
 
 use crate::{catalog::CATALOG, key_kind::KeyKind};
 
@@ -37,14 +34,13 @@ pub(crate) async fn check_source(source: &Store) -> Result<()> {
 /// Returns `true` if `key` shows that all values of `source` are in one namespace, which is only
 /// a part of a combined store.
 pub(crate) async fn shows_partial_namespace(source: &Store, key: &str) -> Result<bool> {
-    let prefix = key.strip_suffix(MEMBER_RECORD).and_then(|folder| folder.strip_suffix(FOLDER));
-    let Some(prefix) = prefix.filter(|prefix| InternalFolder::of(prefix).is_none()) else { return Ok(false) };
-    let Some(name) = prefix.strip_suffix('/') else { return Ok(false) };
+    let Some(name) = Membership::namespace_of(key) else { return Ok(false) };
     let member = if_readable(Membership::read_outermost(&source.namespace(name)?).await)?.flatten();
     if member.is_none_or(|member| member.has_all_values()) {
         return Ok(false);
     }
     // The other underlying stores can be namespaces of the same store.
+    let prefix = &key[..=name.len()];
     let is_inside =
         |entry: Entry| ready(entry.key.starts_with(prefix) || KeyKind::of(&entry.key) != KeyKind::Value);
     source.list("").stream().try_all(is_inside).await

@@ -1,7 +1,9 @@
 //! Opens the stores of a stack and adds the layers.
 
 use leasehold_composites::{Migration, Partitioned, Route, Tiered};
-use leasehold_core::{BoxFuture, Capabilities, Capability, Error, Result, Store, safety::Encoding};
+use leasehold_core::{
+    BoxFuture, Capabilities, Capability, Error, ErrorKind, Result, Store, safety::Encoding,
+};
 
 use super::{
     Level, MemberStore, OpenStack, Stack,
@@ -91,6 +93,19 @@ async fn open_source(
     if_missing: IfMissing,
 ) -> Result<OpenStack> {
     let members = open_members(stack, members, if_missing).await?;
+    let failure = members.iter().find_map(|(_, member)| member.failed_members.first().cloned());
+    match (combine_members(stack, members, if_missing).await, failure) {
+        // The capabilities of a failed store are only assumed.
+        (Err(error), Some(failure)) if matches!(error.kind(), ErrorKind::Unsupported(_)) => Err(failure),
+        (opened, _) => opened,
+    }
+}
+
+async fn combine_members(
+    stack: &Stack,
+    members: Vec<(String, OpenStack)>,
+    if_missing: IfMissing,
+) -> Result<OpenStack> {
     let stores: Vec<_> = members.iter().map(|(_, member)| member.store.clone()).collect();
     let parts = parts(&stack.source, &members);
     let opened = match &stack.source {

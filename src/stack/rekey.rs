@@ -240,9 +240,12 @@ impl EncryptedLevel<'_> {
         let encrypted = below.clone().layer(Encrypt::new(keys.clone()));
         let current = KeyId::new(&self.settings.keys[0].id).expect("the layer has accepted the id");
         // Other programs can use the keys outside of a namespace, with other encryption keys.
-        let prefix =
-            Stack { layers: self.stack.layers[self.position..].to_vec(), ..self.stack.clone() }.key_prefix();
-        Ok(Rewriter { below, encrypted, keys, current, prefix, is_dry_run, checked })
+        let above = &self.stack.layers[self.position..];
+        let prefix_of = |layers: &[_]| Stack { layers: layers.to_vec(), ..self.stack.clone() }.key_prefix();
+        let prefix = prefix_of(above);
+        let atomic = above.iter().position(|(_, layer)| matches!(layer, LayerSettings::Atomic(_)));
+        let atomic_prefix = atomic.map(|index| prefix_of(&above[..index])).filter(|outer| *outer != prefix);
+        Ok(Rewriter { below, encrypted, keys, current, prefix, atomic_prefix, is_dry_run, checked })
     }
 
     /// Searches each store below the layer, because a combined store hides its replicas.

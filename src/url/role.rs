@@ -13,7 +13,7 @@ use std::sync::{
 use futures_util::future::join;
 use leasehold_core::{
     Attributes, BoxFuture, Error, ErrorKind, GetOptions, Key, Metadata, Result, StorageAdapter, Store,
-    safety::{Announcement, FOLDER, Kind, MARK_BYTES, Membership, Role, is_mark_content},
+    safety::{Announcement, FOLDER, MARK_BYTES, Membership, Role, is_mark_content},
 };
 
 use super::atomic_guard::AtomicGuard;
@@ -40,9 +40,8 @@ impl Effect {
         match membership.role() {
             _ if membership.is_replaced() => Self::Old,
             Role::Hot => Self::Hot,
-            Role::Home | Role::Cold => Self::Plain,
-            _ if membership.kind() == Some(Kind::Route) => Self::Plain,
-            _ => Self::WithTombstones,
+            _ if membership.has_marks() => Self::WithTombstones,
+            _ => Self::Plain,
         }
     }
 }

@@ -2,7 +2,12 @@
 
 use std::time::Duration;
 
-use leasehold::{ErrorKind, Result, Stack, Store, layers::is_member, safety::Identity, store_url::StoreUrl};
+use leasehold::{
+    ErrorKind, Result, Stack, Store,
+    layers::is_member,
+    safety::{Identity, Membership, Role},
+    store_url::StoreUrl,
+};
 use tokio::time;
 
 use crate::{exit::CliError, log::check_address};
@@ -19,6 +24,20 @@ pub(crate) async fn check_is_lost(name: &str, new: &[Store]) -> Result<(), CliEr
         "the previous store ({name}) still exists, or cannot be checked, and a takeover would lock it out; use \
          --read-only for a trial, or --force if it is never used again"
     )))
+}
+
+/// Refuses the new store of a migration from a clone of a combined store that is not lost.
+pub(super) async fn check_migrated_clone(store: &Store) -> Result<(), CliError> {
+    if Membership::read(store).await.is_ok_and(|member| member.is_some_and(|it| *it.role() == Role::New))
+        && let Some(original) = Identity::name_of_original(store).await?
+        && !is_lost(&original).await
+    {
+        return Err(CliError::usage(format!(
+            "{store} was migrated from a clone of {original}, which still exists or cannot be checked, so nothing was \
+             changed; for staging, restore a snapshot instead; after a move, see `leasehold adopt --help`"
+        )));
+    }
+    Ok(())
 }
 
 /// Returns `true` if the store `name` is gone, or does not respond.

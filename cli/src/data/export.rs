@@ -18,7 +18,7 @@ use tokio::io::AsyncWriteExt;
 
 use super::{
     destination, partial_file,
-    transfer::{EXCLUDE_HELP, TransferArgs, Transferred, is_equal},
+    transfer::{EXCLUDE_HELP, TransferArgs, Transferred, is_equal, resolve},
 };
 use crate::{exit::CliError, output, store};
 
@@ -50,6 +50,12 @@ impl ExportArgs {
         let TransferArgs { directory, prefix, dry_run, .. } = &self.transfer;
         let stack = Stack::from_url(url)?;
         self.transfer.check_apart(&stack)?;
+        if let Some(other) = resolve(directory).ancestors().find(|path| store::is_store(path)) {
+            return Err(CliError::usage(format!(
+                "{other:?} is a store, whose files must not be written directly; use another directory, and copy its \
+                 files with `leasehold import`"
+            )));
+        }
         let store = store::open_existing(url).await?;
         self.transfer.warn_of_missing_slash();
         // Unlike a snapshot, an export must also work after the loss of a primary.
@@ -147,12 +153,15 @@ impl ExportArgs {
 
     /// Creates the directories of a file, and removes the leftovers of a killed run from them.
     ///
-    /// Fails at a symbolic link, which could lead anywhere.
+    /// Fails at a store, and at a symbolic link, which could lead anywhere.
     fn prepare_parents(&self, file: &NewFile) -> io::Result<()> {
         let mut path = self.transfer.directory.clone();
         for (depth, name) in file.relative.parent().into_iter().flatten().enumerate() {
             path.push(name);
             match fs::symlink_metadata(&path) {
+                Ok(_) if store::is_store(&path) => {
+                    return Err(io::Error::other(format!("{path:?} is a store")));
+                }
                 Ok(existing) if existing.is_dir() => {
                     if depth >= file.visited_parents && !self.transfer.dry_run {
                         partial_file::remove_leftovers(&path);

@@ -48,6 +48,7 @@ mod misplaced_layers;
 mod mistakes;
 #[cfg(feature = "raft")]
 mod monitoring;
+mod nested_stores;
 #[cfg(all(feature = "raft", target_os = "linux"))]
 mod network;
 #[cfg(all(feature = "raft", target_os = "linux"))]

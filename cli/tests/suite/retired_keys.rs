@@ -57,3 +57,10 @@ fn retired_key_writes_nothing_in_a_namespace() {
     let script = r#"sed -i 's/]$/, { namespace = { name = "x" } }]/' old.toml; $LH --store old.toml put a 2"#;
     after_rekey("").run(script).expect_error(2, "has replaced the key");
 }
+
+#[test]
+fn rekey_covers_the_records_of_atomic_below_a_namespace() {
+    after_rekey(r#"s/]$/, { atomic = {} }, { namespace = { name = "x" } }]/"#)
+        .run("sed -i \"s/{ id = '1', file = 'key1' },//\" stack.toml; $LH put a 2; $LH check --read")
+        .expect(0);
+}

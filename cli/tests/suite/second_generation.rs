@@ -189,6 +189,23 @@ fn original_that_is_not_found_keeps_its_blocks() {
 }
 
 #[test]
+fn migrated_clone_takes_no_blocks_from_its_original() {
+    for store in ["'data'", "{ home = 'data', copies = ['replica'] }"] {
+        let workspace = workspace(&format!(
+            r#"mkdir live; stack live/app.toml "{store}"; $LH init live/app.toml
+            $LH --store live/app.toml log create jobs --block-store blocks
+            cp -a live clone; $LH migrate clone/app.toml staging --offline"#
+        ));
+        let adopt = "$LH --store staging log repair jobs --adopt";
+        workspace.run(adopt).expect_error(2, "still exists");
+        workspace
+            .run("$LH migrate live/app.toml new --offline; $LH --store new log repair jobs --adopt")
+            .expect(0);
+        workspace.run(&format!("rm -r live; {adopt}")).expect(0);
+    }
+}
+
+#[test]
 fn clone_of_hard_links_prunes_no_snapshot_of_its_original() {
     for (store, layer) in [("'data'", "$secret"), ("{ hot = 'data', cold = 'cold' }", "$app")] {
         let workspace = workspace(&format!(

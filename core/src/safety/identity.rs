@@ -100,6 +100,18 @@ impl Identity {
         Records::find(store).await?.origin().name_of_original().await
     }
 
+    /// Makes `store`, which receives the values of `clone`, remember the original of that clone.
+    ///
+    /// # Errors
+    /// The errors of [`read`](Self::read), and those of a write.
+    pub async fn inherit_original(store: &Store, clone: &Store) -> Result<()> {
+        // A backup that was restored in place has the name of its original.
+        match Self::name_of_original(clone).await?.filter(|name| *name != clone.to_string()) {
+            Some(name) => Records::find(store).await?.origin().write(Some(name)).await,
+            None => Ok(()),
+        }
+    }
+
     /// Records the new name of a renamed original, so that later clones find it.
     ///
     /// # Errors

@@ -7,8 +7,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{FOLDER, MAX_DEPTH, find_record};
-use crate::{ErrorKind, Json, Key, Result, Store};
+use super::{FOLDER, Frame, InternalFolder, MAX_DEPTH, find_record};
+use crate::{Error, ErrorKind, Json, Key, Result, Store};
 
 /// The name of the record in the [folder](find_record) of an underlying store.
 pub const MEMBER_RECORD: &str = "composite";
@@ -221,6 +221,39 @@ impl Membership {
         key.starts_with(FOLDER) && key.trim_start_matches(FOLDER) == MEMBER_RECORD
     }
 
+    /// Returns the namespace of a program in which `key` is the record of an underlying store.
+    pub fn namespace_of(key: &str) -> Option<&str> {
+        let prefix = key.strip_suffix(MEMBER_RECORD)?.strip_suffix(FOLDER)?;
+        prefix.strip_suffix('/').filter(|_| InternalFolder::of(prefix).is_none())
+    }
+
+    /// Refuses a `key` of `store` which shows that a namespace has stubs, tombstones or replicas.
+    ///
+    /// A combined store over `store` would remove their attributes, or take them for its own.
+    ///
+    /// # Errors
+    /// Returns [`InvalidInput`](ErrorKind::InvalidInput) for such a key, and the error of the store.
+    ///
+    /// # Cost
+    /// One read if `key` is the record of an underlying store, and none otherwise.
+    pub async fn check_is_not_inside(store: &Store, key: &str) -> Result<()> {
+        let Some(namespace) = Self::namespace_of(key) else { return Ok(()) };
+        let Some(record) = store.get(key).await? else { return Ok(()) };
+        let record = record.bytes().await?;
+        let part = match Json::<Self>::from_bytes(&record) {
+            Ok(member) if !member.is_current() || !member.has_marks() => return Ok(()),
+            Ok(member) => member.to_string(),
+            // Only `Verify` hides the record, but not the attributes of the values.
+            Err(_) if Frame::of(&record) != Some(Frame::Verify) => return Ok(()),
+            Err(_) => "part of a combined store".to_owned(),
+        };
+        let message = format!(
+            "the prefix {namespace:?} is {part}, and a combined store around it would damage its values; name the \
+             stack file of that prefix instead, or move it to a separate store first"
+        );
+        Err(Error::invalid_input(message).with_store(store))
+    }
+
     /// Returns the part of the store in the combined store.
     pub fn role(&self) -> &Role {
         &self.role
@@ -249,6 +282,11 @@ impl Membership {
     /// Returns `true` if the store alone has the current values of all keys.
     pub fn has_all_values(&self) -> bool {
         !self.is_replaced() && (!self.is_current() || self.role == Role::Home)
+    }
+
+    /// Returns `true` if the store can have stubs or tombstones among its values.
+    pub fn has_marks(&self) -> bool {
+        !matches!(self.role, Role::Home | Role::Cold) && self.kind() != Some(Kind::Route)
     }
 
     /// Returns `true` if a migration has replaced the store, or is replacing it.

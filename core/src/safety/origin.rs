@@ -81,7 +81,8 @@ impl Origin {
         self.write(self.attribute(PARENT).await.unwrap_or_default()).await
     }
 
-    async fn write(&self, parent: Option<String>) -> Result<()> {
+    /// Works like [`record`](Self::record), for a store that was copied from `parent`.
+    pub(super) async fn write(&self, parent: Option<String>) -> Result<()> {
         let (version, location) = self.describe(parent).await?;
         self.store.put(self.key(VERSION), version).attributes(location).await?;
         self.store.flush().await

@@ -13,7 +13,9 @@ mod record;
 #[cfg(test)]
 mod tests;
 
-use futures_util::stream::TryStreamExt;
+use std::future::ready;
+
+use futures_util::stream::{Stream, TryStreamExt};
 use leasehold_core::{
     Error, ErrorKind, Key, ListOptions, Result, Store,
     safety::{Kind, Membership, Phase, Role, find_record},
@@ -80,7 +82,8 @@ pub(crate) async fn agree_with_available(
     Found::read(members).await?.agree(members, settings, None).await
 }
 
-/// Works like [`agree_with_available`], but refuses a new combined store that would hide a key.
+/// Works like [`agree_with_available`], but refuses a new combined store that would hide a key, or
+/// contain a part of another one.
 ///
 /// # Cost
 /// Also a list of each underlying store if the combined store is new.
@@ -101,7 +104,7 @@ pub(crate) async fn has_unrelated_keys(store: &Store) -> Result<bool> {
 
 /// Returns `true` if `store` has a key of a caller.
 pub(crate) async fn has_keys(store: &Store) -> Result<bool> {
-    Ok(first_key(store, |_| true).await?.is_some())
+    Ok(caller_keys(store).try_next().await?.is_some())
 }
 
 /// The records of all underlying stores, as they were before anything was written.
@@ -265,7 +268,14 @@ fn check_later(member: &Member<'_>, first: &Store, known: Record, depth: usize) 
 
 async fn refuse_hidden_keys(members: &[Member<'_>], is_hidden: IsHidden<'_>) -> Result<()> {
     for (index, member) in members.iter().enumerate() {
-        let Some(key) = first_key(member.store, |key| is_hidden(index, key)).await? else { continue };
+        let (mut keys, mut hidden) = (caller_keys(member.store), None);
+        while hidden.is_none()
+            && let Some(key) = keys.try_next().await?
+        {
+            Membership::check_is_not_inside(member.store, &key).await?;
+            hidden = is_hidden(index, &key).then_some(key);
+        }
+        let Some(key) = hidden else { continue };
         // A replica that has lost only its role still names its primary, which each sync checks.
         if matches!(member.role, Role::Copy(_))
             && find_record(member.store, "copy-of-home").await.1?.is_some()
@@ -286,15 +296,10 @@ async fn refuse_hidden_keys(members: &[Member<'_>], is_hidden: IsHidden<'_>) -> 
     Ok(())
 }
 
-/// Returns the first key of a caller for which `is_searched` returns `true`.
-async fn first_key(store: &Store, is_searched: impl Fn(&Key) -> bool) -> Result<Option<Key>> {
-    let mut entries = store.adapter().list(ListOptions::default());
-    while let Some(entry) = entries.try_next().await? {
-        if !entry.key.starts_with(FOLDER) && is_searched(&entry.key) {
-            return Ok(Some(entry.key));
-        }
-    }
-    Ok(None)
+/// Lists the keys of callers.
+fn caller_keys(store: &Store) -> impl Stream<Item = Result<Key>> + Unpin {
+    let keys = store.adapter().list(ListOptions::default()).map_ok(|entry| entry.key);
+    keys.try_filter(|key| ready(!key.starts_with(FOLDER)))
 }
 
 /// Returns the record in `store`, unless its combined store has ended.

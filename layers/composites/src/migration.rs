@@ -233,8 +233,10 @@ impl MigratingStore {
     /// nothing. Call it again if values failed.
     ///
     /// # Errors
-    /// The error of a store whose keys cannot be listed. Values that cannot be copied are counted
-    /// in the result and reported as an event of `tracing`.
+    /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if a namespace of the old store
+    ///   is a hot store, a replica, a region or a partition.
+    /// - The error of a store whose keys cannot be listed. Values that cannot be copied are counted
+    ///   in the result and reported as an event of `tracing`.
     ///
     /// # Cancel safety
     /// If the future is dropped, another copy continues the work.

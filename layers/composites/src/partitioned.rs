@@ -22,7 +22,7 @@ use leasehold_core::{
 use parking_lot::Mutex;
 
 use crate::{
-    agreement::{Member, agree_with_available, has_keys, has_unrelated_keys},
+    agreement::{Member, agree_without_hiding, has_keys, has_unrelated_keys},
     pass::Progress,
     phase_record::PhaseRecord,
     reserved_attributes::ReservedAttributes,
@@ -195,7 +195,7 @@ impl Partitioned {
             None => "partitions".to_owned(),
             Some(segments) => format!("partitions by {segments} segments"),
         };
-        let (reserved, stores) = agree_with_available(&members, &settings).await?;
+        let (reserved, stores) = agree_without_hiding(&members, &settings, &|_, _| false).await?;
         let key = Key::new(format!("{}{TABLE_RECORD}", reserved.folder()))?;
         if stores[0].head(&key).await?.is_none() {
             create_table(&stores, &key, segments, lease).await?;

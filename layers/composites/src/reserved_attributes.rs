@@ -84,9 +84,8 @@ impl ReservedAttributes {
     /// # Errors
     /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if a name is reserved.
     pub(crate) fn check(&self, attributes: &Attributes) -> Result<()> {
-        let is_left = |name: &str| name.trim_start_matches(PREFIX) == COPIED_FROM;
         let mut names = attributes.iter().map(|(name, _)| name);
-        match names.find(|name| self.is_reserved(name) && !is_left(name)) {
+        match names.find(|name| self.is_reserved(name) && !is_left_by_migration(name)) {
             None => Ok(()),
             Some(name) => {
                 let message =
@@ -111,6 +110,11 @@ impl ReservedAttributes {
     pub(crate) fn is_tombstone(&self, metadata: &Metadata) -> bool {
         self.get(&metadata.attributes, TOMBSTONE).is_some()
     }
+}
+
+/// Returns `true` for the attribute that copied values keep after their migration has ended.
+pub(crate) fn is_left_by_migration(name: &str) -> bool {
+    name.strip_prefix(PREFIX).is_some_and(|name| name.trim_start_matches(PREFIX) == COPIED_FROM)
 }
 
 #[cfg(test)]

@@ -25,6 +25,8 @@ use crate::stack::retired_keys::Retirement;
 const MAX_ATTEMPTS: usize = 4;
 /// The number of encrypted values in which a sample looks for the current key.
 const MAX_SAMPLED_VALUES: usize = 1_000;
+/// The folders in which the layer `atomic` has its records.
+const ATOMIC_FOLDERS: [&str; 2] = ["_cluster/atomic/", "_cluster/commits/"];
 
 /// Replaces the old keys of one layer.
 pub(super) struct Rewriter<'a> {
@@ -35,6 +37,8 @@ pub(super) struct Rewriter<'a> {
     pub(super) current: KeyId,
     /// The start of all keys that the layer receives.
     pub(super) prefix: String,
+    /// The start of the keys of a layer `atomic`, if its records are outside of that prefix.
+    pub(super) atomic_prefix: Option<String>,
     pub(super) is_dry_run: bool,
     pub(super) checked: &'a AtomicU64,
 }
@@ -87,6 +91,11 @@ impl Rewriter<'_> {
     /// Returns the encrypted values, each with the id of its key.
     async fn values(&self) -> Result<BoxStream<'_, Result<(Key, KeyId)>>> {
         let mut entries = self.below.list(&self.prefix).stream();
+        if let Some(prefix) = &self.atomic_prefix {
+            for folder in ATOMIC_FOLDERS {
+                entries = entries.chain(self.below.list(format!("{prefix}{folder}")).stream()).boxed();
+            }
+        }
         // A combined store lists the records of the layers above it only on request.
         let (folder, record) = find_record(&self.below, "id").await;
         if_readable(record)?;

@@ -138,6 +138,10 @@ pub(super) async fn record_origins(members: &[Member<'_>]) -> Result<()> {
             && Identity::read(store).await.is_ok_and(|identity| identity.is_copy())
         {
             store.delete(SNAPSHOT_HISTORY).await?;
+            // The same holds for the new store, whose logs will name the blocks of the original.
+            if let Some(new) = members.iter().find(|member| member.role == Role::New) {
+                Identity::inherit_original(new.store, store).await?;
+            }
         }
         match role {
             Role::Hot | Role::Home => _ = Identity::ensure(store).await?,

@@ -1,7 +1,10 @@
 //! Copies values to the new store.
 
 use futures_util::stream::{Stream, TryStreamExt};
-use leasehold_core::{Entry, ErrorKind, Key, ListOptions, OmittedNames, Result, pair_lists, safety::Phase};
+use leasehold_core::{
+    Entry, ErrorKind, Key, ListOptions, OmittedNames, Result, pair_lists,
+    safety::{Membership, Phase},
+};
 use parking_lot::Mutex;
 
 use super::stores::Stores;
@@ -84,6 +87,7 @@ impl Stores {
         let (old, new) = (self.overlay.old.list(options), self.overlay.new.list(ListOptions::default()));
         pair_lists(old, new).try_filter_map(async |pair| {
             let (Some(old), None) = pair else { return Ok(None) };
+            Membership::check_is_not_inside(&self.old, &old.key).await?;
             let is_uncopied = !self.reserved.contains(&old.key)
                 && !self.overlay.is_old_tombstone(&old).await?
                 && !self.is_identity_below_layers(&old.key).await;

@@ -1,7 +1,7 @@
 //! Describes what a migration would do.
 
 use futures_util::stream::TryStreamExt;
-use leasehold_core::{ListOptions, OmittedNames, Result, Store};
+use leasehold_core::{ListOptions, OmittedNames, Result, Store, safety::Membership};
 
 use super::{
     Migration, RemainingValues,
@@ -51,6 +51,7 @@ async fn all_values(store: &Store) -> Result<RemainingValues> {
     options.omitted = Some(omitted.clone());
     let mut entries = store.adapter().list(options);
     while let Some(entry) = entries.try_next().await? {
+        Membership::check_is_not_inside(store, &entry.key).await?;
         if !entry.key.starts_with(FOLDER) {
             sum.values += 1;
             sum.bytes += entry.metadata.size;

@@ -4,7 +4,7 @@ use futures_util::stream::{Stream, TryStreamExt};
 use leasehold_core::{
     Capability, DeleteOptions, Entry, Error, ErrorKind, GetOptions, Key, ListOptions, Precondition,
     PutOptions, Result,
-    safety::{Evidence, Gate, GateOptions, Identity},
+    safety::{Evidence, Gate, GateOptions, Identity, Membership},
 };
 use parking_lot::Mutex;
 
@@ -102,6 +102,7 @@ impl RouteChange {
         if !change.plan.is_done {
             change.reserved =
                 MemberChange::check(change.stores.anchor(), &change.stores.all_members()).await?;
+            change.stores.check_keeps_outer_records(&change.reserved).await?;
             change.plan = change.count().await?;
         }
         Ok(change)
@@ -162,6 +163,9 @@ impl RouteChange {
         for (index, store) in self.stores.all.iter().enumerate() {
             let mut entries = store.adapter().list(ListOptions::default());
             while let Some(Entry { key, metadata, .. }) = entries.try_next().await? {
+                if self.stores.stage == Stage::Before {
+                    Membership::check_is_not_inside(store, &key).await?;
+                }
                 match self.stores.places(&key) {
                     _ if self.reserved.contains(&key) => {}
                     (from, to) if from == index && to != index => {

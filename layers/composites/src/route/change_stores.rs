@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use leasehold_core::{
     Error, Key, Result, Store,
-    safety::{Encoding, Frame, Phase, Role, StoreId, check_outlasts},
+    safety::{Encoding, FOLDER, Frame, MEMBER_RECORD, Membership, Phase, Role, StoreId, check_outlasts},
 };
 use sha2::{Digest, Sha256};
 
@@ -163,6 +163,25 @@ impl ChangeStores {
         };
         let member = |(index, store)| Member { role: Role::Other(role(index)), store, can_join: false };
         self.all.iter().enumerate().map(member).collect()
+    }
+
+    /// Refuses to join the stores of a route that is part of another combined store.
+    ///
+    /// That store has its records one folder deeper than it would look for them in a single store.
+    pub(super) async fn check_keeps_outer_records(&self, reserved: &ReservedKeys) -> Result<()> {
+        if !self.new.is_plain() || self.stage != Stage::Before {
+            return Ok(());
+        }
+        let key = Key::new(format!("{}{FOLDER}{MEMBER_RECORD}", reserved.folder()))?;
+        let Some(record) = self.source_and_target(&key).0.get(&key).await? else { return Ok(()) };
+        // The layers above the route can make the record unreadable.
+        if record.json::<Membership>().await.is_ok_and(|outer| !outer.is_current()) {
+            return Ok(());
+        }
+        Err(Error::invalid_input(
+            "the route is part of another combined store, which would not open with a single store in its place; \
+             keep a route of two stores, or replace the whole stack with `leasehold migrate`",
+        ))
     }
 
     /// Proves which stores are the same, and marks the route as changing.

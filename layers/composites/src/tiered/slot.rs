@@ -3,7 +3,10 @@
 use leasehold_core::{Attributes, Bytes, Error, ErrorKind, GetOptions, Key, Metadata, Result};
 
 use super::{cold_name::ColdName, mark::Mark, tiers::Tiers};
-use crate::marks::{MARK_BYTES, is_mark_content};
+use crate::{
+    marks::{MARK_BYTES, is_mark_content},
+    reserved_attributes::is_left_by_migration,
+};
 
 /// The content of the hot store for one key, with its stored metadata.
 #[derive(Clone, Debug)]
@@ -66,8 +69,9 @@ impl Tiers {
 
 /// Returns `true` if only the content can show whether a value is a damaged stub.
 pub(super) fn may_be_damaged(stored: &Metadata) -> bool {
-    stored.size == MARK_BYTES
-        && !stored.attributes.iter().any(|(name, _)| name.starts_with(Attributes::RESERVED_PREFIX))
+    // A migration of an earlier release has replaced the attribute of each stub with its own.
+    let is_label = |name: &str| name.starts_with(Attributes::RESERVED_PREFIX) && !is_left_by_migration(name);
+    stored.size == MARK_BYTES && !stored.attributes.iter().any(|(name, _)| is_label(name))
 }
 
 /// Returns the error for a read of a damaged stub.

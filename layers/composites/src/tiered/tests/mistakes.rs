@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold_core::{
-    ErrorKind, Store,
+    Attributes, ErrorKind, Store,
     safety::{Origin, Refusal},
 };
 
@@ -105,6 +105,19 @@ async fn hot_store_without_attributes_loses_nothing() {
     // The original can return.
     assert_eq!(original.run().await.unwrap().failed, 0);
     assert_eq!(text(original.store(), "k").await.unwrap().len(), 100);
+}
+
+#[tokio::test]
+async fn stub_with_only_the_attribute_of_a_migration_is_damaged() {
+    let (hot, _, tiered) = tiered().await;
+    tiered.store().put("k", "0123456789".repeat(10)).await.unwrap();
+    tiered.run().await.unwrap();
+    let stub = hot.get("k").await.unwrap().unwrap().body;
+    let attributes = Attributes::new().with("leasehold-copied-from", "0123456789ab 7").unwrap();
+    hot.put("k", stub).attributes(attributes).await.unwrap();
+
+    assert_eq!(tiered.store().get("k").await.unwrap_err().kind(), ErrorKind::Corrupt);
+    assert_eq!(tiered.run().await.unwrap().damaged, 1);
 }
 
 #[tokio::test]

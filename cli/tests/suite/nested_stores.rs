@@ -1,0 +1,68 @@
+//! Stores that are inside of others: in a namespace, in a directory or in a nested stack file.
+
+use crate::{second_generation::workspace, workspace::Workspace};
+
+/// Returns a workspace whose hot store is a namespace of `data`. Its value `a` is cold.
+fn hot_namespace() -> Workspace {
+    workspace(
+        r#"stack app.toml "'data'" "$app"; seq 100 > value
+        stack stack.toml "{ hot = 'app.toml', cold = 'cold', min-idle = '0s', min-bytes = '64B' }"
+        $LH put a @value; $LH maintain"#,
+    )
+}
+
+#[test]
+fn store_with_a_hot_namespace_is_not_combined() {
+    for (store, command) in [
+        ("'data'", "migrate data new --offline"),
+        ("{ home = 'data', copies = ['new'] }", "init outer.toml"),
+        ("{ hot = 'data', cold = 'new' }", "init outer.toml"),
+        ("{ partitions = ['data', 'new'] }", "init outer.toml"),
+        ("[{ keys = 'app/a', url = 'new' }, { url = 'data' }]", "routes change data outer.toml"),
+    ] {
+        let workspace = hot_namespace();
+        let script = format!(r#"echo "store = {store}" > outer.toml; $LH {command}"#);
+        workspace.run(&script).expect_error(2, "\"app\" is the hot store");
+        workspace.run("$LH get a | cmp - value; $LH --store data put b 1").expect(0);
+    }
+}
+
+#[test]
+fn live_migration_ends_only_after_the_hot_namespace_moved() {
+    let workspace = hot_namespace();
+    let start = r#"echo "store = { old = 'data', new = 'new' }" > live.toml; $LH --store live.toml put b 1 > version 2>&1"#;
+    workspace.run(&format!("{start}; $LH migrate data new --offline")).expect_error(2, "is the hot store");
+    workspace.run("sed -i s/app.toml/hot/ stack.toml; $LH tier move --from app.toml").expect(0);
+    workspace.run("$LH migrate data new --offline; $LH get a | cmp - value").expect(0);
+}
+
+#[test]
+fn nested_route_is_not_joined() {
+    let workspace = workspace(
+        r#"stack route.toml "[{ keys = 'a', url = 'one' }, { url = 'two' }]"
+        stack stack.toml "{ home = 'route.toml', copies = ['replica'] }"; $LH put a 1"#,
+    );
+    workspace.run("$LH routes change route.toml two").expect_error(2, "part of another combined store");
+    workspace.run("$LH maintain; $LH check --read").expect(0);
+}
+
+#[test]
+fn missing_nested_store_is_reported_as_missing() {
+    let workspace = workspace(
+        r#"stack route.toml "[{ keys = 'a', url = 'one' }, { url = 'two' }]"
+        stack stack.toml "{ hot = 'route.toml', cold = 'cold' }"; $LH put a 1; rm -r one two"#,
+    );
+    workspace.run("$LH get a").expect_error(4, "running and mounted");
+}
+
+#[test]
+fn export_writes_into_no_other_store() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; $LH put a new; $LH put other/a new; mkdir files; $LH --store files/other put a old"#,
+    );
+    for directory in ["files/other", "files/other/inner"] {
+        workspace.run(&format!("$LH export {directory} --replace")).expect_error(2, "is a store");
+    }
+    assert!(workspace.run("$LH export files --replace").expect(1).stderr.contains("is a store"));
+    assert_eq!(workspace.run("$LH --store files/other get a; cat files/a").stdout, "oldnew");
+}
