@@ -30,7 +30,7 @@ use crate::{
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
     opened_stores, output,
-    store::require_url,
+    store::{is_trial, require_url},
 };
 
 #[derive(Args, Debug)]
@@ -243,11 +243,6 @@ async fn refuse_member(stack: &Stack, store: &Store) -> Result<(), CliError> {
         }
     }
     Ok(())
-}
-
-/// Returns `true` for the result of a read-only `mirror restore`. It is a primary without replicas.
-async fn is_trial(store: &Store) -> bool {
-    matches!(find_record(store, "restore").await.1, Ok(Some(_)))
 }
 
 /// Returns `true` if a shared store has seen a later state. Fails then, unless `accepts_older`.

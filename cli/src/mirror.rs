@@ -128,7 +128,8 @@ impl ChangeArgs {
     /// Skips the ids that were allocated after the state of an accepted primary.
     async fn finish(&self, stack: &Stack, opened: &OpenStack) -> Result<(), CliError> {
         let margin = if self.accept_older_home && !self.dry_run { self.skip_ids } else { Some(0) };
-        Box::pin(SkipIds { margin }.raise_above_kept(stack, opened)).await
+        Box::pin(SkipIds { margin }.raise_above_kept(stack, opened)).await?;
+        Box::pin(SkipIds { margin }.check_other_namespaces_in(stack)).await
     }
 }
 

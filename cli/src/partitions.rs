@@ -117,6 +117,7 @@ pub(crate) async fn run(arguments: PartitionsArgs, url: Option<String>) -> Resul
             Box::pin(move_partitions(partitioned, arguments)).await?;
             if arguments.accept_table && !arguments.dry_run {
                 Box::pin(arguments.skip_ids.raise_in(&stack)).await?;
+                Box::pin(arguments.skip_ids.check_other_namespaces_in(&stack)).await?;
             }
         }
         PartitionsCommand::Kept(arguments) => Box::pin(kept::run(partitioned, layers, arguments)).await?,

@@ -90,6 +90,8 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
     }
     let (mut findings, mut first_error) = (Findings::default(), None);
     for (index, stack) in stacks.iter().enumerate() {
+        // A primary has all values, but does not show which keys its replicas need.
+        store::refuse_member(stack).await?;
         Box::pin(refuse_empty(stack, index > 0 || url.is_none())).await?;
     }
     if !dry_run && !force {

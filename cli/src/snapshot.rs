@@ -12,6 +12,7 @@ use clap::{Args, Subcommand};
 use leasehold::{
     Stack,
     layers::TierPassOptions,
+    safety::Membership,
     snapshots::{AffectedKeys, Snapshot, SnapshotProgress, SnapshotRepository},
 };
 
@@ -127,6 +128,9 @@ fn require_complete(snapshot: &Snapshot) -> Result<(), CliError> {
     let next_step = match &missing.first_unreadable {
         Some(key) if key.contains("_cluster/logs/") => {
             "check the encryption keys and layers of the store, and each log with `leasehold log show NAME`".to_owned()
+        }
+        Some(key) if let Some(prefix) = Membership::namespace_of(key) => {
+            format!("the prefix {prefix:?} is only a part of a combined store, so save that store and each other prefix separately")
         }
         Some(key) => format!("use the stack file of the programs, and check its encryption keys and layers with `leasehold get {key:?}`"),
         None if missing.encryption_key.is_some() => {

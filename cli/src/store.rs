@@ -5,8 +5,9 @@ use std::path::Path;
 use clap::Args;
 use leasehold::{
     ErrorKind, Key, Stack, Store,
-    safety::{FOLDER, Membership, SNAPSHOT_HISTORY},
+    safety::{FOLDER, Membership, Role, SNAPSHOT_HISTORY, find_record},
 };
+use serde_json::Value;
 
 use crate::{
     exit::{CliError, EXIT_FAILED},
@@ -134,15 +135,25 @@ pub(crate) async fn create(stack: &Stack) -> Result<Store, CliError> {
 pub(crate) async fn refuse_member(stack: &Stack) -> Result<(), CliError> {
     let (store, membership) = Box::pin(find_membership(stack)).await?;
     let problem = match membership {
-        Some(member) if member.is_current() => {
-            "only a part of a combined store; use the stack file of that store"
+        Some(member) if member.is_current() && !is_trial(&store).await => {
+            format!("{member}, so only a part of a combined store; use the stack file of that store")
         }
         Some(member) if member.is_replaced() => {
-            "the old store of a migration or of a change of routes; use the new store"
+            "the old store of a migration or of a change of routes; use the new store".to_owned()
         }
         _ => return Ok(()),
     };
     Err(CliError::usage(format!("{store} is {problem}")))
+}
+
+/// Returns `true` for the finished result of a read-only `mirror restore`, until it has replicas.
+pub(crate) async fn is_trial(store: &Store) -> bool {
+    let (folder, Ok(Some(record))) = find_record(store, "restore").await else { return false };
+    record.json::<Value>().await.is_ok_and(|record| record["is_filled"] == true)
+        && Membership::read_outermost(store)
+            .await
+            .is_ok_and(|it| it.is_some_and(|it| *it.role() == Role::Home))
+        && store.list(format!("{folder}decides/")).await.is_ok_and(|guards| guards.is_empty())
 }
 
 /// Returns the membership of a stack, or of its store below the layers, with the store that has it.

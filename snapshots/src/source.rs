@@ -3,7 +3,10 @@
 use std::future::ready;
 
 use futures_util::stream::TryStreamExt;
-use leasehold_core::{Entry, Error, ErrorKind, Result, Store, safety::Membership};
+use leasehold_core::{
+    Entry, Error, ErrorKind, Result, Store,
+    safety::{Membership, Role},
+};
 
 use crate::{catalog::CATALOG, key_kind::KeyKind};
 
@@ -31,19 +34,35 @@ pub(crate) async fn check_source(source: &Store) -> Result<()> {
     Err(Error::invalid_input(message).with_store(source))
 }
 
-/// Returns `true` if `key` shows that all values of `source` are in one namespace, which is only
-/// a part of a combined store.
+/// Returns `true` if `key` shows that a namespace of `source` lacks values of its combined store.
 pub(crate) async fn shows_partial_namespace(source: &Store, key: &str) -> Result<bool> {
     let Some(name) = Membership::namespace_of(key) else { return Ok(false) };
     let member = if_readable(Membership::read_outermost(&source.namespace(name)?).await)?.flatten();
-    if member.is_none_or(|member| member.has_all_values()) {
-        return Ok(false);
+    let Some(member) = member.filter(|member| !member.has_all_values()) else { return Ok(false) };
+    if member.is_current()
+        && matches!(member.role(), Role::Store(_) | Role::Region(_) | Role::Old | Role::New)
+    {
+        return Ok(!has_whole_route(source, &member).await?);
     }
-    // The other underlying stores can be namespaces of the same store.
+    // A store with other values can also hold a cold store, a replica or a migrated store. A hot
+    // store has all values, or stubs that show it.
     let prefix = &key[..=name.len()];
     let is_inside =
         |entry: Entry| ready(entry.key.starts_with(prefix) || KeyKind::of(&entry.key) != KeyKind::Value);
     source.list("").stream().try_all(is_inside).await
+}
+
+/// Returns `true` if `member` is a store of a route, and all its stores are namespaces of `source`.
+async fn has_whole_route(source: &Store, member: &Membership) -> Result<bool> {
+    let Some(mut missing) = member.stores_of_route() else { return Ok(false) };
+    let mut entries = source.list("").stream();
+    while let Some(Entry { key, .. }) = entries.try_next().await? {
+        let Some(name) = Membership::namespace_of(&key) else { continue };
+        // A store of a route can have its own layer `Encrypt`, which hides its record.
+        let other = if_readable(Membership::read(&source.namespace(name)?).await)?.flatten();
+        missing = missing.saturating_sub(other.is_none_or(|other| other.is_combined_with(member)).into());
+    }
+    Ok(missing == 0)
 }
 
 /// Returns `None` for a record that was written through other layers, or that the caller may not

@@ -11,7 +11,7 @@ use std::{
 
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
-    Error, ErrorKind, Key, Result,
+    Error, ErrorKind, Key, Result, Store,
     safety::{InternalFolder, KeyId, Membership, Origin},
 };
 use leasehold_layers::Encrypt;
@@ -118,6 +118,11 @@ impl Stack {
             return Ok(report);
         }
         self.check_may_rekey(is_dry_run).await?;
+        if let Some((store, _)) = self.memberships().await?.iter().find(|(_, member)| member.is_current()) {
+            report
+                .unchecked
+                .push(format!("the replicas of {store}; run it with the stack file of the mirror"));
+        }
         if !is_dry_run {
             Box::pin(self.merge_regions()).await?;
         }
@@ -213,16 +218,24 @@ impl Stack {
     /// Also the errors of [`open_existing`](Self::open_existing).
     #[doc(hidden)]
     pub async fn check_is_whole(&self) -> Result<()> {
-        for stack in [&self.below_all_layers(), self] {
-            let store = stack.open_as_member().await?.store;
-            if let Some(Some(member)) = if_readable(Membership::read_outermost(&store).await)?
-                && !member.has_all_values()
-            {
+        match self.memberships().await?.iter().find(|(_, member)| !member.has_all_values()) {
+            None => Ok(()),
+            Some((store, member)) => {
                 let message = format!("the store is {member}; use the stack file that the programs use");
-                return Err(Error::invalid_input(message).with_store(&store));
+                Err(Error::invalid_input(message).with_store(store))
             }
         }
-        Ok(())
+    }
+
+    /// Returns the roles that the store has below the layers of this stack, and above them.
+    async fn memberships(&self) -> Result<Vec<(Store, Membership)>> {
+        let mut found = Vec::new();
+        for stack in [&self.below_all_layers(), self] {
+            let store = stack.open_as_member().await?.store;
+            let member = if_readable(Membership::read_outermost(&store).await)?.flatten();
+            found.extend(member.map(|member| (store, member)));
+        }
+        Ok(found)
     }
 }
 

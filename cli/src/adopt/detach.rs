@@ -10,7 +10,7 @@ use leasehold::{
 use serde_json::json;
 
 use super::{
-    CopyArgs, is_trial,
+    CopyArgs,
     members::{refuse_empty, renew_clone_ids},
     open,
     records::refuse_shared_blocks,
@@ -19,7 +19,7 @@ use crate::{
     exit::CliError,
     output,
     progress::with_progress,
-    store::{find_membership, require_url},
+    store::{find_membership, is_trial, require_url},
 };
 
 #[derive(Args, Debug)]

@@ -85,6 +85,36 @@ impl SkipIds {
         self.raise(&opened.store).await.and(caught_up.map_err(failed))
     }
 
+    /// Fails if a recovery of `stored` has also returned ids outside of the namespace of `stack`.
+    ///
+    /// They are not raised, because their programs can have other layers or keys.
+    pub(crate) async fn check_other_namespaces(self, stack: &Stack, stored: &Store) -> Result<(), CliError> {
+        let (prefix, mut entries) = (stack.key_prefix(), stored.list("").stream());
+        while self.skips()
+            && !prefix.is_empty()
+            && let Some(Entry { key, .. }) = entries.try_next().await?
+        {
+            if !key.starts_with(&prefix)
+                && SequenceRecord::at(&key).is_some_and(|record| !record.is_unknown())
+            {
+                let message = format!(
+                    "the store was recovered, but ids outside of {prefix:?} can repeat, such as those of {key:?}; \
+                     before their programs start, run `leasehold adopt` with the stack file of each namespace"
+                );
+                return Err(CliError::new(EXIT_FAILED, message));
+            }
+        }
+        Ok(())
+    }
+
+    /// Works like [`check_other_namespaces`](Self::check_other_namespaces), and opens the store first.
+    pub(crate) async fn check_other_namespaces_in(self, stack: &Stack) -> Result<(), CliError> {
+        if !self.skips() || stack.key_prefix().is_empty() {
+            return Ok(());
+        }
+        self.check_other_namespaces(stack, &stack.below_all_layers().open_as_member().await?.store).await
+    }
+
     fn skips(self) -> bool {
         self.margin != Some(0)
     }

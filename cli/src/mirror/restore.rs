@@ -9,6 +9,7 @@ use leasehold::{
     CopiedStores, Stack, Store,
     coordination::SequenceRecord,
     layers::{Mirror, MirrorOptions, RestorePlan},
+    safety::Membership,
 };
 
 use super::{
@@ -117,6 +118,17 @@ impl RestoreArgs {
             let options = MirrorOptions::default().accept_older_home();
             (run_pass(&mirror, options, false, false).await?, has_whole_logs)
         };
+        if let Ok(Some(outer)) = Membership::read_outermost(&members[0]).await
+            && outer.is_replaced()
+            && !outer.is_current()
+        {
+            let message = "the mirror was migrated, so the restored store lacks the later writes, and refuses new \
+                           ones; use the new store of that migration, or see --release in `leasehold migrate --help`";
+            return Err(CliError::new(EXIT_FAILED, message));
+        }
+        if self.copies.is_empty() && self.regions.is_empty() {
+            self.skip_ids.check_other_namespaces(&first, &members[0]).await?;
+        }
         Ok(if has_whole_logs && plan.progress().unreadable == 0 { code } else { EXIT_FAILED })
     }
 

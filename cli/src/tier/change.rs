@@ -136,7 +136,9 @@ pub(super) async fn recover(arguments: RecoverArgs, url: Option<String>) -> Resu
     let mut code = print_result(&report, &options);
     if !options.dry_run {
         let alone = (read_only && cold.is_none()).then(|| stack.with_member_alone(members[0]));
-        skip_ids.raise_in(alone.as_ref().unwrap_or(&stack)).await?;
+        let recovered = alone.as_ref().unwrap_or(&stack);
+        skip_ids.raise_in(recovered).await?;
+        code = Box::pin(skip_ids.check_other_namespaces_in(recovered)).await.and(code);
         if cold.is_some() {
             output::print_note(
                 "ids in a namespace may repeat; to raise them, run leasehold adopt with that layer",

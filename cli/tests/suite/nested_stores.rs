@@ -66,3 +66,31 @@ fn export_writes_into_no_other_store() {
     assert!(workspace.run("$LH export files --replace").expect(1).stderr.contains("is a store"));
     assert_eq!(workspace.run("$LH --store files/other get a; cat files/a").stdout, "oldnew");
 }
+
+#[test]
+fn snapshot_of_a_routed_namespace_is_incomplete() {
+    let workspace = workspace(
+        r#"stack app.toml "'data'" "$app"; stack stack.toml "[{ keys = 'a', url = 'one' }, { url = 'app.toml' }]"
+        $LH --store app.toml put a 1; $LH --store data put b 2; $LH routes change app.toml stack.toml"#,
+    );
+    let created = workspace.run("$LH --store data snapshot create backup").expect(4);
+    assert!(created.stderr.contains("\"app\" is only a part"), "{created:?}");
+}
+
+#[test]
+fn recovery_reports_the_ids_of_other_namespaces() {
+    for (store, recover) in [
+        ("{ home = 'data', copies = ['replica'] }", "rm -r data; $LH mirror restore"),
+        ("{ home = 'data', copies = ['replica'] }", "$LH mirror run --accept-older-home"),
+        ("{ hot = 'data', cold = 'cold' }", "cp -a data old; rm -r data; mv old data; $LH tier recover"),
+    ] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{store}" "$app"; sed s/app/other/ stack.toml > other.toml
+            $LH put a 1; $LH --store other.toml ids allocate orders 5; $LH maintain"#
+        ));
+        assert!(workspace.run(recover).expect(4).stderr.contains("ids outside of \"app/\""), "{recover}");
+        let range =
+            workspace.run("$LH adopt other.toml > plan; $LH --store other.toml ids allocate orders 5");
+        assert!(!range.expect(0).stdout.contains(":5-"), "{recover}");
+    }
+}

@@ -106,3 +106,33 @@ fn migrated_repository_is_reported_and_still_restores() {
     );
     workspace.run("$LH check --repository new").expect(0);
 }
+
+#[test]
+fn restore_of_a_migrated_mirror_fails_and_can_be_released() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a 1; $LH maintain
+        $LH migrate stack.toml new --offline; rm -r data new"#,
+    );
+    assert!(workspace.run("$LH mirror restore restored replica").expect(4).stderr.contains("was migrated"));
+    workspace.run("$LH migrate restored --release; $LH --store restored put a 2").expect(0);
+}
+
+#[test]
+fn change_of_routes_from_an_empty_store_is_refused() {
+    let workspace = workspace(
+        r#"stack stack.toml "[{ keys = 'a', url = 'one' }, { url = 'two' }]"; $LH --store data put a 1; $LH init typo"#,
+    );
+    workspace.run("$LH routes change typo stack.toml").expect_error(2, "has no keys");
+    workspace.run("$LH routes change data stack.toml; $LH get a").expect(0);
+}
+
+#[test]
+fn trial_restore_is_whole_until_it_has_replicas() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a 1; $LH maintain
+        stack next.toml "{ home = 'trial', copies = ['second'] }"; $LH mirror restore trial replica"#,
+    );
+    workspace.run("$LH check trial --read; $LH maintain trial").expect(0);
+    workspace.run("$LH mirror set-copies next.toml; $LH maintain next.toml").expect(0);
+    workspace.run("$LH check trial").expect_error(2, "only a part of a combined store");
+}

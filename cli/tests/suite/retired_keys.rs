@@ -64,3 +64,12 @@ fn rekey_covers_the_records_of_atomic_below_a_namespace() {
         .run("sed -i \"s/{ id = '1', file = 'key1' },//\" stack.toml; $LH put a 2; $LH check --read")
         .expect(0);
 }
+
+#[test]
+fn rekey_of_a_primary_alone_is_refused() {
+    let workspace = Workspace::new(&format!(
+        r#"{ENCRYPTED}; encrypted stack.toml fs:data 1; encrypted job.toml fs:data 2 1
+        sed -i '1s/=.*/= {{ home = "fs:data", copies = ["fs:replica"] }}/' stack.toml; $LH put a 1; $LH maintain"#
+    ));
+    workspace.run("$LH --store job.toml rekey").expect_error(2, "only a part of a combined store");
+}

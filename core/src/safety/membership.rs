@@ -269,6 +269,18 @@ impl Membership {
         Kind::of_settings(&self.settings)
     }
 
+    /// Returns `true` if `other` is a store of the same combined store.
+    pub fn is_combined_with(&self, other: &Self) -> bool {
+        self.id == other.id
+    }
+
+    /// Returns the number of stores of a route, or `None` for any other combined store.
+    pub fn stores_of_route(&self) -> Option<usize> {
+        let numbers = self.settings.split(" in store ").skip(1);
+        let last = numbers.filter_map(|rest| rest.split(',').next()?.parse().ok()).max();
+        last.filter(|_| self.kind() == Some(Kind::Route))
+    }
+
     /// Returns the state of the combined store.
     pub fn phase(&self) -> Phase {
         self.phase

@@ -4,7 +4,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use leasehold_core::{
     Change, Error, ErrorKind, GetResult, Key, Result, Store, Version,
-    safety::{Phase, Role},
+    safety::{FOLDER, Phase, Role},
 };
 use parking_lot::Mutex;
 
@@ -26,7 +26,19 @@ pub(crate) struct PhaseRecord {
 impl PhaseRecord {
     /// Reads the record in `store`. Returns `None` if there is none.
     pub(crate) async fn open(store: &Store) -> Result<Option<Self>> {
-        let (key, _) = find(store).await?;
+        Self::open_at(store, find(store).await?.0).await
+    }
+
+    /// Works like [`open`](Self::open), but a primary has the role of its mirror, if any.
+    pub(crate) async fn open_outermost(store: &Store) -> Result<Option<Self>> {
+        let mut record = Self::open(store).await?;
+        while let Some(primary) = record.as_ref().filter(|record| record.role == Role::Home) {
+            record = Self::open_at(store, Key::new(format!("{FOLDER}{}", primary.key))?).await?;
+        }
+        Ok(record)
+    }
+
+    async fn open_at(store: &Store, key: Key) -> Result<Option<Self>> {
         let Some(object) = store.get(&key).await? else { return Ok(None) };
         let version = object.version().clone();
         let record: Record = object.json().await?;

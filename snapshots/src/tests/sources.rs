@@ -292,3 +292,17 @@ async fn failed_snapshot_of_format_1_is_incomplete() {
     assert_eq!(repository.list().await.unwrap(), []);
     assert_eq!(repository.finished().await.unwrap()[0].missing.unreadable, 1);
 }
+
+#[tokio::test]
+async fn route_in_namespaces_is_saved_only_with_all_its_stores() {
+    let [source, target, _] = stores();
+    source.put("key", "1").await.unwrap();
+    let settings = "a route with a in store 2, b in store 3, c in store 2, other keys in store 1";
+    for number in 1..=3 {
+        let record =
+            format!(r#"{{"id":"7f","role":"store {number}","settings":"{settings}","phase":"active"}}"#);
+        source.put(format!("part-{number}/_leasehold/composite"), record).await.unwrap();
+        let snapshot = repository(&target).create(&source).allow_incomplete().await.unwrap();
+        assert_eq!(snapshot.is_complete(), number == 3);
+    }
+}

@@ -165,6 +165,11 @@ impl Rewriter<'_> {
             let put = self.encrypted.put(&key, object.body).attributes(object.metadata.attributes);
             match put.if_match(object.metadata.version).await {
                 Err(error) if error.is_conflict() && !error.is_indeterminate() => {}
+                Err(error) if error.kind() == ErrorKind::Unsupported(Capability::ConditionalPut) => {
+                    let message = "a multi-primary key has no conditional writes; while no program writes it, read \
+                                   it with `leasehold get`, and write it again with `leasehold put`";
+                    return Err(Error::new(error.kind(), message).with_context("put", &key));
+                }
                 written => return written.map(|_| true),
             }
             if key_id(&self.below, &key).await?.is_none_or(|id| id == self.current) {

@@ -32,7 +32,7 @@ impl Release {
     ///   only copy of values, unless `is_new_store_lost` is set. Use [`Migration::plan_release`].
     /// - The error of the store.
     pub async fn plan(old: &Store, is_new_store_lost: bool) -> Result<Option<Self>> {
-        let record = PhaseRecord::open(old)
+        let record = PhaseRecord::open_outermost(old)
             .await?
             .filter(|record| matches!(record.role, Role::Old | Role::OldOffline));
         let Some(record) = record else { return Ok(None) };

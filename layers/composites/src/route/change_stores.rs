@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 
 use super::Route;
 use crate::{
-    agreement::{Member, MemberChange, Record, find},
+    agreement::{Member, MemberChange, Record, find, has_keys},
     migration::records::refuse_second_encoding,
     phase_record::PhaseRecord,
     reserved_keys::ReservedKeys,
@@ -128,6 +128,13 @@ impl ChangeStores {
                                give the store the same layers in both stack files";
                 return Err(Error::invalid_input(message).with_store(store));
             }
+        }
+        // A mistyped prefix of a bucket is an empty store.
+        let is_replaced = stage == Stage::Before && old.is_plain() && old_indexes[0] >= new.stores.len();
+        if is_replaced && !has_keys(&old.stores[0]).await? {
+            let message = "the old store has no keys, so there is nothing to move; check its URL, or use the new \
+                           stack file without a change";
+            return Err(Error::invalid_input(message).with_store(&old.stores[0]));
         }
         Ok(Self { old, new, all, old_indexes, stage })
     }
