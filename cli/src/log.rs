@@ -21,7 +21,7 @@ use leasehold::{Store, log::Log};
 use tokio::time;
 
 pub(crate) use addresses::{check as check_address, opener, opener_without_writes};
-pub(crate) use blocks::block_problems;
+pub(crate) use blocks::{ENCRYPT_ADVICE, block_problems, unencrypted_store};
 pub(crate) use found::{FoundLogs, block_stores};
 pub(crate) use manage::compact;
 pub(crate) use repair::{check_recovered_logs, cut_restored_logs};

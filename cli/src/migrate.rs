@@ -4,6 +4,7 @@ mod release;
 mod report;
 
 use clap::Args;
+use futures_util::StreamExt;
 use leasehold::{
     ErrorKind, Stack, Store,
     layers::{MigratingStore, Migration, MigrationPlan},
@@ -12,6 +13,7 @@ use leasehold::{
 };
 
 use crate::{
+    adopt::refuse_cloned_follower,
     exit::{CliError, EXIT_FAILED, EXIT_NEGATIVE},
     ids::SkipIds,
     opened_stores, output,
@@ -141,6 +143,12 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
     if is_clone && report.has_ended {
         Box::pin(SkipIds { margin: None }.raise_in(&new_stack)).await?;
     }
+    if report.has_ended && opened.store().list("_cluster/blocks/").stream().next().await.is_some() {
+        output::print_note(
+            "the store has blocks, or logs with block stores; if it replaces the old one, see --replace and --adopt \
+             in `leasehold log repair --help`",
+        );
+    }
     Ok(0)
 }
 
@@ -160,6 +168,7 @@ async fn open_old(arguments: &MigrateArgs, old_stack: &Stack, new_stack: &Stack)
     if !old_stack.key_prefix().is_empty() {
         old_stack.below_all_layers().check_is_whole().await?;
     }
+    Box::pin(refuse_cloned_follower(old_stack)).await?;
     refuse_partial_copy(old_stack).await.map(|()| old)
 }
 

@@ -11,6 +11,7 @@ use leasehold::{RekeyReport, Stack, safety::Frame, snapshots::SnapshotRepository
 use serde_json::json;
 
 use crate::{
+    adopt::refuse_cloned_follower,
     exit::{CliError, EXIT_FAILED, EXIT_NEGATIVE},
     log, output,
     progress::Progress,
@@ -92,6 +93,7 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
     for (index, stack) in stacks.iter().enumerate() {
         // A primary has all values, but does not show which keys its replicas need.
         store::refuse_member(stack).await?;
+        Box::pin(refuse_cloned_follower(stack)).await?;
         Box::pin(refuse_empty(stack, index > 0 || url.is_none())).await?;
     }
     if !dry_run && !force {
@@ -185,6 +187,7 @@ impl Findings {
     async fn add_block_stores(&mut self, stacks: &[Stack]) -> Result<(), CliError> {
         // The error of a failed value comes first. That value can be a record of a log.
         if self.old_keys.is_empty() || self.failed > 0 {
+            self.not_checked.extend((self.failed > 0).then(|| "the block stores of logs".to_owned()));
             return Ok(());
         }
         let store = stacks[0].clone().without_writes().open_existing().await?.store;

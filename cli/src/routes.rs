@@ -8,7 +8,7 @@ use leasehold::{
 };
 use serde_json::json;
 
-use crate::{exit::CliError, output, progress::Progress};
+use crate::{adopt::refuse_cloned_follower, exit::CliError, output, progress::Progress};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -63,6 +63,7 @@ pub(crate) async fn run(arguments: RoutesArgs) -> Result<u8, CliError> {
             "warning: the old stack is encrypted, and the new one stores values as plain text",
         );
     }
+    Box::pin(refuse_cloned_follower(&old)).await?;
     let change = Box::pin(old.plan_route_change(&new, dry_run)).await?;
     let plan = change.planned();
     if !json {

@@ -1,7 +1,10 @@
 //! Finds the clones in a stack, and protects the stores that they share with their originals.
 
+use std::{pin::pin, time::Duration};
+
+use futures_util::future::{Either, join_all, select};
 use leasehold_core::{
-    BoxFuture, Error, ErrorKind, Result, Store,
+    BoxFuture, Clock, Error, ErrorKind, Result, Store, SystemClock,
     safety::{Identity, Membership},
     store_url::StoreUrl,
 };
@@ -14,7 +17,10 @@ use super::{
     source::Source,
 };
 
-/// A directory or a database file whose original still exists on this machine.
+/// The time for which the start of a process waits for a bucket to show whether it is a clone.
+const MAX_BUCKET_WAIT: Duration = Duration::from_secs(3);
+
+/// A store whose original still exists on this machine, or at the same service.
 struct Cloned {
     clone: Store,
     original: String,
@@ -44,8 +50,8 @@ impl Stack {
 
     /// Refuses a takeover of `shared` stores, if a store of this stack has an original that exists.
     ///
-    /// Only directories and database files on this machine are found. An adopted store counts if
-    /// `includes_adopted` is set.
+    /// Only files on this machine, and buckets at the service of their clone, are found. An adopted
+    /// store counts if `includes_adopted` is set.
     ///
     /// # Errors
     /// Also the errors of [`open_existing`](Self::open_existing), and the first one of a store.
@@ -58,7 +64,7 @@ impl Stack {
                 return Err(Error::invalid_input(format!(
                     "{clone} is a clone of {original}, which still exists and may use {shared}, so nothing was \
                      changed; for staging, restore a snapshot instead; after a move or a restore, rename the \
-                     original first"
+                     original first, or see `leasehold adopt --help`"
                 )));
             }
         }
@@ -104,21 +110,17 @@ impl Stack {
     /// Protects the peers of each clone. Returns a clone that has keys of this stack, if any.
     fn protect_peers(&mut self) -> BoxFuture<'_, Option<Cloned>> {
         Box::pin(async move {
-            let mut clones = Vec::new();
-            for member in self.source.members_mut() {
-                clones.extend(member.protect_peers().await);
-            }
-            let Some(found) = clones.pop() else {
-                // The keys of the other stores stay available while one has failed.
+            let clones = join_all(self.source.members_mut().into_iter().map(Self::protect_peers)).await;
+            let Some(found) = clones.into_iter().flatten().next_back() else {
                 return self
-                    .find_original()
+                    .find_original_in_time()
                     .await
-                    .ok()?
                     .filter(|found| found.has_same_role && !found.is_adopted);
             };
             let message = format!(
                 "{} is a clone of {}, which still exists and may use this store, so nothing was written; for \
-                 staging, clone all stores; after a move, rename the original, and restart this process",
+                 staging, clone all stores; after a move, rename the original or see `leasehold adopt --help`, and \
+                 restart this process",
                 found.clone, found.original
             );
             let has_peers = self.has_peers();
@@ -139,9 +141,20 @@ impl Stack {
             || self.has_regions()
     }
 
+    /// Returns `None` if the store fails or hangs, so that the keys of other stores stay available.
+    async fn find_original_in_time(&self) -> Option<Cloned> {
+        if !matches!(&self.source, Source::Url(url) if is_bucket(url)) {
+            return self.find_original().await.ok()?;
+        }
+        match select(pin!(self.find_original()), SystemClock.sleep(MAX_BUCKET_WAIT)).await {
+            Either::Left((found, _)) => found.ok()?,
+            Either::Right(_) => None,
+        }
+    }
+
     /// Looks for the original of a single store, below its layers and above them.
     async fn find_original(&self) -> Result<Option<Cloned>> {
-        if !matches!(&self.source, Source::Url(url) if is_local(url)) {
+        if !matches!(&self.source, Source::Url(url) if is_local(url) || is_bucket(url)) {
             return Ok(None);
         }
         let mut layered = self.clone();
@@ -160,19 +173,16 @@ impl Stack {
         _ = Identity::follow_rename(&clone).await;
         let name = if_readable(Identity::name_of_original(&clone).await)?.flatten();
         let Some(original) = name.filter(|name| *name != clone.to_string()) else { return Ok(None) };
-        let url = original.strip_suffix(self.key_prefix().trim_end_matches('/')).unwrap_or(&original);
-        // Each process that can write to the store can choose the name, so no server is contacted.
-        if !is_local(url) {
-            return Ok(None);
-        }
-        let source = Source::Url(url.trim_end_matches('/').to_owned());
+        let Some(url) = self.url_of_original(&original, &clone.to_string()) else { return Ok(None) };
+        let source = Source::Url(url);
         let read = async {
             let store = Self { source, ..self.clone() }.open_as_member().await?.store;
             Ok::<_, Error>((Identity::read(&store).await?, Membership::read(&store).await?))
         };
         let own = if_readable(Membership::read(&clone).await)?.flatten().filter(Membership::is_current);
         let has_same_role = match read.await {
-            Ok((identity, _)) if identity.is_copy() => return Ok(None),
+            // A bucket also opens after its keys were deleted.
+            Ok((identity, _)) if !identity.is_original() => return Ok(None),
             Ok((_, member)) => own.zip(member).is_some_and(|(own, member)| own.has_role_of(&member)),
             // Layers or permissions can make the records of an existing store unreadable.
             Err(error) if matches!(error.kind(), ErrorKind::Corrupt | ErrorKind::PermissionDenied) => {
@@ -183,8 +193,49 @@ impl Stack {
         let is_adopted = !Identity::read(&clone).await?.is_copy();
         Ok(Some(Cloned { clone, original, is_adopted, has_same_role }))
     }
+
+    /// Returns the URL of the store with the name `original`. This store has the name `own`.
+    ///
+    /// Each process that can write to the store can choose the name. So it never selects a server.
+    fn url_of_original(&self, original: &str, own: &str) -> Option<String> {
+        let (Source::Url(url), prefix) = (&self.source, self.key_prefix()) else { return None };
+        let [original, own] = [original, own].map(|name| {
+            StoreUrl(name.strip_suffix(prefix.trim_end_matches('/')).unwrap_or(name).trim_end_matches('/'))
+        });
+        if is_local(url) {
+            return is_local(original.0).then(|| original.0.to_owned());
+        }
+        let (address, service) = original.split_query();
+        let is_at_same_service = (original.scheme(), service) == (own.scheme(), own.split_query().1);
+        let parameters = &url[StoreUrl(url).split_query().0.len()..];
+        (is_at_same_service && !address.contains(['@', ' '])).then(|| format!("{address}{parameters}"))
+    }
 }
 
 fn is_local(url: &str) -> bool {
     matches!(StoreUrl(url).scheme(), None | Some("fs" | "sqlite"))
+}
+
+fn is_bucket(url: &str) -> bool {
+    matches!(StoreUrl(url).scheme(), Some("s3" | "r2" | "gs" | "az"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn recorded_name_selects_no_other_server() {
+        let stack = Stack::from_url("s3://clone/a?region=x&endpoint=http://own").unwrap();
+        let url = |name: &str| stack.url_of_original(name, "s3://clone/a?endpoint=http://own");
+        assert_eq!(
+            url("s3://live/b?endpoint=http://own").unwrap(),
+            "s3://live/b?region=x&endpoint=http://own"
+        );
+        for name in
+            ["s3://live?endpoint=http://other", "s3://live", "etcd://a?endpoint=http://own", "fs:/live"]
+        {
+            assert_eq!(url(name), None, "{name}");
+        }
+    }
 }

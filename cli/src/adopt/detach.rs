@@ -10,7 +10,7 @@ use leasehold::{
 use serde_json::json;
 
 use super::{
-    CopyArgs,
+    CopyArgs, is_partial_clone,
     members::{refuse_empty, renew_clone_ids},
     open,
     records::refuse_shared_blocks,
@@ -61,6 +61,12 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
         }
     };
     Box::pin(refuse_empty(detached)).await?;
+    if Box::pin(is_partial_clone(detached)).await? {
+        return Err(CliError::usage(
+            "only some underlying stores are clones, and the original may use the others, so nothing was changed; \
+             name clones of all stores",
+        ));
+    }
     Box::pin(refuse_shared_blocks(&stack)).await?;
     let store = open(detached).await?;
     let fetch = cold.map(|cold| TierChange::detach(Tiered::new(store.clone(), cold)));

@@ -3,7 +3,7 @@
 use std::{fs, iter};
 
 use leasehold::{
-    OpenStack, Stack, Store,
+    ErrorKind, OpenStack, Stack, Store,
     safety::{FOLDER, Identity, MAX_DEPTH, Refusal, find_record},
 };
 use serde_json::Value;
@@ -40,14 +40,24 @@ pub(super) async fn check_shared(stack: &Stack, is_forced: bool) -> Result<Vec<S
 /// Refuses an original with a clone of its cold store or replica, while the previous one exists.
 ///
 /// A tier run would move values to a place where the programs of the original do not find them. A
-/// sync would replace the recorded name by which `adopt` recognises the clone.
+/// sync would replace the recorded name by which `adopt` recognises the clone. And the stack file
+/// is probably for staging, so other commands would change the original by mistake.
 pub(crate) async fn refuse_cloned_follower(stack: &Stack) -> Result<(), CliError> {
     for combined in led_by(stack, &["hot", "home"]) {
         let members = combined.members();
-        for (_, member) in members[1..].iter().filter(|(_, member)| member.members().is_empty()) {
+        for (_, member) in &members[1..] {
             // The work itself reports a store that has failed.
             let (Ok(leader), Ok(follower)) = (open(members[0].1).await, open(member).await) else { continue };
-            check_follower(&leader, &follower).await?;
+            if member.members().is_empty() {
+                check_follower(&leader, &follower).await?;
+            } else if members[0].1.has_copy().await.is_ok_and(|is_clone| !is_clone) {
+                // The name of a combined store also changes with its settings, but its stores have
+                // records of their origin.
+                match member.check_originals_are_gone(&leader.to_string(), false).await {
+                    Err(error) if error.kind() == ErrorKind::InvalidInput => return Err(error.into()),
+                    _ => {}
+                }
+            }
         }
     }
     Ok(())
@@ -65,7 +75,7 @@ pub(crate) async fn check_follower(leader: &Store, follower: &Store) -> Result<(
         return Ok(());
     }
     Err(CliError::usage(format!(
-        "{leader} uses {previous}, and {follower} is a clone of that, so nothing was moved or copied; for \
+        "{leader} uses {previous}, and {follower} is a clone of that, so nothing was moved or written; for \
          staging, name clones of all stores; after a move, see `leasehold adopt --help`"
     )))
 }

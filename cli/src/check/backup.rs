@@ -13,14 +13,13 @@ use leasehold::{
 use super::Part;
 use crate::{
     exit::CliError,
-    health, output,
+    health::{self, snapshots::MAX_CLOCK_DIFFERENCE},
+    output,
     progress::Progress,
     snapshot::{is_replaced, may_lack_cold_data},
 };
 
 const MAX_CONCURRENT_READS: usize = 16;
-/// The largest expected difference between the clocks of a store and of a host.
-const MAX_CLOCK_DIFFERENCE: Duration = Duration::from_secs(10 * 60);
 
 /// The snapshots of one store in a repository.
 pub(super) struct Backup {
@@ -59,7 +58,9 @@ impl Backup {
                 false => others += history.len() as u64,
             }
         }
-        snapshots.sort_by_key(|snapshot| snapshot.started);
+        // A restore chooses by this order, and not by the clocks of the hosts.
+        let finished = repository.finished().await?;
+        snapshots.sort_by_cached_key(|snapshot| finished.iter().position(|other| other.id == snapshot.id));
         let may_lack_cold_data = Box::pin(may_lack_cold_data(stack)).await?;
         Ok(Self {
             source: source.clone(),

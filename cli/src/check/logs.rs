@@ -25,7 +25,7 @@ pub(super) async fn check(store: &Store, found: &FoundLogs, reads_all: bool) -> 
     let logs = found.open(store, &log::opener_without_writes()).await;
     let (mut part, mut totals, count) = (Part::new("Logs"), Totals::default(), logs.len() as u64);
     for (name, log) in logs {
-        let result = async { check_log(&mut part, &name, &log?, reads_all, &mut totals).await };
+        let result = async { check_log(&mut part, store, &name, &log?, reads_all, &mut totals).await };
         if let Err(error) = Box::pin(result).await {
             part.problem(format!("Log “{name}” cannot be read"), CliError::from(error).message);
         }
@@ -40,6 +40,7 @@ pub(super) async fn check(store: &Store, found: &FoundLogs, reads_all: bool) -> 
 
 async fn check_log(
     part: &mut Part,
+    store: &Store,
     name: &str,
     log: &Log,
     reads_all: bool,
@@ -50,6 +51,10 @@ async fn check_log(
         totals.blocks += blocks.blocks;
         for problem in log::block_problems(&blocks) {
             part.problem(format!("The blocks of log “{name}” are not complete"), problem);
+        }
+        if let Some(address) = log::unencrypted_store(store, &blocks) {
+            let fact = format!("Log “{name}” is encrypted, but its block store {address:?} is not");
+            part.warning(fact, log::ENCRYPT_ADVICE);
         }
         if !blocks.unreadable.is_empty() {
             part.skip(format!("the messages of log “{name}”, because it lacks blocks"));

@@ -1,6 +1,9 @@
 //! The section with the newest snapshot of each store in a repository.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, SystemTime},
+};
 
 use indicatif::HumanBytes;
 use leasehold::snapshots::{Snapshot, UnfinishedSnapshot};
@@ -8,6 +11,8 @@ use leasehold::snapshots::{Snapshot, UnfinishedSnapshot};
 use super::{Health, Section, ago, since};
 
 const NEXT_STEP: &str = "run leasehold snapshot create";
+/// The largest expected difference between the clocks of hosts and stores.
+pub(crate) const MAX_CLOCK_DIFFERENCE: Duration = Duration::from_secs(10 * 60);
 
 pub(crate) fn section(
     finished: &[Snapshot],
@@ -26,6 +31,10 @@ pub(crate) fn section(
         let (health, state) = if !snapshot.is_complete() {
             let fact = format!("The newest snapshot of {source} is incomplete");
             (section.problem(fact, format!("it lacks {}", snapshot.missing)), "incomplete")
+        } else if snapshot.started > SystemTime::now() + MAX_CLOCK_DIFFERENCE {
+            let fact =
+                format!("The newest snapshot of {source} has a time in the future, so its age is unknown");
+            (section.warning(fact, "check the clocks, and run leasehold snapshot create"), "complete")
         } else if age > max_age {
             (
                 section.warning(format!("The newest snapshot of {source} is from {}", ago(age)), NEXT_STEP),

@@ -1,7 +1,11 @@
 //! The options and the reports for the block stores of a log.
 
 use clap::{Args, ValueEnum};
-use leasehold::log::{BlockStatus, BlockStores, Log, Placement};
+use leasehold::{
+    Stack, Store,
+    log::{BlockStatus, BlockStores, Log, Placement},
+    safety::Encoding,
+};
 use serde_json::{Value, json};
 
 use super::addresses;
@@ -10,6 +14,10 @@ use crate::{
     output,
     table::Table,
 };
+
+/// The next step for a block store that lacks the encryption of its log.
+pub(crate) const ENCRYPT_ADVICE: &str =
+    "migrate it to a stack file with the layer encrypt, and run leasehold log repair --replace";
 
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Block stores")]
@@ -82,6 +90,15 @@ pub(crate) fn block_problems(status: &BlockStatus) -> Vec<String> {
         problems.push(format!("{count} missing; run leasehold log repair when all block stores work"));
     }
     problems
+}
+
+/// Returns a block store without encryption, if the log's own `store` encrypts.
+///
+/// A migration can add the layer `encrypt` after the log was created.
+pub(crate) fn unencrypted_store<'a>(store: &Store, status: &'a BlockStatus) -> Option<&'a str> {
+    let mut addresses = status.stores.iter().map(|blocks| &*blocks.address);
+    let plain = addresses.find(|address| Stack::from_url(address).is_ok_and(|stack| !stack.encrypts()));
+    plain.filter(|_| Encoding::of(store).encrypts())
 }
 
 pub(super) fn to_text(status: &BlockStatus) -> String {

@@ -27,6 +27,15 @@ pub(crate) struct FoundLogs {
 }
 
 impl FoundLogs {
+    /// Lists all keys of `store`.
+    pub(crate) async fn list(store: &Store) -> Result<Self> {
+        let (mut entries, mut found) = (store.list("").stream(), Self::default());
+        while let Some(entry) = entries.try_next().await? {
+            found.add(&entry.key);
+        }
+        Ok(found)
+    }
+
     /// Remembers the log that `key` belongs to, if there is one.
     pub(crate) fn add(&mut self, key: &str) {
         // An interrupted creation leaves only roots.
@@ -63,12 +72,8 @@ impl FoundLogs {
 
 /// Returns the addresses of the block stores of all logs in `store`. Fails if one cannot be used.
 pub(crate) async fn block_stores(store: &Store) -> Result<BTreeSet<String>> {
-    let (mut entries, mut found) = (store.list("").stream(), FoundLogs::default());
-    while let Some(entry) = entries.try_next().await? {
-        found.add(&entry.key);
-    }
     let mut addresses = BTreeSet::new();
-    for (_, log) in found.open(store, &opener_without_writes()).await {
+    for (_, log) in FoundLogs::list(store).await?.open(store, &opener_without_writes()).await {
         for store in log?.block_status().await?.into_iter().flat_map(|status| status.stores) {
             addresses.insert(store.problem.map_or(Ok(store.address), Err)?);
         }

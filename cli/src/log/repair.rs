@@ -73,7 +73,9 @@ impl RepairArgs {
 
     async fn repair(&self, log: &Log, url: &str) -> Result<(), CliError> {
         if self.adopt && log.has_block_stores() {
-            Box::pin(check_may_take_blocks(&Stack::from_url(url)?)).await?;
+            let stack = Stack::from_url(url)?;
+            Box::pin(stack.check_is_whole()).await?;
+            Box::pin(check_may_take_blocks(&stack)).await?;
         }
         if let [old, new] = &self.replace[..] {
             // A program may have given the log a relative path.
@@ -92,6 +94,12 @@ impl RepairArgs {
         }
         if let Some(status) = log.repair_blocks().await? {
             output::print_line(&format!("restored {}", output::count(status.restored, "copy", "copies")))?;
+            if let Some(address) = blocks::unencrypted_store(&store::open_existing(url).await?, &status) {
+                output::print_error(&format!(
+                    "warning: the store encrypts, but the block store {address:?} does not; {}",
+                    blocks::ENCRYPT_ADVICE
+                ));
+            }
             if blocks::report_problems(&self.name, &status) {
                 return Err(CliError::silent(EXIT_FAILED));
             }
@@ -133,11 +141,8 @@ pub(crate) async fn cut_restored_logs(stored: &Store, store: &Store, prefix: &st
 
 /// Fails if a recovery has mixed old and new keys of a log, so that it needs a repair.
 pub(crate) async fn check_recovered_logs(store: &Store) -> Result<(), CliError> {
-    let (mut entries, mut found, mut names) = (store.list("").stream(), FoundLogs::default(), Vec::new());
-    while let Some(entry) = entries.try_next().await? {
-        found.add(&entry.key);
-    }
-    for (name, log) in found.open(store, &opener()).await {
+    let mut names = Vec::new();
+    for (name, log) in FoundLogs::list(store).await?.open(store, &opener()).await {
         // A log whose settings were lost with the hot store can only return from a backup.
         if let Ok(log) = log
             && !log.find_gaps().await.is_ok_and(|gaps| gaps.is_empty())

@@ -9,6 +9,7 @@ use serde_json::json;
 
 use super::{first_keys, open_repository, require_complete, run_with_progress, select::find};
 use crate::{
+    adopt::refuse_cloned_follower,
     data::destination,
     exit::{CliError, EXIT_NEGATIVE},
     output, store,
@@ -56,7 +57,9 @@ impl RestoreArgs {
     pub(super) async fn run(self, url: &str) -> Result<u8, CliError> {
         let repository = open_repository(&self.repository).await?;
         let snapshot = find(&repository, self.snapshot.as_deref(), self.replace).await?;
-        Box::pin(store::refuse_partial_copy(&Stack::from_url(url)?.without_writes())).await?;
+        let stack = Stack::from_url(url)?.without_writes();
+        Box::pin(store::refuse_partial_copy(&stack)).await?;
+        Box::pin(refuse_cloned_follower(&stack)).await?;
         Box::pin(destination::refuse_uncombined(&Stack::from_url(url)?)).await?;
         // This can create a store, so everything else is checked first.
         let destination = destination::open(url, self.dry_run).await?;

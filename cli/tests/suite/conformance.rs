@@ -37,6 +37,16 @@ impl Bucket {
         with_credentials(leasehold([&["--store", &url], arguments].concat()), &self.store, "access", "secret")
     }
 
+    /// Returns shell commands that make `s3://tests` this bucket, and `$objects` its directory.
+    pub(crate) fn shell_settings(&self) -> String {
+        format!(
+            "export AWS_ENDPOINT_URL={} AWS_ACCESS_KEY_ID=access AWS_SECRET_ACCESS_KEY=secret \
+             AWS_REGION=us-east-1 AWS_EC2_METADATA_DISABLED=true; objects='{}/tests%'",
+            self.proxy.url(),
+            self.store.path().display()
+        )
+    }
+
     fn conformance(&self, secret: &str, arguments: &[&str]) -> Command {
         let url = format!("s3://tests?endpoint={}", self.proxy.url());
         let arguments = [&["conformance", &url, "--effort", "light", "--timeout", "10m"], arguments].concat();

@@ -136,3 +136,54 @@ fn trial_restore_is_whole_until_it_has_replicas() {
     workspace.run("$LH mirror set-copies next.toml; $LH maintain next.toml").expect(0);
     workspace.run("$LH check trial").expect_error(2, "only a part of a combined store");
 }
+
+#[test]
+fn replica_takes_no_blocks_from_its_primary() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH init
+        $LH log create jobs --block-store blocks; $LH maintain"#,
+    );
+    workspace.run("$LH --store replica log repair jobs --adopt").expect_error(2, "copy 1 of a mirror");
+    workspace.run("$LH maintain").expect(0);
+}
+
+#[test]
+fn plain_blocks_of_an_encrypted_log_are_reported_and_migrated() {
+    let workspace = workspace(
+        r#"stack stack.toml "'new'" "$secret"; stack sealed.toml "'sealed'" "$secret"; export LEASEHOLD_STORE=data
+        $LH init; $LH log create jobs --block-store blocks; seq 3 | $LH log append jobs; $LH maintain
+        $LH migrate data stack.toml --offline"#,
+    );
+    assert!(workspace.run("$LH log repair jobs --adopt").expect(0).stderr.contains("does not"));
+    assert!(workspace.run("$LH check").expect(1).stderr.contains("is encrypted, but"));
+    workspace.run("$LH migrate blocks sealed.toml --offline").expect(0);
+    assert!(workspace.run("$LH check").expect(4).stderr.contains("old store of a migration"));
+    workspace.run("$LH log repair jobs --replace blocks sealed.toml; $LH check --read").expect(0);
+}
+
+#[test]
+fn released_store_deletes_no_block_of_the_new_one() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; $LH init; $LH log create jobs --block-store blocks
+        seq 3 | $LH log append jobs; $LH maintain"#,
+    );
+    let migrated = workspace.run("$LH migrate data new --offline; $LH migrate data --release").expect(0);
+    assert!(migrated.stderr.contains("--adopt"), "{migrated:?}");
+    workspace.run("$LH log delete jobs --force").expect_error(2, "another clone");
+    assert_eq!(workspace.run("$LH --store new log read jobs").stdout, "1\n2\n3\n");
+    workspace.run("$LH log repair jobs --adopt; $LH log delete jobs --force").expect(0);
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn check_follows_the_order_of_snapshots_and_not_their_times() {
+    let Some(library) = crate::faketime::faketime_library() else { return };
+    let workspace = workspace(&format!(
+        r#"stack stack.toml "'data'"; $LH put a old; LD_PRELOAD={library:?} FAKETIME=+400d $LH snapshot create backup"#
+    ));
+    assert!(workspace.run("$LH check --repository backup").expect(1).stderr.contains("in the future"));
+    let lose_data =
+        r#"$LH put a new; $LH snapshot create backup > new; rm -r backup/*/data%/"$(cut -d' ' -f1 new)%""#;
+    workspace.run(lose_data).expect(0);
+    assert!(workspace.run("$LH check --repository backup").expect(4).stderr.contains("cannot restore"));
+}

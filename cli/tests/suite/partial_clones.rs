@@ -1,6 +1,43 @@
 //! A stack file for staging that names a clone, and one store of production.
 
-use crate::workspace::{ENCRYPTED, Workspace};
+use crate::{
+    conformance::Bucket,
+    second_generation::workspace,
+    support::Outcome,
+    workspace::{ENCRYPTED, Workspace},
+};
+
+/// Runs `setup`, and copies the prefix `live` of a bucket to `clone`, as `aws s3 sync` does.
+///
+/// Returns a function that runs further scripts.
+fn with_cloned_bucket(setup: &str) -> impl Fn(&str) -> Outcome + use<> {
+    let (bucket, workspace) = (Bucket::start(), Workspace::new("true"));
+    let run = move |script: &str| workspace.run(&format!("{}; {script}", bucket.shell_settings()));
+    run(setup).expect(0);
+    run(r#"cd "$objects"; cp -a live% clone%; find clone% -type f -exec touch -t 202601010000 {} +"#)
+        .expect(0);
+    run
+}
+
+#[test]
+fn partial_clone_of_buckets_changes_no_key_of_its_original() {
+    let run = with_cloned_bucket(
+        r#"echo 'store = [{ keys = "a", url = "s3://tests/shared" }, { url = "s3://tests/live" }]' > stack.toml
+        $LH put a 1; sed s/live/clone/ stack.toml > clone.toml"#,
+    );
+    run("$LH --store clone.toml del a").expect_error(2, "which still exists");
+    assert_eq!(run("$LH get a").stdout, "1");
+    run(r#"rm -r "$objects/live%"; $LH --store clone.toml del a"#).expect(0);
+}
+
+#[test]
+fn clone_of_a_bucket_takes_no_blocks_from_its_original() {
+    let run =
+        with_cloned_bucket("$LH --store s3://tests/live log create jobs --block-store s3://tests/blocks");
+    let adopt = "$LH --store s3://tests/clone log repair jobs --adopt";
+    run(adopt).expect_error(2, "which still exists");
+    run(&format!(r#"rm -r "$objects/live%"; {adopt}"#)).expect(0);
+}
 
 #[test]
 fn partial_clone_changes_no_key_of_its_original() {
@@ -98,4 +135,38 @@ fn full_clone_of_a_mirror_over_tiers_needs_no_force() {
     workspace
         .run("$LH adopt clone/stack.toml; $LH maintain clone/stack.toml; $LH maintain live/stack.toml")
         .expect(0);
+}
+
+#[test]
+fn original_with_cloned_followers_is_not_changed() {
+    let tiers = "hot = 'data', cold = 'follower.toml', min-idle = '0s', min-bytes = '64B'";
+    for (store, follower) in [
+        ("home = 'data', copies = ['follower.toml']", "'live/a'"),
+        (tiers, "[{ keys = 'x/**', url = 'live/a' }, { url = 'live/b' }]"),
+        (tiers, "{ home = 'live/a', copies = ['live/b'] }"),
+    ] {
+        let workspace = workspace(&format!(
+            r#"mkdir live; stack follower.toml "{follower}"; stack stack.toml "{{ {store} }}" "$secret"
+            seq 100 | $LH put a -; $LH maintain; $LH snapshot create backup; cp -a live clone; seq 100 | $LH put b -
+            sed s/live/clone/g follower.toml > cloned.toml; sed s/follower/cloned/ stack.toml > staging.toml"#
+        ));
+        for command in
+            ["maintain", "rekey", "snapshot restore backup --replace", "migrate staging.toml new --offline"]
+        {
+            let refused = workspace.run(&format!("$LH --store staging.toml {command}")).expect(2);
+            assert!(refused.stderr.contains("is a clone"), "{command}: {refused:?}");
+        }
+        workspace.run("rm -r clone; $LH maintain; $LH check --read").expect(0);
+    }
+}
+
+#[test]
+fn partly_cloned_primary_is_not_detached() {
+    let workspace = workspace(
+        r#"stack parts.toml "{ partitions = ['first', 'shared'] }"; stack stack.toml "{ home = 'parts.toml', copies = ['replica'] }"
+        for key in 1 2 3 4 5 6; do $LH put $key old; done; $LH maintain; cp -a first clone
+        sed s/first/clone/ parts.toml > cloned.toml; sed s/parts/cloned/ stack.toml > staging.toml"#,
+    );
+    workspace.run("$LH detach staging.toml").expect_error(2, "only some underlying stores");
+    workspace.run("$LH maintain").expect(0);
 }

@@ -92,7 +92,8 @@ impl Identity {
 
     /// Returns the last known name of the store from which `store` was copied.
     ///
-    /// Returns `None` if `store` has never been a clone, or if the name was not recorded.
+    /// Returns `None` if `store` has never been a clone, or if the name was not recorded. A backup
+    /// that was restored in place may also return `None`.
     ///
     /// # Errors
     /// The errors of [`read`](Self::read).
@@ -129,6 +130,13 @@ impl Identity {
     #[doc(alias = "clone")]
     pub fn is_copy(&self) -> bool {
         self.descent == Descent::Copy
+    }
+
+    /// Returns `true` if the records of the store show that it is the original.
+    ///
+    /// A store without such records is neither an original nor a clone.
+    pub fn is_original(&self) -> bool {
+        matches!(self.descent, Descent::Original { .. })
     }
 
     /// Returns a random text that changes when the store is adopted or detached.

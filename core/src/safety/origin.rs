@@ -81,6 +81,15 @@ impl Origin {
         self.write(self.attribute(PARENT).await.unwrap_or_default()).await
     }
 
+    /// Makes the store count as a clone until the next [`record`](Self::record).
+    ///
+    /// # Errors
+    /// The error of the store.
+    pub async fn revoke(&self) -> Result<()> {
+        self.store.delete(self.key(WITNESS)).await?;
+        self.store.flush().await
+    }
+
     /// Works like [`record`](Self::record), for a store that was copied from `parent`.
     pub(super) async fn write(&self, parent: Option<String>) -> Result<()> {
         let (version, location) = self.describe(parent).await?;
@@ -130,7 +139,15 @@ impl Origin {
     }
 
     pub(super) async fn name_of_original(&self) -> Result<Option<String>> {
-        self.attribute(if self.is_copy().await? { NAME } else { PARENT }).await
+        let Some(Metadata { mut attributes, .. }) = self.store.head(self.key(VERSION)).await? else {
+            return Ok(None);
+        };
+        let (name, parent) = (attributes.remove(NAME), attributes.remove(PARENT));
+        // Most stores have their recorded name. This saves each start of a process two requests.
+        if parent.is_none() && name == Some(self.store.to_string()) {
+            return Ok(None);
+        }
+        Ok(if self.is_copy().await? { name } else { parent })
     }
 
     pub(super) async fn follow_rename(&self) -> Result<()> {

@@ -14,7 +14,7 @@ use crate::agreement::{Record, find};
 /// store.
 #[derive(Debug)]
 pub(crate) struct PhaseRecord {
-    store: Store,
+    pub(crate) store: Store,
     pub(crate) key: Key,
     /// The ID of the combined store.
     pub(crate) id: String,

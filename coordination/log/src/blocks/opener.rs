@@ -66,11 +66,9 @@ impl Opener {
     pub(crate) async fn admit(&self, address: &str, home: &Store, others: &[Member]) -> Result<Member> {
         let store = self.function()?(address.to_owned()).await?;
         store.require(Capability::Linearizable)?;
-        // A record that was written through other layers cannot be read.
-        let member = Membership::read_outermost(&store).await.unwrap_or_default();
         let problem = if store.capabilities().limits().max_value_bytes < MAX_SEGMENT_BYTES {
             "does not accept values of 64 MiB"
-        } else if member.is_some_and(|member| !member.has_all_values()) {
+        } else if check_is_whole(&store).await.is_err() {
             "is part of a combined store, which can move or delete its values"
         } else {
             let id = retry(home, || StoreId::ensure(&store)).await?;
@@ -91,6 +89,17 @@ impl Opener {
 
     fn opened(&self) -> MutexGuard<'_, HashMap<String, Store>> {
         self.opened.lock().expect("no holder of the lock panics")
+    }
+}
+
+/// Refuses a block store that was migrated, or has become a part of a combined store.
+pub(crate) async fn check_is_whole(store: &Store) -> Result<()> {
+    // A record that was written through other layers cannot be read.
+    match Membership::read_outermost(store).await.unwrap_or_default() {
+        Some(member) if !member.has_all_values() => Err(Error::invalid_input(format!(
+            "block store {store} is {member}; name the store with all its values in `leasehold log repair --replace`"
+        ))),
+        _ => Ok(()),
     }
 }
 

@@ -69,9 +69,11 @@ impl Log {
         };
         // A running compaction could otherwise count a copy there for its quorum.
         let replaced = layout.stores.remove(index);
-        if blocks.opener.connect(&replaced).await.is_ok() {
+        if let Ok(store) = blocks.opener.connect(&replaced).await
+            && crate::blocks::check_is_whole(&store).await.is_ok()
+        {
             return Err(Error::invalid_input(format!(
-                "block store {old:?} works; replace only a lost one, or rename it first if it was migrated or combined"
+                "block store {old:?} works; replace only one that is lost, migrated or combined"
             )));
         }
         let member = blocks.opener.admit(new, &self.store, &layout.stores).await?;

@@ -3,7 +3,7 @@
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
     Error, ListOptions, Result, Store,
-    safety::{Phase, Role},
+    safety::{Origin, Phase, Role},
 };
 
 use super::{Migration, records::Records, stores::Stores};
@@ -53,10 +53,13 @@ impl Release {
 
     /// Releases the old store.
     ///
+    /// If the migration has ended, its logs cannot delete in block stores until they are adopted.
+    ///
     /// # Errors
     /// The first error of a store. Plan the release again then.
     pub async fn apply(self) -> Result<()> {
         if self.has_ended {
+            release_blocks(&self.old.store).await?;
             // Processes that still open the migration need the ID in the record.
             self.old.advance(Phase::Ended).await?;
             return self.old.set_role(Role::Released).await;
@@ -68,6 +71,19 @@ impl Release {
         }
         self.old.delete().await
     }
+}
+
+/// Makes the logs in `old` count as clones, because the new store names the same blocks.
+async fn release_blocks(old: &Store) -> Result<()> {
+    let mut entries = old.list("").stream();
+    while let Some(entry) = entries.try_next().await? {
+        if let Some(folder) =
+            Origin::folder_of(&entry.key).filter(|folder| folder.contains("_cluster/blocks/"))
+        {
+            Origin::new(old, folder).revoke().await?;
+        }
+    }
+    Ok(())
 }
 
 impl Migration {

@@ -7,7 +7,7 @@ use leasehold_core::{Bytes, Error, Result, Store};
 
 use crate::{
     Placement, Position,
-    blocks::{Blocks, Layout},
+    blocks::{Blocks, Layout, check_is_whole},
     partition::{Partition, read_whole},
     retention::list_segments,
     retry::retry,
@@ -85,7 +85,12 @@ impl<'a> Survey<'a> {
         let mut survey = Self { blocks, layout, depth, stores: Vec::new(), status };
         let connected = join_all(layout.stores.iter().map(|member| blocks.opener.connect(member))).await;
         for (member, store) in layout.stores.iter().zip(connected) {
-            let problem = async { blocks.gate(&store.clone()?, true).await }.await.err();
+            let check = async {
+                let store = store.clone()?;
+                check_is_whole(&store).await?;
+                blocks.gate(&store, true).await
+            };
+            let problem = check.await.err();
             survey.status.stores.push(BlockStoreStatus {
                 address: member.address.clone(),
                 missing: 0,
