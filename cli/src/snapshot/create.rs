@@ -20,6 +20,7 @@ use super::{
     warn_of_new_encoding,
 };
 use crate::{
+    adopt::refuse_cloned_follower,
     atomic,
     data::destination,
     exit::{CliError, EXIT_USAGE},
@@ -71,9 +72,17 @@ impl CreateArgs {
         let stack = Stack::from_url(url)?.without_replica_reads();
         // The first write through `atomic` locks out all programs without it.
         let stack = if atomic::awaits_first_write(&stack).await { stack.without_writes() } else { stack };
+        store::refuse_partial_copy(&stack).await?;
+        // The stack file may be for staging, with another key, and must not write into the original.
+        let stack = match Box::pin(refuse_cloned_follower(&stack.clone().without_writes())).await {
+            Ok(()) => stack,
+            Err(mixed) => {
+                output::print_error(&format!("warning: the snapshot has no identity: {}", mixed.message));
+                stack.without_writes()
+            }
+        };
         let OpenStack { store: source, mirrors, levels, .. } =
             opened_stores::add(stack.open_existing().await?);
-        store::refuse_partial_copy(&stack).await?;
         let repository_stack = store::shared(&self.repository)?;
         check_not_inside(&stack, &repository_stack)?;
         let repository = store::open_existing(&self.repository).await?;

@@ -156,6 +156,11 @@ fn original_with_cloned_followers_is_not_changed() {
             let refused = workspace.run(&format!("$LH --store staging.toml {command}")).expect(2);
             assert!(refused.stderr.contains("is a clone"), "{command}: {refused:?}");
         }
+        let before = workspace.files();
+        let created = workspace.run("$LH init other; $LH --store staging.toml snapshot create other");
+        assert!(created.stderr.contains("is a clone"), "{created:?}");
+        let identity = workspace.path("data/_snapshots%/source");
+        assert_eq!(workspace.files()[&identity], before[&identity]);
         workspace.run("rm -r clone; $LH maintain; $LH check --read").expect(0);
     }
 }

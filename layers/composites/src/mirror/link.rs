@@ -188,9 +188,12 @@ impl Link {
         }
         match self.copy.put(self.record_key(), Json(record)).if_match(version).await {
             // Another process has counted its sync.
-            Err(error) if error.is_conflict() => Ok(()),
-            result => result.map(drop),
+            Err(error) if error.is_conflict() => {}
+            result => _ = result?,
         }
+        // The replica can be a mirror, which copies in the background. Its own sync reports failures.
+        _ = self.copy.flush().await;
+        Ok(())
     }
 
     /// Returns the values that the deletion guard keeps in the trash of the replica.
