@@ -29,7 +29,7 @@ use self::{
 use crate::{
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
-    opened_stores, output,
+    opened_stores, output, routes,
     store::{is_trial, require_url},
 };
 
@@ -110,6 +110,10 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
     refuse_member(&stack, &opened.store).await?;
     skip_ids.check(&opened.store, None).await?;
     let Records { copied_origins, logs } = Records::find(&opened.store).await?;
+    let has_old_route = match Box::pin(routes::check_ages(&stack)).await {
+        Err(error) if !accept_older => return Err(CliError::usage(error.message)),
+        checked => checked.is_err(),
+    };
     let is_older = Box::pin(check_ages(&opened, &logs, accept_older)).await?;
     let shared = Box::pin(check_shared(&stack, force)).await?;
     if !logs.is_empty() && !force {
@@ -148,6 +152,9 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
             origin.record().await?;
         }
         Box::pin(take_over(&opened, &logs, accept_older)).await?;
+        if has_old_route {
+            Box::pin(routes::accept_ages(&stack)).await?;
+        }
         Box::pin(record_cold_names(&stack)).await?;
         // Also a clone that looks like its original must not continue the snapshots of that one.
         Identity::adopt(&opened.store).await?;

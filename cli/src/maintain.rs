@@ -20,7 +20,7 @@ use crate::{
     data::destination,
     duration,
     exit::{CliError, EXIT_LOST, EXIT_NOT_ACQUIRED, shutdown_with_timeout},
-    mirror, opened_stores, output, partitions,
+    mirror, opened_stores, output, partitions, routes,
     signals::Signals,
     store::{self, StackArg},
     tier,
@@ -80,6 +80,10 @@ pub(crate) async fn run(arguments: MaintainArgs, url: Option<String>) -> Result<
     // The parts report a store that fails, and a dry run refuses the write.
     _ = Identity::follow_rename(&opened.store).await;
     let mut printer = Printer::new(arguments.json, arguments.dry_run);
+    // In a dry run, the stores refuse the writes.
+    if let Err(error) = Box::pin(routes::checkpoint(&stack)).await {
+        printer.part("route", None, Err(error))?;
+    }
     match arguments.dry_run {
         true => Box::pin(arguments.run_parts(&opened, &mut printer)).await?,
         false => Box::pin(arguments.run_alone(&stack, &opened, &mut printer)).await?,

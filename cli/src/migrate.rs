@@ -4,7 +4,7 @@ mod release;
 mod report;
 
 use clap::Args;
-use futures_util::StreamExt;
+use futures_util::{StreamExt, TryStreamExt, future::ready};
 use leasehold::{
     ErrorKind, Stack, Store,
     layers::{MigratingStore, Migration, MigrationPlan},
@@ -18,7 +18,7 @@ use crate::{
     ids::SkipIds,
     opened_stores, output,
     progress::Progress,
-    store::{open_existing, open_or_create, refuse_partial_copy},
+    store::{is_trace_of_job, open_existing, open_or_create, refuse_partial_copy},
 };
 use report::Report;
 
@@ -106,7 +106,8 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
     let plan = migration.plan().await?;
     check_foreign(&arguments, &plan)?;
     // A mistyped prefix of a bucket is an empty store, and its migration would succeed.
-    if !plan.has_started && plan.remaining.values == 0 && plan.remaining.omitted == 0 {
+    let has_keys = old.list("").stream().try_any(|entry| ready(!is_trace_of_job(&entry.key)));
+    if !plan.has_started && plan.remaining.omitted == 0 && !has_keys.await? {
         return Err(CliError::usage(
             "the old store has no keys, so there is nothing to migrate; check its URL, and that its file system \
              is mounted",

@@ -1,13 +1,18 @@
 //! The command `rekey`: replaces old encryption keys, and reports what still needs them.
 
 use std::{
+    collections::BTreeSet,
     future::ready,
     sync::atomic::{AtomicU64, Ordering},
 };
 
 use clap::Args;
 use futures_util::stream::TryStreamExt;
-use leasehold::{RekeyReport, Stack, safety::Frame, snapshots::SnapshotRepository};
+use leasehold::{
+    Error, ErrorKind, RekeyReport, Stack,
+    safety::Frame,
+    snapshots::{Snapshot, SnapshotRepository},
+};
 use serde_json::json;
 
 use crate::{
@@ -53,7 +58,7 @@ pub(crate) struct RekeyArgs {
     /// Encrypt a repository again although it has snapshots of other stores
     #[arg(long)]
     force: bool,
-    /// Return to a key that was retired; put it at the start of `keys` first
+    /// Return to an earlier key, also if it was retired; put it at the start of `keys` first
     #[arg(long, conflicts_with = "dry_run")]
     reinstate: bool,
     /// Print one line of JSON
@@ -95,6 +100,7 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
         store::refuse_member(stack).await?;
         Box::pin(refuse_cloned_follower(stack)).await?;
         Box::pin(refuse_empty(stack, index > 0 || url.is_none())).await?;
+        Box::pin(refuse_missing_layer(stack)).await?;
     }
     if !dry_run && !force {
         // The store itself can be a repository.
@@ -108,8 +114,9 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
         }
         let checked = AtomicU64::new(0);
         let rekey = Box::pin(stack.rekey_among(&stacks, dry_run, &checked));
-        let mut report =
-            Progress::of_keys("values checked").follow(rekey, || checked.load(Ordering::Relaxed)).await?;
+        let report =
+            Progress::of_keys("values checked").follow(rekey, || checked.load(Ordering::Relaxed)).await;
+        let mut report = report.map_err(explain_missing_store)?;
         first_error = first_error.or(report.first_error.take());
         findings.add(report);
     }
@@ -145,8 +152,35 @@ async fn refuse_empty(stack: &Stack, is_repository: bool) -> Result<(), CliError
     }
 }
 
+/// Refuses an encrypted store that is named without its keys. None of its values would be checked.
+async fn refuse_missing_layer(stack: &Stack) -> Result<(), CliError> {
+    let store = stack.open_existing().await?.store;
+    // A repository has the values of a snapshot by URL as they were stored.
+    let found = Frame::find(&store, |frame| frame != Frame::Compress).await?;
+    match found.filter(|(key, _)| !stack.encrypts() && !key.starts_with("_snapshots/data/")) {
+        None => Ok(()),
+        Some((key, layer)) => Err(CliError::usage(format!(
+            "{key:?} in {store} was written through the layer {layer}, so nothing was written; use the stack file \
+             that has this layer"
+        ))),
+    }
+}
+
+/// Replaces the advice to create a store. The stack has opened, so an underlying store is missing.
+fn explain_missing_store(error: Error) -> CliError {
+    match error.kind() {
+        ErrorKind::StoreNotFound => CliError::new(
+            EXIT_FAILED,
+            "an underlying store is missing; check its URL, and that its file system is mounted, with `leasehold check`",
+        ),
+        _ => error.into(),
+    }
+}
+
 /// Refuses a repository with snapshots of other stores, whose backup jobs may lack the new key.
 async fn refuse_shared(repository: &Stack, source: &Stack) -> Result<(), CliError> {
+    // A host without the key saves the store by its URL.
+    let by_url = source.below_all_layers().open_existing().await?.store;
     let (repository, source) = (repository.open_existing().await?.store, source.open_existing().await?.store);
     // A store that cannot be a repository has no snapshots.
     let Ok(snapshots) = SnapshotRepository::new(repository.clone()) else { return Ok(()) };
@@ -155,6 +189,7 @@ async fn refuse_shared(repository: &Stack, source: &Stack) -> Result<(), CliErro
         let newest = history.iter().rfind(|snapshot| snapshot.source_id().is_some()).or(history.last());
         if let Some(snapshot) = newest
             && !snapshot.is_only_of(&source).await?
+            && !snapshot.is_only_of(&by_url).await?
         {
             return Err(CliError::usage(format!(
                 "{repository} has snapshots of another store, such as {} of {}, so nothing was written; name that \
@@ -225,6 +260,10 @@ impl Findings {
                     first: first.id.clone(),
                 });
             }
+        }
+        let used: BTreeSet<_> = snapshots.iter().filter_map(Snapshot::encryption_keys).flatten().collect();
+        for key_id in used.iter().filter(|id| !self.old_keys.contains(id)) {
+            self.not_checked.push(format!("key {key_id:?}, which snapshots in {repository} still need"));
         }
         if snapshots.iter().any(|snapshot| snapshot.encryption_keys().is_none()) {
             self.not_checked.push(format!(

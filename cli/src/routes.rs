@@ -1,5 +1,7 @@
 //! The command `routes`: changes which store has which keys.
 
+mod ages;
+
 use clap::{Args, Subcommand};
 use indicatif::HumanBytes;
 use leasehold::{
@@ -8,6 +10,7 @@ use leasehold::{
 };
 use serde_json::json;
 
+pub(crate) use self::ages::{accept_ages, check_ages, checkpoint};
 use crate::{adopt::refuse_cloned_follower, exit::CliError, output, progress::Progress};
 
 #[derive(Args, Debug)]

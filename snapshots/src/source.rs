@@ -60,7 +60,7 @@ async fn has_whole_route(source: &Store, member: &Membership) -> Result<bool> {
         let Some(name) = Membership::namespace_of(&key) else { continue };
         // A store of a route can have its own layer `Encrypt`, which hides its record.
         let other = if_readable(Membership::read(&source.namespace(name)?).await)?.flatten();
-        missing = missing.saturating_sub(other.is_none_or(|other| other.is_combined_with(member)).into());
+        missing = missing.saturating_sub(other.is_none_or(|other| other.id() == member.id()).into());
     }
     Ok(missing == 0)
 }

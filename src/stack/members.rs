@@ -35,6 +35,12 @@ impl Stack {
             || self.source.members().into_iter().any(Self::divides_keys)
     }
 
+    /// Returns `true` if patterns divide the keys between the underlying stores of this stack.
+    #[doc(hidden)]
+    pub fn is_route(&self) -> bool {
+        matches!(self.source, Source::Route(_))
+    }
+
     /// Returns `true` if the underlying stores of this stack are regions.
     #[doc(hidden)]
     pub fn has_regions(&self) -> bool {

@@ -9,7 +9,7 @@ use std::{
     sync::atomic::AtomicU64,
 };
 
-use futures_util::stream::TryStreamExt;
+use futures_util::stream::{StreamExt, TryStreamExt};
 use leasehold_core::{
     Error, ErrorKind, Key, Result, Store,
     safety::{InternalFolder, KeyId, Membership, Origin},
@@ -84,7 +84,7 @@ impl Stack {
     /// # Errors
     /// - [`InvalidInput`](ErrorKind::InvalidInput) if the stack is only one part of a combined
     ///   store, or a clone that may share underlying stores with its original, or if the first key
-    ///   is retired or does not decrypt all values that have its id.
+    ///   is retired, does not decrypt all values that have its id, or was replaced by programs.
     /// - The errors of [`open_existing`](Self::open_existing), and the first one of a store.
     ///
     /// # Cancel safety
@@ -92,7 +92,7 @@ impl Stack {
     /// copies, the store counts as a clone until it is adopted.
     ///
     /// # Cost
-    /// Three or four reads of a few bytes of each value, and one in each replica. A whole read
+    /// Four or five reads of a few bytes of each value, and one in each replica. A whole read
     /// and a write of each value that has an old key.
     pub async fn rekey(&self, is_dry_run: bool, checked: &AtomicU64) -> Result<RekeyReport> {
         self.rekey_among(slice::from_ref(self), is_dry_run, checked).await
@@ -127,9 +127,14 @@ impl Stack {
             Box::pin(self.merge_regions()).await?;
         }
         let mut rewriters = Vec::new();
-        for level in levels.iter().filter(|level| !level.is_frozen) {
+        // A stack file that lags behind that of the store would return to the old key.
+        let replaced = old_keys(&stacks[..stacks.len().min(1)]);
+        for level in
+            levels.iter().filter(|level| !level.is_frozen && !replaced.contains(&level.settings.keys[0].id))
+        {
             let rewriter = level.rewriter(is_dry_run, checked).await?;
             Box::pin(rewriter.check_current_key()).await?;
+            Box::pin(rewriter.check_direction()).await?;
             rewriters.push(rewriter);
         }
         for rewriter in rewriters {
@@ -280,7 +285,8 @@ impl EncryptedLevel<'_> {
                     (scan::encrypted_siblings(regions), Some("siblings"))
                 }
                 (source, _) if source.members().is_empty() => {
-                    (scan::encrypted_values(store, store.list("").stream(), checked), None)
+                    let values = scan::encrypted_values(store, store.list("").stream(), checked);
+                    (values.map_ok(|(entry, id)| (entry.key, id)).boxed(), None)
                 }
                 _ => continue,
             };

@@ -9,18 +9,21 @@ use leasehold::{
 use tokio::time;
 
 use super::Part;
-use crate::{exit::CliError, health::composites, output, progress::Progress};
+use crate::{exit::CliError, health::composites, output, progress::Progress, routes};
 
 /// The time in which a running program has copied its write.
 const COPY_DELAY: Duration = Duration::from_secs(2);
 
-/// Checks that no store with a part of the keys is a clone, or has keys that its route hides.
+/// Checks that no store with a part of the keys is a clone or old, or has keys that its route hides.
 pub(super) async fn divided(part: &mut Part, stack: &Stack) -> Result<(), CliError> {
     if stack.divides_keys() && stack.has_copy().await? {
         part.problem(
             "An underlying store is a clone, and may lack later writes".to_owned(),
             "see leasehold adopt --help",
         );
+    }
+    if let Err(error) = Box::pin(routes::check_ages(stack)).await {
+        part.problem("A store of the route has gone back in time".to_owned(), error.message);
     }
     for (store, key) in stack.keys_hidden_by_routes().await? {
         part.warning(

@@ -1,12 +1,12 @@
 //! The section with the newest snapshot of each store in a repository.
 
-use std::{
-    collections::BTreeMap,
-    time::{Duration, SystemTime},
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use indicatif::HumanBytes;
-use leasehold::snapshots::{Snapshot, UnfinishedSnapshot};
+use leasehold::{
+    Clock, SystemClock,
+    snapshots::{Snapshot, UnfinishedSnapshot},
+};
 
 use super::{Health, Section, ago, since};
 
@@ -31,7 +31,7 @@ pub(crate) fn section(
         let (health, state) = if !snapshot.is_complete() {
             let fact = format!("The newest snapshot of {source} is incomplete");
             (section.problem(fact, format!("it lacks {}", snapshot.missing)), "incomplete")
-        } else if snapshot.started > SystemTime::now() + MAX_CLOCK_DIFFERENCE {
+        } else if snapshot.started > SystemClock.wall() + MAX_CLOCK_DIFFERENCE {
             let fact =
                 format!("The newest snapshot of {source} has a time in the future, so its age is unknown");
             (section.warning(fact, "check the clocks, and run leasehold snapshot create"), "complete")

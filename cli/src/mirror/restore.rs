@@ -220,6 +220,11 @@ impl RestoreArgs {
                 false => role == "home",
             };
             let members = open_members(first, is_lost, is_dry_run).await?;
+            for (_, region) in
+                first.members().iter().filter(|(role, _)| has_regions && !self.read_only && !is_lost(role))
+            {
+                Box::pin(region.check_originals_are_gone("the other regions", false)).await?;
+            }
             return Ok((first.copied_stores(&members)?, members));
         }
         let mut copies = Vec::new();

@@ -25,7 +25,7 @@ use crate::{
     data::destination,
     exit::{CliError, EXIT_USAGE},
     geo::{merge_regions, warn_of_conflicts},
-    log, node_name, opened_stores, output, store,
+    log, node_name, opened_stores, output, routes, store,
 };
 
 #[derive(Args, Debug)]
@@ -73,11 +73,10 @@ impl CreateArgs {
         // The first write through `atomic` locks out all programs without it.
         let stack = if atomic::awaits_first_write(&stack).await { stack.without_writes() } else { stack };
         store::refuse_partial_copy(&stack).await?;
-        // The stack file may be for staging, with another key, and must not write into the original.
-        let stack = match Box::pin(refuse_cloned_follower(&stack.clone().without_writes())).await {
+        let stack = match Box::pin(check_may_continue_history(&stack)).await {
             Ok(()) => stack,
-            Err(mixed) => {
-                output::print_error(&format!("warning: the snapshot has no identity: {}", mixed.message));
+            Err(doubt) => {
+                output::print_error(&format!("warning: the snapshot has no identity: {}", doubt.message));
                 stack.without_writes()
             }
         };
@@ -175,6 +174,12 @@ impl CreateArgs {
         repository.check_catalog().await?;
         Ok(0)
     }
+}
+
+/// Refuses a stack that must not write its identity, and whose snapshots must replace no others.
+async fn check_may_continue_history(stack: &Stack) -> Result<(), CliError> {
+    refuse_cloned_follower(&stack.clone().without_writes()).await?;
+    routes::checkpoint(stack).await
 }
 
 /// Returns `true` if the URL has another meaning on another machine.

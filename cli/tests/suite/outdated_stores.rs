@@ -187,3 +187,27 @@ fn check_follows_the_order_of_snapshots_and_not_their_times() {
     workspace.run(lose_data).expect(0);
     assert!(workspace.run("$LH check --repository backup").expect(4).stderr.contains("cannot restore"));
 }
+
+#[test]
+fn old_store_of_a_route_replaces_no_snapshot() {
+    for name in ["one", "two"] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "[{{ keys = 'one', url = 'one' }}, {{ url = 'two' }}]" "$secret"
+            $LH put {name} monday; $LH snapshot create backup; cp -a {name} monday
+            $LH put {name} friday; $LH snapshot create backup > friday; cp -a monday/. {name}"#
+        ));
+        for (command, code) in [("check", 4), ("maintain", 4), ("snapshot create backup", 0), ("adopt", 2)] {
+            let outcome = workspace.run(&format!("$LH {command}")).expect(code);
+            assert!(outcome.stderr.contains("older than the other stores"), "{outcome:?}");
+        }
+        let accept = "$LH adopt --accept-older; $LH maintain; $LH snapshot create backup; $LH check --repository backup";
+        workspace.run(&format!("{accept}; $LH snapshot prune backup --keep 1")).expect(0);
+        workspace.run("$LH --store new snapshot restore backup $(cut -d' ' -f1 friday)").expect(0);
+    }
+}
+
+#[test]
+fn store_with_only_the_records_of_jobs_is_not_migrated() {
+    let workspace = workspace("$LH init typo; $LH --store typo snapshot create backup; $LH maintain typo");
+    workspace.run("$LH migrate typo new --offline").expect_error(2, "has no keys");
+}

@@ -175,3 +175,17 @@ fn partly_cloned_primary_is_not_detached() {
     workspace.run("$LH detach staging.toml").expect_error(2, "only some underlying stores");
     workspace.run("$LH maintain").expect(0);
 }
+
+#[test]
+fn cloned_region_changes_no_other_region() {
+    let workspace = workspace(
+        r#"regions="[{ name = 'a', url = 'one', keys = 'a' }, { name = 'b', url = 'two', keys = 'b' }, { name = 'c', url = 'data' }]"
+        stack stack.toml "{ region = 'c', write-anywhere = ['m'], regions = $regions }"
+        $LH put m live; $LH maintain; cp -a data clone; sed s/data/clone/ stack.toml > clone.toml
+        $LH --store clone.toml put m test; sed s/two/new/ clone.toml > lost.toml; sed -i "s/'m'/&, 'n'/" clone.toml"#,
+    );
+    workspace.run("$LH geo set-patterns clone.toml").expect_error(2, "is a clone");
+    workspace.run("mv two away; $LH mirror restore lost.toml --region b").expect_error(2, "is a clone");
+    workspace.run("mv away two; $LH maintain").expect(0);
+    assert_eq!(workspace.run("$LH get m").stdout, "live");
+}

@@ -73,3 +73,43 @@ fn rekey_of_a_primary_alone_is_refused() {
     ));
     workspace.run("$LH --store job.toml rekey").expect_error(2, "only a part of a combined store");
 }
+
+#[test]
+fn rekey_returns_to_an_earlier_key_only_on_request() {
+    let workspace = Workspace::new(&format!(
+        "{ENCRYPTED}; encrypted timer.toml fs:data 1 2; encrypted stack.toml fs:data 2 1; $LH --store timer.toml put a 1"
+    ));
+    workspace.age("data");
+    workspace.run("$LH put b 2").expect(0);
+    workspace.run("$LH --store timer.toml rekey").expect_error(2, "have changed from key \"1\"");
+    workspace.run("$LH put c 3; $LH --store timer.toml rekey --reinstate").expect(0);
+    workspace.run("$LH put d 4").expect_error(2, "has replaced the key");
+}
+
+#[test]
+fn outdated_file_of_a_repository_retires_no_key() {
+    let workspace = Workspace::new(&format!(
+        "{ENCRYPTED}; encrypted stack.toml fs:data 2 1; encrypted backup.toml fs:backup 2 1
+        encrypted old.toml fs:backup 1 2; $LH init backup; $LH put a 1; $LH snapshot create backup.toml"
+    ));
+    workspace.run("$LH rekey old.toml").expect(1);
+    workspace.run("$LH snapshot create backup.toml; $LH rekey backup.toml").expect(0);
+}
+
+#[test]
+fn rekey_of_a_repository_checks_the_store_with_its_keys() {
+    let workspace = Workspace::new(&format!(
+        "{ENCRYPTED}; encrypted old.toml fs:data 1; encrypted stack.toml fs:data 2 1; encrypted backup.toml fs:backup 3
+        $LH init backup; $LH --store old.toml put a 1; $LH --store data snapshot create backup.toml"
+    ));
+    workspace.run("$LH --store data rekey backup.toml --force").expect_error(2, "the layer encrypt");
+    let alone = workspace.run("unset LEASEHOLD_STORE; $LH rekey backup.toml --force").expect(0);
+    assert!(alone.stdout.contains("not checked: key \"1\""), "{alone:?}");
+    assert!(workspace.run("$LH rekey backup.toml").expect(1).stdout.contains("needed by snapshots"));
+}
+
+#[test]
+fn rekey_advises_no_new_store_for_an_unmounted_one() {
+    let workspace = after_rekey(r#"1s/=.*/= { hot = "fs:hot", cold = "fs:cold" }/"#);
+    workspace.run("rm -r cold; $LH rekey").expect_error(4, "is mounted");
+}

@@ -269,9 +269,9 @@ impl Membership {
         Kind::of_settings(&self.settings)
     }
 
-    /// Returns `true` if `other` is a store of the same combined store.
-    pub fn is_combined_with(&self, other: &Self) -> bool {
-        self.id == other.id
+    /// Returns the id of the combined store. It changes with each change of the underlying stores.
+    pub fn id(&self) -> &str {
+        &self.id
     }
 
     /// Returns the number of stores of a route, or `None` for any other combined store.

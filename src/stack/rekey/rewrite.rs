@@ -3,14 +3,17 @@
 //! No layer above it takes part. So a value keeps its compression, its fencing token and its state
 //! in a transaction, byte for byte.
 
-use std::{collections::BTreeSet, sync::atomic::AtomicU64};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::atomic::AtomicU64,
+};
 
 use futures_util::{
     future::{join_all, ready},
     stream::{StreamExt, TryStreamExt},
 };
 use leasehold_core::{
-    BoxStream, Capability, Error, ErrorKind, Key, Result, Store,
+    BoxStream, Capability, Entry, Error, ErrorKind, Key, Result, Store,
     safety::{FOLDER, KeyId, Origin, find_record},
 };
 use leasehold_layers::KeyRing;
@@ -77,7 +80,43 @@ impl Rewriter<'_> {
     }
 
     pub(super) async fn reinstate_current_key(&self) -> Result<()> {
+        if let Some((_, later)) = self.find_later_key().await? {
+            later.write(&self.namespace()?).await?;
+        }
         Retirement::of_first(&self.keys).delete(&self.namespace()?).await
+    }
+
+    /// Refuses a stack file from before the programs have changed to another of its keys.
+    pub(super) async fn check_direction(&self) -> Result<()> {
+        let Some((later, _)) = self.find_later_key().await? else { return Ok(()) };
+        let message = format!(
+            "programs have changed from key {:?} to key {later:?}, so nothing was written; put that key at the start \
+             of `keys` (to return to the earlier key, see `leasehold rekey --help`)",
+            self.current
+        );
+        Err(Error::invalid_input(message).with_store(&self.below))
+    }
+
+    /// Returns a key that is not retired, and whose values start and end after those of the current
+    /// one.
+    async fn find_later_key(&self) -> Result<Option<(KeyId, Retirement)>> {
+        let (mut entries, mut periods) = (self.entries().await?, BTreeMap::new());
+        while let Some((entry, id)) = entries.try_next().await? {
+            let Some(time) = entry.metadata.modified else { continue };
+            let (first, last) = periods.entry(id).or_insert((time, time));
+            (*first, *last) = (time.min(*first), time.max(*last));
+        }
+        let Some(current) = periods.remove(&self.current) else { return Ok(None) };
+        for (id, _) in
+            periods.into_iter().filter(|(_, (first, last))| *first > current.0 && *last >= current.1)
+        {
+            if let Some(retirement) = Retirement::of(&self.keys, id.as_str())
+                && !retirement.exists_in(&self.namespace()?).await?
+            {
+                return Ok(Some((id, retirement)));
+            }
+        }
+        Ok(None)
     }
 
     /// Returns the part of the store that the programs use.
@@ -90,6 +129,10 @@ impl Rewriter<'_> {
 
     /// Returns the encrypted values, each with the id of its key.
     async fn values(&self) -> Result<BoxStream<'_, Result<(Key, KeyId)>>> {
+        Ok(self.entries().await?.map_ok(|(entry, id)| (entry.key, id)).boxed())
+    }
+
+    async fn entries(&self) -> Result<BoxStream<'_, Result<(Entry, KeyId)>>> {
         let mut entries = self.below.list(&self.prefix).stream();
         if let Some(prefix) = &self.atomic_prefix {
             for folder in ATOMIC_FOLDERS {

@@ -21,11 +21,11 @@ pub(super) fn encrypted_values<'a>(
     store: &'a Store,
     entries: BoxStream<'a, Result<Entry>>,
     checked: &'a AtomicU64,
-) -> BoxStream<'a, Result<(Key, KeyId)>> {
+) -> BoxStream<'a, Result<(Entry, KeyId)>> {
     let read = move |entry: Result<Entry>| async move {
-        let key = entry?.key;
+        let entry = entry?;
         checked.fetch_add(1, Ordering::Relaxed);
-        Ok::<_, Error>(key_id(store, &key).await?.map(|id| (key, id)))
+        Ok::<_, Error>(key_id(store, &entry.key).await?.map(|id| (entry, id)))
     };
     // All reads of a group end before the caller works. Otherwise they could time out meanwhile.
     let groups =
