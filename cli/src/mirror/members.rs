@@ -30,6 +30,14 @@ impl SetCopiesArgs {
     pub(super) async fn run(self, url: Option<String>) -> Result<u8, CliError> {
         let stack = Stack::from_url(&self.file.or(url)?)?;
         Box::pin(refuse_cloned_follower(&stack)).await?;
+        if let Some((_, home)) = stack.members().first()
+            && Box::pin(home.has_copy()).await.unwrap_or(false)
+        {
+            return Err(CliError::usage(
+                "the primary is a clone, so nothing was changed; after a move, run `leasehold adopt` with the previous \
+                 replicas first; for staging, run `leasehold detach` with its URL, and `leasehold init` with this file",
+            ));
+        }
         let stores = open_members(&stack, |role| role.starts_with("copy "), self.dry_run).await?;
         let CopiedStores::Mirror(mirror) = stack.copied_stores(&stores)? else {
             return Err(CliError::usage(

@@ -8,7 +8,7 @@ fn with_misplaced_compress() -> [Workspace; 2] {
         r#"stack right.toml "'data'" "{ verify = {} }, $lz4"; stack wrong.toml "'data'" "$lz4, { verify = {} }""#,
         r#"for name in one two; do stack $name.toml "'$name'" "$lz4"; done
         stack right.toml "[{ keys = 'a', url = 'one.toml' }, { url = 'two.toml' }]"
-        sed s/one.toml/one/ right.toml > wrong.toml"#,
+        sed s/one.toml/one/ right.toml > wrong.toml; $LH init wrong.toml"#,
     ]
     .map(|stacks| workspace(&format!("{stacks}; cp right.toml stack.toml; yes | head -n 5000 > lines; $LH put b 1")))
 }
@@ -42,6 +42,35 @@ fn sync_with_a_misplaced_layer_copies_nothing() {
         workspace.run("$LH mirror run timer.toml").expect_error(2, "lacks the layer compress");
         workspace.run("$LH maintain; $LH --store replica get a | cmp - lines").expect(0);
     }
+}
+
+#[test]
+fn underlying_store_without_its_compress_is_refused() {
+    let regions = "[{ name = 'eu', url = 'data.toml' }, { name = 'us', url = 'other', keys = 'b' }]";
+    for (store, command) in [
+        (&*format!("{{ region = 'us', write-anywhere = 'a', regions = {regions} }}"), "maintain wrong.toml"),
+        ("{ old = 'data.toml', new = 'other' }", "migrate data other --offline"),
+        ("{ home = 'data.toml', copies = ['other'] }", "adopt wrong.toml"),
+        ("{ home = 'other', copies = ['data.toml'] }", "mirror verify wrong.toml --contents --heal"),
+        ("[{ keys = 'a', url = 'data.toml' }, { url = 'other' }]", "routes change wrong.toml other"),
+    ] {
+        let workspace = workspace(&format!(
+            r#"stack data.toml "'data'" "$lz4"; stack stack.toml "{store}"; sed s/data.toml/data/ stack.toml > wrong.toml
+            yes | head -n 5000 > lines; grep -q old stack.toml && first=data.toml
+            $LH --store ${{first:-stack.toml}} put a @lines; $LH init"#
+        ));
+        workspace.run(&format!("$LH {command}")).expect_error(2, "lacks the layer compress");
+        workspace.run("$LH maintain; $LH get a | cmp - lines").expect(0);
+    }
+}
+
+#[test]
+fn migration_between_compressed_stores_runs_by_urls() {
+    let workspace = workspace(
+        r#"for name in old new; do stack $name.toml "'$name'" "$lz4"; done; yes | head -n 5000 > lines
+        stack stack.toml "{ old = 'old.toml', new = 'new.toml' }"; $LH --store old.toml put a @lines; $LH init"#,
+    );
+    workspace.run("$LH migrate old new --offline; $LH --store new.toml get a | cmp - lines").expect(0);
 }
 
 #[test]

@@ -189,3 +189,15 @@ fn cloned_region_changes_no_other_region() {
     workspace.run("mv away two; $LH maintain").expect(0);
     assert_eq!(workspace.run("$LH get m").stdout, "live");
 }
+
+#[test]
+fn cloned_primary_receives_new_replicas_after_detach() {
+    let workspace = workspace(
+        r#"stack live.toml "{ home = 'data', copies = ['replica'] }"; $LH --store live.toml put a 1; cp -a data clone
+        stack stack.toml "{ home = 'clone', copies = ['own'] }""#,
+    );
+    workspace.run("$LH mirror set-copies").expect_error(2, "the primary is a clone");
+    workspace
+        .run("$LH detach clone; $LH init; $LH maintain; $LH check --read; $LH maintain live.toml")
+        .expect(0);
+}

@@ -8,6 +8,7 @@
 mod change;
 mod clone_id;
 mod creation;
+mod layers;
 mod overlap;
 mod record;
 #[cfg(test)]
@@ -30,6 +31,7 @@ use record::{locate, replaced};
 
 pub(crate) use change::{MemberChange, begin_alone, release, settle};
 pub use clone_id::{check_clone_ids, renew_clone_id};
+pub(crate) use layers::{check_layers, compresses};
 pub(crate) use record::{Member, Record, find, raise_format};
 
 /// Returns `true` if a combined store would hide a key of the underlying store at an index.
@@ -164,6 +166,9 @@ impl Found {
         self.refuse_replaced_route(members, settings)?;
         self.fail_foreign_copies(members);
         let known = self.check(members, settings)?;
+        let is_compressed =
+            self.records.iter().map(|record| record.as_ref().is_some_and(|it| it.is_compressed));
+        check_layers(members.iter().map(|member| member.store).zip(is_compressed).collect()).await?;
         let is_new = known.as_ref().is_none_or(|known| known.phase == Phase::New);
         let is_incomplete = is_new || (0..members.len()).any(|index| self.lacks_record(index));
         let known = match known {

@@ -20,6 +20,8 @@ pub(crate) struct PhaseRecord {
     pub(crate) id: String,
     /// The part of the store in the combined store.
     pub(crate) role: Role,
+    /// Whether the store had the layer `Compress` when it received that role.
+    pub(crate) is_compressed: bool,
     last: Mutex<(Version, Phase)>,
 }
 
@@ -43,7 +45,14 @@ impl PhaseRecord {
         let version = object.version().clone();
         let record: Record = object.json().await?;
         let last = Mutex::new((version, record.phase));
-        Ok(Some(Self { store: store.clone(), key, id: record.id, role: record.role, last }))
+        Ok(Some(Self {
+            store: store.clone(),
+            key,
+            id: record.id,
+            role: record.role,
+            is_compressed: record.is_compressed,
+            last,
+        }))
     }
 
     /// Returns the phase that was read last.

@@ -11,6 +11,7 @@ use leasehold_core::{
 };
 
 use super::{
+    check_layers, compresses,
     creation::{Creation, record_origins},
     overlap::same_store,
     record::{Member, Record, find, update},
@@ -131,7 +132,7 @@ impl MemberChange {
             let mut record =
                 Record::new(self.id.clone(), &member.role, settings, Phase::Active).in_format_of(&anchor);
             record.changing.clone_from(&anchor.changing);
-            record.clone_id = Some(clone_id.clone());
+            (record.clone_id, record.is_compressed) = (Some(clone_id.clone()), compresses(member.store));
             update(member.store, |_| Some(record.clone())).await?;
         }
         for member in members {
@@ -167,6 +168,10 @@ impl MemberChange {
         for member in members {
             records.extend(read(member.store).await?.map(|record| (member, record)));
         }
+        let is_compressed = |member: &Member<'_>| {
+            records.iter().any(|(other, record)| other.role == member.role && record.is_compressed)
+        };
+        check_layers(members.iter().map(|member| (member.store, is_compressed(member))).collect()).await?;
         let is_changing = |record: &&Record| record.changing.is_some();
         let interrupted = records.iter().map(|(_, record)| record).find(is_changing);
         let id = match (&anchor, interrupted) {

@@ -5,12 +5,12 @@ use std::ops::Not;
 use futures_util::future::join;
 use leasehold_core::{
     Change, Error, ErrorKind, Key, Object, Result, Store,
-    safety::{
-        Announcement, Encoding, Frame, Kind, MAX_DEPTH, MEMBER_RECORD, Phase, Refusal, Role, find_record,
-    },
+    safety::{Announcement, Kind, MAX_DEPTH, MEMBER_RECORD, Phase, Refusal, Role, find_record},
     versioned,
 };
 use serde::{Deserialize, Serialize};
+
+use super::compresses;
 
 /// The format of a new record.
 const FIRST_FORMAT: u32 = 1;
@@ -50,7 +50,7 @@ pub(crate) struct Record {
     /// The depth of the records and attributes, if a former underlying store has made it greater.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     depth: Option<usize>,
-    /// The store is a cold one with the layer `Compress`. Other layers make this record unreadable.
+    /// The store had the layer `Compress` when it received its role, or later as a cold store.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub(crate) is_compressed: bool,
     /// A random ID that the stores of one clone share. `None` until they are adopted or changed.
@@ -228,9 +228,8 @@ pub(super) async fn update(
     mut change: impl FnMut(Option<Record>) -> Option<Record> + Send,
 ) -> Result<()> {
     let (key, _) = find(store).await?;
-    let is_compressed = Encoding::of(store).exceeds(Encoding::PLAIN, Frame::Compress);
     let with_layers = |mut record: Record| {
-        record.is_compressed |= is_compressed && record.role == Role::Cold;
+        record.is_compressed |= compresses(store) && record.role == Role::Cold;
         Change::Put(record)
     };
     store.update_json(key, |stored| change(stored).map_or(Change::Keep, with_layers)).await?;

@@ -11,7 +11,7 @@ use leasehold_core::{
 };
 
 use crate::{
-    agreement::{Member, agree_with_available, check_clone_ids, has_unrelated_keys},
+    agreement::{Member, agree_with_available, check_clone_ids, check_layers, has_unrelated_keys},
     phase_record::PhaseRecord,
     reserved_keys::{FOLDER, ReservedKeys},
 };
@@ -52,6 +52,9 @@ impl Records {
                     return Err(Error::invalid_input(message).with_store(new));
                 }
                 check_clone_ids(&[old.clone(), new.clone()]).await?;
+                if in_new.last_known() != Phase::Ended {
+                    check_layers(vec![(old, in_old.is_compressed), (new, in_new.is_compressed)]).await?;
+                }
                 return Ok(Some(Self { old: Some(in_old), new: in_new }));
             }
             (in_old, Some(in_new)) if in_new.last_known() != Phase::Ended => {
