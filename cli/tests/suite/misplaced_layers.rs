@@ -65,6 +65,35 @@ fn underlying_store_without_its_compress_is_refused() {
 }
 
 #[test]
+fn sync_repairs_what_a_timer_without_a_new_layer_has_copied() {
+    let workspace = workspace(
+        r#"stack timer.toml "{ home = 'data', copies = ['replica'] }"; $LH init timer.toml; $LH maintain timer.toml
+        stack data.toml "'data'" "$lz4"; sed s/data/data.toml/ timer.toml > stack.toml; yes | head -n 5000 > lines
+        mv replica away; $LH put a @lines; mv away replica; $LH maintain timer.toml"#,
+    );
+    workspace.run("$LH maintain; $LH --store replica get a | cmp - lines; $LH check --read").expect(0);
+}
+
+#[test]
+fn recovery_needs_the_layer_of_its_source() {
+    let tiers = "{ hot = 'data', cold = 'other.toml', min-idle = '0s', min-bytes = '64B' }";
+    for (store, mistake) in [
+        (tiers, "$LH tier recover trial other"),
+        (
+            "{ home = 'data', copies = ['other.toml'] }",
+            "$LH --store data del b; $LH maintain; $LH mirror recover bare.toml --since 1h",
+        ),
+    ] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{store}"; sed s/other.toml/other/ stack.toml > bare.toml; stack other.toml "'other'" "$lz4"
+            seq 100 | $LH --store bare.toml put a -; $LH maintain bare.toml; yes | head -n 5000 | $LH put b -; $LH maintain"#
+        ));
+        let refused = workspace.run(mistake);
+        assert!(refused.code != 0 && refused.stderr.contains("layer compress"), "{refused:?}");
+    }
+}
+
+#[test]
 fn migration_between_compressed_stores_runs_by_urls() {
     let workspace = workspace(
         r#"for name in old new; do stack $name.toml "'$name'" "$lz4"; done; yes | head -n 5000 > lines

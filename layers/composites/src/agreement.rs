@@ -31,7 +31,7 @@ use record::{locate, replaced};
 
 pub(crate) use change::{MemberChange, begin_alone, release, settle};
 pub use clone_id::{check_clone_ids, renew_clone_id};
-pub(crate) use layers::{check_layers, compresses};
+pub(crate) use layers::{MAX_SAMPLED_VALUES, check_layers, compresses};
 pub(crate) use record::{Member, Record, find, raise_format};
 
 /// Returns `true` if a combined store would hide a key of the underlying store at an index.
@@ -166,9 +166,14 @@ impl Found {
         self.refuse_replaced_route(members, settings)?;
         self.fail_foreign_copies(members);
         let known = self.check(members, settings)?;
-        let is_compressed =
-            self.records.iter().map(|record| record.as_ref().is_some_and(|it| it.is_compressed));
-        check_layers(members.iter().map(|member| member.store).zip(is_compressed).collect()).await?;
+        // Any timer can record the layer of a cold store, and must not stop programs by that.
+        let is_compressed = |record: &Record| record.is_compressed && record.role != Role::Cold;
+        let is_compressed = self.records.iter().map(|record| record.as_ref().is_some_and(is_compressed));
+        check_layers(
+            members.iter().map(|member| member.store).zip(is_compressed).collect(),
+            MAX_SAMPLED_VALUES,
+        )
+        .await?;
         let is_new = known.as_ref().is_none_or(|known| known.phase == Phase::New);
         let is_incomplete = is_new || (0..members.len()).any(|index| self.lacks_record(index));
         let known = match known {

@@ -171,7 +171,8 @@ impl MemberChange {
         let is_compressed = |member: &Member<'_>| {
             records.iter().any(|(other, record)| other.role == member.role && record.is_compressed)
         };
-        check_layers(members.iter().map(|member| (member.store, is_compressed(member))).collect()).await?;
+        let stores = members.iter().map(|member| (member.store, is_compressed(member))).collect();
+        check_layers(stores, usize::MAX).await?;
         let is_changing = |record: &&Record| record.changing.is_some();
         let interrupted = records.iter().map(|(_, record)| record).find(is_changing);
         let id = match (&anchor, interrupted) {

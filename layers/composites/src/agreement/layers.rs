@@ -8,8 +8,8 @@ use leasehold_core::{
     safety::{Encoding, Frame},
 };
 
-/// The number of values in which a refusal looks for a compressed one.
-const MAX_SAMPLED_VALUES: usize = 1_000;
+/// The number of values that a process reads at its start to find a compressed one.
+pub(crate) const MAX_SAMPLED_VALUES: usize = 1_000;
 
 /// Returns `true` if `store` has the layer `Compress`.
 pub(crate) fn compresses(store: &Store) -> bool {
@@ -19,8 +19,8 @@ pub(crate) fn compresses(store: &Store) -> bool {
 /// Checks the layers of underlying `stores`. Each comes with whether its record names the layer.
 ///
 /// # Cost
-/// No request, unless a store lacks its recorded layer.
-pub(crate) async fn check_layers(stores: Vec<(&Store, bool)>) -> Result<()> {
+/// No request, unless a store lacks its recorded layer. Then up to `max_values` reads.
+pub(crate) async fn check_layers(stores: Vec<(&Store, bool)>, max_values: usize) -> Result<()> {
     let count = stores.len();
     let lacking = stores.into_iter().filter(|(store, is_compressed)| *is_compressed && !compresses(store));
     let lacking: Vec<_> = lacking.map(|(store, _)| store).collect();
@@ -30,7 +30,7 @@ pub(crate) async fn check_layers(stores: Vec<(&Store, bool)>) -> Result<()> {
     }
     for store in lacking {
         // The layer may have moved to a server, or may never have changed a value.
-        let found = Frame::find_in_first(MAX_SAMPLED_VALUES, store, |frame| frame == Frame::Compress).await?;
+        let found = Frame::find_in_first(max_values, store, |frame| frame == Frame::Compress).await?;
         if let Some((key, _)) = found {
             let message = format!(
                 "the store lacks the layer compress, which values such as {key:?} need; name its stack file in \

@@ -238,7 +238,12 @@ pub(super) async fn update(
 
 /// Raises the format of the record in `store`, so that programs refuse it that know only format 1.
 pub(crate) async fn raise_format(store: &Store) -> Result<()> {
-    update(store, |stored| stored.filter(|record| record.format < OWNER_FORMAT).map(Record::raised)).await
+    let raise = |record: Record| match record.format < OWNER_FORMAT {
+        true => Some(record.raised()),
+        // The update records a layer that the cold store has received since.
+        false => (record.role == Role::Cold && !record.is_compressed && compresses(store)).then_some(record),
+    };
+    update(store, |stored| stored.and_then(raise)).await
 }
 
 /// Returns the error for an underlying store without a record, in a combined store that exists

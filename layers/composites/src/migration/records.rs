@@ -11,7 +11,9 @@ use leasehold_core::{
 };
 
 use crate::{
-    agreement::{Member, agree_with_available, check_clone_ids, check_layers, has_unrelated_keys},
+    agreement::{
+        MAX_SAMPLED_VALUES, Member, agree_with_available, check_clone_ids, check_layers, has_unrelated_keys,
+    },
     phase_record::PhaseRecord,
     reserved_keys::{FOLDER, ReservedKeys},
 };
@@ -53,7 +55,8 @@ impl Records {
                 }
                 check_clone_ids(&[old.clone(), new.clone()]).await?;
                 if in_new.last_known() != Phase::Ended {
-                    check_layers(vec![(old, in_old.is_compressed), (new, in_new.is_compressed)]).await?;
+                    let stores = vec![(old, in_old.is_compressed), (new, in_new.is_compressed)];
+                    check_layers(stores, MAX_SAMPLED_VALUES).await?;
                 }
                 return Ok(Some(Self { old: Some(in_old), new: in_new }));
             }

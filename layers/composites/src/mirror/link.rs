@@ -68,6 +68,11 @@ impl PassRecord {
         Box::pin(lacks_compress(copy, self.encoding.unwrap_or_default())).await
     }
 
+    /// Returns `true` if `home` has received the layer `Compress` since the last sync.
+    pub(super) fn is_newly_compressed(&self, home: &Store) -> bool {
+        self.home_encoding.is_some_and(|recorded| Encoding::of(home).exceeds(recorded, Frame::Compress))
+    }
+
     /// Returns this record with the current addresses and layers of `link`.
     fn seen_through(self, link: &Link) -> Self {
         let encoding = Encoding::of(&link.copy).without_keys().union(self.encoding.unwrap_or_default());

@@ -196,6 +196,14 @@ impl MirrorStore {
     /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the value is not in the trash
     ///   any more, or if the replica does not follow this primary.
     pub async fn recover(&self, value: &KeptCopy) -> Result<bool> {
+        let link = &value.source.link;
+        if let Some(record) = link.pass_record().await?
+            && record.lacks_layers(&link.copy).await?
+        {
+            let message =
+                "the replica lacks the layer compress, so nothing was recovered; name its stack file";
+            return Err(Error::invalid_input(message).with_store(&link.copy));
+        }
         if let Some(anywhere) = self.replication_of(&value.key) {
             let (body, attributes) = value.read().await?;
             return Box::pin(anywhere.recover(&value.key, body, &attributes)).await.map(|()| true);
