@@ -59,7 +59,7 @@ impl Log {
 /// It never writes to the store.
 ///
 /// # Cost
-/// One list and two gets to start in a partition. One list and one get for each segment, and one
+/// Two lists and two gets to start in a partition. One list and one get for each segment, and one
 /// get for each 8 MiB in it. One get for each slot that is not compacted, and one for up to 16 of
 /// them. An idle follower sends one get a second for each partition. A reader keeps up to 32 MiB of
 /// a segment in memory, and a follower 8 MiB for each partition.

@@ -5,7 +5,10 @@
 
 use std::future::ready;
 
-use futures_util::{TryStreamExt, future::try_join_all};
+use futures_util::{
+    TryStreamExt,
+    future::{try_join, try_join_all},
+};
 use leasehold_core::{Bytes, Error, Result, Version};
 
 use crate::{
@@ -55,7 +58,11 @@ impl Tail {
         let mut tail = Self::at_floor(partition).await?;
         let floor = tail.cursor.slot;
         let list = || partition.slots(floor).try_fold(None, |_, number| ready(Ok(Some(number))));
-        if let Some(number) = retry(&partition.store, list).await?
+        let offset = tail.cursor.offset;
+        let segments = || partition.segments(offset).try_fold(0, |_, (id, _)| ready(Ok(id.offsets.end)));
+        let (last, compacted) =
+            try_join(retry(&partition.store, list), retry(&partition.store, segments)).await?;
+        if let Some(number) = last
             && let Some(bytes) = partition.read_slot(number).await?
         {
             // If the slot is damaged, the steps from the floor report it.
@@ -64,20 +71,20 @@ impl Tail {
             tail.cursor = confirmed.filter(|cursor| cursor.slot > floor).unwrap_or(tail.cursor);
         }
         tail.written = tail.cursor.slot;
+        // Segments have only confirmed slots, so a later catch-up passes their end.
+        if compacted > tail.cursor.offset {
+            tail.catch_up().await?;
+        }
+        if compacted > tail.cursor.offset {
+            return Err(needs_cut(format!("the root of {partition} is older than its segments")));
+        }
         Ok(tail)
     }
 
     /// Starts at the end.
     pub(crate) async fn at_end(partition: &Partition) -> Result<Self> {
         let mut tail = Self::near_end(partition).await?;
-        // Segments have only confirmed slots, so a later catch-up passes their end.
-        let floor = tail.root.floor.offset;
-        let list = || partition.segments(floor).try_fold(0, |_, (id, _)| ready(Ok(id.offsets.end)));
-        let compacted = retry(&partition.store, list).await?;
         tail.catch_up().await?;
-        if compacted > tail.cursor.offset {
-            return Err(needs_cut(format!("the root of {partition} is older than its segments")));
-        }
         Ok(tail)
     }
 

@@ -135,7 +135,7 @@ async fn writer_compacts_and_seeking_costs_the_same_at_any_size() {
         costs.push(network.take_requests());
         assert_eq!(numbers(log.read_all()).await.unwrap(), Vec::from_iter(0..count));
     }
-    assert_eq!(costs, ["5 get, 2 list"; 2]);
+    assert_eq!(costs, ["5 get, 3 list"; 2]);
 }
 
 #[tokio::test(start_paused = true)]

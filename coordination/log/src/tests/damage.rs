@@ -131,6 +131,15 @@ async fn older_root_is_reported_and_cut_loses_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn older_root_without_slots_fails_a_new_reader() {
+    let store = store();
+    let log = mixed_log(&store).await;
+    log.compact().await.unwrap();
+    store.put(format!("{FOLDER}0/0/root"), Root::default().encode()).await.unwrap();
+    assert_fails(log.read_all().next().await, Corrupt, "older than its segments");
+}
+
+#[tokio::test(start_paused = true)]
 async fn newer_format_is_refused() {
     let store = store();
     let log = log_with(&store, 1).await;
