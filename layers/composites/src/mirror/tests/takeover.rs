@@ -167,9 +167,12 @@ async fn restore_without_the_layers_of_the_copy_is_refused() {
     let (home, stored, new, value) = (memory(), memory(), memory(), "long ".repeat(1000));
     let copy = stored.clone().layer("lz4".parse::<Compress>().unwrap());
     home.put("a", value.clone()).await.unwrap();
-    open(&home, &copy).await.run().await.unwrap();
+    let (correct, without_layer) = (open(&home, &copy).await, open(&home, &stored).await);
+    correct.run().await.unwrap();
     // A pass that has forgotten the layer must not make the copy look plain.
-    open(&home, &stored).await.run().await.unwrap();
+    without_layer.run().await.unwrap();
+    let refusal = crate::Mirror::new(home.clone()).copy(stored.clone()).open().await.unwrap_err();
+    assert!(refusal.message().contains("lacks the layer compress"), "{refusal}");
     assert!(trial(&new, &stored).await.unwrap_err().message().contains("layers"));
     assert_eq!(new.list("").await.unwrap(), []);
     trial(&new, &copy).await.unwrap();
