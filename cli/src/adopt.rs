@@ -202,15 +202,20 @@ pub(crate) async fn check_may_take_blocks(stack: &Stack) -> Result<(), CliError>
         }
     }
     let store = open(stack).await?;
+    let Records { copied_origins, logs } = Records::find(&store).await?;
     // The store may have been adopted through another namespace, without these logs.
-    for (folder, _) in Records::find(&store).await?.copied_origins {
+    for (folder, _) in copied_origins {
         Box::pin(previous::check_migrated_clone(&store)).await?;
         Box::pin(stack.check_originals_are_gone(SHARED, true)).await?;
         if let Some((namespace, _)) = folder.split_once("/_cluster/") {
             Box::pin(stack.in_namespace(namespace).check_originals_are_gone(SHARED, true)).await?;
         }
     }
-    Ok(Box::pin(stack.check_originals_are_gone(SHARED, false)).await?)
+    Box::pin(stack.check_originals_are_gone(SHARED, false)).await?;
+    for log in &logs {
+        Box::pin(previous::check_owner_of_blocks(&store, log)).await?;
+    }
+    Ok(())
 }
 
 /// Makes a recovered store the original. Its restored records look like those of a clone.

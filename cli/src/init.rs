@@ -1,13 +1,17 @@
 //! The command `init`: creates a store.
 
-use std::env;
+use std::{env, time::Duration};
 
 use clap::Args;
 use futures_util::StreamExt;
 use leasehold::{ErrorKind, OmittedNames, OpenStack, Stack, Store, store_url::StoreUrl};
 use serde_json::json;
+use tokio::time;
 
 use crate::{exit::CliError, output, store};
+
+/// The time for which an underlying store may delay the command.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -55,6 +59,7 @@ pub(crate) async fn run(arguments: InitArgs, url: String) -> Result<u8, CliError
             ));
         }
     }
+    Box::pin(warn_of_missing_stores(&stack)).await;
     if arguments.json {
         output::print_json(&json!({"store": store.to_string(), "created": created}))?;
     } else if created {
@@ -70,6 +75,26 @@ async fn read(opened: leasehold::Result<OpenStack>) -> leasehold::Result<Store> 
     let store = opened?.store;
     store.list("").stream().next().await.transpose()?;
     Ok(store)
+}
+
+/// Names the missing stores of a combined store, which also opens without some of them.
+async fn warn_of_missing_stores(stack: &Stack) {
+    let mut remaining = stack.members();
+    while let Some((role, member)) = remaining.pop() {
+        remaining.extend(member.members());
+        // The old store of a migration is removed at some time.
+        let is_needed = member.members().is_empty() && role != "old";
+        let result = async { read(member.open_as_member().await).await };
+        if is_needed
+            && let Ok(Err(error)) = time::timeout(RESPONSE_TIMEOUT, result).await
+            && error.kind() == ErrorKind::StoreNotFound
+        {
+            output::print_error(&format!(
+                "warning: an underlying store ({role}) is missing, and was not created; check its URL, and that its \
+                 file system is mounted, with `leasehold check`"
+            ));
+        }
+    }
 }
 
 async fn create(stack: &Stack) -> Result<Store, CliError> {

@@ -61,6 +61,13 @@ pub(crate) async fn open_shared(url: &str) -> Result<Store, CliError> {
     Ok(opened_stores::add(shared(url)?.open_existing().await?).store)
 }
 
+/// Works like [`open_shared`], for a command that only shows locks, leaders or members.
+///
+/// Their clients would test the store with writes, which a replica or a partition must not receive.
+pub(crate) async fn open_to_observe(url: &str) -> Result<Store, CliError> {
+    open_shared(url).await.map(Stack::for_observers)
+}
+
 /// Opens a store for a command that writes a value. Creates a missing directory and says so.
 ///
 /// # Errors

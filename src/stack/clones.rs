@@ -5,7 +5,7 @@ use std::{pin::pin, time::Duration};
 use futures_util::future::{Either, join_all, select};
 use leasehold_core::{
     BoxFuture, Clock, Error, ErrorKind, Result, Store, SystemClock,
-    safety::{Identity, Membership},
+    safety::{Gate, Identity, Membership},
     store_url::StoreUrl,
 };
 
@@ -17,8 +17,8 @@ use super::{
     source::Source,
 };
 
-/// The time for which the start of a process waits for a bucket to show whether it is a clone.
-const MAX_BUCKET_WAIT: Duration = Duration::from_secs(3);
+/// The time for which the start of a process waits for the records of clones on a server.
+const MAX_SERVER_WAIT: Duration = Duration::from_secs(3);
 
 /// A store whose original still exists on this machine, or at the same service.
 struct Cloned {
@@ -58,7 +58,7 @@ impl Stack {
     #[doc(hidden)]
     pub async fn check_originals_are_gone(&self, shared: &str, includes_adopted: bool) -> Result<()> {
         for stack in self.with_descendants() {
-            if let Some(Cloned { clone, original, is_adopted, .. }) = stack.find_original().await?
+            if let Some(Cloned { clone, original, is_adopted, .. }) = stack.find_original(self).await?
                 && (includes_adopted || !is_adopted)
             {
                 return Err(Error::invalid_input(format!(
@@ -80,7 +80,7 @@ impl Stack {
     #[doc(hidden)]
     pub async fn check_is_no_partial_clone(&self, peer: &Self) -> Result<()> {
         for (one, other) in [(self, peer), (peer, self)] {
-            if let Ok(Some(Cloned { has_same_role: true, .. })) = one.find_original().await
+            if let Ok(Some(Cloned { has_same_role: true, .. })) = one.find_original(one).await
                 && other.has_copy().await.is_ok_and(|is_copy| !is_copy)
             {
                 one.check_originals_are_gone("the other store", false).await?;
@@ -102,18 +102,19 @@ impl Stack {
     pub(super) async fn protecting_originals(&self) -> Self {
         let mut stack = self.clone();
         if self.with_descendants().into_iter().any(Self::has_peers) {
-            stack.protect_peers().await;
+            stack.protect_peers(self).await;
         }
         stack
     }
 
     /// Protects the peers of each clone. Returns a clone that has keys of this stack, if any.
-    fn protect_peers(&mut self) -> BoxFuture<'_, Option<Cloned>> {
+    fn protect_peers<'a>(&'a mut self, whole: &'a Self) -> BoxFuture<'a, Option<Cloned>> {
         Box::pin(async move {
-            let clones = join_all(self.source.members_mut().into_iter().map(Self::protect_peers)).await;
+            let members = self.source.members_mut().into_iter();
+            let clones = join_all(members.map(|member| member.protect_peers(whole))).await;
             let Some(found) = clones.into_iter().flatten().next_back() else {
                 return self
-                    .find_original_in_time()
+                    .find_original_in_time(whole)
                     .await
                     .filter(|found| found.has_same_role && !found.is_adopted);
             };
@@ -142,56 +143,95 @@ impl Stack {
     }
 
     /// Returns `None` if the store fails or hangs, so that the keys of other stores stay available.
-    async fn find_original_in_time(&self) -> Option<Cloned> {
-        if !matches!(&self.source, Source::Url(url) if is_bucket(url)) {
-            return self.find_original().await.ok()?;
+    async fn find_original_in_time(&self, whole: &Self) -> Option<Cloned> {
+        self.unless_failed(self.find_original(whole)).await?
+    }
+
+    /// Returns the result of a `read` of this store, or `None` if it fails, or a server is late.
+    async fn unless_failed<T>(&self, read: impl Future<Output = Result<T>>) -> Option<T> {
+        if matches!(&self.source, Source::Url(url) if is_local(url)) {
+            return read.await.ok();
         }
-        match select(pin!(self.find_original()), SystemClock.sleep(MAX_BUCKET_WAIT)).await {
-            Either::Left((found, _)) => found.ok()?,
+        match select(pin!(read), SystemClock.sleep(MAX_SERVER_WAIT)).await {
+            Either::Left((result, _)) => result.ok(),
             Either::Right(_) => None,
         }
     }
 
-    /// Looks for the original of a single store, below its layers and above them.
-    async fn find_original(&self) -> Result<Option<Cloned>> {
+    /// Looks for the original of a single store of `whole`, below its layers and above them.
+    async fn find_original(&self, whole: &Self) -> Result<Option<Cloned>> {
         if !matches!(&self.source, Source::Url(url) if is_local(url) || is_bucket(url)) {
             return Ok(None);
         }
-        let mut layered = self.clone();
-        layered.layers.retain(|(_, layer)| CHANGING_LAYERS.contains(&layer.name()));
+        let layered = self.with_changing_layers();
         if !layered.layers.is_empty()
-            && let Some(found) = layered.read_original().await?
+            && let Some(found) = Box::pin(layered.read_original(whole)).await?
         {
             return Ok(Some(found));
         }
-        self.below_all_layers().read_original().await
+        Box::pin(self.below_all_layers().read_original(whole)).await
     }
 
-    async fn read_original(&self) -> Result<Option<Cloned>> {
+    fn with_changing_layers(&self) -> Self {
+        let mut stack = self.clone();
+        stack.layers.retain(|(_, layer)| CHANGING_LAYERS.contains(&layer.name()));
+        stack
+    }
+
+    async fn read_original(&self, whole: &Self) -> Result<Option<Cloned>> {
         let clone = self.open_as_member().await?.store;
         // The store may be read-only, and the next process tries again.
         _ = Identity::follow_rename(&clone).await;
         let name = if_readable(Identity::name_of_original(&clone).await)?.flatten();
         let Some(original) = name.filter(|name| *name != clone.to_string()) else { return Ok(None) };
-        let Some(url) = self.url_of_original(&original, &clone.to_string()) else { return Ok(None) };
-        let source = Source::Url(url);
-        let read = async {
-            let store = Self { source, ..self.clone() }.open_as_member().await?.store;
-            Ok::<_, Error>((Identity::read(&store).await?, Membership::read(&store).await?))
-        };
+        let is_adopted = !Identity::read(&clone).await?.is_copy();
         let own = if_readable(Membership::read(&clone).await)?.flatten().filter(Membership::is_current);
-        let has_same_role = match read.await {
-            // A bucket also opens after its keys were deleted.
-            Ok((identity, _)) if !identity.is_original() => return Ok(None),
-            Ok((_, member)) => own.zip(member).is_some_and(|(own, member)| own.has_role_of(&member)),
+        let has_same_role = match self.compare_roles(&clone, own.as_ref(), &original).await {
             // Layers or permissions can make the records of an existing store unreadable.
             Err(error) if matches!(error.kind(), ErrorKind::Corrupt | ErrorKind::PermissionDenied) => {
-                own.is_some()
+                Some(own.is_some())
             }
-            Err(_) => return Ok(None),
+            compared => compared.unwrap_or_default(),
         };
-        let is_adopted = !Identity::read(&clone).await?.is_copy();
-        Ok(Some(Cloned { clone, original, is_adopted, has_same_role }))
+        if let Some(has_same_role) = has_same_role {
+            return Ok(Some(Cloned { clone, original, is_adopted, has_same_role }));
+        }
+        // The original may have been renamed since it was cloned.
+        for original in if is_adopted { Vec::new() } else { whole.last_deciders().await } {
+            if let Ok(Some(true)) = self.compare_roles(&clone, own.as_ref(), &original).await {
+                return Ok(Some(Cloned { clone, original, is_adopted, has_same_role: true }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns whether the store `name` has the `role` of `clone`, or `None` if it is no original.
+    async fn compare_roles(
+        &self,
+        clone: &Store,
+        role: Option<&Membership>,
+        name: &str,
+    ) -> Result<Option<bool>> {
+        let Some(url) = self.url_of_original(name, &clone.to_string()) else { return Ok(None) };
+        let store = Self { source: Source::Url(url), ..self.clone() }.open_as_member().await?.store;
+        let (identity, member) = (Identity::read(&store).await?, Membership::read(&store).await?);
+        // A bucket also opens after its keys were deleted.
+        Ok(identity
+            .is_original()
+            .then(|| role.zip(member).is_some_and(|(role, member)| role.has_role_of(&member))))
+    }
+
+    /// Returns the names of the stores that have made checkpoints in the stores of this stack.
+    async fn last_deciders(&self) -> Vec<String> {
+        let mut names = Vec::new();
+        for stack in self.with_descendants() {
+            if stack.members().is_empty() {
+                let stack = stack.with_changing_layers();
+                let read = async { Gate::last_deciders(&stack.open_as_member().await?.store, "").await };
+                names.extend(stack.unless_failed(read).await.unwrap_or_default());
+            }
+        }
+        names
     }
 
     /// Returns the URL of the store with the name `original`. This store has the name `own`.

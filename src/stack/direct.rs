@@ -58,6 +58,13 @@ impl Stack {
         self.without_caches()
     }
 
+    /// Makes an open `store` refuse the writes of callers, and keeps its capabilities.
+    #[doc(hidden)]
+    pub fn for_observers(store: Store) -> Store {
+        let message = "this handle only reads".to_owned();
+        store.layer(NoWrites { kind: ErrorKind::PermissionDenied, message }.into_layer())
+    }
+
     /// Returns the stack below the layer `atomic`, or `None` if this stack file lacks that layer.
     #[doc(hidden)]
     pub fn below_atomic(&self) -> Option<Self> {

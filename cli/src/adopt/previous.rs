@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use futures_util::TryStreamExt;
 use leasehold::{
     ErrorKind, Result, Stack, Store,
     layers::is_member,
+    log::Log,
     safety::{Identity, Membership, Role},
     store_url::StoreUrl,
 };
@@ -14,6 +16,15 @@ use crate::{exit::CliError, log::check_address};
 
 /// The time after which a store that does not respond counts as lost.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The evidence that a store at a recorded URL is still in use.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Sign {
+    /// It is part of a combined store.
+    Role,
+    /// It is part of a combined store, or has a log with block stores.
+    RoleOrBlocks,
+}
 
 /// Refuses a takeover from the store `name`, unless it is seen to be lost, or is one of `new`.
 pub(crate) async fn check_is_lost(name: &str, new: &[Store]) -> Result<(), CliError> {
@@ -40,13 +51,35 @@ pub(super) async fn check_migrated_clone(store: &Store) -> Result<(), CliError> 
     Ok(())
 }
 
+/// Refuses a clone or a released store, if the store that owns the blocks of `log` is not lost.
+///
+/// Only the block stores know an original that was renamed or migrated after it was cloned.
+pub(super) async fn check_owner_of_blocks(store: &Store, log: &Log) -> Result<(), CliError> {
+    let member = Membership::read_outermost(store).await.unwrap_or_default();
+    let is_released = member.is_some_and(|member| *member.role() == Role::Released);
+    if (is_released || Identity::read(store).await?.is_copy())
+        && let Some(owner) = log.other_owner_of_blocks().await?
+        && !lacks_sign(&owner, Sign::RoleOrBlocks).await
+    {
+        return Err(CliError::usage(format!(
+            "{owner} uses the same block stores, and still exists or cannot be checked, so nothing was changed; for \
+             staging, restore a snapshot instead; after a move, see `leasehold adopt --help`"
+        )));
+    }
+    Ok(())
+}
+
 /// Returns `true` if the store `name` is gone, or does not respond.
 pub(super) async fn is_lost(name: &str) -> bool {
-    time::timeout(RESPONSE_TIMEOUT, Box::pin(lacks_a_part(name))).await != Ok(false)
+    lacks_sign(name, Sign::Role).await
+}
+
+async fn lacks_sign(name: &str, sign: Sign) -> bool {
+    time::timeout(RESPONSE_TIMEOUT, Box::pin(lacks_a_part(name, sign))).await != Ok(false)
 }
 
 /// Returns `true` if one of the URLs in `name` is gone. The name of a combined store has several.
-async fn lacks_a_part(name: &str) -> bool {
+async fn lacks_a_part(name: &str, sign: Sign) -> bool {
     let starts = name.match_indices(' ').map(|(space, _)| &name[space + 1..]);
     for rest in [name].into_iter().chain(starts) {
         let url = rest.split(' ').next().unwrap_or(rest).trim_end_matches(',');
@@ -54,10 +87,10 @@ async fn lacks_a_part(name: &str) -> bool {
         if StoreUrl(url).scheme().is_none() || check_address(url).is_err() || Stack::is_stack_file(url) {
             continue;
         }
-        let may_exist = is_original_member(url, "").await.unwrap_or_else(|error| {
+        let may_exist = is_original_in_use(url, "", sign).await.unwrap_or_else(|error| {
             matches!(error.kind(), ErrorKind::Corrupt | ErrorKind::InvalidInput | ErrorKind::PermissionDenied)
         });
-        if !may_exist && !starts_with_local_member(rest).await {
+        if !may_exist && !starts_with_local_member(rest, sign).await {
             return true;
         }
     }
@@ -65,22 +98,24 @@ async fn lacks_a_part(name: &str) -> bool {
 }
 
 /// Finds an underlying store whose path contains spaces, or is followed by a namespace.
-async fn starts_with_local_member(text: &str) -> bool {
+async fn starts_with_local_member(text: &str, sign: Sign) -> bool {
     let is_local = matches!(StoreUrl(text).scheme(), Some("fs" | "sqlite"));
     let ends = text.match_indices([' ', ',', '/']).map(|(end, _)| end).chain([text.len()]);
     for (url, rest) in
         ends.map(|end| text.split_at(end)).filter(|(url, _)| is_local && !Stack::is_stack_file(url))
     {
         let namespace = rest.split([' ', ',']).next().unwrap_or_default().trim_start_matches('/');
-        if is_original_member(url, namespace).await.unwrap_or(false) {
+        if is_original_in_use(url, namespace, sign).await.unwrap_or(false) {
             return true;
         }
     }
     false
 }
 
-async fn is_original_member(url: &str, namespace: &str) -> Result<bool> {
+async fn is_original_in_use(url: &str, namespace: &str, sign: Sign) -> Result<bool> {
     let store = Stack::from_url(url)?.open_as_member().await?.store;
     let store = if namespace.is_empty() { store } else { store.namespace(namespace)? };
-    Ok(is_member(&store).await? && !Identity::read(&store).await?.is_copy())
+    let is_in_use = is_member(&store).await?
+        || sign == Sign::RoleOrBlocks && store.list("_cluster/blocks/").stream().try_next().await?.is_some();
+    Ok(is_in_use && !Identity::read(&store).await?.is_copy())
 }

@@ -63,7 +63,7 @@ pub(super) struct MembersArgs {
 pub(super) async fn run(arguments: MembersArgs, url: String) -> Result<u8, CliError> {
     let mut signals = Signals::receive()?;
     let observe = async {
-        let members = Members::observe(store::open_shared(&url).await?).await?;
+        let members = Members::observe(store::open_to_observe(&url).await?).await?;
         arguments.settle.observe(&members).await
     };
     let view = signals.run_until_terminated(observe).await?;

@@ -41,7 +41,7 @@ pub(super) async fn run(arguments: StatusArgs, url: Option<String>) -> Result<u8
     let mut signals = Signals::receive()?;
     let unreadable = UnreadableRecords::default();
     let read = async {
-        let store = store::open_shared(&url).await?;
+        let store = store::open_to_observe(&url).await?;
         let members = Members::observe(store.clone()).await?;
         let members = arguments.settle.observe(&members).await?.members;
         let leaders =

@@ -48,7 +48,7 @@ pub(super) async fn run(arguments: WatchArgs, url: Option<String>) -> Result<u8,
     let url = store::require_url(url)?;
     let mut signals = Signals::receive()?;
     let connect = Deadline::NEVER.retry(async || {
-        let store = store::open_shared(&url).await?;
+        let store = store::open_to_observe(&url).await?;
         let members = Members::observe(store.clone()).await?;
         let elections = overview::connect_elections(&store).await?;
         Ok((store, members, elections))

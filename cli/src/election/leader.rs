@@ -37,7 +37,7 @@ pub(crate) async fn run_leader(arguments: LeaderArgs, url: String) -> Result<u8,
     let mut signals = Signals::receive()?;
     let deadline = Deadline::after(if watch { Wait::Forever } else { Wait::Try });
     let connect = deadline.retry(async || {
-        let store = store::open_shared(&url).await?;
+        let store = store::open_to_observe(&url).await?;
         Ok(Elections::connect(store, Node::new(node_name::process())?).await?)
     });
     let elections = signals.run_until_terminated(connect).await?;

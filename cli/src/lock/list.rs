@@ -39,7 +39,7 @@ pub(crate) async fn run_locks(arguments: LocksArgs, url: String) -> Result<u8, C
     if let Some(command) = arguments.command {
         return run_locks_command(command, &url).await;
     }
-    let reader = LockReader::connect(&store::open_shared(&url).await?).await?;
+    let reader = LockReader::connect(&store::open_to_observe(&url).await?).await?;
     if let Some(name) = &arguments.name {
         let lock = reader.read(name).await?.ok_or_else(|| {
             let message = format!("there is no lock {name:?}; list the locks with: leasehold locks --all");

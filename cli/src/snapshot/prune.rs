@@ -5,8 +5,11 @@ use std::time::SystemTime;
 use clap::{ArgGroup, Args};
 use indicatif::HumanBytes;
 use leasehold::{
+    Store,
     safety::Identity,
-    snapshots::{KeepReason, KeepRule, PruneReport, Snapshot, SnapshotProgress, UnfinishedSnapshot},
+    snapshots::{
+        KeepReason, KeepRule, PruneReport, Snapshot, SnapshotProgress, SnapshotRepository, UnfinishedSnapshot,
+    },
 };
 use serde_json::{Value, json};
 
@@ -96,12 +99,15 @@ impl PruneArgs {
         // The store is optional here, and may be the one that was lost.
         if let Some(url) = url.filter(|_| !rules.is_empty())
             && let Ok(store) = store::open_existing(&url).await
-            && Identity::read(&store).await.is_ok_and(|identity| identity.is_copy())
         {
-            output::print_note(
-                "the store is a clone, so the snapshots of its original are kept; see leasehold adopt",
-            );
-            prune = prune.only_of(&store);
+            if Identity::read(&store).await.is_ok_and(|identity| identity.is_copy()) {
+                output::print_note(
+                    "the store is a clone, so the snapshots of its original are kept; see leasehold adopt",
+                );
+                prune = prune.only_of(&store);
+            } else {
+                Box::pin(check_may_change_encoding(&repository, &store)).await?;
+            }
         }
         let report = match rules.is_empty() {
             false => run_with_progress(Box::pin(prune.keep_by(&rules)), &progress, None).await?,
@@ -194,6 +200,20 @@ impl<'a> Kept<'a> {
         let Self { id, source, started, reasons } = self;
         json!({"id": id, "store": source, "started": output::rfc3339(*started), "reasons": reasons})
     }
+}
+
+/// Refuses another key or other layers for the catalog, unless `store` has snapshots in it.
+async fn check_may_change_encoding(repository: &SnapshotRepository, store: &Store) -> Result<(), CliError> {
+    let Some(other) = repository.user_of_another_encoding(None).await? else { return Ok(()) };
+    for snapshot in repository.finished().await?.iter().rev() {
+        if snapshot.is_only_of(store).await? {
+            return Ok(());
+        }
+    }
+    Err(CliError::usage(format!(
+        "{other} uses this repository with another key or other layers, so nothing was deleted; use the same ones, or \
+         create a snapshot of this store first"
+    )))
 }
 
 fn parse_count(text: &str) -> Result<usize, &'static str> {

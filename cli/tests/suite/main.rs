@@ -66,6 +66,7 @@ mod partitions;
 mod rekey;
 mod released;
 mod released_output;
+mod renamed_originals;
 mod retired_keys;
 mod round_trips;
 mod routes;

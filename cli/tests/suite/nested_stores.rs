@@ -94,3 +94,21 @@ fn recovery_reports_the_ids_of_other_namespaces() {
         assert!(!range.expect(0).stdout.contains(":5-"), "{recover}");
     }
 }
+
+#[test]
+fn inspection_of_a_replica_writes_nothing() {
+    let workspace =
+        workspace(r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a 1; $LH maintain"#);
+    let before = workspace.files();
+    for (command, code) in [("locks", 0), ("leader a", 1), ("cluster status", 0), ("cluster members", 0)] {
+        workspace.run(&format!("$LH --store replica {command}")).expect(code);
+        workspace.assert_unchanged(&before);
+    }
+}
+
+#[test]
+fn init_names_a_missing_underlying_store() {
+    let workspace = workspace(r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a 1"#);
+    assert_eq!(workspace.run("$LH init").expect(0).stderr, "");
+    assert!(workspace.run("rm -r replica; $LH init").expect(0).stderr.contains("(copy 1) is missing"));
+}

@@ -115,6 +115,8 @@ fn catalog_with_a_lost_key_of_staging_can_be_repaired() {
         $LH --store staging snapshot restore old.toml"
     ));
     workspace.run("$LH --store staging snapshot create new.toml").expect_error(2, "another key");
+    workspace.run("$LH --store staging snapshot prune new.toml --keep 1").expect_error(2, "another key");
+    workspace.run("$LH --store data snapshot prune new.toml --keep 1 --dry-run").expect(0);
     let created = workspace.run("$LH --store staging snapshot create new.toml --change-encoding").expect(0);
     assert!(created.stderr.contains("needs the new key"), "{created:?}");
     workspace.run("$LH snapshot repair old.toml").expect_error(4, "--key-is-lost");

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::{
-    generation::{Pair, Standing},
+    generation::{Pair, Standing, addresses},
     grace::{Deferred, KeptValues},
     store_id::Records,
 };
@@ -137,6 +137,16 @@ impl Gate {
     pub async fn check_age(decider: &Store, target: &Store, name: &str) -> Result<bool> {
         let gate = Self::find(decider, target, name, GateOptions::default()).await?;
         Ok(gate.pair.check_age().await?.is_some())
+    }
+
+    /// Returns the names of the stores that have made the last checkpoints in `target`.
+    ///
+    /// Only guards whose names start with `prefix` count. A clone finds a renamed original by this.
+    ///
+    /// # Errors
+    /// The error of the store.
+    pub async fn last_deciders(target: &Store, prefix: &str) -> Result<Vec<String>> {
+        addresses(&Records::find(target).await?, prefix).await
     }
 
     async fn check(&mut self) -> Result<Standing> {

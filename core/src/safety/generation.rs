@@ -29,6 +29,9 @@ struct Record {
     format: u32,
     decider: StoreId,
     generation: u64,
+    /// The name of the deciding store at that generation. Only the target has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    address: Option<String>,
 }
 
 /// A store that decides, and the store whose values it decides about.
@@ -143,10 +146,11 @@ impl Pair {
         let raise = |stored: Option<Record>| {
             let stored = stored.map_or(0, |stored| stored.generation);
             generation = stored.max(seen.unwrap_or(0)).saturating_add(1);
-            Some(Record { format: FORMAT, decider: decider.clone(), generation })
+            Some(Record { format: FORMAT, decider: decider.clone(), generation, address: None })
         };
         update(&self.decider, &self.decider_key(&target), raise).await?;
-        let record = Record { format: FORMAT, decider, generation };
+        let record =
+            Record { format: FORMAT, decider, generation, address: Some(self.decider.store.to_string()) };
         let follow = |stored: Option<Record>| {
             let is_behind =
                 |stored: Record| stored.decider == record.decider && stored.generation < generation;
@@ -188,6 +192,15 @@ impl Pair {
     fn decider_key(&self, target: &StoreId) -> String {
         format!("{}decides/{target}/{}", self.decider.folder, self.name)
     }
+}
+
+/// Returns the recorded names of the deciding stores, for the guards whose names have `prefix`.
+pub(super) async fn addresses(target: &Records, prefix: &str) -> Result<Vec<String>> {
+    let mut addresses = Vec::new();
+    for entry in target.store.list(format!("{}gates/{prefix}", target.folder)).await? {
+        addresses.extend(read(target, &entry.key).await?.and_then(|record| record.address));
+    }
+    Ok(addresses)
 }
 
 async fn read(records: &Records, key: &str) -> Result<Option<Record>> {

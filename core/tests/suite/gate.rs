@@ -230,7 +230,8 @@ async fn records_of_format_1_are_read_and_continued() {
     target.put("_leasehold/kept/test/000000000060-00.value", "old").await.unwrap();
 
     let gate = open(decider, target).await.unwrap();
-    assert!(content(target).await.contains(&("_leasehold/gates/test".to_owned(), record(8))));
+    let sample = include_str!("../../../tests/samples/0.1.1/gate-address.json").trim_end();
+    assert!(content(target).await.contains(&("_leasehold/gates/test".to_owned(), sample.to_owned())));
     let kept = gate.kept().list().try_next().await.unwrap().unwrap();
     assert_eq!(kept.key, key("a"));
     assert_eq!(gate.kept().get(&kept).await.unwrap().unwrap().text().await.unwrap(), "old");

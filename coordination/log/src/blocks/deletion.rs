@@ -56,6 +56,19 @@ impl Blocks {
         Ok(())
     }
 
+    /// Returns the name of another store that has written, deleted or adopted these blocks last.
+    pub(crate) async fn other_owner(&self) -> Result<Option<String>> {
+        for member in &self.layout().await?.stores {
+            // The caller may be about to replace a lost store.
+            let Ok(store) = self.opener.connect(member).await else { continue };
+            let owner = Gate::last_deciders(&store, &self.gate_name()).await?.pop();
+            if owner.as_ref().is_some_and(|owner| *owner != self.home.to_string()) {
+                return Ok(owner);
+            }
+        }
+        Ok(None)
+    }
+
     /// Makes the log's store the only store that may delete these blocks.
     pub(crate) async fn adopt(&self) -> Result<()> {
         retry(&self.home, || Identity::adopt(&self.home)).await?;
@@ -105,8 +118,8 @@ impl Blocks {
         let gate = self.gate_of_original(store, GateOptions { dry_run, ..GateOptions::default() }).await;
         gate.map_err(|error| match error.kind() {
             ErrorKind::InvalidInput => Error::invalid_input(
-                "the blocks belong to another clone of this log; use that one, or run `leasehold log repair \
-                 NAME --adopt` if it is never used again",
+                "the blocks belong to another clone of this log; for staging, restore a snapshot instead; if \
+                 this store has replaced the other one permanently, run `leasehold log repair NAME --adopt`",
             )
             .with_source(error),
             _ => error,
