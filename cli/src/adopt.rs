@@ -27,6 +27,7 @@ use self::{
     shared::{check_shared, find_later_write, print_takeovers, record_cold_names},
 };
 use crate::{
+    data::destination::refuse_uncombined,
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
     opened_stores, output, routes,
@@ -91,6 +92,7 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
         arguments;
     let stack = Stack::from_url(&require_url(own_url.or(url))?)?;
     Box::pin(refuse_empty(&stack)).await?;
+    Box::pin(refuse_uncombined(&stack)).await?;
     // Accepting stores of different clones already locks the original out.
     let shared = if accept_older { Box::pin(check_shared(&stack, force)).await? } else { Vec::new() };
     if accept_older && Box::pin(accept_mixed_clones(&stack, dry_run)).await? && dry_run {
@@ -109,7 +111,7 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
     let opened = opened_stores::add_complete(stack.open_as_member().await?)?;
     refuse_member(&stack, &opened.store).await?;
     skip_ids.check(&opened.store, None).await?;
-    let Records { copied_origins, logs } = Records::find(&opened.store).await?;
+    let Records { copied_origins, logs, .. } = Records::find(&opened.store).await?;
     let has_old_route = match Box::pin(routes::check_ages(&stack)).await {
         Err(error) if !accept_older => return Err(CliError::usage(error.message)),
         checked => checked.is_err(),
@@ -202,7 +204,7 @@ pub(crate) async fn check_may_take_blocks(stack: &Stack) -> Result<(), CliError>
         }
     }
     let store = open(stack).await?;
-    let Records { copied_origins, logs } = Records::find(&store).await?;
+    let Records { copied_origins, logs, .. } = Records::find(&store).await?;
     // The store may have been adopted through another namespace, without these logs.
     for (folder, _) in copied_origins {
         Box::pin(previous::check_migrated_clone(&store)).await?;

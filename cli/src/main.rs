@@ -58,7 +58,7 @@ mod unreadable;
 mod upgrade;
 mod version;
 
-use std::{env, ffi::OsString, process::ExitCode, time::Duration};
+use std::{env, ffi::OsString, iter, process::ExitCode, time::Duration};
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use leasehold::Stack;
@@ -94,6 +94,9 @@ struct CommandLine<C: Subcommand> {
     #[arg(short, long, global = true, help_heading = "Output options", conflicts_with = "quiet")]
     verbose: bool,
 
+    /// Whether the command has the flag `--dry-run`.
+    #[arg(skip)]
+    is_dry_run: bool,
     #[command(subcommand)]
     command: C,
 }
@@ -246,7 +249,13 @@ fn main() -> ExitCode {
 fn parse() -> Result<Cli, clap::Error> {
     let root = Cli::command();
     let template = overview::template(&root);
-    Cli::from_arg_matches(&root.help_template(template).try_get_matches()?)
+    from_matches(&root.help_template(template).try_get_matches()?)
+}
+
+fn from_matches(matches: &clap::ArgMatches) -> Result<Cli, clap::Error> {
+    let mut levels = iter::successors(Some(matches), |level| Some(level.subcommand()?.1));
+    let is_dry_run = levels.any(|level| matches!(level.try_get_one("dry_run"), Ok(Some(true))));
+    Ok(Cli { is_dry_run, ..Cli::from_arg_matches(matches)? })
 }
 
 /// Prints an error in the arguments, or the help that was requested.
@@ -272,6 +281,14 @@ async fn run(mut cli: Cli) -> Result<u8, CliError> {
         None => cli.store.filter(|url| !url.is_empty()),
     };
     let _admin = cli.command.supervise_args().map(|options| Admin::of_holder(&options.admin)).transpose()?;
+    let previews_store = match cli.command {
+        Command::Stack(_) => true,
+        Command::Migrate(_) | Command::Routes(_) => false,
+        _ => cli.is_dry_run,
+    };
+    if let Some(url) = url.as_ref().filter(|_| previews_store) {
+        Box::pin(data::destination::refuse_unstarted_migration(url)).await?;
+    }
     match cli.command {
         Command::Init(arguments) => {
             let url = arguments.url.clone().or(url);

@@ -9,7 +9,7 @@ use leasehold::{
     ErrorKind, Stack, Store,
     layers::{MigratingStore, Migration, MigrationPlan},
     memory::Memory,
-    safety::Identity,
+    safety::{Encoding, Frame, Identity},
 };
 
 use crate::{
@@ -102,6 +102,7 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
         }
         opened => (opened_stores::add(opened?).store, false),
     };
+    let adds_layer = Encoding::of(&target).needs_more_than(Encoding::of(&old));
     let mut migration = describe(&arguments, &old, target);
     let plan = migration.plan().await?;
     check_foreign(&arguments, &plan)?;
@@ -111,6 +112,12 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
         return Err(CliError::usage(
             "the old store has no keys, so there is nothing to migrate; check its URL, and that its file system \
              is mounted",
+        ));
+    }
+    if adds_layer && let Ok(Some((key, layer))) = Frame::find(&old, |_| true).await {
+        output::print_error(&format!(
+            "warning: values such as {key:?} are copied as the layer {layer} has stored them, so the programs need \
+             that layer above those of the new store"
         ));
     }
     let is_clone = !plan.has_ended && Box::pin(is_clone(&old_stack, &old)).await?;

@@ -4,7 +4,7 @@
 
 use std::ffi::OsString;
 
-use clap::{CommandFactory, FromArgMatches, Subcommand};
+use clap::{CommandFactory, Subcommand};
 
 use crate::{
     Cli, CommandLine,
@@ -41,7 +41,7 @@ pub(crate) fn parse(arguments: &[OsString]) -> Option<Cli> {
 fn parse_as<C: Subcommand>(arguments: &[OsString]) -> Option<Cli> {
     arguments.iter().find(|argument| argument.to_str().is_some_and(C::has_subcommand))?;
     let matches = CommandLine::<C>::command().try_get_matches_from(arguments).ok()?;
-    Cli::from_arg_matches(&matches).ok()
+    crate::from_matches(&matches).ok()
 }
 
 #[cfg(test)]

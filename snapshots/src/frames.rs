@@ -5,9 +5,9 @@
 
 use std::{future::ready, pin::pin};
 
-use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
+use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
 use leasehold_core::{
-    Body, Error, Result, Store,
+    Error, Result, Store,
     safety::{Encoding, Frame},
 };
 
@@ -23,23 +23,6 @@ use crate::{
 
 /// The record of ids that each restore writes.
 const ID_FLOOR: &str = "_cluster/id-floor";
-
-/// Returns the frame of a value, and its unchanged content.
-pub(crate) async fn peek(body: Body) -> Result<(Option<Frame>, Body)> {
-    let size = body.size();
-    let mut rest = match body.try_into_bytes() {
-        Ok(bytes) => return Ok((Frame::of(&bytes), bytes.into())),
-        Err(body) => body.into_stream().fuse(),
-    };
-    let (mut chunks, mut start) = (Vec::new(), Vec::new());
-    while start.len() < Frame::START_BYTES as usize
-        && let Some(chunk) = rest.try_next().await?
-    {
-        start.extend(chunk.iter().copied().take(Frame::START_BYTES as usize));
-        chunks.push(Ok(chunk));
-    }
-    Ok((Frame::of(&start), Body::from_stream(stream::iter(chunks).chain(rest).boxed(), size)))
-}
 
 /// Checks that `values` of a snapshot will be readable after they are written to `destination`.
 ///

@@ -6,7 +6,7 @@ use futures_util::stream::{self, StreamExt, TryStreamExt};
 use leasehold_core::{
     Attributes, Body, Bytes, Capability, Entry, Error, GetResult, Key, Metadata, OmittedNames, Result, Store,
     pair_lists,
-    safety::{Encoding, MEMBER_RECORD},
+    safety::{Encoding, Frame, MEMBER_RECORD},
 };
 use leasehold_log::{
     Opener,
@@ -20,7 +20,6 @@ use crate::{
     catalog::{CATALOG, Catalog},
     checksum::{Checksum, ChecksumReader},
     data::data_key,
-    frames::peek,
     groups::{MAX_CONCURRENT_GROUPS, MAX_CONCURRENT_VALUES, MAX_SMALL_BYTES, complete_beside, group},
     index::{IndexWriter, SavedValue, without_reserved},
     key_kind::{KeyKind, check_not_below_atomic},
@@ -186,7 +185,7 @@ impl SnapshotWriter {
             Some(segment) => Body::from(segment.read(object).await?),
             None => object.body,
         };
-        let (frame, body) = peek(body).await?;
+        let (frame, body) = Frame::peek(body).await?;
         let saved =
             |crc64, data| SavedValue { key, version, size, attributes, crc64, data, offset: 0, stamp, frame };
         if size <= MAX_SMALL_BYTES {
@@ -240,7 +239,7 @@ impl SnapshotWriter {
                 if (object.version(), object.metadata.size) != (&known.version, known.size) {
                     return Ok(GetResult::Found(object));
                 }
-                let (frame, body) = peek(object.body).await?;
+                let (frame, body) = Frame::peek(object.body).await?;
                 known.frame = frame;
                 let checksum = Checksum::of_body(body, &self.progress).await?;
                 (checksum == known.crc64).then_some(object.metadata)

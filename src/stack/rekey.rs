@@ -5,6 +5,7 @@ mod scan;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    future::ready,
     slice,
     sync::atomic::AtomicU64,
 };
@@ -49,12 +50,33 @@ pub struct OldKeyUse {
     pub key_id: String,
     /// The URL of the store.
     pub store: String,
-    /// `values`, `kept values`, `siblings`, `snapshot objects` or `records`.
+    /// `values`, `values with two encryptions`, `kept values`, `siblings`, `snapshot objects` or
+    /// `records`.
     pub kind: &'static str,
     /// The number of values.
     pub values: u64,
     /// The key of the first one.
     pub first: Key,
+}
+
+/// The number of values, and the first one, for each encryption key and kind of value.
+type Uses = BTreeMap<(KeyId, &'static str), (u64, Key)>;
+
+impl RekeyReport {
+    /// Adds those of the `uses` in `store` that need an old key.
+    fn add_uses(&mut self, store: &Store, uses: Uses) {
+        for ((id, kind), (values, first)) in uses {
+            if self.old_keys.iter().any(|old| old == id.as_str()) {
+                self.remaining.push(OldKeyUse {
+                    key_id: id.into(),
+                    store: store.to_string(),
+                    kind,
+                    values,
+                    first,
+                });
+            }
+        }
+    }
 }
 
 /// A layer `encrypt` in a stack file.
@@ -92,8 +114,8 @@ impl Stack {
     /// copies, the store counts as a clone until it is adopted.
     ///
     /// # Cost
-    /// Four or five reads of a few bytes of each value, and one in each replica. A whole read
-    /// and a write of each value that has an old key.
+    /// Four or five reads of a few bytes of each value, one of its first chunk, and one in each
+    /// replica. A whole read and a write of each value that has an old key.
     pub async fn rekey(&self, is_dry_run: bool, checked: &AtomicU64) -> Result<RekeyReport> {
         self.rekey_among(slice::from_ref(self), is_dry_run, checked).await
     }
@@ -143,6 +165,7 @@ impl Stack {
         for level in &levels {
             level.find_remaining(checked, &mut report).await?;
         }
+        Box::pin(self.find_encrypted_twice(checked, &mut report)).await?;
         Ok(report)
     }
 
@@ -173,6 +196,28 @@ impl Stack {
             let Ok(rewriter) = level.rewriter(true, &checked).await else { continue };
             rewriter.sample_current_key().await?;
         }
+        Ok(())
+    }
+
+    /// Searches for values whose content is the ciphertext of an old key, after a copy without it.
+    async fn find_encrypted_twice(&self, checked: &AtomicU64, report: &mut RekeyReport) -> Result<()> {
+        if report.old_keys.is_empty() {
+            return Ok(());
+        }
+        let store = self.clone().without_writes().open_as_member().await?.store;
+        let entries =
+            store.list("").stream().try_filter(|entry| ready(InternalFolder::of(&entry.key).is_none()));
+        let (mut values, mut uses) = (scan::encrypted_values(&store, entries.boxed(), checked), Uses::new());
+        while let Some(value) = values.next().await {
+            match value {
+                Ok((entry, id)) => {
+                    uses.entry((id, "values with two encryptions")).or_insert((0, entry.key)).0 += 1
+                }
+                Err(error) if scan::is_unreadable(&error) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        report.add_uses(&store, uses);
         Ok(())
     }
 
@@ -268,9 +313,8 @@ impl EncryptedLevel<'_> {
 
     /// Searches each store below the layer, because a combined store hides its replicas.
     async fn find_remaining(&self, checked: &AtomicU64, report: &mut RekeyReport) -> Result<()> {
-        let old_keys = &report.old_keys;
-        let below = self.below();
-        for stack in below.with_descendants().into_iter().filter(|_| !old_keys.is_empty()) {
+        let (below, has_old_keys) = (self.below(), !report.old_keys.is_empty());
+        for stack in below.with_descendants().into_iter().filter(|_| has_old_keys) {
             let prefix = stack.key_prefix();
             if !prefix.is_empty() {
                 report
@@ -279,7 +323,7 @@ impl EncryptedLevel<'_> {
             }
             report.unchecked.extend(stack.hidden_values());
             let opened = stack.open_as_member().await?;
-            let (store, mut uses) = (&opened.store, BTreeMap::new());
+            let (store, mut uses) = (&opened.store, Uses::new());
             let (mut values, kind) = match (&stack.source, opened.mirrors.last()) {
                 (Source::Copied(source), Some(regions)) if source.writes_anywhere() => {
                     (scan::encrypted_siblings(regions), Some("siblings"))
@@ -294,19 +338,11 @@ impl EncryptedLevel<'_> {
                 // A store keeps these records from before it was combined, and nothing reads them.
                 let is_unused = !below.source.members().is_empty()
                     && Origin::folder_of(&key) == Some("_leasehold/encoded/");
-                if old_keys.iter().any(|old| old == id.as_str()) && !is_unused {
+                if !is_unused {
                     uses.entry((id, kind.unwrap_or(kind_of(&key)))).or_insert((0, key)).0 += 1;
                 }
             }
-            for ((id, kind), (values, first)) in uses {
-                report.remaining.push(OldKeyUse {
-                    key_id: id.into(),
-                    store: store.to_string(),
-                    kind,
-                    values,
-                    first,
-                });
-            }
+            report.add_uses(store, uses);
         }
         Ok(())
     }

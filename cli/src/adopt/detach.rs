@@ -16,6 +16,7 @@ use super::{
     records::refuse_shared_blocks,
 };
 use crate::{
+    data::destination::refuse_uncombined,
     exit::CliError,
     output,
     progress::with_progress,
@@ -47,6 +48,7 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
     let CopyArgs { url: own_url, dry_run, json } = arguments.copy;
     let stack = Stack::from_url(&require_url(own_url.or(url))?)?;
     Box::pin(refuse_empty(&stack)).await?;
+    Box::pin(refuse_uncombined(&stack)).await?;
     let members = stack.members();
     let roles: Vec<_> = members.iter().map(|(role, _)| role.as_str()).collect();
     let mut copied_members = Vec::new();

@@ -4,7 +4,7 @@ use futures_util::stream::TryStreamExt;
 use leasehold::{
     Entry, ErrorKind, Stack, Store,
     log::Log,
-    safety::{InternalFolder, Origin},
+    safety::{Frame, InternalFolder, Origin},
 };
 
 use crate::{
@@ -20,18 +20,25 @@ pub(super) struct Records {
     pub(super) copied_origins: Vec<(String, Origin)>,
     /// The logs that have block stores.
     pub(super) logs: Vec<Log>,
+    /// A layer that the store lacks to read one of the origins.
+    missing_layer: Option<Frame>,
 }
 
 impl Records {
     pub(super) async fn find(store: &Store) -> Result<Self, CliError> {
         let (mut entries, mut found) = (store.list("").stream(), FoundLogs::default());
-        let mut records = Self { copied_origins: Vec::new(), logs: Vec::new() };
+        let mut records = Self { copied_origins: Vec::new(), logs: Vec::new(), missing_layer: None };
         while let Some(Entry { key, .. }) = entries.try_next().await? {
             found.add(&key);
             let folder = Origin::folder_of(&key).filter(|_| InternalFolder::Cluster.contains(&key));
-            if let Some((folder, origin)) = folder.map(|folder| (folder, Origin::new(store, folder)))
-                && origin.is_copy().await?
-            {
+            let Some((folder, origin)) = folder.map(|folder| (folder, Origin::new(store, folder))) else {
+                continue;
+            };
+            let Some(record) = store.get(&key).await? else { continue };
+            // An adoption through other layers would pass the checks for the log of that record.
+            if let Some(layer) = Frame::of(&record.bytes().await?) {
+                records.missing_layer = Some(layer);
+            } else if origin.is_copy().await? {
                 records.copied_origins.push((folder.to_owned(), origin));
             }
         }
@@ -53,7 +60,13 @@ pub(super) async fn refuse_shared_blocks(stack: &Stack) -> Result<(), CliError> 
     // A former underlying store may not open with the others, and may lack the layers of the
     // programs.
     let records = async { Records::find(&stack.open_as_member().await?.store).await };
-    let Ok(Records { copied_origins, logs }) = records.await else { return Ok(()) };
+    let Ok(Records { copied_origins, logs, missing_layer }) = records.await else { return Ok(()) };
+    if let Some(layer) = missing_layer {
+        return Err(CliError::usage(format!(
+            "the store refers to blocks or shards in other stores, which cannot be checked without the layer {layer}, \
+             so nothing was changed; use the stack file that has this layer"
+        )));
+    }
     let Some(log) = logs.first().filter(|_| !copied_origins.is_empty()) else { return Ok(()) };
     Err(CliError::usage(format!(
         "log {:?} has its messages in block stores, in which the original can delete them, so nothing was \

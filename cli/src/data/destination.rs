@@ -52,6 +52,22 @@ pub(crate) async fn refuse_uncombined(stack: &Stack) -> Result<(), CliError> {
     Ok(())
 }
 
+/// Refuses a preview that would start a migration, after which the old store accepts no writes.
+pub(crate) async fn refuse_unstarted_migration(url: &str) -> Result<(), CliError> {
+    // The command reports an invalid store if it needs one.
+    let Ok(stack) = Stack::from_url(url) else { return Ok(()) };
+    let mut remaining = vec![&stack];
+    while let Some(stack) = remaining.pop() {
+        for (role, member) in stack.members() {
+            if role == "old" {
+                refuse_uncombined(stack).await?;
+            }
+            remaining.push(member);
+        }
+    }
+    Ok(())
+}
+
 /// Checks that the store has a readable value, or no unreadable one.
 ///
 /// With a wrong key, all values seem to be damaged, so `--replace` would overwrite them. The right

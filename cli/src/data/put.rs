@@ -4,7 +4,7 @@ use clap::Args;
 use leasehold::{Attributes, Precondition, Version};
 use serde_json::json;
 
-use super::internal_keys::ForceArg;
+use super::{internal_keys::ForceArg, stored_form};
 use crate::{
     exit::CliError,
     input::Input,
@@ -57,6 +57,7 @@ impl PutArgs {
         };
         // This can create a store, so everything else is checked first.
         let store = store::open_or_create(url).await?;
+        let body = stored_form::check_put(&store, &key, body).await?;
         let version = store.put(key, body).precondition(precondition).attributes(attributes).await?;
         store.flush().await?;
         require_printed(match self.json {

@@ -6,7 +6,7 @@ use clap::Args;
 use leasehold::{Attributes, Backoff, Bytes, Key, Precondition, Store, Version};
 use serde_json::json;
 
-use super::{command, internal_keys::ForceArg};
+use super::{command, internal_keys::ForceArg, stored_form};
 use crate::{
     exit::{CliError, EXIT_NEGATIVE},
     output::{self, require_printed},
@@ -116,5 +116,6 @@ async fn read(store: &Store, key: &Key) -> Result<Current, CliError> {
     let Some(object) = store.get(key).await? else { return Ok(Current::default()) };
     let metadata = object.metadata.clone();
     let value = object.bytes().await?;
+    stored_form::refuse_edit(key, &value)?;
     Ok(Current { value, version: Some(metadata.version), attributes: metadata.attributes })
 }

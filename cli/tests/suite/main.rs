@@ -83,6 +83,7 @@ mod snapshot_mistakes;
 mod snapshot_rules;
 #[cfg(feature = "sqlite")]
 mod sqlite;
+mod stored_forms;
 mod stores;
 mod support;
 mod takeover;

@@ -112,3 +112,18 @@ fn init_names_a_missing_underlying_store() {
     assert_eq!(workspace.run("$LH init").expect(0).stderr, "");
     assert!(workspace.run("rm -r replica; $LH init").expect(0).stderr.contains("(copy 1) is missing"));
 }
+
+#[test]
+fn preview_starts_no_migration() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ old = 'data', new = 'new' }"; $LH --store data put a 1; $LH init new"#,
+    );
+    let before = workspace.files();
+    for command in
+        ["stack", "adopt -n", "detach", "export files -n", "del -r a -n", "snapshot prune backup --keep 1 -n"]
+    {
+        workspace.run(&format!("$LH {command}")).expect_error(2, "not combined");
+        workspace.assert_unchanged(&before);
+    }
+    workspace.run("$LH migrate data new -n; $LH init; $LH stack").expect(0);
+}

@@ -269,7 +269,8 @@ fn advice_for_a_plain_record_repairs_locks_and_ids() {
         workspace.run(&format!("$LH --store fs:data {command}")).expect(0);
         let error = workspace.run(&format!("$LH {command}")).expect(4).stderr;
         let advice = error.split('`').nth(1).unwrap().replace("leasehold", "$LH");
-        let advice = advice.replace("URL", "fs:data").replace("STACK", "stack.toml").replace("KEY", key);
+        let advice =
+            advice.replace("ITS-STACK", "fs:data").replace("STACK", "stack.toml").replace("KEY", key);
         workspace.run(&format!("{advice}; $LH {command}")).expect(0);
     }
     assert_eq!(workspace.run("$LH ids allocate o 1 --json").expect(0).json()["start"], 20);

@@ -2,11 +2,11 @@
 
 use std::{error, fmt, future::ready, iter};
 
-use futures_util::stream::{StreamExt, TryStreamExt};
+use futures_util::stream::{self, StreamExt, TryStreamExt};
 use serde::{Deserialize, Serialize};
 
 use super::FOLDER;
-use crate::{Entry, Error, ErrorKind, Key, ListOptions, Result, Store};
+use crate::{Body, Entry, Error, ErrorKind, Key, ListOptions, Result, Store};
 
 /// The number of values in which [`Frame::find`] looks.
 const SAMPLED_VALUES: usize = 100;
@@ -175,6 +175,8 @@ impl Frame {
     pub const START_BYTES: u64 = (Self::KEY_OFFSET + KeyId::MAX_BYTES) as u64;
     /// The position of the id of the key in an encrypted value.
     const KEY_OFFSET: usize = 40;
+    /// The position of the unchanged content in a value with checksums.
+    const VERIFIED_OFFSET: usize = 28;
 
     /// Returns the frame of a value that begins with `start`, or `None` if it has none.
     ///
@@ -191,9 +193,30 @@ impl Frame {
         }
     }
 
+    /// Returns the frame of a value, and its unchanged content.
+    ///
+    /// # Errors
+    /// The error of the first chunks of `body`.
+    pub async fn peek(body: Body) -> Result<(Option<Self>, Body)> {
+        let size = body.size();
+        let mut rest = match body.try_into_bytes() {
+            Ok(bytes) => return Ok((Self::of(&bytes), bytes.into())),
+            Err(body) => body.into_stream().fuse(),
+        };
+        let (mut chunks, mut start) = (Vec::new(), Vec::new());
+        while start.len() < Self::START_BYTES as usize
+            && let Some(chunk) = rest.try_next().await?
+        {
+            start.extend(chunk.iter().copied().take(Self::START_BYTES as usize));
+            chunks.push(Ok(chunk));
+        }
+        Ok((Self::of(&start), Body::from_stream(stream::iter(chunks).chain(rest).boxed(), size)))
+    }
+
     /// Returns one of the first values of `store` that has a searched frame.
     ///
     /// Such a value shows that the handle lacks a layer. Values that cannot be read are skipped.
+    /// A frame inside that of `Verify` counts, too.
     ///
     /// # Errors
     /// The error of the list.
@@ -213,9 +236,13 @@ impl Frame {
         let entries = store.adapter().list(ListOptions::default());
         let mut entries = entries.try_filter(|entry| ready(!entry.key.starts_with(FOLDER))).take(count);
         while let Some(Entry { key, .. }) = entries.try_next().await? {
-            let Ok(Some(start)) = store.get(&key).range(0..Self::START_BYTES).await else { continue };
-            let frame = Self::of(&start.bytes().await.unwrap_or_default());
-            if let Some(frame) = frame.filter(|frame| is_searched(*frame)) {
+            let range = 0..Self::VERIFIED_OFFSET as u64 + Self::START_BYTES;
+            let Ok(Some(start)) = store.get(&key).range(range).await else { continue };
+            let start = start.bytes().await.unwrap_or_default();
+            let outer = Self::of(&start);
+            let inner =
+                start.get(Self::VERIFIED_OFFSET..).filter(|_| outer == Some(Self::Verify)).and_then(Self::of);
+            if let Some(frame) = outer.into_iter().chain(inner).find(|frame| is_searched(*frame)) {
                 return Ok(Some((key, frame)));
             }
         }

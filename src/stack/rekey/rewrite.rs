@@ -157,6 +157,13 @@ impl Rewriter<'_> {
             return Err(retirement.refusal(&self.below));
         }
         let current = self.current;
+        let is_equal = |id: &&str| self.keys.fingerprint(id) == self.keys.fingerprint(current.as_str());
+        if let Some(other) = self.keys.ids().skip(1).find(is_equal) {
+            let message = format!(
+                "the keys {current:?} and {other:?} have the same bytes; check the names of their files"
+            );
+            return Err(Error::invalid_input(message).with_store(&self.below));
+        }
         // A value in the trash is encrypted for its former name.
         let values =
             self.values().await?.try_filter(move |(key, id)| ready(*id == current && !is_in_trash(key)));

@@ -1,0 +1,69 @@
+//! Values that a command reads without their layers, and writes again.
+
+use crate::{
+    second_generation::workspace,
+    workspace::{ENCRYPTED, Workspace},
+};
+
+#[test]
+fn update_without_a_layer_changes_nothing() {
+    for layer in ["$secret", "$lz4", "{ verify = {} }"] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "'data'" "{layer}"; yes | head -9000 > value; $LH put a @value"#
+        ));
+        workspace.run("$LH --store data update a -- head -c 20").expect_error(2, "through the layer");
+        assert!(workspace.run("$LH --store data get a > stored").expect(0).stderr.contains("has stored it"));
+        assert_eq!(workspace.run("$LH get a | cmp - value").expect(0).stderr, "");
+    }
+}
+
+#[test]
+fn repair_of_a_plain_value_encodes_nothing_twice() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'" "$secret, $lz4"; stack job.toml "'data'" "$lz4"
+        yes | head -9000 > value; $LH --store job.toml put a @value; $LH --store data get a > stored"#,
+    );
+    workspace.run("$LH put a @stored --force").expect_error(2, "without the layer compress");
+    workspace.run("$LH --store job.toml get a > read; $LH put a @read; $LH get a | cmp - value").expect(0);
+    workspace.run("$LH put b @stored; $LH get b | cmp - stored").expect(0);
+}
+
+#[test]
+fn migration_finds_encryption_inside_of_checksums() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'" "{ verify = {} }, $secret"; $LH put a 1
+        stack secret.toml "'new'" "$secret"; stack small.toml "'new'" "$lz4""#,
+    );
+    workspace.run("$LH migrate data secret.toml --offline").expect_error(2, "a second time");
+    assert!(workspace.run("$LH migrate data small.toml --offline").expect(0).stderr.contains("layer verify"));
+}
+
+#[test]
+fn rekey_finds_the_old_key_inside_of_a_value() {
+    let workspace = Workspace::new(&format!(
+        "{ENCRYPTED}; encrypted old.toml old 1; encrypted stack.toml data 2 1
+        $LH --store old.toml put a 1; $LH --store old export files; $LH import files"
+    ));
+    assert!(workspace.run("$LH rekey").expect(1).stdout.contains("two encryptions"));
+    workspace.run("$LH put a 1; $LH rekey").expect(0);
+}
+
+#[test]
+fn rekey_refuses_one_key_with_two_ids() {
+    let workspace = Workspace::new(&format!(
+        "{ENCRYPTED}; encrypted stack.toml data 1; $LH put a 1; encrypted stack.toml data 2 1; cp key1 key2"
+    ));
+    workspace.run("$LH rekey").expect_error(2, "the same bytes");
+}
+
+#[test]
+fn clone_without_its_layer_takes_no_blocks() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }" "{ verify = {} }"
+        $LH log create jobs --block-store blocks; $LH maintain
+        mkdir staging; cp -a data replica stack.toml staging"#,
+    );
+    assert!(workspace.run("$LH detach staging/data").expect(2).stderr.contains("without the layer verify"));
+    workspace.run("cd staging; head -1 stack.toml > plain.toml; $LH adopt plain.toml --skip-ids 0").expect(4);
+    workspace.run("$LH adopt staging/stack.toml").expect_error(2, "the same block stores");
+}
