@@ -7,6 +7,7 @@ use indicatif::HumanBytes;
 use leasehold::{
     Stack,
     layers::{RoutePlan, RouteStats},
+    safety::Frame,
 };
 use serde_json::json;
 
@@ -68,6 +69,15 @@ pub(crate) async fn run(arguments: RoutesArgs) -> Result<u8, CliError> {
     }
     Box::pin(refuse_cloned_follower(&old)).await?;
     let change = Box::pin(old.plan_route_change(&new, dry_run)).await?;
+    // The old stack does not open while an interrupted change is continued.
+    if let Ok(opened) = old.without_writes().open_existing().await
+        && let Ok(Some((key, layer))) = Frame::find(&opened.store, |_| true).await
+    {
+        output::print_error(&format!(
+            "warning: values such as {key:?} are moved as the layer {layer} has stored them, so the programs need \
+             that layer for all stores of the new route"
+        ));
+    }
     let plan = change.planned();
     if !json {
         print_plan(&plan, if dry_run { "would" } else { "will" })?;

@@ -119,6 +119,17 @@ fn warn_of_new_encoding(other_user: Option<String>) {
     }
 }
 
+/// Refuses a clone that looks like its original through its layers, and would share its snapshots.
+async fn refuse_hidden_clone(stack: &Stack) -> Result<(), CliError> {
+    match store::hidden_member(stack).await {
+        Some(member) if member.has_copy().await? => Err(CliError::usage(
+            "the store is a clone of a part of a combined store, so nothing was changed; use the stack file of the \
+             combined store, or run `leasehold detach` for staging",
+        )),
+        _ => Ok(()),
+    }
+}
+
 /// Fails with exit code 4 if a snapshot lacks values.
 fn require_complete(snapshot: &Snapshot) -> Result<(), CliError> {
     if snapshot.is_complete() {

@@ -5,7 +5,7 @@ use std::path::Path;
 use clap::Args;
 use leasehold::{
     ErrorKind, Key, Stack, Store,
-    safety::{FOLDER, Membership, Role, SNAPSHOT_HISTORY, find_record},
+    safety::{Encoding, FOLDER, Membership, Role, SNAPSHOT_HISTORY, find_record},
 };
 use serde_json::Value;
 
@@ -176,6 +176,19 @@ pub(crate) async fn find_membership(stack: &Stack) -> Result<(Store, Option<Memb
         }
     }
     Ok((store, own?))
+}
+
+/// Returns the stack without its layers, if these hide the role and the identity of its store.
+///
+/// They are then the layers of a combined store, of which the stack names only one part.
+pub(crate) async fn hidden_member(stack: &Stack) -> Option<Stack> {
+    let (below, open) =
+        (stack.below_all_layers(), async |stack: Stack| stack.without_writes().open_as_member().await);
+    let [above_layers, below_layers] =
+        [open(stack.clone()).await.ok()?.store, open(below.clone()).await.ok()?.store];
+    let is_hidden =
+        Encoding::of(&above_layers).changes_records() && !Encoding::of(&below_layers).changes_records();
+    (is_hidden && Membership::read(&below_layers).await.ok()??.is_current()).then_some(below)
 }
 
 /// Refuses a stack with an underlying store that is a clone, if its records may be in a store of

@@ -161,7 +161,7 @@ fn check_capabilities(store: &Store) -> Result<()> {
             let message = match capabilities.weakened_by(capability) {
                 Some(layer) => format!(
                     "coordination needs a store that is {capability}, and {layer} removes that capability; \
-                     use the store below it"
+                     use a stack without it, or a separate store"
                 ),
                 None => format!(
                     "coordination needs a store that is {capability}, and this store does not claim to be; \

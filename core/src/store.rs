@@ -143,7 +143,9 @@ impl Store {
         }
         let message = match capabilities.weakened_by(capability) {
             Some(layer) => {
-                format!("{layer} removes {capability}, which is needed here; use the store below it")
+                format!(
+                    "{layer} removes {capability}, which is needed here; use a stack without it, or a separate store"
+                )
             }
             None => {
                 format!("the store does not offer {capability}, which is needed here; use another store")

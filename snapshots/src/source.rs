@@ -12,8 +12,9 @@ use crate::{catalog::CATALOG, key_kind::KeyKind};
 
 /// Checks that `source` is not only a part of a store, or only a repository.
 pub(crate) async fn check_source(source: &Store) -> Result<()> {
-    let member = if_readable(Membership::read_outermost(source).await)?.flatten();
-    let message = match member.filter(|member| !member.has_all_values()) {
+    let member = if_readable(Membership::read_outermost(source).await)?;
+    let is_marked = member.is_none() && if_readable(Membership::has_marker(source).await)? == Some(true);
+    let message = match member.flatten().filter(|member| !member.has_all_values()) {
         Some(member) if member.is_replaced() => {
             "the store is the old store of a migration, so it lacks later writes; save the store that the \
              programs use"
@@ -23,6 +24,11 @@ pub(crate) async fn check_source(source: &Store) -> Result<()> {
             format!(
                 "the store is {member}, so it lacks values; save the combined store through its stack file"
             )
+        }
+        None if is_marked => {
+            "the store was migrated, or is part of a combined store, so it lacks values; save the \
+                              store through the stack file of the programs"
+                .to_owned()
         }
         None if is_only_repository(source).await? => {
             "the store is a repository, and has no values of its own; check both URLs, or use `leasehold \

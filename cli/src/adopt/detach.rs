@@ -20,7 +20,7 @@ use crate::{
     exit::CliError,
     output,
     progress::with_progress,
-    store::{find_membership, is_trial, require_url},
+    store::{find_membership, hidden_member, is_trial, require_url},
 };
 
 #[derive(Args, Debug)]
@@ -52,7 +52,9 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
     let members = stack.members();
     let roles: Vec<_> = members.iter().map(|(role, _)| role.as_str()).collect();
     let mut copied_members = Vec::new();
+    let hidden = Box::pin(hidden_member(&stack)).await;
     let (detached, cold) = match roles[..] {
+        _ if let Some(member) = &hidden => (member, None),
         // The outermost membership ends first, because it is recorded in the combined store.
         _ if members.is_empty() || is_outer_member(&stack).await => (&stack, None),
         ["hot", "cold"] => (members[0].1, Some(open(members[1].1).await?)),

@@ -10,14 +10,14 @@ use indicatif::HumanBytes;
 use leasehold::{
     OmittedNames, OpenStack, Stack,
     adapter::is_loopback,
-    safety::check_outlasts,
+    safety::{Membership, check_outlasts},
     snapshots::{SnapshotProgress, SnapshotRepository},
     store_url::StoreUrl,
 };
 
 use super::{
-    check_may_write, list::snapshot_json, may_lack_cold_data, require_complete, run_with_progress,
-    warn_of_new_encoding,
+    check_may_write, list::snapshot_json, may_lack_cold_data, refuse_hidden_clone, require_complete,
+    run_with_progress, warn_of_new_encoding,
 };
 use crate::{
     adopt::refuse_cloned_follower,
@@ -73,6 +73,7 @@ impl CreateArgs {
         // The first write through `atomic` locks out all programs without it.
         let stack = if atomic::awaits_first_write(&stack).await { stack.without_writes() } else { stack };
         store::refuse_partial_copy(&stack).await?;
+        Box::pin(refuse_hidden_clone(&stack)).await?;
         let stack = match Box::pin(check_may_continue_history(&stack)).await {
             Ok(()) => stack,
             Err(doubt) => {
@@ -88,6 +89,8 @@ impl CreateArgs {
         check_may_write(&self.repository).await?;
         check_outlasts(&repository, &source)?;
         if levels.len() > 1 {
+            // An interrupted command or a preview can leave an outdated marker.
+            _ = Box::pin(Membership::update_marker(&source)).await;
             let below = stack.below_all_layers().open_as_member().await?.store;
             Box::pin(SnapshotRepository::check_source(&below)).await?;
         }

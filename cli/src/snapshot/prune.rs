@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use clap::{ArgGroup, Args};
 use indicatif::HumanBytes;
 use leasehold::{
-    Store,
+    Stack, Store,
     safety::Identity,
     snapshots::{
         KeepReason, KeepRule, PruneReport, Snapshot, SnapshotProgress, SnapshotRepository, UnfinishedSnapshot,
@@ -13,7 +13,10 @@ use leasehold::{
 };
 use serde_json::{Value, json};
 
-use super::{check_may_write, open_repository, run_with_progress, select::find_id, warn_of_new_encoding};
+use super::{
+    check_may_write, open_repository, refuse_hidden_clone, run_with_progress, select::find_id,
+    warn_of_new_encoding,
+};
 use crate::{
     exit::{CliError, EXIT_FAILED},
     output, store,
@@ -106,6 +109,7 @@ impl PruneArgs {
                 );
                 prune = prune.only_of(&store);
             } else {
+                Box::pin(refuse_hidden_clone(&Stack::from_url(&url)?)).await?;
                 Box::pin(check_may_change_encoding(&repository, &store)).await?;
             }
         }

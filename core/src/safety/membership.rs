@@ -7,11 +7,13 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{FOLDER, Frame, InternalFolder, MAX_DEPTH, find_record};
+use super::{Encoding, FOLDER, Frame, InternalFolder, MAX_DEPTH, find_record};
 use crate::{Error, ErrorKind, Json, Key, Result, Store};
 
 /// The name of the record in the [folder](find_record) of an underlying store.
 pub const MEMBER_RECORD: &str = "composite";
+/// The name of the empty value beside an encoded record, which shows that the store lacks values.
+const PART_MARKER: &str = "partial";
 /// The size of stubs and tombstones in bytes.
 pub const MARK_BYTES: u64 = 42;
 
@@ -214,6 +216,34 @@ impl Membership {
     async fn read_named(store: &Store, name: &str) -> Result<Option<Self>> {
         let Some(object) = find_record(store, name).await.1? else { return Ok(None) };
         Json::from_bytes(&object.bytes().await?).map(Some).map_err(|error| error.with_store(store))
+    }
+
+    /// Shows to processes without the layers of `store` whether it lacks values.
+    ///
+    /// Call it after each change of the record. Without `Encrypt` or `Verify`, it sends no request.
+    ///
+    /// # Errors
+    /// The errors of [`read`](Self::read), and those of a write.
+    pub async fn update_marker(store: &Store) -> Result<()> {
+        if !Encoding::of(store).changes_records() {
+            return Ok(());
+        }
+        // An earlier release can end a migration, and would leave the marker in the new store.
+        let is_part = Self::read(store).await?.is_some_and(|it| !it.has_all_values() && it.role != Role::New);
+        let (folder, marker) = find_record(store, PART_MARKER).await;
+        match (is_part, marker?.is_some()) {
+            (true, false) => store.put(folder + PART_MARKER, "").await.map(drop),
+            (false, true) => store.delete(folder + PART_MARKER).await,
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns `true` if `store` [is marked](Self::update_marker) as a store that lacks values.
+    ///
+    /// # Errors
+    /// The error of the store.
+    pub async fn has_marker(store: &Store) -> Result<bool> {
+        Ok(find_record(store, PART_MARKER).await.1?.is_some())
     }
 
     /// Returns `true` if `key` is the record of an underlying store, at any depth.

@@ -186,7 +186,6 @@ impl Migration {
     fn check_capabilities(&self) -> Result<()> {
         check_outlasts(&self.new, &self.old)?;
         self.old.require(Capability::Linearizable).map_err(|error| {
-            // The usual advice is the store below, but a single region lacks writes.
             let message = "the old store is not linearizable, so its reads can be outdated; remove its cache, or \
                            restore a snapshot of it into the new store";
             Error::new(error.kind(), message).with_store(&self.old)

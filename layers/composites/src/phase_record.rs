@@ -4,7 +4,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use leasehold_core::{
     Change, Error, ErrorKind, GetResult, Key, Result, Store, Version,
-    safety::{FOLDER, Phase, Role},
+    safety::{FOLDER, Membership, Phase, Role},
 };
 use parking_lot::Mutex;
 
@@ -100,7 +100,8 @@ impl PhaseRecord {
             }
             _ => Change::Keep,
         };
-        self.store.update_json(&self.key, advance).await.map(drop)
+        self.store.update_json(&self.key, advance).await?;
+        Box::pin(Membership::update_marker(&self.store)).await
     }
 
     /// Changes the role of the store. Has no effect if it belongs to another combined store by now.
@@ -113,12 +114,14 @@ impl PhaseRecord {
             _ => Change::Keep,
         };
         self.store.update_json(&self.key, change).await?;
+        Box::pin(Membership::update_marker(&self.store)).await?;
         self.store.flush().await
     }
 
     /// Deletes the record, so that the store belongs to no combined store.
     pub(crate) async fn delete(&self) -> Result<()> {
         self.store.delete(&self.key).await?;
+        Box::pin(Membership::update_marker(&self.store)).await?;
         self.store.flush().await
     }
 

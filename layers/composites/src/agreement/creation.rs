@@ -2,7 +2,7 @@
 
 use leasehold_core::{
     Capability, Error, ErrorKind, Json, Result, Store,
-    safety::{Identity, Phase, Role, SNAPSHOT_HISTORY},
+    safety::{Identity, Membership, Phase, Role, SNAPSHOT_HISTORY},
 };
 
 use super::{
@@ -123,9 +123,10 @@ async fn warn_of_used_stores(members: &[Member<'_>]) {
 async fn restore(store: &Store, record: Option<Record>) -> Result<()> {
     let (key, _) = find(store).await?;
     match record {
-        Some(record) => store.put(key, Json(record)).await.map(drop),
-        None => store.delete(key).await,
+        Some(record) => _ = store.put(key, Json(record)).await?,
+        None => store.delete(key).await?,
     }
+    Membership::update_marker(store).await
 }
 
 /// Makes later clones of the underlying stores that decide keys recognisable. A sync or a run may

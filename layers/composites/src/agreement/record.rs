@@ -5,7 +5,7 @@ use std::ops::Not;
 use futures_util::future::join;
 use leasehold_core::{
     Change, Error, ErrorKind, Key, Object, Result, Store,
-    safety::{Announcement, Kind, MAX_DEPTH, MEMBER_RECORD, Phase, Refusal, Role, find_record},
+    safety::{Announcement, Kind, MAX_DEPTH, MEMBER_RECORD, Membership, Phase, Refusal, Role, find_record},
     versioned,
 };
 use serde::{Deserialize, Serialize};
@@ -233,6 +233,7 @@ pub(super) async fn update(
         Change::Put(record)
     };
     store.update_json(key, |stored| change(stored).map_or(Change::Keep, with_layers)).await?;
+    Box::pin(Membership::update_marker(store)).await?;
     store.flush().await
 }
 
