@@ -3,6 +3,8 @@
 mod release;
 mod report;
 
+use std::path::Path;
+
 use clap::Args;
 use futures_util::{StreamExt, TryStreamExt, future::ready};
 use leasehold::{
@@ -98,6 +100,7 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
     // A refused command must not leave an empty store behind.
     let (target, is_missing) = match new_stack.open_existing().await {
         Err(error) if error.kind() == ErrorKind::StoreNotFound => {
+            refuse_inner_directory(&old_stack, &new_stack)?;
             (new_stack.open_over(Store::new(Memory::stand_in())).await?.store, true)
         }
         opened => (opened_stores::add(opened?).store, false),
@@ -158,6 +161,20 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
         );
     }
     Ok(0)
+}
+
+/// Refuses to create a directory inside the old store, whose snapshots would be incomplete then.
+fn refuse_inner_directory(old: &Stack, new: &Stack) -> Result<(), CliError> {
+    let outer = Vec::from_iter(old.directories().into_iter().filter_map(|path| path.canonicalize().ok()));
+    for path in new.directories() {
+        let parent = path.parent().and_then(|parent| Path::new(".").join(parent).canonicalize().ok());
+        if parent.is_some_and(|parent| outer.iter().any(|outer| parent.starts_with(outer))) {
+            return Err(CliError::usage(format!(
+                "{path:?} is inside of the old store; use another directory"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Checks that the two stacks fit together, and opens the old one.

@@ -1,6 +1,6 @@
 //! Recognises values that were read without a layer through which they were written.
 //!
-//! A program can store such bytes on purpose, so only the commands that destroy a value refuse them.
+//! A program can store such bytes on purpose, so only commands that destroy a value refuse them.
 
 use leasehold::{
     Body, ErrorKind, Key, Store,

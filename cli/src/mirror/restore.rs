@@ -253,7 +253,7 @@ impl RestoreArgs {
         let old =
             if plan.old_homes.is_empty() { "their primary".to_owned() } else { plan.old_homes.join(" and ") };
         output::print_line(&match self.read_only {
-            true => format!("plan: only read the replicas, which continue to follow {old}"),
+            true => format!("plan: only read the replicas, which were last synced with {old}"),
             false => format!("plan: take the replicas over from {old}; for a trial, use --read-only"),
         })?;
         if let Some(key) = &plan.first_change {

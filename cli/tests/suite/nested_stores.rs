@@ -127,3 +127,10 @@ fn preview_starts_no_migration() {
     }
     workspace.run("$LH migrate data new -n; $LH init; $LH stack").expect(0);
 }
+
+#[test]
+fn migration_creates_no_store_inside_the_old_one() {
+    let workspace = workspace("$LH --store data put a 1");
+    workspace.run("$LH migrate data data/new --offline").expect_error(2, "is inside");
+    workspace.run("$LH --store data snapshot create backup").expect(0);
+}

@@ -114,3 +114,26 @@ fn change_of_routes_warns_of_undecoded_values() {
     );
     assert!(workspace.run("$LH routes change data route.toml").expect(0).stderr.contains("layer compress"));
 }
+
+#[test]
+fn last_value_of_many_is_not_compressed_twice() {
+    let workspace = workspace(
+        r#"stack stack.toml "'fs:data?durable=false'" "$lz4"; stack new.toml "'new'" "$lz4"
+        stack route.toml "[{ keys = 'z', url = 'new.toml' }, { url = 'data' }]"
+        mkdir files; cd files; touch $(seq 1100); yes | head -9000 > z; cd ..; $LH import files"#,
+    );
+    for command in ["migrate data new.toml --offline", "routes change data route.toml"] {
+        workspace.run(&format!("$LH {command}")).expect_error(2, "a second time");
+    }
+}
+
+#[test]
+fn cut_refuses_a_block_store_without_its_layer() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; stack blocks.toml "'blocks'" "$lz4"; yes aaaaaaaa | head -900 > messages
+        $LH log create jobs --block-store blocks.toml; $LH log append jobs < messages; $LH maintain
+        mv blocks.toml correct; stack blocks.toml "'blocks'""#,
+    );
+    workspace.run("$LH log repair jobs --cut").expect_error(2, "through the layer compress");
+    workspace.run("mv correct blocks.toml; $LH maintain; $LH log read jobs | cmp - messages").expect(0);
+}

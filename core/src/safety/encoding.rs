@@ -2,7 +2,10 @@
 
 use std::{error, fmt, future::ready, iter};
 
-use futures_util::stream::{self, StreamExt, TryStreamExt};
+use futures_util::{
+    FutureExt,
+    stream::{self, StreamExt, TryStreamExt},
+};
 use serde::{Deserialize, Serialize};
 
 use super::FOLDER;
@@ -10,6 +13,8 @@ use crate::{Body, Entry, Error, ErrorKind, Key, ListOptions, Result, Store};
 
 /// The number of values in which [`Frame::find`] looks.
 const SAMPLED_VALUES: usize = 100;
+/// The number of those values that are read at the same time.
+const MAX_CONCURRENT_READS: usize = 16;
 /// The arrangement of a store that was used with several. It differs from that of each handle.
 const SEVERAL_ARRANGEMENTS: u32 = u32::MAX;
 
@@ -234,19 +239,27 @@ impl Frame {
         is_searched: impl Fn(Self) -> bool,
     ) -> Result<Option<(Key, Self)>> {
         let entries = store.adapter().list(ListOptions::default());
-        let mut entries = entries.try_filter(|entry| ready(!entry.key.starts_with(FOLDER))).take(count);
-        while let Some(Entry { key, .. }) = entries.try_next().await? {
-            let range = 0..Self::VERIFIED_OFFSET as u64 + Self::START_BYTES;
-            let Ok(Some(start)) = store.get(&key).range(range).await else { continue };
-            let start = start.bytes().await.unwrap_or_default();
-            let outer = Self::of(&start);
-            let inner =
-                start.get(Self::VERIFIED_OFFSET..).filter(|_| outer == Some(Self::Verify)).and_then(Self::of);
-            if let Some(frame) = outer.into_iter().chain(inner).find(|frame| is_searched(*frame)) {
+        let entries = entries.try_filter(|entry| ready(!entry.key.starts_with(FOLDER))).take(count);
+        let mut reads = entries
+            .map_ok(|entry| Self::read_frames(store, entry).map(Ok))
+            .try_buffered(MAX_CONCURRENT_READS)
+            .boxed();
+        while let Some((key, frames)) = reads.try_next().await? {
+            if let Some(frame) = frames.into_iter().flatten().find(|frame| is_searched(*frame)) {
                 return Ok(Some((key, frame)));
             }
         }
         Ok(None)
+    }
+
+    /// Returns the frame of a value, and the one inside that of `Verify`, if it can be read.
+    async fn read_frames(store: &Store, Entry { key, .. }: Entry) -> (Key, [Option<Self>; 2]) {
+        let range = 0..Self::VERIFIED_OFFSET as u64 + Self::START_BYTES;
+        let Ok(Some(start)) = store.get(&key).range(range).await else { return (key, [None; 2]) };
+        let start = start.bytes().await.unwrap_or_default();
+        let outer = Self::of(&start);
+        let content = start.get(Self::VERIFIED_OFFSET..).filter(|_| outer == Some(Self::Verify));
+        (key, [outer, content.and_then(Self::of)])
     }
 
     /// Returns the key of an encrypted value, or `None` for the other frames.

@@ -138,6 +138,14 @@ impl Survey {
                 Some(floor) if offsets.start > floor.offset => None,
                 _ => unless_damaged(partition.read_segment_end(id).await)?.flatten(),
             };
+            if end.is_none()
+                && id.block.is_some()
+                && let Some(layer) = partition.find_missing_layer(id).await?
+            {
+                return Err(Error::invalid_input(format!(
+                    "a block of {partition} was written through the layer {layer}; give its block store that layer"
+                )));
+            }
             match (end, floor) {
                 (None, _) => excess.push(entry.key.to_string()),
                 // The root may be older than a retention that has deleted the segments before.

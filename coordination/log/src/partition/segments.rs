@@ -3,7 +3,7 @@
 use std::{future::ready, ops::Range};
 
 use futures_util::{StreamExt, TryStreamExt, stream::BoxStream};
-use leasehold_core::{Bytes, Entry, ErrorKind, Result, Store};
+use leasehold_core::{Bytes, Entry, ErrorKind, Result, Store, safety::Frame};
 
 use super::Partition;
 use crate::{
@@ -75,6 +75,15 @@ impl Partition {
     pub(crate) async fn read_segment_end(&self, id: &SegmentId) -> Result<Option<Cursor>> {
         let whole = self.read_with(id, |store, key| async move { read_whole(store, &key, id).await }).await?;
         Ok(whole.map(|(_, end)| end))
+    }
+
+    /// Returns the layer in whose stored form a segment is read, because its store lacks the layer.
+    pub(crate) async fn find_missing_layer(&self, id: &SegmentId) -> Result<Option<Frame>> {
+        self.read_with(id, |store, key| async move {
+            let Some(start) = store.get(key).range(0..Frame::START_BYTES).await? else { return Ok(None) };
+            Ok(Frame::of(&start.bytes().await?))
+        })
+        .await
     }
 
     /// Calls `read` with each store that may have a segment and its key there, until it succeeds.

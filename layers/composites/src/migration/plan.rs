@@ -31,11 +31,12 @@ impl Migration {
     /// The errors of [`open`](Self::open).
     ///
     /// # Cost
-    /// One list of the old store, and two of the new one.
+    /// One list of the old store, and two of the new one. Before the start, also a short read of
+    /// each value if the new store has other layers.
     pub async fn plan(&self) -> Result<MigrationPlan> {
         self.check_capabilities()?;
         let Some(records) = Records::read(&self.old, &self.new).await? else {
-            refuse_second_encoding(&self.old, &self.new).await?;
+            refuse_second_encoding(&self.old, &self.new, usize::MAX).await?;
             return Ok(MigrationPlan { remaining: all_values(&self.old).await?, ..MigrationPlan::default() });
         };
         let has_ended = records.has_ended();

@@ -104,7 +104,7 @@ impl Records {
 
 /// Removes the obstacles to a new migration that [`Records::read`] has allowed.
 pub(super) async fn prepare(old: &Store, new: &Store) -> Result<()> {
-    refuse_second_encoding(old, new).await?;
+    refuse_second_encoding(old, new, MAX_SAMPLED_VALUES).await?;
     // If the new store refuses this write, the old one remains unchanged.
     StoreId::ensure(new).await?;
     match PhaseRecord::open(old).await? {
@@ -113,13 +113,17 @@ pub(super) async fn prepare(old: &Store, new: &Store) -> Result<()> {
     }
 }
 
-/// Fails if the first values of `old` have the stored form of a layer that only `new` has.
-pub(crate) async fn refuse_second_encoding(old: &Store, new: &Store) -> Result<()> {
+/// Fails if values of `old` have the stored form of a layer that only `new` has.
+///
+/// # Cost
+/// No request if both have the same layers, and otherwise up to `max_values` reads.
+pub(crate) async fn refuse_second_encoding(old: &Store, new: &Store, max_values: usize) -> Result<()> {
     let (in_old, in_new) = (Encoding::of(old), Encoding::of(new));
-    if in_new.without_keys() == in_old.without_keys() {
+    if in_new == Encoding::PLAIN || in_new.without_keys() == in_old.without_keys() {
         return Ok(());
     }
-    let Some((key, frame)) = Frame::find(old, |frame| in_new.may_exceed(in_old, frame)).await? else {
+    let is_repeated = |frame| in_new.may_exceed(in_old, frame);
+    let Some((key, frame)) = Frame::find_in_first(max_values, old, is_repeated).await? else {
         return Ok(());
     };
     let message = format!(
