@@ -331,7 +331,7 @@ async fn store_list_combines_stores_and_stack_files() {
     let old = leasehold::open(&path("old.toml")).await.unwrap();
     let keys: Vec<_> = old.list("").await.unwrap().into_iter().map(|entry| entry.key.to_string()).collect();
     let records = ["_leasehold/composite", "_leasehold/encoded/origin", "_leasehold/encoded/origin-version"];
-    assert_eq!(keys, [&records[..], &["a/old", "old/1"]].concat());
+    assert_eq!(keys, [&records[..], &["_leasehold/partial", "a/old", "old/1"]].concat());
 
     let [route, retry] = &*opened.levels else { panic!("{:?}", opened.levels) };
     assert_eq!((route.name.as_str(), retry.name.as_str()), ("route", "retry"));
