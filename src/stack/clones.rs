@@ -5,7 +5,7 @@ use std::{pin::pin, time::Duration};
 use futures_util::future::{Either, join_all, select};
 use leasehold_core::{
     BoxFuture, Clock, Error, ErrorKind, Result, Store, SystemClock,
-    safety::{Gate, Identity, Membership},
+    safety::{Encoding, Gate, Identity, Membership},
     store_url::StoreUrl,
 };
 
@@ -38,8 +38,12 @@ impl Stack {
     pub async fn has_copy(&self) -> Result<bool> {
         // The single stores come first, because a combined store may refuse a clone.
         for member in self.with_descendants().into_iter().rev() {
-            for stack in [&member.below_all_layers(), member] {
+            for (stack, is_below) in [(&member.below_all_layers(), true), (member, false)] {
                 let store = stack.open_as_member().await?.store;
+                // Such a store would read the records of the layers above it, and not decode them.
+                if is_below && Encoding::of(&store).changes_records() {
+                    continue;
+                }
                 if if_readable(Identity::read(&store).await)?.is_some_and(|identity| identity.is_copy()) {
                     return Ok(true);
                 }

@@ -3,7 +3,7 @@
 //! A program can store such bytes on purpose, so only commands that destroy a value refuse them.
 
 use leasehold::{
-    Body, ErrorKind, Key, Store,
+    Body, Error, ErrorKind, Key, Store,
     safety::{Encoding, Frame},
 };
 
@@ -22,9 +22,9 @@ pub(super) async fn warn_of_read(key: &str, body: Body) -> Result<Body, CliError
 }
 
 /// Refuses to let a command change a `value` that is in the stored form of a layer.
-pub(super) fn refuse_edit(key: &str, value: &[u8]) -> Result<(), CliError> {
+pub(super) fn refuse_edit(key: &str, value: &[u8]) -> Result<(), Error> {
     let Some(layer) = Frame::of(value) else { return Ok(()) };
-    Err(CliError::usage(format!(
+    Err(Error::invalid_input(format!(
         "{key:?} was written through the layer {layer}, so nothing was written; use the stack file that has this layer"
     )))
 }

@@ -8,7 +8,7 @@ use clap::{Arg, ArgGroup, Args, CommandFactory};
 use leasehold::{Bytes, Capability, Error, Key, Stack, Store, Transaction, Version};
 use serde_json::json;
 
-use super::with_value;
+use super::{stored_form, with_value};
 use crate::{
     Cli, atomic,
     exit::{CliError, EXIT_NEGATIVE},
@@ -204,7 +204,11 @@ async fn apply<'c>(
     writes: &Writes,
 ) -> Result<Result<Vec<Option<Bytes>>, &'c Condition>, Error> {
     let keys: Vec<_> = conditions.iter().map(|condition| &condition.key).chain(reads).collect();
-    let mut values = tx.get_many(keys).await?;
+    let mut values = tx.get_many(keys.clone()).await?;
+    // The layer `atomic` writes these values again, and its header would be outside of their frame.
+    for (key, value) in keys.into_iter().zip(&values).filter(|_| !writes.is_empty()) {
+        stored_form::refuse_edit(key, value.as_deref().unwrap_or_default())?;
+    }
     let read = values.split_off(conditions.len());
     for (condition, value) in conditions.iter().zip(values) {
         if !condition.holds(store, value).await? {

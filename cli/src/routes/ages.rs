@@ -26,8 +26,8 @@ pub(crate) async fn check_ages(stack: &Stack) -> Result<(), CliError> {
             && matches!(Refusal::of(&error), Some(Refusal::OldCopy | Refusal::Foreign))
         {
             let message = format!(
-                "{store} is older than the other stores of its route, and lacks later writes; restore its keys from \
-                 a snapshot if you need them, and run `leasehold adopt --accept-older`"
+                "{store} is older than the other stores of its route, and lacks later writes; run `leasehold adopt \
+                 --accept-older`, and then restore its keys from a snapshot if you need them"
             );
             return Err(CliError::new(EXIT_FAILED, message));
         }

@@ -58,6 +58,13 @@ impl RestoreArgs {
         let repository = open_repository(&self.repository).await?;
         let snapshot = find(&repository, self.snapshot.as_deref(), self.replace).await?;
         let stack = Stack::from_url(url)?.without_writes();
+        if let Some(layer) = snapshot.undecoded_layers().into_iter().next().filter(|_| stack.has_atomic()) {
+            return Err(CliError::usage(format!(
+                "snapshot {} was created without the layer {layer}, so nothing was written; restore it into a new \
+                 store without that layer and without atomic, and then use the store with both",
+                snapshot.id
+            )));
+        }
         Box::pin(store::refuse_partial_copy(&stack)).await?;
         Box::pin(refuse_cloned_follower(&stack)).await?;
         Box::pin(destination::refuse_uncombined(&Stack::from_url(url)?)).await?;

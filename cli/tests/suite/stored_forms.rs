@@ -137,3 +137,43 @@ fn cut_refuses_a_block_store_without_its_layer() {
     workspace.run("$LH log repair jobs --cut").expect_error(2, "through the layer compress");
     workspace.run("mv correct blocks.toml; $LH maintain; $LH log read jobs | cmp - messages").expect(0);
 }
+
+#[test]
+fn atomic_without_compress_wraps_no_stored_form() {
+    let workspace = workspace(
+        r#"atomic='{ atomic = {} }'; stack stack.toml "'data'" "$lz4, $atomic"; stack job.toml "'data'" "$atomic"
+        yes | head -9000 > value; $LH put a @value; $LH --store job.toml snapshot create backup"#,
+    );
+    for read in ["--if-exists", "--get"] {
+        workspace
+            .run(&format!("$LH --store job.toml transact {read} a --put b 1"))
+            .expect_error(2, "layer compress");
+    }
+    workspace.run("$LH get a | cmp - value; rm -r data").expect(0);
+    workspace.run("$LH --store job.toml snapshot restore backup").expect_error(2, "without atomic");
+    workspace.run("$LH --store data snapshot restore backup; $LH get a | cmp - value").expect(0);
+}
+
+#[test]
+fn value_damaged_below_atomic_can_be_replaced() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'" "{ verify = {} }, { atomic = {} }"; $LH put a intact; $LH snapshot create backup"#,
+    );
+    for (repair, value) in
+        [("snapshot restore backup --replace", "intact"), ("put a intact", "intact"), ("del a", "")]
+    {
+        workspace.run("sed -i s/intact/broken/ data/a; $LH put a 1 --if-absent").expect_error(4, "damaged");
+        workspace.run(&format!("$LH {repair}; $LH check --read > report || [ $? = 1 ]")).expect(0);
+        assert_eq!(workspace.run("$LH get a").stdout, value);
+    }
+}
+
+#[test]
+fn store_with_two_levels_of_encryption_is_no_clone() {
+    let workspace = workspace(
+        r#"stack cold.toml "'cold'" "$secret"; stack stack.toml "{ hot = 'data', cold = 'cold.toml' }" "$secret"
+        $LH put a 1; $LH snapshot create backup"#,
+    );
+    workspace.run("$LH rekey").expect(0);
+    workspace.run("mv data old; cp -a old data; $LH rekey").expect_error(2, "is a clone");
+}

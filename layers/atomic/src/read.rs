@@ -48,6 +48,16 @@ pub(crate) struct Damage {
 }
 
 impl Damage {
+    /// Returns the damage that a layer below has reported with `error`, or else that error.
+    pub(crate) async fn below(storage: &Storage, key: &Key, error: Error) -> Result<Self> {
+        if error.kind() == ErrorKind::Corrupt
+            && let Some(version) = Box::pin(storage.undecodable_version(key)).await?
+        {
+            return Ok(Self { base: Precondition::Matches(version), error });
+        }
+        Err(error)
+    }
+
     /// Returns a state for writes that do not depend on the old value.
     pub(crate) fn into_unknown_value(self) -> KeyState {
         let value = Value::new(Id::UNWRITTEN, Some(Bytes::new()));

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use futures_util::future::join_all;
+use futures_util::{TryStreamExt, future::join_all};
 use leasehold_core::{
-    Bytes, Environment, Error, ErrorKind, GetOptions, Key, Metadata, Precondition, Result, StorageAdapter,
-    Version,
+    Bytes, Environment, Error, ErrorKind, GetOptions, GetResult, Key, ListOptions, Metadata, Precondition,
+    Prefix, Result, StorageAdapter, Version,
 };
 
 use crate::{
@@ -112,6 +112,21 @@ impl Storage {
             self.tombstones.insert(key, &metadata.version);
         }
         Ok(StoredKey { metadata: Some(metadata), content })
+    }
+
+    /// Returns the version of a key that a layer below reports as damaged, or else `None`.
+    pub(crate) async fn undecodable_version(&self, key: &Key) -> Result<Option<Version>> {
+        // The list comes first, so that the version is never that of a later, intact write.
+        let first = self.inner.list(ListOptions::prefix(Prefix::new(key.as_str())?)).try_next().await?;
+        let Some(entry) = first.filter(|entry| entry.key == *key) else { return Ok(None) };
+        let read = match self.inner.get(key, GetOptions::default().range(0..MAX_HEADER_BYTES)).await {
+            Ok(GetResult::Found(object)) => object.bytes().await.map(drop),
+            other => other.map(drop),
+        };
+        match read {
+            Err(error) if error.kind() == ErrorKind::Corrupt => Ok(Some(entry.metadata.version)),
+            read => read.map(|()| None),
+        }
     }
 
     /// Writes a key if it has not changed since it had `base`.

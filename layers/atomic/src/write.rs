@@ -14,7 +14,7 @@ use crate::{
     header::Value,
     id::Id,
     key_locks::{KeyLocks, LockedKeys},
-    read::{KeyState, MAX_ATTEMPTS, contended, inspect_key},
+    read::{Damage, KeyState, MAX_ATTEMPTS, contended, inspect_key},
     record::Record,
     record_pool::RecordPool,
     recovery::{FoundIntents, Recovery},
@@ -122,7 +122,11 @@ impl Writer {
     /// Writes a single key, which needs neither an intent nor a record.
     async fn write_one(&self, batch: &Batch, key: &Key, found: &FoundIntents<'_>) -> Result<Step, Failure> {
         let extent = if batch.has_gets() { Extent::Whole } else { Extent::Header };
-        let state = match inspect_key(&self.storage, key, extent, || found.add(key)).await? {
+        let inspected = match inspect_key(&self.storage, key, extent, || found.add(key)).await {
+            Ok(inspected) => inspected,
+            Err(error) => Err(Damage::below(&self.storage, key, error).await?),
+        };
+        let state = match inspected {
             Ok(state) => state,
             Err(damage) if batch.is_unconditional() => damage.into_unknown_value(),
             Err(damage) => return Err(damage.error.into()),
