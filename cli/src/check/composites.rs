@@ -14,7 +14,7 @@ use crate::{exit::CliError, health::composites, output, progress::Progress, rout
 /// The time in which a running program has copied its write.
 const COPY_DELAY: Duration = Duration::from_secs(2);
 
-/// Checks that no store with a part of the keys is a clone or old, or has keys that its route hides.
+/// Checks that no store with a part of the keys is a clone, is old, or has hidden keys.
 pub(super) async fn divided(part: &mut Part, stack: &Stack) -> Result<(), CliError> {
     if stack.divides_keys() && stack.has_copy().await? {
         part.problem(

@@ -196,7 +196,7 @@ impl Link {
             Err(error) if error.is_conflict() => {}
             result => _ = result?,
         }
-        // The replica can be a mirror, which copies in the background. Its own sync reports failures.
+        // The replica can be a mirror, which copies in the background. Its sync reports failures.
         _ = self.copy.flush().await;
         Ok(())
     }
