@@ -21,6 +21,7 @@ mod internal_folder;
 mod lifetime;
 mod membership;
 mod origin;
+mod put_hook;
 mod refusal;
 mod store_id;
 
@@ -34,6 +35,7 @@ pub use internal_folder::InternalFolder;
 pub use lifetime::check_outlasts;
 pub use membership::{Kind, MARK_BYTES, MEMBER_RECORD, Membership, Phase, Role, is_mark_content};
 pub use origin::Origin;
+pub use put_hook::PutHook;
 pub use refusal::Refusal;
 pub use store_id::StoreId;
 

@@ -59,7 +59,7 @@ pub(crate) async fn check_destination(
                 );
                 return Err(Error::invalid_input(message).with_store(destination));
             }
-            let is_sealed = frame.is_some_and(|frame| frame != Frame::Compress);
+            let is_sealed = frame.is_some_and(Frame::changes_records);
             (has_sealed, has_others) = (has_sealed || is_sealed, has_others || !is_sealed);
         }
     }

@@ -233,7 +233,7 @@ impl OpenStack {
         }
         // On top, so that no layer acknowledges a write before it is refused.
         for retirement in layers.retirements {
-            self.store = retirement.enforce(self.store, outer.clone(), !self.levels[0].members.is_empty());
+            self.store = retirement.enforce(&self.store, outer.clone(), !self.levels[0].members.is_empty());
         }
         self
     }

@@ -3,16 +3,12 @@
 //! A forgotten timer would otherwise write values that are lost when the old key is destroyed. Only
 //! the name of a record matters, so a process can find it without the new key.
 
-use std::{
-    fmt,
-    sync::{Arc, OnceLock},
-};
+use std::sync::OnceLock;
 
 use futures_util::future::try_join_all;
 use leasehold_core::{
-    BatchOptions, Body, Bytes, Error, ErrorKind, Key, Operation, Outcome, PutOptions, Result, StorageAdapter,
-    Store, Version, async_trait, forward_calls,
-    safety::{MissingKey, find_record},
+    Bytes, Error, ErrorKind, Key, Result, Store, async_trait,
+    safety::{MissingKey, PutHook, find_record},
 };
 use leasehold_layers::KeyRing;
 
@@ -55,12 +51,9 @@ impl Retirement {
     /// Makes `store` refuse new values if it has this record. Its first put reads the record.
     ///
     /// The record also counts in the `outer` stores, of which `store` is a namespace.
-    pub(super) fn enforce(self, store: Store, outer: Vec<Store>, is_combined: bool) -> Store {
-        let environment = store.environment().clone();
-        let inner = store.adapter().clone();
-        let check =
-            KeyCheck { retirement: self, store, outer, inner, is_combined, is_retired: OnceLock::new() };
-        Store::new(check).with_environment(environment)
+    pub(super) fn enforce(self, store: &Store, outer: Vec<Store>, is_combined: bool) -> Store {
+        KeyCheck { retirement: self, store: store.clone(), outer, is_combined, is_retired: OnceLock::new() }
+            .add_to(store)
     }
 
     /// Returns the error for a process that would encrypt with the key.
@@ -78,21 +71,20 @@ impl Retirement {
     }
 }
 
-/// A store that refuses new values if their key is retired.
+/// A check that refuses new values if their key is retired.
 struct KeyCheck {
     retirement: Retirement,
     store: Store,
     /// The stores of which `store` is a namespace.
     outer: Vec<Store>,
-    /// The adapter of `store`.
-    inner: Arc<dyn StorageAdapter>,
     /// The store combines others. If one of them fails, the keys of the others must stay writable.
     is_combined: bool,
     is_retired: OnceLock<bool>,
 }
 
-impl KeyCheck {
-    async fn check(&self) -> Result<()> {
+#[async_trait]
+impl PutHook for KeyCheck {
+    async fn before_put(&self, _: &Key) -> Result<()> {
         let is_retired = match self.is_retired.get() {
             Some(is_retired) => *is_retired,
             None => {
@@ -105,7 +97,9 @@ impl KeyCheck {
             false => Ok(()),
         }
     }
+}
 
+impl KeyCheck {
     async fn is_retired_in(&self, store: &Store) -> Result<bool> {
         use ErrorKind::{Corrupt, InvalidInput, PermissionDenied};
         match self.retirement.exists_in(store).await {
@@ -116,44 +110,6 @@ impl KeyCheck {
             Err(_) if self.is_combined => Ok(false),
             exists => exists,
         }
-    }
-}
-
-impl fmt::Debug for KeyCheck {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(&self.inner, f)
-    }
-}
-
-impl fmt::Display for KeyCheck {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&self.inner, f)
-    }
-}
-
-#[async_trait]
-#[deny(clippy::missing_trait_methods)]
-impl StorageAdapter for KeyCheck {
-    forward_calls!([capabilities, accepts_conditions, process_registry] to self.inner);
-    forward_calls!([head, get, delete, list, flush, watch] to self.inner);
-
-    async fn put(&self, key: &Key, body: Body, options: PutOptions) -> Result<Version> {
-        self.check().await?;
-        self.inner.put(key, body, options).await
-    }
-
-    async fn increment(&self, key: &Key, delta: i64) -> Result<i64> {
-        self.check().await?;
-        self.inner.increment(key, delta).await
-    }
-
-    async fn batch(&self, operations: Vec<Operation>, options: BatchOptions) -> Vec<Result<Outcome>> {
-        if operations.iter().any(|operation| matches!(operation, Operation::Put(..)))
-            && let Err(error) = self.check().await
-        {
-            return operations.iter().map(|_| Err(error.clone())).collect();
-        }
-        self.inner.batch(operations, options).await
     }
 }
 

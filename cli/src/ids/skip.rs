@@ -37,7 +37,7 @@ impl SkipIds {
             Some(stack) => Encoding::of(&stack.open_over(Store::new(Memory::new())).await?.store),
             None => Encoding::PLAIN,
         };
-        let is_missing = |frame| frame != Frame::Compress && !layers.exceeds(Encoding::PLAIN, frame);
+        let is_missing = |frame: Frame| frame.changes_records() && !layers.has(frame);
         match Frame::find(store, is_missing).await?.filter(|_| self.skips()) {
             None => Ok(()),
             Some((key, layer)) => Err(CliError::usage(format!(
@@ -56,7 +56,7 @@ impl SkipIds {
             return Ok(());
         }
         let is_part = Membership::read(store).await.is_ok_and(|it| it.is_some_and(|it| !it.has_all_values()));
-        if is_part || Frame::find(store, |frame| frame != Frame::Compress).await.map_err(failed)?.is_some() {
+        if is_part || Frame::find(store, Frame::changes_records).await.map_err(failed)?.is_some() {
             output::print_error(&format!("warning: ids may be allocated twice; {ADVICE}"));
             return Ok(());
         }

@@ -60,7 +60,7 @@ async fn place(stack: &Stack, store: &Store) -> Result<Store> {
 
 /// Refuses a store that lacks `encrypt` or `verify`. Its programs could not read the new records.
 async fn check_layers(store: &Store) -> Result<()> {
-    match Frame::find(store, |frame| frame != Frame::Compress).await? {
+    match Frame::find(store, Frame::changes_records).await? {
         // A repository can have its own layers.
         Some((key, layer))
             if !InternalFolder::Snapshots.contains(&key) || key.as_str() == SNAPSHOT_HISTORY =>

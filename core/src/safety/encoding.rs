@@ -28,6 +28,8 @@ const SEVERAL_ARRANGEMENTS: u32 = u32::MAX;
 pub struct Encoding {
     /// The number of layers of each kind. An underlying store can have its own.
     #[serde(skip_serializing_if = "is_default")]
+    atomic: u8,
+    #[serde(skip_serializing_if = "is_default")]
     compress: u8,
     #[serde(skip_serializing_if = "is_default")]
     verify: u8,
@@ -41,7 +43,7 @@ pub struct Encoding {
     other_keys: u32,
     /// A hash of the order of the layers, and of the underlying stores that have them.
     ///
-    /// It is 0 if all values pass the same layers, in the order compress, verify, encrypt.
+    /// It is 0 if all values pass the same layers, in the order atomic, compress, verify, encrypt.
     #[serde(skip_serializing_if = "is_default")]
     arrangement: u32,
 }
@@ -49,7 +51,7 @@ pub struct Encoding {
 impl Encoding {
     /// The encoding of a store whose values no layer changes.
     pub const PLAIN: Self =
-        Self { compress: 0, verify: 0, encrypt: 0, key: None, other_keys: 0, arrangement: 0 };
+        Self { atomic: 0, compress: 0, verify: 0, encrypt: 0, key: None, other_keys: 0, arrangement: 0 };
 
     /// Returns the encoding of `store`. Sends no request.
     pub fn of(store: &Store) -> Self {
@@ -61,14 +63,16 @@ impl Encoding {
     pub fn with(self, frame: Frame) -> Self {
         let count = self.count(frame).saturating_add(1);
         let added = match frame {
+            Frame::Atomic => Self { atomic: count, ..self },
             Frame::Compress => Self { compress: count, ..self },
             Frame::Verify => Self { verify: count, ..self },
             Frame::Encrypt(key) => self.union(Self { encrypt: count, key: Some(key), ..Self::PLAIN }),
         };
         let is_in_order = match frame {
-            Frame::Compress => true,
-            Frame::Verify => self.compress == 0,
-            Frame::Encrypt(_) => self.compress == 0 && self.verify == 0,
+            Frame::Atomic => true,
+            Frame::Compress => self.atomic == 0,
+            Frame::Verify => self.atomic == 0 && self.compress == 0,
+            Frame::Encrypt(_) => self.atomic == 0 && self.compress == 0 && self.verify == 0,
         };
         let arrangement = if is_in_order && self.arrangement == 0 { 0 } else { self.hash_with(added) };
         Self { arrangement, ..added }
@@ -89,6 +93,7 @@ impl Encoding {
         let second_key =
             self.key.zip(other.key).filter(|(one, two)| one != two).map(|(one, two)| one.min(two));
         Self {
+            atomic: self.atomic.max(other.atomic),
             compress: self.compress.max(other.compress),
             verify: self.verify.max(other.verify),
             encrypt: self.encrypt.max(other.encrypt),
@@ -111,6 +116,11 @@ impl Encoding {
         Self { key: None, other_keys: 0, ..self }
     }
 
+    /// Returns `true` if this encoding has a layer of the kind of `frame`.
+    pub fn has(self, frame: Frame) -> bool {
+        self.count(frame) > 0
+    }
+
     /// Returns `true` if this encoding has more layers of the kind of `frame` than `other`.
     pub fn exceeds(self, other: Self, frame: Frame) -> bool {
         self.count(frame) > other.count(frame)
@@ -122,7 +132,7 @@ impl Encoding {
     pub fn may_exceed(self, other: Self, frame: Frame) -> bool {
         // A misplaced `Encrypt` fails, unlike the other layers, which pass unknown values on.
         let may_be_misplaced = frame.key().is_none() && self.arrangement != other.arrangement;
-        self.exceeds(other, frame) || self.count(frame) > 0 && may_be_misplaced
+        self.exceeds(other, frame) || self.has(frame) && may_be_misplaced
     }
 
     /// Returns `true` if this encoding has a layer or a key that `other` may lack.
@@ -143,13 +153,16 @@ impl Encoding {
 
     /// Returns a hash of the layers of both encodings, without their keys.
     fn hash_with(self, other: Self) -> u32 {
-        let bytes =
-            |it: Self| [it.compress, it.verify, it.encrypt].into_iter().chain(it.arrangement.to_le_bytes());
+        let bytes = |it: Self| {
+            let counts = [it.compress, it.verify, it.encrypt].into_iter().chain(0..it.atomic);
+            counts.chain(it.arrangement.to_le_bytes())
+        };
         fnv1a(bytes(self).chain(bytes(other)))
     }
 
     fn count(self, frame: Frame) -> u8 {
         match frame {
+            Frame::Atomic => self.atomic,
             Frame::Compress => self.compress,
             Frame::Verify => self.verify,
             Frame::Encrypt(_) => self.encrypt,
@@ -161,6 +174,8 @@ impl Encoding {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Frame {
+    /// A value with the header of transactions.
+    Atomic,
     /// A compressed value.
     Compress,
     /// A value with checksums.
@@ -170,6 +185,8 @@ pub enum Frame {
 }
 
 impl Frame {
+    /// The start of a value with the header of transactions.
+    pub const ATOMIC_MAGIC: &str = "leasehold-atomic ";
     /// The first bytes of a compressed value.
     pub const COMPRESS_MAGIC: [u8; 8] = [0xf8, 0x1c, 0xc1, 0x0e, 0xf9, 0x17, 0xfb, 0x06];
     /// The first bytes of a value with checksums.
@@ -194,7 +211,7 @@ impl Frame {
                 let padded = str::from_utf8(start.get(Self::KEY_OFFSET..Self::START_BYTES as usize)?).ok()?;
                 KeyId::new(padded.trim_end_matches('\0')).map(Self::Encrypt)
             }
-            _ => None,
+            _ => start.starts_with(Self::ATOMIC_MAGIC.as_bytes()).then_some(Self::Atomic),
         }
     }
 
@@ -262,6 +279,11 @@ impl Frame {
         (key, [outer, content.and_then(Self::of)])
     }
 
+    /// Returns `true` if the layer changes every value, so also the small records of Leasehold.
+    pub fn changes_records(self) -> bool {
+        matches!(self, Self::Verify | Self::Encrypt(_))
+    }
+
     /// Returns the key of an encrypted value, or `None` for the other frames.
     pub fn key(self) -> Option<KeyId> {
         if let Self::Encrypt(key) = self { Some(key) } else { None }
@@ -271,6 +293,7 @@ impl Frame {
 impl fmt::Display for Frame {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
+            Self::Atomic => "atomic",
             Self::Compress => "compress",
             Self::Verify => "verify",
             Self::Encrypt(_) => "encrypt",

@@ -8,7 +8,7 @@ use leasehold_core::{
     Backoff, BatchOptions, Body, BoxStream, Capabilities, Capability, ChangeStream, DeleteOptions, Entry,
     Environment, Error, ErrorKind, GetOptions, GetResult, Key, Limits, ListOptions, Metadata, Operation,
     Outcome, ProcessRegistry, PutOptions, Result, StorageAdapter, Version, WatchScope, async_trait,
-    batch_by_key, increment_with_cas, validate_batch,
+    batch_by_key, increment_with_cas, safety::Frame, validate_batch,
 };
 
 use crate::{
@@ -39,6 +39,7 @@ impl AtomicAdapter {
         // `ConditionalDelete`.
         let capabilities = below
             .with(Capability::AtomicBatch)
+            .with_encoding(below.encoding().with(Frame::Atomic))
             .weakened("the layer Atomic", [Capability::Attributes])
             .with_limits(Limits { max_value_bytes: storage.max_value_bytes(), ..below.limits() });
         Self { writer: Writer::new(storage.clone(), abort_after), storage, capabilities }
