@@ -4,8 +4,8 @@
 pub use leasehold_atomic::Atomic;
 #[cfg(feature = "composites")]
 pub use leasehold_composites::{
-    Deferred, Geo, Migration, Mirror, Partitioned, Route, Tiered, check_clone_ids, check_detach, detach,
-    is_member, renew_clone_id,
+    Deferred, Geo, Migration, Mirror, Partitioned, Route, Tiered, check_clone_ids, check_detach,
+    check_layers, detach, is_member, renew_clone_id,
 };
 #[cfg(feature = "verify")]
 pub use leasehold_layers::Verify;

@@ -18,6 +18,7 @@ use serde_json::{Value, json};
 
 pub(crate) use self::{
     detach::{DetachArgs, run_detach},
+    members::inner_first,
     previous::check_is_lost,
     shared::{check_follower, is_partial_clone, refuse_cloned_follower},
 };

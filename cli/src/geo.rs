@@ -64,6 +64,7 @@ impl SetPatternsArgs {
         let stack = Stack::from_url(&self.file.or(url)?)?;
         let stores = open_members(&stack, |_| false, self.dry_run).await?;
         Box::pin(refuse_partial_copy(&stack)).await?;
+        Box::pin(stack.check_layers()).await?;
         let Ok(CopiedStores::Geo(geo)) = stack.copied_stores(&stores) else {
             return Err(CliError::usage("the store has no regions; use the stack file that has `regions`"));
         };

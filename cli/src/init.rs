@@ -8,7 +8,7 @@ use leasehold::{ErrorKind, OmittedNames, OpenStack, Stack, Store, store_url::Sto
 use serde_json::json;
 use tokio::time;
 
-use crate::{exit::CliError, output, store};
+use crate::{adopt::inner_first, exit::CliError, output, store};
 
 /// The time for which an underlying store may delay the command.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -79,9 +79,7 @@ async fn read(opened: leasehold::Result<OpenStack>) -> leasehold::Result<Store> 
 
 /// Names the missing stores of a combined store, which also opens without some of them.
 async fn warn_of_missing_stores(stack: &Stack) {
-    let mut remaining = stack.members();
-    while let Some((role, member)) = remaining.pop() {
-        remaining.extend(member.members());
+    for (role, member) in inner_first(stack).into_iter().flat_map(Stack::members) {
         // The old store of a migration is removed at some time.
         let is_needed = member.members().is_empty() && role != "old";
         let result = async { read(member.open_as_member().await).await };

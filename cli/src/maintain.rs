@@ -16,7 +16,6 @@ use leasehold::{
 pub(crate) use self::lease::is_own_record;
 use self::{lease::Turn, printer::Printer};
 use crate::{
-    adopt::refuse_cloned_follower,
     data::destination,
     duration,
     exit::{CliError, EXIT_LOST, EXIT_NOT_ACQUIRED, shutdown_with_timeout},
@@ -62,7 +61,7 @@ pub(crate) async fn run(arguments: MaintainArgs, url: Option<String>) -> Result<
     let stack = if arguments.dry_run { stack.without_writes() } else { stack.without_caches() };
     let opened = opened_stores::add(stack.open_existing().await?);
     store::refuse_member(&stack).await?;
-    Box::pin(refuse_cloned_follower(&stack)).await?;
+    store::check_job(&stack).await?;
     if stack.encrypts() && stack.members().is_empty() {
         // With a wrong key, the right one could never read the lease.
         Box::pin(destination::check_key(&opened.store)).await?;

@@ -3,24 +3,23 @@
 mod release;
 mod report;
 
-use std::path::Path;
-
 use clap::Args;
 use futures_util::{StreamExt, TryStreamExt, future::ready};
 use leasehold::{
     ErrorKind, Stack, Store,
-    layers::{MigratingStore, Migration, MigrationPlan},
+    layers::{MigratingStore, Migration, MigrationPlan, check_layers},
     memory::Memory,
     safety::{Encoding, Frame, Identity},
 };
 
 use crate::{
-    adopt::refuse_cloned_follower,
     exit::{CliError, EXIT_FAILED, EXIT_NEGATIVE},
     ids::SkipIds,
     opened_stores, output,
     progress::Progress,
-    store::{is_trace_of_job, open_existing, open_or_create, refuse_partial_copy},
+    store::{
+        check_job, directory_inside, is_trace_of_job, open_existing, open_or_create, refuse_partial_copy,
+    },
 };
 use report::Report;
 
@@ -100,11 +99,18 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
     // A refused command must not leave an empty store behind.
     let (target, is_missing) = match new_stack.open_existing().await {
         Err(error) if error.kind() == ErrorKind::StoreNotFound => {
-            refuse_inner_directory(&old_stack, &new_stack)?;
+            // The snapshots of the old store would be incomplete.
+            if let Some(path) = directory_inside(&old_stack, &new_stack) {
+                return Err(CliError::usage(format!(
+                    "{path:?} is inside of the old store; use another directory"
+                )));
+            }
             (new_stack.open_over(Store::new(Memory::stand_in())).await?.store, true)
         }
         opened => (opened_stores::add(opened?).store, false),
     };
+    Box::pin(new_stack.check_layers()).await?;
+    Box::pin(check_layers(&[old.clone(), target.clone()])).await?;
     let adds_layer = Encoding::of(&target).needs_more_than(Encoding::of(&old));
     let mut migration = describe(&arguments, &old, target);
     let plan = migration.plan().await?;
@@ -163,20 +169,6 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
     Ok(0)
 }
 
-/// Refuses to create a directory inside the old store, whose snapshots would be incomplete then.
-fn refuse_inner_directory(old: &Stack, new: &Stack) -> Result<(), CliError> {
-    let outer = Vec::from_iter(old.directories().into_iter().filter_map(|path| path.canonicalize().ok()));
-    for path in new.directories() {
-        let parent = path.parent().and_then(|parent| Path::new(".").join(parent).canonicalize().ok());
-        if parent.is_some_and(|parent| outer.iter().any(|outer| parent.starts_with(outer))) {
-            return Err(CliError::usage(format!(
-                "{path:?} is inside of the old store; use another directory"
-            )));
-        }
-    }
-    Ok(())
-}
-
 /// Checks that the two stacks fit together, and opens the old one.
 async fn open_old(arguments: &MigrateArgs, old_stack: &Stack, new_stack: &Stack) -> Result<Store, CliError> {
     if old_stack.stores() == new_stack.stores() {
@@ -193,7 +185,7 @@ async fn open_old(arguments: &MigrateArgs, old_stack: &Stack, new_stack: &Stack)
     if !old_stack.key_prefix().is_empty() {
         old_stack.below_all_layers().check_is_whole().await?;
     }
-    Box::pin(refuse_cloned_follower(old_stack)).await?;
+    check_job(old_stack).await?;
     refuse_partial_copy(old_stack).await.map(|()| old)
 }
 

@@ -18,7 +18,7 @@ use crate::{
     opened_stores, output,
     pass_report::PassReport,
     progress::Progress,
-    store::StackArg,
+    store::{StackArg, check_job},
     table::{Table, escape_control},
 };
 
@@ -111,6 +111,7 @@ pub(crate) async fn run(arguments: PartitionsArgs, url: Option<String>) -> Resul
         PartitionsCommand::Status(options) => print_status(partitioned, &stores, options.json).await?,
         PartitionsCommand::Plan(options) => print_plan(partitioned, &stores, options.json).await?,
         PartitionsCommand::Move(arguments) => {
+            check_job(&stack).await?;
             if arguments.accept_table {
                 Box::pin(refuse_takeover(&stack, partitioned)).await?;
             }

@@ -16,7 +16,6 @@ use leasehold::{
 use serde_json::json;
 
 use crate::{
-    adopt::refuse_cloned_follower,
     exit::{CliError, EXIT_FAILED, EXIT_NEGATIVE},
     log, output,
     progress::Progress,
@@ -98,7 +97,7 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
     for (index, stack) in stacks.iter().enumerate() {
         // A primary has all values, but does not show which keys its replicas need.
         store::refuse_member(stack).await?;
-        Box::pin(refuse_cloned_follower(stack)).await?;
+        store::check_job(stack).await?;
         Box::pin(refuse_empty(stack, index > 0 || url.is_none())).await?;
         Box::pin(refuse_missing_layer(stack)).await?;
     }
@@ -156,7 +155,7 @@ async fn refuse_empty(stack: &Stack, is_repository: bool) -> Result<(), CliError
 async fn refuse_missing_layer(stack: &Stack) -> Result<(), CliError> {
     let store = stack.open_existing().await?.store;
     // A repository has the values of a snapshot by URL as they were stored.
-    let found = Frame::find(&store, |frame| frame != Frame::Compress).await?;
+    let found = Frame::find(&store, Frame::changes_records).await?;
     match found.filter(|(key, _)| !stack.encrypts() && !key.starts_with("_snapshots/data/")) {
         None => Ok(()),
         Some((key, layer)) => Err(CliError::usage(format!(

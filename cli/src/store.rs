@@ -1,6 +1,6 @@
 //! Opens the store that the command line names.
 
-use std::path::Path;
+use std::path::{self, Path, PathBuf};
 
 use clap::Args;
 use leasehold::{
@@ -10,6 +10,7 @@ use leasehold::{
 use serde_json::Value;
 
 use crate::{
+    adopt::refuse_cloned_follower,
     exit::{CliError, EXIT_FAILED},
     maintain, opened_stores, output,
 };
@@ -113,6 +114,17 @@ pub(crate) fn refuse_other_files(stack: &Stack) -> Result<(), CliError> {
     Ok(())
 }
 
+/// Returns a directory of `inner` that is one of `outer`, or below one. They may not exist yet.
+pub(crate) fn directory_inside(outer: &Stack, inner: &Stack) -> Option<PathBuf> {
+    let canonical = |path: &Path| {
+        let path = path::absolute(path).ok()?;
+        path.canonicalize().ok().or_else(|| Some(path.parent()?.canonicalize().ok()?.join(path.file_name()?)))
+    };
+    let outer = Vec::from_iter(outer.directories().into_iter().filter_map(canonical));
+    let mut inner = inner.directories().into_iter().filter_map(canonical);
+    inner.find(|inner| outer.iter().any(|outer| inner.starts_with(outer)))
+}
+
 /// Returns `true` if `directory` is a store.
 pub(crate) fn is_store(directory: &Path) -> bool {
     directory.join(".leasehold/format").exists()
@@ -135,6 +147,12 @@ pub(crate) async fn create(stack: &Stack) -> Result<Store, CliError> {
         }
         created => Ok(opened_stores::add(created?).store),
     }
+}
+
+/// Refuses a stack through which a job must not move values, because the programs have another one.
+pub(crate) async fn check_job(stack: &Stack) -> Result<(), CliError> {
+    Box::pin(refuse_cloned_follower(stack)).await?;
+    Ok(Box::pin(stack.check_layers()).await?)
 }
 
 /// Refuses an underlying store of a combined store, for a command whose result is about the whole

@@ -11,12 +11,11 @@ use leasehold::{
 use serde_json::json;
 
 use crate::{
-    adopt::refuse_cloned_follower,
     exit::{CliError, EXIT_FAILED},
     opened_stores, output,
     pass_report::{PassReport, print_problems},
     progress::with_progress,
-    store::StackArg,
+    store::{StackArg, check_job},
 };
 use change::{ChangeOptions, MoveArgs, RecoverArgs};
 
@@ -100,7 +99,7 @@ async fn open(options: &TierOptions, url: Option<String>) -> Result<Vec<TieredSt
     let url = options.file.or(url)?;
     let stack = Stack::from_url(&url)?;
     let opened = opened_stores::add_complete(stack.open_existing().await?)?;
-    Box::pin(refuse_cloned_follower(&stack)).await?;
+    check_job(&stack).await?;
     if opened.tiered.is_empty() {
         return Err(CliError::usage(format!("{url} has no hot and cold store; see leasehold tier --help")));
     }

@@ -25,6 +25,7 @@ impl Stack {
     pub async fn plan_route_change(&self, new: &Self, is_dry_run: bool) -> Result<RouteChange> {
         // A replica that lags behind would hide keys that must move.
         let [old, new] = [self, new].map(|stack| stack.clone().without_replica_reads());
+        Box::pin(old.check_layers()).await?;
         if !is_dry_run {
             Box::pin(old.merge_regions()).await?;
         }
@@ -106,7 +107,10 @@ impl Stack {
             }
             Source::Route(_) => Err(different_layers()),
             // The whole stack is a store of the other route.
-            _ if others.is_empty() => Ok(Route::new(open(self).await?)),
+            _ if others.is_empty() => {
+                let below = self.below_atomic().filter(|_| other.below_atomic().is_some());
+                Ok(Route::new(open(below.as_ref().unwrap_or(self)).await?))
+            }
             _ if own == others => Ok(Route::new(open(&Self { layers: Vec::new(), ..self.clone() }).await?)),
             _ => Err(different_layers()),
         }

@@ -50,7 +50,7 @@ pub(super) async fn refuse_empty(stack: &Stack) -> Result<(), CliError> {
 }
 
 /// Returns `stack` and its underlying stacks at any depth, each after those that it combines.
-pub(super) fn inner_first(stack: &Stack) -> Vec<&Stack> {
+pub(crate) fn inner_first(stack: &Stack) -> Vec<&Stack> {
     stack.members().into_iter().flat_map(|(_, member)| inner_first(member)).chain([stack]).collect()
 }
 

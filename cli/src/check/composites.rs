@@ -22,6 +22,9 @@ pub(super) async fn divided(part: &mut Part, stack: &Stack) -> Result<(), CliErr
             "see leasehold adopt --help",
         );
     }
+    if let Err(error) = Box::pin(stack.check_layers()).await {
+        part.problem("The programs have other layers".to_owned(), CliError::from(error).message);
+    }
     if let Err(error) = Box::pin(routes::check_ages(stack)).await {
         part.problem("A store of the route has gone back in time".to_owned(), error.message);
     }

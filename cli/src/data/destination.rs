@@ -4,11 +4,13 @@ use std::future::ready;
 
 use futures_util::stream::{StreamExt, TryStreamExt};
 use leasehold::{
-    Error, ErrorKind, Limits, OpenStack, Stack, Store, layers::is_member, memory::Memory,
-    safety::InternalFolder,
+    Error, ErrorKind, Limits, OpenStack, Stack, Store,
+    layers::is_member,
+    memory::Memory,
+    safety::{Encoding, Frame, InternalFolder},
 };
 
-use crate::{exit::CliError, geo, output, store};
+use crate::{adopt::inner_first, exit::CliError, geo, output, store};
 
 /// The number of values of which one must be readable in an encrypted store.
 const MAX_SAMPLES: usize = 100;
@@ -56,16 +58,33 @@ pub(crate) async fn refuse_uncombined(stack: &Stack) -> Result<(), CliError> {
 pub(crate) async fn refuse_unstarted_migration(url: &str) -> Result<(), CliError> {
     // The command reports an invalid store if it needs one.
     let Ok(stack) = Stack::from_url(url) else { return Ok(()) };
-    let mut remaining = vec![&stack];
-    while let Some(stack) = remaining.pop() {
-        for (role, member) in stack.members() {
-            if role == "old" {
-                refuse_uncombined(stack).await?;
-            }
-            remaining.push(member);
+    for combined in inner_first(&stack) {
+        if combined.members().iter().any(|(role, _)| role == "old") {
+            refuse_uncombined(combined).await?;
         }
     }
     Ok(())
+}
+
+/// Refuses to restore `source` into a `new` stack with the layers that its values have passed already.
+///
+/// A replica or a cold store has the values as the layers above its combined store have stored them.
+pub(crate) async fn refuse_repeated_layer(source: &Store, new: &Stack) -> Result<(), CliError> {
+    let (prefix, layers) =
+        (new.key_prefix(), Encoding::of(&new.open_over(Store::new(Memory::new())).await?.store));
+    let mut repeated = None;
+    if layers != Encoding::PLAIN {
+        let found = Frame::find_in_first(usize::MAX, source, |frame| layers.has(frame)).await?;
+        repeated = found.map(|(_, layer)| layer.to_string());
+    }
+    if !prefix.is_empty() && source.list(&prefix).stream().try_next().await?.is_some() {
+        repeated = Some("namespace".to_owned());
+    }
+    let Some(layer) = repeated else { return Ok(()) };
+    Err(CliError::usage(format!(
+        "the values in {source} were written through the layer {layer}, which the new store would apply again, so \
+         nothing was written; give the URL of the new store, and then use it with that layer"
+    )))
 }
 
 /// Checks that the store has a readable value, or no unreadable one.

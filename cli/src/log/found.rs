@@ -36,6 +36,18 @@ impl FoundLogs {
         Ok(found)
     }
 
+    /// Keeps only the logs that have lost their settings.
+    pub(crate) async fn without_settings(mut self, store: &Store) -> Self {
+        for (start, names) in &mut self.names {
+            for name in names.clone() {
+                if backup::check_settings(store, &format!("{start}{LOGS}{name}/")).await.is_ok() {
+                    names.remove(&name);
+                }
+            }
+        }
+        self
+    }
+
     /// Remembers the log that `key` belongs to, if there is one.
     pub(crate) fn add(&mut self, key: &str) {
         // An interrupted creation leaves only roots.

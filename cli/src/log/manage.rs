@@ -165,6 +165,7 @@ pub(crate) async fn compact(log: &Log) -> Result<PassReport, CliError> {
         let partitions = log.status().await?.partitions;
         Ok::<u64, CliError>(partitions.iter().map(|partition| partition.first.offset).sum())
     };
+    log.check_layers().await?;
     let before = removed().await?;
     log.compact().await?;
     let count = removed().await?.saturating_sub(before);

@@ -139,15 +139,15 @@ pub(crate) async fn cut_restored_logs(stored: &Store, store: &Store, prefix: &st
     Ok(are_whole)
 }
 
-/// Fails if a recovery has mixed old and new keys of a log, so that it needs a repair.
-pub(crate) async fn check_recovered_logs(store: &Store) -> Result<(), CliError> {
+/// Fails if a recovery has mixed old and new keys of one of the `logs`, so that it needs a repair.
+pub(crate) async fn check_recovered_logs(store: &Store, logs: &FoundLogs) -> Result<(), CliError> {
     let mut names = Vec::new();
-    for (name, log) in FoundLogs::list(store).await?.open(store, &opener()).await {
-        // A log whose settings were lost with the hot store can only return from a backup.
-        if let Ok(log) = log
-            && !log.find_gaps().await.is_ok_and(|gaps| gaps.is_empty())
-        {
-            names.push(name);
+    for (name, log) in logs.open(store, &opener()).await {
+        match log {
+            Ok(log) if log.find_gaps().await.is_ok_and(|gaps| gaps.is_empty()) => {}
+            Ok(_) => names.push(name),
+            // Its settings were lost with a hot store, and can only return from a backup.
+            Err(error) => output::print_error(&format!("warning: log {name:?} cannot be used: {error}")),
         }
     }
     if names.is_empty() {

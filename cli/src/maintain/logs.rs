@@ -59,6 +59,7 @@ pub(super) async fn run(store: &Store, is_dry_run: bool, printer: &mut Printer) 
 
 async fn compact(log: &Log, is_dry_run: bool) -> Result<PassReport, CliError> {
     if is_dry_run {
+        log.check_layers().await?;
         let retention = log::describe_retention(log.status().await?.retention);
         return Ok(PassReport::new(format!("would compact, and keep {retention}"), json!({})));
     }

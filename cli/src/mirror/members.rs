@@ -5,10 +5,9 @@ use leasehold::{CopiedStores, ErrorKind, Stack, Store, layers::MirrorOptions};
 
 use super::pass::run_pass;
 use crate::{
-    adopt::refuse_cloned_follower,
     exit::CliError,
     opened_stores, output,
-    store::{self, StackArg},
+    store::{self, StackArg, check_job},
 };
 
 #[derive(Args, Debug)]
@@ -29,7 +28,7 @@ pub(super) struct SetCopiesArgs {
 impl SetCopiesArgs {
     pub(super) async fn run(self, url: Option<String>) -> Result<u8, CliError> {
         let stack = Stack::from_url(&self.file.or(url)?)?;
-        Box::pin(refuse_cloned_follower(&stack)).await?;
+        check_job(&stack).await?;
         if let Some((_, home)) = stack.members().first()
             && Box::pin(home.has_copy()).await.unwrap_or(false)
         {

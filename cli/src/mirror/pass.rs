@@ -8,8 +8,7 @@ use serde_json::json;
 
 use super::{ChangeArgs, StackArgs, describe_kept, describe_omitted, keys, print_kept};
 use crate::{
-    adopt::refuse_cloned_follower, duration, exit::CliError, output, pass_report::PassReport,
-    progress::with_progress,
+    duration, exit::CliError, output, pass_report::PassReport, progress::with_progress, store::check_job,
 };
 
 #[derive(Args, Debug)]
@@ -37,7 +36,7 @@ impl RunArgs {
         let options = self.change.options();
         let options = self.grace.map_or(options, |grace| options.grace(grace));
         let ((stack, opened), mut code) = (self.stack.open_stack(url).await?, 0);
-        Box::pin(refuse_cloned_follower(&stack)).await?;
+        check_job(&stack).await?;
         for mirror in &opened.mirrors {
             code = code.max(run_pass(mirror, options, self.change.dry_run, self.stack.json).await?);
         }

@@ -19,6 +19,7 @@ use super::{
 use crate::{
     adopt::{adopt_recovered, check_is_lost, is_partial_clone, note_outer_store},
     atomic,
+    data::destination::refuse_repeated_layer,
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
     log::cut_restored_logs,
@@ -229,7 +230,9 @@ impl RestoreArgs {
         }
         let mut copies = Vec::new();
         for url in &self.copies {
-            copies.push(open_member(&Stack::from_url(url)?).await?);
+            let copy = open_member(&Stack::from_url(url)?).await?;
+            Box::pin(refuse_repeated_layer(&copy, first)).await?;
+            copies.push(copy);
         }
         let home = open_new_member(first, is_dry_run).await?;
         let mirror = copies.iter().cloned().fold(Mirror::new(home.clone()), Mirror::copy);

@@ -30,6 +30,7 @@ pub(super) struct VerifyArgs {
 impl VerifyArgs {
     pub(super) async fn run(self, url: Option<String>) -> Result<u8, CliError> {
         let ((stack, opened), mut code) = (self.stack.open_stack(url).await?, 0);
+        Box::pin(stack.check_layers()).await?;
         for mirror in &opened.mirrors {
             let check = Box::pin(async {
                 match (self.contents, self.heal) {

@@ -1,9 +1,6 @@
 //! The command `snapshot create`.
 
-use std::{
-    fs, io,
-    path::{self, Path, PathBuf},
-};
+use std::path::Path;
 
 use clap::Args;
 use indicatif::HumanBytes;
@@ -206,9 +203,7 @@ fn check_not_inside(source: &Stack, repository: &Stack) -> Result<(), CliError> 
             url.path().trim_matches('/')
         )));
     }
-    let sources = directories(source);
-    let is_inside = |repository: &PathBuf| sources.iter().any(|source| repository.starts_with(source));
-    match directories(repository).into_iter().find(is_inside) {
+    match store::directory_inside(source, repository) {
         None => Ok(()),
         Some(repository) => Err(CliError::usage(format!(
             "{repository:?} is inside of the store; use another directory for its snapshots"
@@ -224,21 +219,6 @@ fn is_below_prefix(inner: &str, outer: &str) -> bool {
         ((url.scheme(), url.hosts(), endpoint), Path::new(url.path().trim_matches('/')))
     });
     matches!(inner.0.0, Some("s3" | "r2" | "gs" | "az")) && inner.0 == outer.0 && inner.1.starts_with(outer.1)
-}
-
-/// Returns the directories of a store, which may not exist yet.
-fn directories(stack: &Stack) -> Vec<PathBuf> {
-    stack.stores().into_iter().filter_map(|url| canonical_directory(url).ok()).collect()
-}
-
-/// Returns the directory of a store, which may not exist yet. Fails for other stores.
-fn canonical_directory(url: &str) -> io::Result<PathBuf> {
-    let url = url.strip_prefix("fs:").unwrap_or(url);
-    let path = path::absolute(url.split('?').next().unwrap_or_default())?;
-    match (fs::canonicalize(&path), path.parent(), path.file_name()) {
-        (Err(_), Some(parent), Some(name)) => Ok(fs::canonicalize(parent)?.join(name)),
-        (result, ..) => result,
-    }
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ use crate::{
     adopt::refuse_cloned_follower,
     data::destination,
     exit::{CliError, EXIT_NEGATIVE},
+    log::{FoundLogs, check_recovered_logs},
     output, store,
 };
 
@@ -101,6 +102,11 @@ impl RestoreArgs {
         if self.dry_run {
             restore = restore.dry_run();
         }
+        // The restore mixes the keys that remain of such logs with the saved ones.
+        let mixed_logs = match FoundLogs::list(&destination).await {
+            Ok(logs) if !self.dry_run => logs.without_settings(&destination).await,
+            _ => FoundLogs::default(),
+        };
         let stats = run_with_progress(restore.into_future(), &progress, bytes).await?;
         if let Some(prefix) = self.prefix.as_ref().filter(|_| stats == RestoreStats::default()) {
             let message = format!("no key in the snapshot {} starts with {prefix:?}", snapshot.id);
@@ -114,6 +120,7 @@ impl RestoreArgs {
             );
         }
         require_complete(&snapshot)?;
+        Box::pin(check_recovered_logs(&destination, &mixed_logs)).await?;
         if stats.foreign_clusters.count() > 0 {
             return Err(CliError::new(
                 EXIT_NEGATIVE,

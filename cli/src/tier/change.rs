@@ -13,9 +13,10 @@ use serde_json::json;
 use super::TierOptions;
 use crate::{
     adopt::{adopt_recovered, check_follower, check_is_lost, note_outer_store, refuse_cloned_follower},
+    data::destination::refuse_repeated_layer,
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
-    log::check_recovered_logs,
+    log::{FoundLogs, check_recovered_logs},
     output,
     progress::with_progress,
     store::refuse_other_files,
@@ -124,8 +125,10 @@ pub(super) async fn recover(arguments: RecoverArgs, url: Option<String>) -> Resu
         Box::pin(refuse_cloned_follower(&stack)).await?;
         pair.refuse_hot_of_another_clone().await?;
     }
-    if !read_only && let Some(cold) = &pair.cold.1 {
-        skip_ids.check(&cold.store, Some(&stack)).await?;
+    match &pair.cold.1 {
+        Some(opened) if cold.is_some() => Box::pin(refuse_repeated_layer(&opened.store, &stack)).await?,
+        Some(opened) if !read_only => skip_ids.check(&opened.store, Some(&stack)).await?,
+        _ => {}
     }
     let cold_urls = members[1].stores().join(", ");
     let first_step = match read_only {
@@ -148,7 +151,8 @@ pub(super) async fn recover(arguments: RecoverArgs, url: Option<String>) -> Resu
             note_outer_store(&opened.store).await;
             adopt_recovered(&opened.store).await?;
             if code.is_ok() && !is_member(&opened.store).await.unwrap_or(true) {
-                code = Box::pin(check_recovered_logs(&opened.store)).await.and(code);
+                let logs = FoundLogs::list(&opened.store).await?;
+                code = Box::pin(check_recovered_logs(&opened.store, &logs)).await.and(code);
             }
         }
         output::print_note(

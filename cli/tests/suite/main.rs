@@ -55,6 +55,7 @@ mod network;
 mod network_faults;
 #[cfg(feature = "raft")]
 mod node;
+mod other_layers;
 #[cfg(feature = "raft")]
 mod outage_table;
 #[cfg(all(feature = "etcd", feature = "postgres", target_os = "linux"))]

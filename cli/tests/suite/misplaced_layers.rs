@@ -65,16 +65,6 @@ fn underlying_store_without_its_compress_is_refused() {
 }
 
 #[test]
-fn sync_repairs_what_a_timer_without_a_new_layer_has_copied() {
-    let workspace = workspace(
-        r#"stack timer.toml "{ home = 'data', copies = ['replica'] }"; $LH init timer.toml; $LH maintain timer.toml
-        stack data.toml "'data'" "$lz4"; sed s/data/data.toml/ timer.toml > stack.toml; yes | head -n 5000 > lines
-        mv replica away; $LH put a @lines; mv away replica; $LH maintain timer.toml"#,
-    );
-    workspace.run("$LH maintain; $LH --store replica get a | cmp - lines; $LH check --read").expect(0);
-}
-
-#[test]
 fn recovery_needs_the_layer_of_its_source() {
     let tiers = "{ hot = 'data', cold = 'other.toml', min-idle = '0s', min-bytes = '64B' }";
     for (store, mistake) in [

@@ -134,3 +134,23 @@ fn migration_creates_no_store_inside_the_old_one() {
     workspace.run("$LH migrate data data/new --offline").expect_error(2, "is inside");
     workspace.run("$LH --store data snapshot create backup").expect(0);
 }
+
+#[test]
+fn division_of_a_store_moves_no_key_of_an_inner_one() {
+    for user in [
+        r#"stack stack.toml "{ hot = 'hot', cold = 'inner.toml' }"; $LH init"#,
+        "$LH --store hot put a 1; $LH --store hot snapshot create inner.toml",
+        "$LH --store hot log create jobs --block-store inner.toml; seq 3 | $LH --store hot log append jobs; $LH maintain hot",
+    ] {
+        let workspace = workspace(&format!(
+            r#"stack inner.toml "'data'" "$app"; $LH --store data put own 1; {user}
+            stack moves.toml "[{{ keys = 'own', url = 'data' }}, {{ url = 'new' }}]"
+            stack stays.toml "[{{ keys = 'own', url = 'new' }}, {{ url = 'data' }}]"
+            stack partitions.toml "{{ partitions = ['data', 'other'] }}""#
+        ));
+        for command in ["routes change data moves.toml", "init partitions.toml"] {
+            workspace.run(&format!("$LH {command}")).expect_error(2, "would not find the keys that move");
+        }
+        workspace.run("$LH routes change data stays.toml").expect(0);
+    }
+}

@@ -211,3 +211,18 @@ fn store_with_only_the_records_of_jobs_is_not_migrated() {
     let workspace = workspace("$LH init typo; $LH --store typo snapshot create backup; $LH maintain typo");
     workspace.run("$LH migrate typo new --offline").expect_error(2, "has no keys");
 }
+
+#[test]
+fn restore_over_the_cold_segments_of_a_log_needs_a_repair() {
+    for resize in ["true", "$LH log resize jobs 2"] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{{ hot = 'data', cold = 'cold', min-idle = '0s', min-bytes = '2KiB' }}"
+            seq 3000 | $LH log append jobs; $LH maintain; $LH snapshot create backup
+            {resize}; seq 3001 6000 | $LH log append jobs; $LH maintain; rm -r data"#
+        ));
+        assert!(workspace.run("$LH tier recover").expect(0).stderr.contains("cannot be used"));
+        assert!(workspace.run("$LH snapshot restore backup").expect(4).stderr.contains("not whole: jobs"));
+        workspace.run(&format!("{resize}; $LH log repair jobs --cut; seq 6000 > all")).expect(0);
+        workspace.run("$LH log read jobs | sort -n | cmp - all").expect(0);
+    }
+}

@@ -233,10 +233,10 @@ fn sync_without_the_layer_of_the_primary_is_refused() {
     let workspace = Workspace::new(
         r#"printf 'store = "fs:data"\nlayer = [{ compress = { codec = "lz4" } }]' > data.toml
         echo 'store = { home = "data.toml", copies = ["fs:replica"] }' > stack.toml
-        sed s/data.toml/fs:data/ stack.toml > old.toml; $LH put a 1; $LH maintain"#,
+        sed s/data.toml/fs:data/ stack.toml > old.toml; yes | head -9000 | $LH put a -; $LH maintain"#,
     );
     workspace.run("$LH mirror run old.toml").expect_error(2, "layer compress");
-    workspace.run("$LH maintain; $LH adopt old.toml --skip-ids 0; $LH maintain old.toml").expect(0);
+    workspace.run("$LH put a 1; $LH maintain old.toml").expect(0);
 }
 
 #[test]

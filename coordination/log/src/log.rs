@@ -5,6 +5,7 @@ mod create;
 mod cut;
 mod delete;
 mod delete_group;
+mod layers;
 mod maintain;
 mod move_group;
 mod resize;

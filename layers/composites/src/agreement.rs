@@ -19,7 +19,7 @@ use std::future::ready;
 use futures_util::stream::{Stream, TryStreamExt};
 use leasehold_core::{
     Error, ErrorKind, Key, ListOptions, Result, Store,
-    safety::{Kind, Membership, Phase, Role, find_record},
+    safety::{Kind, Membership, Phase, PutHook, Role, find_record},
 };
 
 use crate::{
@@ -27,11 +27,14 @@ use crate::{
     reserved_keys::{FOLDER, ReservedKeys},
 };
 use creation::Creation;
+use layers::Markers;
 use record::{locate, replaced};
 
 pub(crate) use change::{MemberChange, begin_alone, release, settle};
 pub use clone_id::{check_clone_ids, renew_clone_id};
-pub(crate) use layers::{MAX_SAMPLED_VALUES, check_layers, compresses};
+pub use layers::check_layers;
+pub(crate) use layers::{MAX_SAMPLED_VALUES, UsedLayers};
+pub(crate) use overlap::{inner_store, refuse_inner_store};
 pub(crate) use record::{Member, Record, find, raise_format};
 
 /// Returns `true` if a combined store would hide a key of the underlying store at an index.
@@ -166,14 +169,11 @@ impl Found {
         self.refuse_replaced_route(members, settings)?;
         self.fail_foreign_copies(members);
         let known = self.check(members, settings)?;
-        // Any timer can record the layer of a cold store, and must not stop programs by that.
-        let is_compressed = |record: &Record| record.is_compressed && record.role != Role::Cold;
-        let is_compressed = self.records.iter().map(|record| record.as_ref().is_some_and(is_compressed));
-        check_layers(
-            members.iter().map(|member| member.store).zip(is_compressed).collect(),
-            MAX_SAMPLED_VALUES,
-        )
-        .await?;
+        let layers = members.iter().zip(&self.records).filter_map(|(member, record)| {
+            Some(UsedLayers::of_program(member.store, &member.role, record.as_ref()?.layers))
+        });
+        let layers = Vec::from_iter(layers);
+        UsedLayers::check_none_is_missing(&layers, MAX_SAMPLED_VALUES).await?;
         let is_new = known.as_ref().is_none_or(|known| known.phase == Phase::New);
         let is_incomplete = is_new || (0..members.len()).any(|index| self.lacks_record(index));
         let known = match known {
@@ -186,7 +186,8 @@ impl Found {
                     return Err(failure.clone());
                 }
                 if let Some(is_hidden) = is_hidden.filter(|_| known.is_none()) {
-                    refuse_hidden_keys(members, is_hidden).await?;
+                    let moves_keys = Kind::of_settings(settings) == Some(Kind::Partitions);
+                    refuse_hidden_keys(members, is_hidden, moves_keys).await?;
                 }
                 Creation::default().complete(members, settings, &self.records).await?
             }
@@ -198,7 +199,10 @@ impl Found {
             None => member.store.clone(),
             Some(_) => check_later(member, first, known.clone(), self.reserved.depth()),
         });
-        let stores = stores.collect();
+        let stores = match Markers::of(&layers) {
+            Some(markers) => stores.map(|store| markers.clone().add_to(&store)).collect(),
+            None => stores.collect(),
+        };
         Ok((self.reserved, stores))
     }
 
@@ -276,13 +280,16 @@ fn check_later(member: &Member<'_>, first: &Store, known: Record, depth: usize) 
     Store::new(deferred).with_environment(member.store.environment().clone())
 }
 
-async fn refuse_hidden_keys(members: &[Member<'_>], is_hidden: IsHidden<'_>) -> Result<()> {
+async fn refuse_hidden_keys(members: &[Member<'_>], is_hidden: IsHidden<'_>, moves_keys: bool) -> Result<()> {
     for (index, member) in members.iter().enumerate() {
         let (mut keys, mut hidden) = (caller_keys(member.store), None);
         while hidden.is_none()
             && let Some(key) = keys.try_next().await?
         {
             Membership::check_is_not_inside(member.store, &key).await?;
+            if moves_keys && let Some(prefix) = inner_store(member.store, &key).await? {
+                return Err(refuse_inner_store(member.store, prefix));
+            }
             hidden = is_hidden(index, &key).then_some(key);
         }
         let Some(key) = hidden else { continue };

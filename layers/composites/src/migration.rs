@@ -173,7 +173,7 @@ impl Migration {
                 if let Some(record) = records.offline() {
                     record.set_role(Role::Old).await?;
                 }
-                let (reserved, old) = records::join(&old, &new).await?;
+                let (reserved, [old, new]) = records::join(&old, &new).await?;
                 Stores::new(&old, &new, reserved, records.new)
             }
             None => start(&old, &new, end.is_offline).await?,
@@ -198,9 +198,9 @@ impl Migration {
 /// Writes the records of a new migration.
 async fn start(old: &Store, new: &Store, is_offline: bool) -> Result<Stores> {
     records::prepare(old, new).await?;
-    let (reserved, old) = records::join(old, new).await?;
+    let (reserved, [old, new]) = records::join(old, new).await?;
     let cancelled = || Error::conflict("the migration was cancelled while it started; retry");
-    let stores = Stores::new(&old, new, reserved, PhaseRecord::open(new).await?.ok_or_else(cancelled)?);
+    let stores = Stores::new(&old, &new, reserved, PhaseRecord::open(&new).await?.ok_or_else(cancelled)?);
     if is_offline {
         stores.old_record().await?.ok_or_else(cancelled)?.set_role(Role::OldOffline).await?;
     }

@@ -4,7 +4,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use leasehold_core::{
     Change, Error, ErrorKind, GetResult, Key, Result, Store, Version,
-    safety::{FOLDER, Membership, Phase, Role},
+    safety::{Encoding, FOLDER, Membership, Phase, Role},
 };
 use parking_lot::Mutex;
 
@@ -20,8 +20,8 @@ pub(crate) struct PhaseRecord {
     pub(crate) id: String,
     /// The part of the store in the combined store.
     pub(crate) role: Role,
-    /// Whether the store had the layer `Compress` when it received that role.
-    pub(crate) is_compressed: bool,
+    /// The layers with which the store received that role, if they were recorded.
+    pub(crate) layers: Option<Encoding>,
     last: Mutex<(Version, Phase)>,
 }
 
@@ -50,7 +50,7 @@ impl PhaseRecord {
             key,
             id: record.id,
             role: record.role,
-            is_compressed: record.is_compressed,
+            layers: record.layers,
             last,
         }))
     }

@@ -40,7 +40,9 @@ pub async fn export(
     let groups = progress_frames(read_groups(&log, &settings).await?);
     let (partitions, current) = (log.all_partitions(&settings), settings.current().number);
     // A resize may close the last generation at any time. The restored log does not continue it.
-    let start = Frame::Start { settings: Some(Settings { state: State::Open, blocks: None, ..settings }) };
+    let start = Frame::Start {
+        settings: Some(Settings { state: State::Open, blocks: None, layers: None, ..settings }),
+    };
     let partitions = stream::iter(partitions).then(move |partition| {
         let start = partition.position(0);
         let is_here =

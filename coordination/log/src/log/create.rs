@@ -3,7 +3,7 @@
 use std::future::ready;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use leasehold_core::{BoxFuture, Error, Result, Store};
+use leasehold_core::{BoxFuture, Error, ErrorKind, Result, Store, safety::Encoding};
 
 use super::{Log, folder};
 use crate::{
@@ -13,7 +13,6 @@ use crate::{
     record,
     retry::retry,
     settings::{Generation, SETTINGS, Settings, State, check_partitions},
-    wire::damaged,
 };
 
 impl Log {
@@ -102,7 +101,13 @@ impl CreateLog {
         let mut found = Log::find(&self.store, &folder).await?.map(|(_, settings)| settings);
         if found.is_none() && has_content(&self.store, &folder).await? {
             // Another process may have created the log since the first read.
-            let lost = || damaged(format!("log {:?} has messages, but its settings are missing", self.name));
+            let lost = || {
+                let fact = format!("log {:?} has messages, but its settings are missing", self.name);
+                Error::new(
+                    ErrorKind::Corrupt,
+                    format!("{fact}; restore a snapshot into this store, or use another name"),
+                )
+            };
             found = Some(Log::find(&self.store, &folder).await?.ok_or_else(lost)?.1);
         }
         loop {
@@ -120,6 +125,7 @@ impl CreateLog {
                 restored_from: None,
                 restored_checksum: None,
                 blocks: self.admit_block_stores().await?,
+                layers: Some(Encoding::of(&self.store).without_keys()),
             };
             let log = Log::new(&self.store, &folder, &new).with_opener(&self.opener);
             log.check_store().await?;

@@ -19,7 +19,6 @@ use crate::{
     segment::SegmentId,
     settings::{Settings, State},
     slot::Slot,
-    wire::damaged,
 };
 
 /// What a partition or a group has lost, returned by [`Log::cut_at_gaps`].
@@ -106,7 +105,12 @@ impl Log {
         if entries.iter().all(|entry| entry.key.ends_with("/root")) {
             return Ok(());
         }
-        Err(damaged(format!("the settings of log {:?} are older than its last resize", self.name())))
+        let message = format!(
+            "the settings of log {:?} are older than its last resize; repeat that `leasehold log resize` with the \
+             same number of partitions, and then run `leasehold log repair --cut`",
+            self.name()
+        );
+        Err(Error::new(ErrorKind::Corrupt, message))
     }
 }
 

@@ -11,7 +11,7 @@ use leasehold_core::{
 };
 
 use super::{
-    check_layers, compresses,
+    UsedLayers,
     creation::{Creation, record_origins},
     overlap::same_store,
     record::{Member, Record, find, update},
@@ -129,10 +129,10 @@ impl MemberChange {
         // All underlying stores stay marked until each has its new role, whichever of them is the
         // anchor.
         for member in members {
-            let mut record =
-                Record::new(self.id.clone(), &member.role, settings, Phase::Active).in_format_of(&anchor);
+            let record = Record::new(self.id.clone(), &member.role, settings, Phase::Active);
+            let mut record = record.in_format_of(&anchor).with_layers_of(member.store);
             record.changing.clone_from(&anchor.changing);
-            (record.clone_id, record.is_compressed) = (Some(clone_id.clone()), compresses(member.store));
+            record.clone_id = Some(clone_id.clone());
             update(member.store, |_| Some(record.clone())).await?;
         }
         for member in members {
@@ -164,15 +164,13 @@ impl MemberChange {
             Ok(record.filter(|record| record.phase != Phase::Ended))
         };
         let anchor = read(anchor_store).await?;
-        let mut records = Vec::new();
+        let (mut records, mut layers) = (Vec::new(), Vec::new());
         for member in members {
-            records.extend(read(member.store).await?.map(|record| (member, record)));
+            let record = read(member.store).await?;
+            layers.push(UsedLayers::read(member.store, record.as_ref()).await?);
+            records.extend(record.map(|record| (member, record)));
         }
-        let is_compressed = |member: &Member<'_>| {
-            records.iter().any(|(other, record)| other.role == member.role && record.is_compressed)
-        };
-        let stores = members.iter().map(|member| (member.store, is_compressed(member))).collect();
-        check_layers(stores, usize::MAX).await?;
+        UsedLayers::check_none_is_missing(&layers, usize::MAX).await?;
         let is_changing = |record: &&Record| record.changing.is_some();
         let interrupted = records.iter().map(|(_, record)| record).find(is_changing);
         let id = match (&anchor, interrupted) {

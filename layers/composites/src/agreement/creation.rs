@@ -6,7 +6,7 @@ use leasehold_core::{
 };
 
 use super::{
-    compresses, has_keys,
+    has_keys,
     overlap::{find_overlap, same_store},
     record::{Member, Record, find, replaced, update},
 };
@@ -62,9 +62,9 @@ impl<'a> Creation<'a> {
     }
 
     /// Gives `member` a record, unless it has one that has not ended. Returns the stored record.
-    pub(super) async fn add(&mut self, member: &'a Member<'a>, mut wanted: Record) -> Result<Record> {
+    pub(super) async fn add(&mut self, member: &'a Member<'a>, wanted: Record) -> Result<Record> {
         member.store.require(Capability::ConditionalPut)?;
-        wanted.is_compressed = compresses(member.store);
+        let wanted = wanted.with_layers_of(member.store);
         let mut before = None;
         let is_free =
             |stored: &Option<Record>| stored.as_ref().is_none_or(|record| record.phase == Phase::Ended);

@@ -5,7 +5,7 @@
 
 use std::path::PathBuf;
 
-use leasehold_core::{Error, ErrorKind, Result, Store, store_url::StoreUrl};
+use leasehold_core::{Error, ErrorKind, Result, Store, safety::Membership, store_url::StoreUrl};
 
 use super::record::{Member, Record, find};
 
@@ -33,6 +33,30 @@ pub(super) fn same_store(first: &Member<'_>, second: &Member<'_>) -> Error {
         "{} ({}) and {} ({}) are the same store; use separate stores",
         first.role, first.store, second.role, second.store
     ))
+}
+
+/// Returns the prefix of `key`, if that shows a store which other stores or a restore look for there.
+///
+/// These are the parts of combined stores, repositories, and block stores.
+pub(crate) async fn inner_store<'a>(store: &Store, key: &'a str) -> Result<Option<&'a str>> {
+    if let Some(prefix) = Membership::namespace_of(key) {
+        // The layers of the inner store can have made its record unreadable.
+        let has_ended = |member: Membership| !member.is_current();
+        let Some(record) = store.get(key).await? else { return Ok(None) };
+        return Ok((!record.json().await.is_ok_and(has_ended)).then_some(prefix));
+    }
+    // The store of a log has records in this folder, too, but no generations and partitions.
+    let block = key.split_once("/_cluster/blocks/").filter(|(_, name)| name.matches('/').count() >= 3);
+    Ok(key.strip_suffix("/_snapshots/catalog").or(block.map(|(prefix, _)| prefix)))
+}
+
+/// Returns the error for a move of keys out of the [inner store](inner_store) at `prefix`.
+pub(crate) fn refuse_inner_store(store: &Store, prefix: &str) -> Error {
+    let message = format!(
+        "the prefix {prefix:?} is a repository, a block store or a part of a combined store, whose users would not \
+         find the keys that move; leave it in this store with a route, or copy all keys with `leasehold migrate`"
+    );
+    Error::invalid_input(message).with_store(store)
 }
 
 /// Logs underlying stores of an existing combined store whose URLs overlap. A refusal would lock

@@ -1,16 +1,14 @@
 //! The record `_leasehold/composite`, which each underlying store has.
 
-use std::ops::Not;
-
 use futures_util::future::join;
 use leasehold_core::{
     Change, Error, ErrorKind, Key, Object, Result, Store,
-    safety::{Announcement, Kind, MAX_DEPTH, MEMBER_RECORD, Membership, Phase, Refusal, Role, find_record},
+    safety::{
+        Announcement, Encoding, Kind, MAX_DEPTH, MEMBER_RECORD, Membership, Phase, Refusal, Role, find_record,
+    },
     versioned,
 };
 use serde::{Deserialize, Serialize};
-
-use super::compresses;
 
 /// The format of a new record.
 const FIRST_FORMAT: u32 = 1;
@@ -50,9 +48,9 @@ pub(crate) struct Record {
     /// The depth of the records and attributes, if a former underlying store has made it greater.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     depth: Option<usize>,
-    /// The store had the layer `Compress` when it received its role, or later as a cold store.
-    #[serde(default, skip_serializing_if = "Not::not")]
-    pub(crate) is_compressed: bool,
+    /// The layers with which the store received its role. Previews do not record them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) layers: Option<Encoding>,
     /// A random ID that the stores of one clone share. `None` until they are adopted or changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) clone_id: Option<String>,
@@ -72,7 +70,7 @@ impl Record {
             copied: None,
             changing: None,
             depth: None,
-            is_compressed: false,
+            layers: None,
             clone_id: None,
             next_clone_id: None,
         }
@@ -91,6 +89,11 @@ impl Record {
     /// Returns the number of times that the underlying stores were changed.
     pub(crate) fn generation(&self) -> u64 {
         self.id.split_once('.').and_then(|(_, number)| number.parse::<u32>().ok()).map_or(0, u64::from)
+    }
+
+    /// Returns this record with the layers of `store`.
+    pub(super) fn with_layers_of(self, store: &Store) -> Self {
+        Self { layers: Some(Encoding::of(store).without_keys()), ..self }
     }
 
     /// Returns this record in the format of `other`.
@@ -228,23 +231,14 @@ pub(super) async fn update(
     mut change: impl FnMut(Option<Record>) -> Option<Record> + Send,
 ) -> Result<()> {
     let (key, _) = find(store).await?;
-    let with_layers = |mut record: Record| {
-        record.is_compressed |= compresses(store) && record.role == Role::Cold;
-        Change::Put(record)
-    };
-    store.update_json(key, |stored| change(stored).map_or(Change::Keep, with_layers)).await?;
+    store.update_json(key, |stored| change(stored).map_or(Change::Keep, Change::Put)).await?;
     Box::pin(Membership::update_marker(store)).await?;
     store.flush().await
 }
 
 /// Raises the format of the record in `store`, so that programs refuse it that know only format 1.
 pub(crate) async fn raise_format(store: &Store) -> Result<()> {
-    let raise = |record: Record| match record.format < OWNER_FORMAT {
-        true => Some(record.raised()),
-        // The update records a layer that the cold store has received since.
-        false => (record.role == Role::Cold && !record.is_compressed && compresses(store)).then_some(record),
-    };
-    update(store, |stored| stored.and_then(raise)).await
+    update(store, |stored| stored.filter(|record| record.format < OWNER_FORMAT).map(Record::raised)).await
 }
 
 /// Returns the error for an underlying store without a record, in a combined store that exists
@@ -267,7 +261,7 @@ fn advice(settings: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use leasehold_core::Json;
+    use leasehold_core::{Json, safety::Frame};
     use leasehold_memory::Memory;
 
     use super::*;
@@ -290,6 +284,16 @@ mod tests {
         let record = Record::new("7f.1".to_owned(), &Role::Home, "a mirror", Phase::Active);
         assert_eq!(stored.depth(), 2);
         assert_eq!(Json(record.in_format_of(&stored)).to_bytes().unwrap(), sample);
+    }
+
+    #[test]
+    fn record_with_layers_matches_the_sample() {
+        let sample = include_str!("../../../../tests/samples/0.1.1/composite-layers.json").trim_end();
+        let layers = Some(Encoding::PLAIN.with(Frame::Compress).with(Frame::Atomic));
+        let record =
+            Record { layers, ..Record::new("7f".to_owned(), &Role::Home, "a mirror", Phase::Active) };
+        assert_eq!(Json::<Record>::from_bytes(sample.as_bytes()).unwrap().layers, layers);
+        assert_eq!(Json(record).to_bytes().unwrap(), sample);
     }
 
     #[tokio::test]

@@ -12,7 +12,7 @@ use leasehold_core::{
 
 use crate::{
     agreement::{
-        MAX_SAMPLED_VALUES, Member, agree_with_available, check_clone_ids, check_layers, has_unrelated_keys,
+        MAX_SAMPLED_VALUES, Member, UsedLayers, agree_with_available, check_clone_ids, has_unrelated_keys,
     },
     phase_record::PhaseRecord,
     reserved_keys::{FOLDER, ReservedKeys},
@@ -55,8 +55,9 @@ impl Records {
                 }
                 check_clone_ids(&[old.clone(), new.clone()]).await?;
                 if in_new.last_known() != Phase::Ended {
-                    let stores = vec![(old, in_old.is_compressed), (new, in_new.is_compressed)];
-                    check_layers(stores, MAX_SAMPLED_VALUES).await?;
+                    let layers =
+                        [&in_old, &in_new].map(|it| UsedLayers::of_program(&it.store, &it.role, it.layers));
+                    UsedLayers::check_none_is_missing(&layers, MAX_SAMPLED_VALUES).await?;
                 }
                 return Ok(Some(Self { old: Some(in_old), new: in_new }));
             }
@@ -133,13 +134,14 @@ pub(crate) async fn refuse_second_encoding(old: &Store, new: &Store, max_values:
     Err(Error::invalid_input(message).with_store(old))
 }
 
-/// Creates or checks the records. Also returns the old store, which is checked at its first use if
-/// it cannot be reached.
-pub(super) async fn join(old: &Store, new: &Store) -> Result<(ReservedKeys, Store)> {
+/// Creates or checks the records. Also returns the handles of the old and the new store.
+///
+/// The old store is checked at its first use if it cannot be reached.
+pub(super) async fn join(old: &Store, new: &Store) -> Result<(ReservedKeys, [Store; 2])> {
     let members = [(Role::Old, old), (Role::New, new)];
     let members = members.map(|(role, store)| Member { role, store, can_join: false });
-    let (reserved, mut stores) = agree_with_available(&members, "a migration").await?;
-    Ok((reserved, stores.swap_remove(0)))
+    let (reserved, stores) = agree_with_available(&members, "a migration").await?;
+    Ok((reserved, [stores[0].clone(), stores[1].clone()]))
 }
 
 /// Checks that values can be read. With a wrong key, `Encrypt` would write a record that the right

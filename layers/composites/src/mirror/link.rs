@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use leasehold_core::{
     Change, Error, Json, Key, Result, Store,
-    safety::{Encoding, Frame, Gate, GateOptions, Identity, KeptValues, Refusal},
+    safety::{Gate, GateOptions, Identity, KeptValues, Refusal},
 };
 use serde::{Deserialize, Serialize};
 
@@ -46,12 +46,6 @@ pub(super) struct PassRecord {
     /// The name that the replica had in the last sync. It shows whether a replica is a clone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     replica_address: Option<String>,
-    /// All layers through which the replica was written.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    encoding: Option<Encoding>,
-    /// The layers through which the primary was read in the last sync.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    home_encoding: Option<Encoding>,
 }
 
 impl PassRecord {
@@ -61,40 +55,10 @@ impl PassRecord {
         last.filter(|_| self.passes > 0 && self.last > 0)
     }
 
-    /// Returns `true` if `copy` would return compressed values, because it lacks that layer.
-    ///
-    /// Without one of the other layers, this record could not have been read.
-    pub(super) async fn lacks_layers(&self, copy: &Store) -> Result<bool> {
-        Box::pin(lacks_compress(copy, self.encoding.unwrap_or_default())).await
-    }
-
-    /// Returns `true` if `home` has received the layer `Compress` since the last sync.
-    pub(super) fn is_newly_compressed(&self, home: &Store) -> bool {
-        self.home_encoding.is_some_and(|recorded| Encoding::of(home).exceeds(recorded, Frame::Compress))
-    }
-
-    /// Returns this record with the current addresses and layers of `link`.
+    /// Returns this record with the current addresses of `link`.
     fn seen_through(self, link: &Link) -> Self {
-        let encoding = Encoding::of(&link.copy).without_keys().union(self.encoding.unwrap_or_default());
-        Self {
-            address: Some(link.home.to_string()),
-            replica_address: Some(link.copy.to_string()),
-            encoding: Some(encoding),
-            home_encoding: Some(Encoding::of(&link.home).without_keys()),
-            ..self
-        }
+        Self { address: Some(link.home.to_string()), replica_address: Some(link.copy.to_string()), ..self }
     }
-}
-
-/// Returns `true` if `store` lacks a layer `Compress` of `recorded`, or has it at a wrong place.
-async fn lacks_compress(store: &Store, recorded: Encoding) -> Result<bool> {
-    let current = Encoding::of(store);
-    if recorded.exceeds(current, Frame::Compress) {
-        return Ok(true);
-    }
-    // A correct change, such as a new route, also moves layers. Only the values show a mistake.
-    Ok(recorded.may_exceed(current, Frame::Compress)
-        && Frame::find_in_first(usize::MAX, store, |frame| frame == Frame::Compress).await?.is_some())
 }
 
 impl Link {
@@ -102,19 +66,9 @@ impl Link {
     ///
     /// # Errors
     /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the replica has the
-    /// values of another primary, if the primary has gone back in time, or if it is a clone or
-    /// lacks a layer.
+    /// values of another primary, if the primary has gone back in time, or if it is a clone.
     pub(super) async fn open_gate(&self, options: MirrorOptions) -> Result<Gate> {
-        let record = self.own_record().await?;
-        let (is_tied, recorded) = (record.is_some(), record.and_then(|record| record.home_encoding));
-        // The replica would receive compressed values, and take them for the content.
-        if let Some(recorded) = recorded
-            && Box::pin(lacks_compress(&self.home, recorded)).await?
-        {
-            let message = "the primary lacks the layer compress of the last sync, so nothing was copied; use the stack \
-                           file of the programs, or, if no value needs that layer, run `leasehold adopt --skip-ids 0`";
-            return Err(Error::invalid_input(message).with_store(&self.home));
-        }
+        let is_tied = self.check_home().await?;
         let gate = match is_tied && options.accepts_older_home {
             true => self.accept_older_home(options.gate).await,
             false => Box::pin(self.gates().open(options.gate)).await,
@@ -156,14 +110,9 @@ impl Link {
     /// # Errors
     /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if it names another one.
     pub(super) async fn check_home(&self) -> Result<bool> {
-        Ok(self.own_record().await?.is_some())
-    }
-
-    /// Works like [`pass_record`](Self::pass_record), but refuses the record of another primary.
-    async fn own_record(&self) -> Result<Option<PassRecord>> {
         match self.pass_record().await? {
-            None => Ok(None),
-            Some(record) if Some(&record.home) == self.home_id().await?.as_ref() => Ok(Some(record)),
+            None => Ok(false),
+            Some(record) if Some(&record.home) == self.home_id().await?.as_ref() => Ok(true),
             Some(_) => {
                 let message = "the replica has the values of another primary, so nothing was changed; check \
                                all URLs, and if that primary is lost, run `leasehold mirror restore`";

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
-    Capability, DeleteOptions, Entry, Key, Metadata, OmittedNames, Precondition, PutOptions, Result, Version,
-    safety::{Evidence, Frame},
+    Capability, DeleteOptions, Key, Metadata, OmittedNames, Precondition, PutOptions, Result, Version,
+    safety::Evidence,
 };
 use parking_lot::Mutex;
 
@@ -18,7 +18,7 @@ use super::{
     report::PassReport,
     source_mark::{Stored, found_tombstone},
 };
-use crate::{marks::mark_body, pass::visit_all};
+use crate::marks::mark_body;
 
 /// The progress or the result of [`MirrorStore::run`](super::MirrorStore::run).
 ///
@@ -78,8 +78,7 @@ impl MirrorCopy {
         stats: &Mutex<MirrorStats>,
     ) -> Result<()> {
         let gate = self.link.open_gate(options).await.inspect_err(|_| self.gate.close())?;
-        let record = self.link.pass_record().await?;
-        let passes = record.as_ref().map_or(0, |record| record.passes);
+        let passes = self.link.pass_record().await?.map_or(0, |record| record.passes);
         let previous = self.link.report().await?.index;
         let (overflows, omitted) = (self.due.overflows(), OmittedNames::default());
         let pass = Pass {
@@ -93,9 +92,6 @@ impl MirrorCopy {
         let mut index = Index::new(&self.link, previous);
         let result = async {
             pass.compare_all(&mut index, &omitted).await?;
-            if record.is_some_and(|record| record.is_newly_compressed(&self.link.home)) {
-                pass.repair_compressed(CopyRules::of_repair(&gate, options)).await?;
-            }
             if gate.is_dry_run() { Ok(()) } else { gate.checkpoint().await }
         };
         let result = result.await;
@@ -140,21 +136,6 @@ impl Pass<'_> {
             }
         }
         Ok(())
-    }
-
-    /// Copies the values again that a timer without the layer `Compress` may have copied as stored.
-    async fn repair_compressed(&self, rules: CopyRules<'_>) -> Result<()> {
-        let replica = &self.copy.link.copy;
-        let repair = |Entry { key, .. }| async move {
-            if self.copy.scope.contains(&key)
-                && let Some(start) = replica.get(&key).range(0..Frame::START_BYTES).await?
-                && Frame::of(&start.bytes().await?) == Some(Frame::Compress)
-            {
-                self.copy.copy_unless_older(&key, rules).await?;
-            }
-            Ok(())
-        };
-        visit_all(replica.list("").stream(), repair).await
     }
 
     /// Brings one key up to date, and counts the result. Adds its fingerprint to `equal`.

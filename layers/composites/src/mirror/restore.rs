@@ -20,7 +20,7 @@ use super::{
     restore_values::{RestoreStats, Sources},
 };
 use crate::{
-    agreement::{Member, MemberChange, Record, begin_alone, find, release},
+    agreement::{Member, MemberChange, Record, UsedLayers, begin_alone, find, release},
     reserved_keys::ReservedKeys,
 };
 
@@ -333,13 +333,10 @@ async fn find_depth(
 async fn check_sources(sources: &Sources, has_record: &[bool]) -> Result<Option<String>> {
     let (mut first_home, mut address) = (None, None);
     for (copy, has_record) in sources.0.iter().zip(has_record) {
+        Box::pin(UsedLayers::check_source(&copy.link.copy)).await?;
         let message = match copy.link.pass_record().await? {
             None if *has_record => continue,
             None => "the store is not a replica of a mirror, so nothing was restored; check the URL",
-            Some(record) if record.lacks_layers(&copy.link.copy).await? => {
-                "the replica was written through other layers, such as compress, so nothing was restored; name the \
-                 stack file of the replica in place of its URL"
-            }
             // An interrupted restore has made it follow the new primary.
             Some(record) if Some(&record.home) == copy.link.home_id().await?.as_ref() => continue,
             Some(record) if *first_home.get_or_insert(record.home.clone()) == record.home => {

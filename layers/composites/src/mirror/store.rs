@@ -6,7 +6,10 @@ use futures_util::{
     future::{join_all, try_join_all},
     stream::{self, StreamExt},
 };
-use leasehold_core::{BoxStream, Error, Key, Prefix, Result, Store, safety::Refusal};
+use leasehold_core::{
+    BoxStream, Error, Key, Prefix, Result, Store,
+    safety::{Frame, Refusal},
+};
 use parking_lot::Mutex;
 
 use super::{
@@ -18,6 +21,7 @@ use super::{
     verify::{CheckMode, MirrorCheck},
 };
 use crate::{
+    agreement::{UsedLayers, find},
     anywhere::{GeoConflict, Replication},
     pass::Progress,
 };
@@ -196,14 +200,9 @@ impl MirrorStore {
     /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the value is not in the trash
     ///   any more, or if the replica does not follow this primary.
     pub async fn recover(&self, value: &KeptCopy) -> Result<bool> {
-        let link = &value.source.link;
-        if let Some(record) = link.pass_record().await?
-            && record.lacks_layers(&link.copy).await?
-        {
-            let message =
-                "the replica lacks the layer compress, so nothing was recovered; name its stack file";
-            return Err(Error::invalid_input(message).with_store(&link.copy));
-        }
+        let replica = &value.source.link.copy;
+        let layers = UsedLayers::read(replica, find(replica).await?.1.as_ref()).await?;
+        layers.check_value(&value.key, Frame::peek(value.read().await?.0).await?.0)?;
         if let Some(anywhere) = self.replication_of(&value.key) {
             let (body, attributes) = value.read().await?;
             return Box::pin(anywhere.recover(&value.key, body, &attributes)).await.map(|()| true);

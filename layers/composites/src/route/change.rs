@@ -1,5 +1,7 @@
 //! [`RouteChange`]: replaces the patterns or the stores of a route, and moves the keys.
 
+use std::collections::BTreeSet;
+
 use futures_util::stream::{Stream, TryStreamExt};
 use leasehold_core::{
     Capability, DeleteOptions, Entry, Error, ErrorKind, GetOptions, Key, ListOptions, Precondition,
@@ -13,7 +15,7 @@ use super::{
     change_stores::{ChangeStores, Stage},
 };
 use crate::{
-    agreement::MemberChange,
+    agreement::{MemberChange, inner_store, refuse_inner_store},
     pass::visit_all,
     reserved_keys::{ReservedKeys, is_origin},
     same_value::has_same_content,
@@ -161,10 +163,14 @@ impl RouteChange {
     async fn count(&self) -> Result<RoutePlan> {
         let mut plan = RoutePlan::default();
         for (index, store) in self.stores.all.iter().enumerate() {
-            let mut entries = store.adapter().list(ListOptions::default());
+            // In a route, such a prefix is used through the route, and so can move.
+            let (mut entries, mut inner) = (store.adapter().list(ListOptions::default()), BTreeSet::new());
             while let Some(Entry { key, metadata, .. }) = entries.try_next().await? {
                 if self.stores.stage == Stage::Before {
                     Membership::check_is_not_inside(store, &key).await?;
+                    if self.stores.old.is_plain() {
+                        inner.extend(inner_store(store, &key).await?.map(str::to_owned));
+                    }
                 }
                 match self.stores.places(&key) {
                     _ if self.reserved.contains(&key) => {}
@@ -187,7 +193,12 @@ impl RouteChange {
                     }
                 }
             }
-            let check = |entry: Entry| async move { self.is_copied(&entry.key).await.map(drop) };
+            let is_inside =
+                |key: &Key, prefix: &str| key.strip_prefix(prefix).is_some_and(|it| it.starts_with('/'));
+            let check = async |Entry { key, .. }| match inner.iter().find(|prefix| is_inside(&key, prefix)) {
+                Some(prefix) => Err(refuse_inner_store(store, prefix)),
+                None => self.is_copied(&key).await.map(drop),
+            };
             visit_all(self.leaving(index), check).await?;
         }
         Ok(plan)

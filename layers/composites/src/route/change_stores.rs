@@ -26,7 +26,7 @@ pub(super) enum Stage {
 
 #[derive(Debug)]
 pub(super) struct ChangeStores {
-    old: Route,
+    pub(super) old: Route,
     pub(super) new: Route,
     /// The stores of the new route, then those that only the old one has.
     pub(super) all: Vec<Store>,
@@ -122,7 +122,8 @@ impl ChangeStores {
                 refuse_second_encoding(store, target, usize::MAX).await?;
             }
             let (before, after) = (Encoding::of(store), Encoding::of(&all[*index]));
-            if before.exceeds(after, Frame::Compress) || before.changes_records() && !after.changes_records()
+            if [Frame::Atomic, Frame::Compress].into_iter().any(|layer| before.exceeds(after, layer))
+                || before.changes_records() && !after.changes_records()
             {
                 let message = "the new route lacks a layer of this store, so it could not read the values that stay; \
                                give the store the same layers in both stack files";

@@ -8,7 +8,7 @@ use leasehold_core::{
 
 use super::refuse;
 use crate::{
-    agreement::{Member, MemberChange, Record, compresses, find, has_keys},
+    agreement::{Member, MemberChange, Record, UsedLayers, find, has_keys},
     marks::MARK_BYTES,
     reserved_keys::ReservedKeys,
     tiered::{SETTINGS, Tiered, cold_name::ColdName, gates::Gates, slot::Slot, tiers::Tiers},
@@ -182,11 +182,7 @@ async fn record(store: &Store, role: &Role) -> Result<Option<Record>> {
             &format!("the store is {} of {}, not {role}; check the URLs", record.role, record.settings()),
         ),
         // Without stubs, nothing else shows that the values are not those of the callers.
-        Some(record) if record.is_compressed && !compresses(store) => refuse(
-            store,
-            "the values were written through the layer compress; name the stack file of this store",
-        ),
-        record => Ok(record),
+        record => Box::pin(UsedLayers::check_source(store)).await.map(|()| record),
     }
 }
 

@@ -1,0 +1,149 @@
+//! Jobs whose underlying stores have other layers than those of the programs.
+
+use crate::{second_generation::workspace, workspace::Workspace};
+
+const LAYERS: [(&str, &str); 3] =
+    [("compress", "$lz4"), ("verify", "{ verify = {} }"), ("atomic", "{ atomic = {} }")];
+
+/// Combined stores in which `data` has the key `a`, and their jobs.
+const SOURCES: [(&str, &str); 4] = [
+    ("{ home = 'data', copies = ['other'] }", "mirror run job.toml"),
+    ("{ home = 'data', copies = ['other'] }", "mirror verify job.toml --heal"),
+    ("{ old = 'other', new = 'data' }", "migrate other data --offline"),
+    ("[{ keys = 'a', url = 'data' }, { url = 'other' }]", "routes change job.toml other"),
+];
+
+/// Returns combined stores with the value `a`. `layered.toml` has `layer` on `data`.
+fn combined(store: &str, layer: &str) -> Workspace {
+    workspace(&format!(
+        r#"stack plain.toml "{store}"; stack data.toml "'data'" "{layer}"; sed s/data/data.toml/ plain.toml > layered.toml
+        grep -q old plain.toml && $LH --store other put b 1
+        yes | head -n 5000 > lines; $LH --store plain.toml put a @lines"#
+    ))
+}
+
+#[test]
+fn job_without_an_added_layer_changes_nothing() {
+    for (store, job) in SOURCES {
+        // A new store needs attributes, which `atomic` removes.
+        for (name, layer) in
+            LAYERS.into_iter().filter(|(name, _)| *name != "atomic" || !store.contains("old"))
+        {
+            let workspace = combined(store, layer);
+            workspace.run("cp plain.toml job.toml; cp layered.toml stack.toml; $LH put a @lines").expect(0);
+            let (before, message) = (workspace.files(), format!("lacks the layer {name}"));
+            for job in [job, "maintain job.toml"] {
+                workspace.run(&format!("$LH {job}")).expect_error(2, &message);
+            }
+            workspace.assert_unchanged(&before);
+            assert!(workspace.run("$LH check job.toml").expect(4).stderr.contains(&message));
+            workspace.run("$LH maintain; $LH get a | cmp - lines").expect(0);
+        }
+    }
+}
+
+#[test]
+fn job_with_a_new_layer_waits_for_a_write_of_the_programs() {
+    for (store, job) in [
+        ("{ hot = 'other', cold = 'data', min-idle = '0s', min-bytes = '64B' }", "tier run layered.toml"),
+        ("{ home = 'other', copies = ['data'] }", "mirror run layered.toml"),
+        ("{ old = 'other', new = 'data' }", "migrate other data.toml"),
+    ] {
+        for (name, layer) in &LAYERS[..2] {
+            let workspace = combined(store, layer);
+            // Neither a read nor a backup shows that the programs have the layer.
+            workspace
+                .run("export LEASEHOLD_STORE=layered.toml; $LH get a; $LH snapshot create backup")
+                .expect(0);
+            for job in [job, "maintain layered.toml"] {
+                workspace.run(&format!("$LH {job}")).expect_error(2, &format!("through the layer {name} of"));
+            }
+            workspace.run("$LH --store plain.toml get a | cmp - lines").expect(0);
+            workspace
+                .run(&format!("cp layered.toml stack.toml; $LH put c 1; $LH {job}; $LH get a | cmp - lines"))
+                .expect(0);
+        }
+    }
+}
+
+#[test]
+fn write_through_a_wrong_layer_stops_no_program() {
+    let workspace = combined("{ home = 'data', copies = ['other'] }", "$lz4");
+    workspace.run("cp plain.toml stack.toml; $LH --store layered.toml put b @lines").expect(0);
+    workspace.run("$LH get a | cmp - lines; $LH maintain").expect_error(2, r#"such as "b""#);
+    workspace.run("$LH --store layered.toml get b | $LH put b -; $LH maintain; $LH check --read").expect(0);
+}
+
+#[test]
+fn store_of_a_preview_accepts_the_layers_of_its_job() {
+    let workspace = combined("{ home = 'data', copies = ['other'] }", "$lz4");
+    workspace
+        .run(r#"sed -i 's/,"layers":{}//' */_leasehold%/composite; $LH maintain layered.toml"#)
+        .expect(0);
+    workspace
+        .run("$LH --store layered.toml put a @lines > version; $LH maintain plain.toml")
+        .expect_error(2, "lacks the layer");
+}
+
+#[test]
+fn change_of_routes_keeps_the_headers_of_atomic_readable() {
+    let workspace = workspace(
+        r#"atomic='{ atomic = {} }'; stack stack.toml "'data'" "$atomic"; $LH put a 1; $LH put b 2
+        route="[{ keys = 'a', url = 'new' }, { url = 'data' }]"; stack plain.toml "$route"; stack all.toml "$route" "$atomic"
+        sed s/data/stack.toml/ plain.toml > member.toml"#,
+    );
+    workspace.run("$LH routes change data member.toml").expect_error(2, "a second time");
+    workspace.run("$LH routes change stack.toml plain.toml").expect_error(2, "lacks a layer");
+    workspace.run("$LH routes change stack.toml all.toml").expect(0);
+    assert_eq!(workspace.run("$LH --store all.toml get a; $LH --store all.toml get b").stdout, "12");
+}
+
+#[test]
+fn trial_restore_applies_no_layer_twice() {
+    let (mirror, tiers) = (
+        "{ home = 'data', copies = ['other'] }",
+        "{ hot = 'data', cold = 'other', min-idle = '0s', min-bytes = '1B' }",
+    );
+    for (store, command, layer) in [
+        (mirror, "mirror restore", "$lz4"),
+        (mirror, "mirror restore", "$secret"),
+        (mirror, "mirror restore", "$app"),
+        (mirror, "mirror restore", "{ atomic = {} }"),
+        (tiers, "tier recover", "$app"),
+    ] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{store}" "{layer}"; stack trial.toml "'trial'" "{layer}"
+            yes | head -n 5000 > lines; $LH put a @lines; $LH maintain"#
+        ));
+        workspace.run(&format!("$LH {command} trial.toml other")).expect_error(2, "would apply again");
+        workspace
+            .run(&format!("$LH {command} trial other; $LH --store trial.toml get a | cmp - lines"))
+            .expect(0);
+    }
+}
+
+#[test]
+fn compaction_with_a_new_layer_waits_for_an_append() {
+    for (name, layer) in &LAYERS[..2] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "'data'" "$app"; stack timer.toml "'data'" "{layer}"; stack new.toml "'data'" "{layer}, $app"
+            yes aaaaaaaa | head -900 > messages; $LH log append jobs < messages"#
+        ));
+        assert!(workspace.run("$LH maintain timer.toml").expect(4).stderr.contains(&format!("layer {name}")));
+        workspace.run("$LH --store new.toml log compact jobs").expect_error(2, "not compacted");
+        workspace.run("$LH log read jobs | cmp - messages; cp new.toml stack.toml").expect(0);
+        workspace.run("echo a | tee -a messages | $LH log append jobs; $LH maintain timer.toml").expect(0);
+        workspace.run("$LH log read jobs | cmp - messages").expect(0);
+    }
+}
+
+#[test]
+fn recovered_values_of_atomic_are_not_encoded_twice() {
+    let workspace = workspace(
+        r#"tiers="{ hot = 'data', cold = 'cold', min-idle = '0s', min-bytes = '1KiB' }"; atomic='{ atomic = {} }'
+        stack stack.toml "$tiers" "$atomic"; stack job.toml "$tiers"; stack new.toml "'new'" "$atomic"
+        seq 1000 | $LH put a -; $LH maintain; rm -r data; $LH tier recover"#,
+    );
+    assert!(workspace.run("$LH --store job.toml snapshot create backup").stderr.contains("atomic"));
+    workspace.run("$LH --store new.toml snapshot restore backup").expect_error(2, "without the layer atomic");
+}

@@ -1,0 +1,55 @@
+//! The layers through which programs use a log.
+//!
+//! A timer with another layer would write segments that these programs cannot read.
+
+use leasehold_core::{
+    Error, Result,
+    safety::{Encoding, Frame},
+};
+
+use super::Log;
+use crate::{settings::Settings, tail::Tail};
+
+impl Log {
+    /// Checks that the writers can read what [`compact`](Self::compact) would write.
+    ///
+    /// Call it in a timer whose store may have other layers than that of the programs.
+    ///
+    /// # Errors
+    /// [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if there are messages to compact,
+    /// and the store has a layer `Compress` or `Verify` that no writer has used.
+    pub async fn check_layers(&self) -> Result<()> {
+        let settings = self.settings().await?;
+        let Some(layer) = settings.layers.and_then(|layers| self.added_layer(layers)) else { return Ok(()) };
+        for partition in self.all_partitions(&settings) {
+            if Tail::at_floor(&partition).await?.cursor != Tail::at_end(&partition).await?.cursor {
+                return Err(Error::invalid_input(format!(
+                    "no program has appended to log {:?} through the layer {layer}, so it was not compacted; use \
+                     the stack file of its programs, or restart them with this layer, and retry after their next append",
+                    self.name()
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns settings without an unfinished resize, and records the layers of the caller.
+    pub(crate) async fn settings_for_writer(&self) -> Result<Settings> {
+        let settings = self.finish_resize().await?;
+        if settings.layers.is_none_or(|layers| self.added_layer(layers).is_some()) {
+            let record = |settings: &mut Settings| {
+                let own = Encoding::of(&self.store).without_keys();
+                settings.layers = Some(settings.layers.unwrap_or_default().union(own));
+                Ok(())
+            };
+            self.update_settings(record).await?;
+        }
+        Ok(settings)
+    }
+
+    fn added_layer(&self, recorded: Encoding) -> Option<Frame> {
+        [Frame::Compress, Frame::Verify]
+            .into_iter()
+            .find(|layer| Encoding::of(&self.store).exceeds(recorded, *layer))
+    }
+}
