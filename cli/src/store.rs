@@ -149,7 +149,7 @@ pub(crate) async fn create(stack: &Stack) -> Result<Store, CliError> {
     }
 }
 
-/// Refuses a stack through which a job must not move values, because the programs have another one.
+/// Refuses the stack of a job if the programs use other stores or layers.
 pub(crate) async fn check_job(stack: &Stack) -> Result<(), CliError> {
     Box::pin(refuse_cloned_follower(stack)).await?;
     Ok(Box::pin(stack.check_layers()).await?)

@@ -66,9 +66,9 @@ pub(crate) async fn refuse_unstarted_migration(url: &str) -> Result<(), CliError
     Ok(())
 }
 
-/// Refuses to restore `source` into a `new` stack with the layers that its values have passed already.
+/// Refuses to restore `source` into a `new` stack with a layer that its values have passed already.
 ///
-/// A replica or a cold store has the values as the layers above its combined store have stored them.
+/// A replica and a cold store have the stored form of the layers above their combined store.
 pub(crate) async fn refuse_repeated_layer(source: &Store, new: &Stack) -> Result<(), CliError> {
     let (prefix, layers) =
         (new.key_prefix(), Encoding::of(&new.open_over(Store::new(Memory::new())).await?.store));

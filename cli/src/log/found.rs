@@ -27,9 +27,9 @@ pub(crate) struct FoundLogs {
 }
 
 impl FoundLogs {
-    /// Lists all keys of `store`.
-    pub(crate) async fn list(store: &Store) -> Result<Self> {
-        let (mut entries, mut found) = (store.list("").stream(), Self::default());
+    /// Lists the keys of `store` that start with `prefix`.
+    pub(crate) async fn list(store: &Store, prefix: &str) -> Result<Self> {
+        let (mut entries, mut found) = (store.list(prefix).stream(), Self::default());
         while let Some(entry) = entries.try_next().await? {
             found.add(&entry.key);
         }
@@ -85,7 +85,7 @@ impl FoundLogs {
 /// Returns the addresses of the block stores of all logs in `store`. Fails if one cannot be used.
 pub(crate) async fn block_stores(store: &Store) -> Result<BTreeSet<String>> {
     let mut addresses = BTreeSet::new();
-    for (_, log) in FoundLogs::list(store).await?.open(store, &opener_without_writes()).await {
+    for (_, log) in FoundLogs::list(store, "").await?.open(store, &opener_without_writes()).await {
         for store in log?.block_status().await?.into_iter().flat_map(|status| status.stores) {
             addresses.insert(store.problem.map_or(Ok(store.address), Err)?);
         }

@@ -102,11 +102,14 @@ impl RestoreArgs {
         if self.dry_run {
             restore = restore.dry_run();
         }
-        // The restore mixes the keys that remain of such logs with the saved ones.
-        let mixed_logs = match FoundLogs::list(&destination).await {
-            Ok(logs) if !self.dry_run => logs.without_settings(&destination).await,
-            _ => FoundLogs::default(),
-        };
+        // If a log has lost its settings, the restore mixes its other keys with the saved ones.
+        let mut mixed_logs = FoundLogs::default();
+        // The restore itself reports a store that fails.
+        if !self.dry_run
+            && let Ok(logs) = FoundLogs::list(&destination, self.prefix.as_deref().unwrap_or_default()).await
+        {
+            mixed_logs = logs.without_settings(&destination).await;
+        }
         let stats = run_with_progress(restore.into_future(), &progress, bytes).await?;
         if let Some(prefix) = self.prefix.as_ref().filter(|_| stats == RestoreStats::default()) {
             let message = format!("no key in the snapshot {} starts with {prefix:?}", snapshot.id);

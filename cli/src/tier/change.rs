@@ -151,7 +151,7 @@ pub(super) async fn recover(arguments: RecoverArgs, url: Option<String>) -> Resu
             note_outer_store(&opened.store).await;
             adopt_recovered(&opened.store).await?;
             if code.is_ok() && !is_member(&opened.store).await.unwrap_or(true) {
-                let logs = FoundLogs::list(&opened.store).await?;
+                let logs = FoundLogs::list(&opened.store, "").await?;
                 code = Box::pin(check_recovered_logs(&opened.store, &logs)).await.and(code);
             }
         }

@@ -75,6 +75,26 @@ fn write_through_a_wrong_layer_stops_no_program() {
 }
 
 #[test]
+fn marker_of_a_wrong_layer_can_be_removed() {
+    let workspace = combined("{ home = 'data', copies = ['other'] }", "$lz4");
+    let on_top =
+        "sed -i \"s/layer = .*/$(tail -1 data.toml)/\" plain.toml layered.toml; cp plain.toml stack.toml";
+    workspace.run(&format!("{on_top}; $LH put a @lines; $LH --store layered.toml put b 1")).expect(0);
+    workspace.run("$LH maintain").expect_error(2, "lacks the layer compress");
+    workspace.run("$LH --store data del _leasehold/layers/compress --force; $LH maintain").expect(0);
+}
+
+#[test]
+fn backup_of_a_namespace_records_no_layer() {
+    let workspace = combined("{ home = 'other', copies = ['data'] }", "$lz4");
+    let in_namespace =
+        r#"sed -i 's/layer = .*/layer = [{ namespace = { name = "x" } }]/' plain.toml layered.toml"#;
+    workspace.run(&format!("{in_namespace}; $LH --store plain.toml put a 1")).expect(0);
+    workspace.run("$LH --store layered.toml snapshot create backup").expect(0);
+    workspace.run("$LH maintain layered.toml").expect_error(2, "no program has written");
+}
+
+#[test]
 fn store_of_a_preview_accepts_the_layers_of_its_job() {
     let workspace = combined("{ home = 'data', copies = ['other'] }", "$lz4");
     workspace

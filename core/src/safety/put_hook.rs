@@ -9,7 +9,9 @@ use crate::{
     forward_calls,
 };
 
-/// A step before each put or increment. Unlike a [`Middleware`](crate::Middleware), it keeps batches.
+/// A step before each put or increment.
+///
+/// Unlike a [`Middleware`](crate::Middleware), it does not split batches.
 #[async_trait]
 pub trait PutHook: Send + Sync + Sized + 'static {
     /// Runs before a value is written to `key`.

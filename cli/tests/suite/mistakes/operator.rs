@@ -63,6 +63,8 @@ enum Step {
     RotateKey,
     /// Runs one backup with a stack file that lacks `compress`.
     ForgetLayer,
+    /// Runs the timer with a stack file that gives the shared store the layer `verify`.
+    AddLayer,
     /// Runs a backup job that names the directory instead of the stack file.
     RunJobWithFormerUrl,
     /// Restores from each backup into a new directory, to see whether that works.
@@ -70,13 +72,14 @@ enum Step {
 }
 
 const CORRECT: [Step; 5] = [Step::Write, Step::Delete, Step::Maintain, Step::BackUp, Step::ChangeDisk];
-const MISTAKES: [Step; 8] = [
+const MISTAKES: [Step; 9] = [
     Step::UseVolatileMember,
     Step::RunCloneFirst,
     Step::AdoptClone,
     Step::DetachOriginal,
     Step::RotateKey,
     Step::ForgetLayer,
+    Step::AddLayer,
     Step::RunJobWithFormerUrl,
     Step::TryRestore,
 ];
@@ -217,6 +220,13 @@ impl Operator {
             Step::ForgetLayer => {
                 self.world.stack("forgetful", &self.layout.store("{local}"));
                 self.run_backup_job("forgetful.toml");
+            }
+            Step::AddLayer => {
+                self.take(Step::Write);
+                self.world.stack("verified", "'{shared}'\n[[layer]]\nverify = {}");
+                let store = self.layout.store("{local}").replace("{shared}", "verified.toml");
+                self.world.stack("timer", &(store + COMPRESS));
+                self.world.run_tested("maintain timer.toml");
             }
             Step::RunJobWithFormerUrl => self.run_backup_job("{local}"),
             Step::TryRestore => {

@@ -14,7 +14,9 @@ use std::sync::{
 
 use leasehold_core::{
     Error, Key, Result, Store, async_trait,
-    safety::{Encoding, FOLDER, Frame, MEMBER_RECORD, Phase, PutHook, Role, SNAPSHOT_HISTORY, find_record},
+    safety::{
+        Encoding, Frame, InternalFolder, MEMBER_RECORD, Phase, PutHook, Role, SNAPSHOT_HISTORY, find_record,
+    },
 };
 
 use super::record::{Record, find};
@@ -168,8 +170,8 @@ impl Markers {
 #[async_trait]
 impl PutHook for Markers {
     async fn before_put(&self, key: &Key) -> Result<()> {
-        // Jobs write these records, too.
-        let is_record = key.starts_with(FOLDER) || key.as_str() == SNAPSHOT_HISTORY;
+        // A backup job writes these records, too, also in a namespace.
+        let is_record = InternalFolder::Leasehold.contains(key) || key.ends_with(SNAPSHOT_HISTORY);
         if is_record || self.are_written.load(Ordering::Relaxed) {
             return Ok(());
         }

@@ -35,9 +35,9 @@ pub(super) fn same_store(first: &Member<'_>, second: &Member<'_>) -> Error {
     ))
 }
 
-/// Returns the prefix of `key`, if that shows a store which other stores or a restore look for there.
+/// Returns the prefix of a store inside `store`, if `key` shows one.
 ///
-/// These are the parts of combined stores, repositories, and block stores.
+/// That is a part of a combined store, a repository or a block store.
 pub(crate) async fn inner_store<'a>(store: &Store, key: &'a str) -> Result<Option<&'a str>> {
     if let Some(prefix) = Membership::namespace_of(key) {
         // The layers of the inner store can have made its record unreadable.

@@ -173,7 +173,7 @@ async fn restore_without_the_layers_of_the_copy_is_refused() {
     without_layer.run().await.unwrap();
     let refusal = crate::Mirror::new(home.clone()).copy(stored.clone()).open().await.unwrap_err();
     assert!(refusal.message().contains("lacks the layer compress"), "{refusal}");
-    assert!(trial(&new, &stored).await.unwrap_err().message().contains("layers"));
+    assert!(trial(&new, &stored).await.unwrap_err().message().contains("lacks the layer compress"));
     assert_eq!(new.list("").await.unwrap(), []);
     trial(&new, &copy).await.unwrap();
     assert_eq!(text(&new, "a").await.unwrap(), value);
