@@ -59,7 +59,7 @@ pub(crate) async fn open_to_serve(url: &str) -> Result<Store, CliError> {
 /// Exit code 2 for `mem:`, which only one process can see, and for the reasons of
 /// [`open_existing`].
 pub(crate) async fn open_shared(url: &str) -> Result<Store, CliError> {
-    Ok(opened_stores::add(shared(url)?.open_existing().await?).store)
+    Ok(opened_stores::add(Box::pin(shared(url)?.open_existing()).await?).store)
 }
 
 /// Works like [`open_shared`], for a command that only shows locks, leaders or members.
