@@ -268,7 +268,7 @@ impl TieredStore {
     /// # Cost
     /// A list of both stores, and about 30 requests for records. One read and two writes for each
     /// moved value. Two requests to the hot store for each cold value, and one to each store for
-    /// each value in its grace period.
+    /// each value in its grace period. Another list of the cold store if a value is unused.
     pub async fn run(&self) -> Result<TieringStats> {
         self.run_with(TierPassOptions::default()).await.map(|pass| pass.stats)
     }

@@ -110,8 +110,9 @@ impl MirrorCopy {
     /// The replicated values of all mirrors have the same attribute, so a value does not show its
     /// owner.
     pub(super) async fn check_is_not_nested(&self, key: &Key) -> Result<()> {
-        for (slash, _) in key.match_indices('/') {
-            let folder = &key[..=slash];
+        // The records below these folders are those of this mirror, and of the stores around it.
+        let folders = key.match_indices('/').map(|(slash, _)| &key[..=slash]);
+        for folder in folders.filter(|folder| !folder.trim_start_matches(FOLDER).is_empty()) {
             let record =
                 async { self.store.head(&Key::from_stored(format!("{folder}{FOLDER}composite"))?).await };
             let record = match record.await {

@@ -6,10 +6,12 @@ use futures_util::{
     future::ready,
     stream::{self, StreamExt, TryStreamExt},
 };
-use leasehold_core::{BoxStream, Entry, Key, ListOptions, Metadata, OmittedNames, Result, pair_lists};
+use leasehold_core::{
+    BoxStream, Entry, Key, ListOptions, Metadata, OmittedNames, Prefix, Result, pair_lists,
+};
 
 use super::copy::MirrorCopy;
-use crate::pass::visit_all;
+use crate::{merge_lists::merge_lists, pass::visit_all, reserved_keys::FOLDER};
 
 /// The number of keys that are in memory at the same time. Each batch is one part of the index.
 const BATCH_KEYS: usize = 4096;
@@ -38,7 +40,14 @@ impl MirrorCopy {
 
     /// Lists the values and tombstones in the replica.
     pub(super) fn stored_entries(self: &Arc<Self>) -> BoxStream<'static, Result<Entry>> {
-        self.in_scope(self.store.list(ListOptions::default()))
+        let (all, reserved) = (self.store.list(ListOptions::default()), &self.scope.reserved);
+        if reserved.depth() == 1 {
+            return self.in_scope(all);
+        }
+        // A combined replica lists the records of the stores above the mirror only on request.
+        let outer = Prefix::new(format!("{}{FOLDER}", reserved.folder())).expect("the folder is a prefix");
+        let values = all.try_filter(|entry| ready(!entry.key.starts_with(FOLDER))).boxed();
+        self.in_scope(merge_lists(vec![values, self.store.list(ListOptions::prefix(outer))]))
     }
 
     fn in_scope(

@@ -71,6 +71,12 @@ impl LeasedTable {
         &self.placements[index]
     }
 
+    /// Returns `true` if no process looks for `key` in the store at `index`.
+    pub(super) fn hides(&self, key: &Key, index: usize) -> bool {
+        let placement = self.placement(key);
+        placement.store != index && placement.moved.is_none_or(|moved| moved.source != index)
+    }
+
     pub(super) fn partition(&self, key: &Key) -> u16 {
         partition(key, self.table.segments)
     }

@@ -1,6 +1,6 @@
 //! Moves partitions to another store while processes use them.
 
-use std::{ops::Range, sync::Arc, time::SystemTime};
+use std::{collections::BTreeSet, ops::Range, sync::Arc, time::SystemTime};
 
 use futures_util::{
     future::ready,
@@ -14,7 +14,10 @@ use super::{
     leased_table::LeasedTable,
     table::{Assignment, Move, MovePhase, Table, is_pinned},
 };
-use crate::pass::visit_all;
+use crate::{
+    agreement::{inner_store, refuse_inner_store},
+    pass::visit_all,
+};
 
 impl PartitionedStore {
     /// Starts to move partitions, each range to the store with this index.
@@ -22,6 +25,7 @@ impl PartitionedStore {
         for (partitions, to) in moves {
             self.check_target(partitions, *to).await?;
         }
+        self.check_has_no_inner_store().await?;
         // Processes read the table more often during a move, so that each phase is short.
         self.change_table(|table, _| table.with_lease(true)).await?;
         self.change_table(|table, now| {
@@ -49,6 +53,26 @@ impl PartitionedStore {
                      store before you remove it there"
                 );
                 return Err(Error::invalid_input(message).with_store(&self.tables.stores[to]));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that no store contains another one, whose users name it by its own URL.
+    ///
+    /// The table hides some of its keys. It hides none of a store that is used through the table.
+    pub(super) async fn check_has_no_inner_store(&self) -> Result<()> {
+        let table = self.tables.read().await?;
+        for (index, store) in self.tables.stores.iter().enumerate() {
+            let (mut entries, mut inner) = (self.entries(index), BTreeSet::new());
+            while let Some(Entry { key, .. }) = entries.try_next().await? {
+                inner.extend(inner_store(store, &key).await?.map(str::to_owned));
+            }
+            for prefix in inner {
+                let is_hidden = |entry: Entry| ready(table.hides(&entry.key, index));
+                if store.list(format!("{prefix}/")).stream().try_any(is_hidden).await? {
+                    return Err(refuse_inner_store(store, &prefix));
+                }
             }
         }
         Ok(())

@@ -231,8 +231,7 @@ impl PartitionedStore {
         for (index, store) in self.tables.stores.iter().enumerate() {
             let mut entries = self.entries(index);
             while let Some(entry) = entries.try_next().await? {
-                let placement = table.placement(&entry.key);
-                if placement.store != index && placement.moved.is_none_or(|moved| moved.source != index) {
+                if table.hides(&entry.key, index) {
                     let message = format!(
                         "the table does not expect the key {:?} in this store, so partitions have moved since \
                          the backup; copy the values of each store, by its own URL, into new stores",
@@ -249,6 +248,9 @@ impl PartitionedStore {
     async fn count_keys(&self, moves: &Moves, stats: &Mutex<MoveStats>) -> Result<()> {
         for (partitions, to) in moves {
             self.check_target(partitions, *to).await?;
+        }
+        if !moves.is_empty() {
+            self.check_has_no_inner_store().await?;
         }
         let (table, now) = (self.tables.read().await?, self.store_time().await?);
         let ends = |moved: Move| {

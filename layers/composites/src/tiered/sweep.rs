@@ -4,10 +4,11 @@ use std::collections::HashSet;
 
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
-    Capability, Entry, ListOptions, Result,
+    Capability, Entry, Key, ListOptions, Result,
     safety::{Deferred, Gate},
 };
 use parking_lot::Mutex;
+use tokio::sync::OnceCell;
 
 use super::{
     cold_name::ColdName,
@@ -31,18 +32,19 @@ pub(super) struct Sweep<'a> {
     gate: Gate,
     /// The hashes of cold keys that had a grace period before this run, and whether it has ended.
     settled: Mutex<HashSet<(u64, bool)>>,
+    /// The prefixes of other stores. They are listed at the first unused value.
+    nested: OnceCell<Result<Vec<String>>>,
 }
 
 impl<'a> Sweep<'a> {
     pub(super) fn new(tiers: &'a Tiers, log: &'a PassLog, tally: &'a Tally, gate: Gate) -> Self {
-        Self { tiers, log, tally, gate, settled: Mutex::default() }
+        Self { tiers, log, tally, gate, settled: Mutex::default(), nested: OnceCell::new() }
     }
 
     /// Deletes the values whose grace period has ended, and starts that of other unused ones.
     pub(super) async fn run(self, includes_unowned: bool) -> Result<()> {
         self.settle_all().await?;
-        let nested = if includes_unowned { Some(self.tiers.nested_stores().await?) } else { None };
-        let visit = async |entry: Entry| self.log.count_failure(self.visit(&entry, nested.as_deref()).await);
+        let visit = async |entry: Entry| self.log.count_failure(self.visit(&entry, includes_unowned).await);
         visit_all(self.tiers.cold.list(ListOptions::default()), visit).await?;
         if self.tiers.policy.grace.is_zero() && !self.gate.is_dry_run() {
             self.settle_all().await?;
@@ -57,7 +59,8 @@ impl<'a> Sweep<'a> {
 
     async fn settle(&self, deferred: &Deferred) -> Result<()> {
         let Some((key, name)) = ColdName::split(&deferred.key) else { return Ok(()) };
-        let is_needed = self.tiers.needs(&self.tiers.slot(&key).await?, &name);
+        let is_needed =
+            self.tiers.needs(&self.tiers.slot(&key).await?, &name) || self.is_nested(&deferred.key).await?;
         let is_deleted = self.gate.settle(deferred, is_needed).await?;
         self.log.stats.lock().swept += u64::from(is_deleted);
         let mut settled = self.settled.lock();
@@ -67,9 +70,8 @@ impl<'a> Sweep<'a> {
         Ok(())
     }
 
-    /// Starts the grace period of a value if it is unused. `nested` is set if values without an
-    /// owner are included, and has the prefixes of other stores.
-    async fn visit(&self, entry: &Entry, nested: Option<&[String]>) -> Result<()> {
+    /// Starts the grace period of a value if it is unused.
+    async fn visit(&self, entry: &Entry, includes_unowned: bool) -> Result<()> {
         let cold_key = &entry.key;
         let Some((key, name)) = ColdName::split(cold_key) else { return Ok(()) };
         if name.owner().is_some_and(|owner| owner != self.tiers.owner) {
@@ -90,10 +92,13 @@ impl<'a> Sweep<'a> {
             return Ok(());
         }
         if !was(false) {
-            let is_included =
-                nested.is_some_and(|nested| !nested.iter().any(|prefix| cold_key.starts_with(prefix)));
+            let is_nested = self.is_nested(cold_key).await?;
+            let is_included = includes_unowned && !is_nested;
             if name.owner().is_none() && !is_included {
                 self.log.stats.lock().unowned += 1;
+                return Ok(());
+            }
+            if is_nested {
                 return Ok(());
             }
             self.gate.defer(cold_key).await?;
@@ -104,6 +109,12 @@ impl<'a> Sweep<'a> {
             false => stats.kept += 1,
         }
         Ok(())
+    }
+
+    /// Returns `true` if `cold_key` is in another store. A clone of this one has the same owner.
+    async fn is_nested(&self, cold_key: &Key) -> Result<bool> {
+        let nested = self.nested.get_or_init(|| self.tiers.nested_stores()).await;
+        Ok(nested.as_ref().map_err(Clone::clone)?.iter().any(|prefix| cold_key.starts_with(prefix)))
     }
 }
 
