@@ -319,16 +319,16 @@ async fn open(stack: &Stack) -> Result<Store, CliError> {
     Ok(opened_stores::add(stack.open_as_member().await?).store)
 }
 
-/// Opens `stack` and its underlying stores at any depth, without single stores that only follow
-/// another one.
+/// Opens `stack` and its underlying stores at any depth.
+///
+/// A single cold store or replica needs no identity, so it is left out unless it counts as a clone.
 async fn own_stores(stack: &Stack) -> Result<Vec<Store>, CliError> {
     let (mut stores, mut remaining) = (Vec::new(), vec![stack]);
     while let Some(stack) = remaining.pop() {
         stores.push(open(stack).await?);
-        let members = stack.members();
-        let has_leader = members.first().is_some_and(|(role, _)| role == "hot" || role == "home");
-        for (index, (_, member)) in members.into_iter().enumerate() {
-            remaining.extend((index == 0 || !has_leader || !member.members().is_empty()).then_some(member));
+        for (index, (_, member)) in stack.members().into_iter().enumerate() {
+            let is_follower = index > 0 && !stack.has_peers() && member.members().is_empty();
+            remaining.extend((!is_follower || member.has_copy().await.unwrap_or(false)).then_some(member));
         }
     }
     stores.reverse();

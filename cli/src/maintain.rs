@@ -68,7 +68,7 @@ pub(crate) async fn run(arguments: MaintainArgs, url: Option<String>) -> Result<
     }
     // A compaction writes the messages of the programs with the key of this process.
     Box::pin(stack.sample_current_keys()).await?;
-    if stack.divides_keys() && !arguments.dry_run {
+    if stack.divides_keys() && stack.has_peers() && !arguments.dry_run {
         // The underlying stores of an earlier release have no origin yet. The parts report a failed
         // underlying store.
         for (_, member) in stack.members() {

@@ -141,7 +141,8 @@ impl Stack {
     /// Returns `true` if callers write to other underlying stores than the first one.
     ///
     /// A cold store and a replica only follow the first store, and have a deletion guard.
-    fn has_peers(&self) -> bool {
+    #[doc(hidden)]
+    pub fn has_peers(&self) -> bool {
         matches!(self.source, Source::Route(_) | Source::Partitioned(_) | Source::Migration(_))
             || self.has_regions()
     }

@@ -105,8 +105,13 @@ async fn starts_with_local_member(text: &str, sign: Sign) -> bool {
         ends.map(|end| text.split_at(end)).filter(|(url, _)| is_local && !Stack::is_stack_file(url))
     {
         let namespace = rest.split([' ', ',']).next().unwrap_or_default().trim_start_matches('/');
-        if is_original_in_use(url, namespace, sign).await.unwrap_or(false) {
-            return true;
+        // The namespace of a combined store follows the path of its last underlying store.
+        for namespace in [namespace, ""] {
+            // The layers of a store can make its record unreadable.
+            let is_in_use = is_original_in_use(url, namespace, sign).await;
+            if is_in_use.unwrap_or_else(|error| error.kind() == ErrorKind::Corrupt) {
+                return true;
+            }
         }
     }
     false

@@ -224,13 +224,21 @@ async fn recorded_names(follower: &Store) -> Result<[Option<String>; 2], CliErro
     Ok(names)
 }
 
-/// Returns the `recorded` name, unless it names `store`, also through a symbolic link.
+/// Returns the `recorded` name, unless it names `store`, also with other spellings of its paths.
 fn other_place(recorded: Option<String>, store: &Store) -> Option<String> {
-    let resolve = |name: &str| {
-        let path = name.strip_prefix("fs:").or_else(|| name.strip_prefix("sqlite:"));
-        path.and_then(|path| fs::canonicalize(path).ok()).unwrap_or_else(|| name.into())
-    };
-    recorded.filter(|recorded| resolve(recorded) != resolve(&store.to_string()))
+    recorded.filter(|recorded| with_real_paths(recorded) != with_real_paths(&store.to_string()))
+}
+
+/// Resolves the symbolic links and dots in each path of the name of a store.
+fn with_real_paths(name: &str) -> String {
+    let starts = ["fs:", "sqlite:"].map(|scheme| name.find(scheme).map(|start| start + scheme.len()));
+    let Some(start) = starts.into_iter().flatten().min() else { return name.to_owned() };
+    let (before, text) = name.split_at(start);
+    // A namespace or further stores can follow the path, which can contain spaces.
+    let ends = text.match_indices([' ', ',', '/']).map(|(end, _)| end).chain([text.len()]);
+    let found = ends.filter_map(|end| Some((fs::canonicalize(&text[..end]).ok()?, end))).last();
+    let (path, end) = found.unwrap_or_default();
+    format!("{before}{}{}", path.display(), with_real_paths(&text[end..]))
 }
 
 /// Returns the combined stores in `stack` whose first store has one of these `roles`.

@@ -36,6 +36,12 @@ impl FoundLogs {
         Ok(found)
     }
 
+    /// Keeps only the logs and groups whose keys have an accepted start.
+    pub(crate) fn retain(&mut self, is_accepted: impl Fn(&str) -> bool) {
+        self.names.retain(|start, _| is_accepted(start));
+        self.groups.retain(|group| is_accepted(group));
+    }
+
     /// Keeps only the logs that have lost their settings.
     pub(crate) async fn without_settings(mut self, store: &Store) -> Self {
         for (start, names) in &mut self.names {

@@ -7,6 +7,7 @@ use leasehold::{
     Store,
     coordination::membership::{MemberState, MemberView, Members},
     log::Log,
+    safety::Membership,
 };
 use serde_json::json;
 
@@ -23,11 +24,17 @@ use crate::{
 const LONG_DEAD: u32 = 10;
 
 pub(super) async fn run(store: &Store, is_dry_run: bool, printer: &mut Printer) -> Result<(), CliError> {
-    let (mut found, keys) = (FoundLogs::default(), Cell::new(0));
+    let (mut found, mut inner, keys) = (FoundLogs::default(), Vec::new(), Cell::new(0));
     let list = async {
         let mut entries = store.list("").stream();
         while let Some(entry) = entries.try_next().await? {
             found.add(&entry.key);
+            if let Some(prefix) = Membership::namespace_of(&entry.key) {
+                // The layers of that store can make its record unreadable.
+                let member = Membership::read(&store.namespace(prefix)?).await;
+                let is_current = member.map_or(true, |member| member.is_some_and(|it| it.is_current()));
+                inner.extend(is_current.then(|| format!("{prefix}/")));
+            }
             keys.set(keys.get() + 1);
         }
         Ok::<_, CliError>(())
@@ -35,6 +42,8 @@ pub(super) async fn run(store: &Store, is_dry_run: bool, printer: &mut Printer) 
     if let Err(error) = Progress::of_keys("keys searched for logs").follow(list, || keys.get()).await {
         printer.part("list", None, Err(error))?;
     }
+    // A write would bypass the combined store of such a prefix, which has its own timer.
+    found.retain(|namespace| !inner.iter().any(|prefix| namespace.starts_with(prefix)));
     let opener = if is_dry_run { log::opener_without_writes() } else { log::opener() };
     for (name, opened) in found.open(store, &opener).await {
         let log = match opened {

@@ -1,6 +1,9 @@
 //! Stores that are inside of others: in a namespace, in a directory or in a nested stack file.
 
-use crate::{second_generation::workspace, workspace::Workspace};
+use crate::{
+    second_generation::{STACKS, workspace},
+    workspace::Workspace,
+};
 
 /// Returns a workspace whose hot store is a namespace of `data`. Its value `a` is cold.
 fn hot_namespace() -> Workspace {
@@ -152,5 +155,106 @@ fn division_of_a_store_moves_no_key_of_an_inner_one() {
             workspace.run(&format!("$LH {command}")).expect_error(2, "would not find the keys that move");
         }
         workspace.run("$LH routes change data stays.toml").expect(0);
+    }
+}
+
+#[test]
+fn tier_run_deletes_no_value_of_a_clone_in_its_cold_store() {
+    let workspace = workspace(
+        r#"tiers() { stack $1.toml "{ hot = '$1', cold = '$2', min-idle = '0s', min-bytes = '64B', grace = '0s' }"; }
+        tiers stack cold; tiers staging inner.toml; stack inner.toml "'cold'" "$app"
+        seq 100 > value; $LH put a @value; $LH maintain
+        cp -a stack staging; mkdir app%; cp -a cold/*% app%; mv app% cold; $LH adopt staging.toml --force
+        $LH --store staging.toml put b @value; $LH maintain staging.toml"#,
+    );
+    workspace.run("$LH maintain; $LH maintain; $LH del a; $LH maintain").expect(0);
+    workspace.run("for key in a b; do $LH --store staging.toml get $key | cmp - value; done").expect(0);
+    assert_eq!(workspace.run("$LH --store cold ls a/").stdout, "");
+}
+
+#[test]
+fn move_of_partitions_leaves_a_later_inner_store_whole() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ partitions = ['one', 'two'] }"; $LH init; stack inner.toml "'one'" "$app"
+        stack outer.toml "{ partitions = ['one', 'two', 'three'] }"; $LH init outer.toml
+        stack through.toml "{ partitions = ['one', 'two', 'three'] }" "$app"
+        mkdir files; (cd files; touch $(seq 30)); $LH --store data import files; $LH --store data snapshot create through.toml"#,
+    );
+    workspace.run("$LH partitions move outer.toml --dry-run").expect(0);
+    let mirror =
+        r#"sed -i s/app/replica/ inner.toml; stack mirror.toml "{ home = 'data', copies = ['inner.toml'] }""#;
+    workspace.run(&format!("{STACKS}{mirror}; $LH maintain mirror.toml")).expect(0);
+    for flag in ["--dry-run", ""] {
+        workspace
+            .run(&format!("$LH partitions move outer.toml -q {flag}"))
+            .expect_error(2, "the keys that move");
+    }
+}
+
+#[test]
+fn maintain_compacts_no_log_in_an_inner_replica() {
+    let workspace = workspace(
+        r#"stack inner.toml "'data'" "$app"; stack stack.toml "{ home = 'home', copies = ['inner.toml'] }"
+        $LH init; seq 3 | $LH log append jobs; $LH mirror run"#,
+    );
+    workspace.run("$LH maintain data; $LH mirror restore trial inner.toml").expect(0);
+}
+
+#[test]
+fn staging_with_a_link_to_a_store_of_production_changes_nothing() {
+    let (partitions, verified) = ("{ partitions = ['link/a', 'link/b'] }", "{ verify = {} }, $app");
+    for (hot, cold, command) in [
+        (["'hot'", ""], ["'link/cold'", "$app"], "adopt"),
+        (["'hot'", ""], [partitions, ""], "adopt"),
+        (["'link/hot'", "$app"], ["'cold'", ""], "maintain"),
+        (["'link/hot'", ""], ["'cold'", verified], "maintain"),
+    ] {
+        let workspace = workspace(&format!(
+            r#"mkdir 'live site' disk; cd 'live site'; ln -s ../disk link
+            stack hot.toml "{}" "{}"; stack cold.toml "{}" "{}"
+            stack stack.toml "{{ hot = 'hot.toml', cold = 'cold.toml', min-idle = '0s', min-bytes = '64B' }}"
+            seq 100 | $LH put a -; $LH maintain; cp -a . ../staging; seq 100 | $LH put b -"#,
+            hot[0], hot[1], cold[0], cold[1]
+        ));
+        workspace.run(&format!("cd staging; $LH {command}")).expect_error(2, "staging");
+        workspace.run("rm -r staging; cd 'live site'; $LH maintain; $LH check --read").expect(0);
+    }
+}
+
+#[test]
+fn whole_clone_with_a_namespace_over_partitions_is_adopted() {
+    let workspace = workspace(
+        r#"mkdir live; cd live; stack cold.toml "{ partitions = ['a', 'b'] }" "$app"
+        stack stack.toml "{ hot = 'hot', cold = 'cold.toml' }"; $LH put a 1; $LH maintain; cp -a . ../staging"#,
+    );
+    workspace.run("$LH adopt staging/stack.toml; $LH maintain live/stack.toml").expect(0);
+}
+
+#[test]
+fn moved_mirror_over_a_route_is_adopted_with_its_replica() {
+    // A replica has an origin if it was saved, or was a primary.
+    for earlier_use in [
+        "true",
+        "$LH --store replica put a 1; $LH --store replica snapshot create ../backup; $LH --store replica del a _snapshots/source --force",
+    ] {
+        let workspace = workspace(&format!(
+            r#"mkdir old; cd old; stack route.toml "[{{ keys = 'a', url = 'one' }}, {{ url = 'two' }}]"; {earlier_use}
+            stack stack.toml "{{ home = 'route.toml', copies = ['replica'] }}"; $LH put a 1; $LH maintain
+            cd ..; cp -a old/. .; rm -r old"#
+        ));
+        workspace.run("$LH adopt; $LH maintain; $LH snapshot create backup; $LH check").expect(0);
+    }
+}
+
+#[test]
+fn combined_replica_restores_the_records_above_its_mirror() {
+    let workspace = workspace(
+        r#"stack replica.toml "{ hot = 'hot', cold = 'cold' }"
+        stack stack.toml "{ home = 'data', copies = ['replica.toml'] }" "$secret"; $LH put a 1"#,
+    );
+    for _ in 0..2 {
+        workspace.run("$LH snapshot create backup; $LH maintain; $LH check --read").expect(0);
+        workspace.run("rm -r data; $LH mirror restore").expect(0);
+        assert_eq!(workspace.run("$LH get a").stdout, "1");
     }
 }

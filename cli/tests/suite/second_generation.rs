@@ -3,7 +3,7 @@
 use crate::workspace::{ENCRYPTED, Workspace};
 
 /// Defines `stack FILE STORE LAYER`, and the layers `$app`, `$lz4` and `$secret`.
-const STACKS: &str = r#"
+pub(crate) const STACKS: &str = r#"
 stack() { printf 'store = %s\nlayer = [%s]' "$2" "$3" > $1; }
 (umask 077; printf %064d 1 > key); secret='{ encrypt = { keys = [{ id = "1", file = "key" }] } }'
 app='{ namespace = { name = "app" } }' lz4='{ compress = { codec = "lz4" } }'
