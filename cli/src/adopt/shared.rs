@@ -236,7 +236,7 @@ fn with_real_paths(name: &str) -> String {
     let (before, text) = name.split_at(start);
     // A namespace or further stores can follow the path, which can contain spaces.
     let ends = text.match_indices([' ', ',', '/']).map(|(end, _)| end).chain([text.len()]);
-    let found = ends.filter_map(|end| Some((fs::canonicalize(&text[..end]).ok()?, end))).last();
+    let found = ends.rev().find_map(|end| Some((fs::canonicalize(&text[..end]).ok()?, end)));
     let (path, end) = found.unwrap_or_default();
     format!("{before}{}{}", path.display(), with_real_paths(&text[end..]))
 }
