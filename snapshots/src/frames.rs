@@ -50,11 +50,12 @@ pub(crate) async fn check_destination(
             values = with_frames(repository, values).await?;
         }
         for SavedValue { key, frame, .. } in values {
-            if let Some(frame) = frame.filter(|frame| current.may_exceed(saved.unwrap_or_default(), *frame)) {
+            if let Some(frame) = frame.filter(|frame| may_repeat(current, saved.unwrap_or_default(), *frame))
+            {
                 let message = format!(
                     "snapshot {} was created without the layer {frame}, so values such as {key:?} would be \
-                     encoded twice, and nothing was written; restore it without that layer, and then use the \
-                     store with it",
+                     encoded twice, and nothing was written; restore it with only the layers through which it was \
+                     created, and then use the store with those of the programs",
                     snapshot.id
                 );
                 return Err(Error::invalid_input(message).with_store(destination));
@@ -71,6 +72,13 @@ pub(crate) async fn check_destination(
         return Err(Error::invalid_input(message).with_store(destination));
     }
     Ok(has_sealed && !has_others)
+}
+
+/// Returns `true` if `current` may apply a layer again that a value with `frame` has passed.
+pub(crate) fn may_repeat(current: Encoding, saved: Encoding, frame: Frame) -> bool {
+    // `Verify` leaves the frames of the layers above it unchanged, and the index lacks these.
+    current.may_exceed(saved, frame)
+        || frame == Frame::Verify && current.without_keys().needs_more_than(saved.without_keys())
 }
 
 /// Returns a layer through which a snapshot or a restore has used `store`, and which it lacks.

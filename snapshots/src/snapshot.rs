@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     format::{self, is_default},
+    frames::may_repeat,
     origin::{Encodings, Origin},
 };
 
@@ -78,7 +79,7 @@ impl Snapshot {
     /// A restore into it is refused, because it would encode values twice.
     pub fn lacks_layers_of(&self, store: &Store) -> bool {
         let saved = self.encodings().unwrap_or_default().source;
-        self.frames.iter().any(|frame| Encoding::of(store).may_exceed(saved, *frame))
+        self.frames.iter().any(|frame| may_repeat(Encoding::of(store), saved, *frame))
     }
 
     /// Returns the ids of the keys of values that were saved without being decrypted.

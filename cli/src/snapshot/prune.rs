@@ -99,18 +99,21 @@ impl PruneArgs {
         if self.dry_run {
             prune = prune.dry_run();
         }
-        // The store is optional here, and may be the one that was lost.
-        if let Some(url) = url.filter(|_| !rules.is_empty())
-            && let Ok(store) = store::open_existing(&url).await
-        {
-            if Identity::read(&store).await.is_ok_and(|identity| identity.is_copy()) {
-                output::print_note(
-                    "the store is a clone, so the snapshots of its original are kept; see leasehold adopt",
-                );
-                prune = prune.only_of(&store);
-            } else {
-                Box::pin(refuse_hidden_clone(&Stack::from_url(&url)?)).await?;
-                Box::pin(check_may_change_encoding(&repository, &store)).await?;
+        if !rules.is_empty() {
+            // The store is optional here, and may be the one that was lost.
+            let opened = async { Some((store::open_existing(url.as_ref()?).await.ok()?, url.as_ref()?)) };
+            match Box::pin(opened).await {
+                Some((store, _)) if Identity::read(&store).await.is_ok_and(|identity| identity.is_copy()) => {
+                    output::print_note(
+                        "the store is a clone, so the snapshots of its original are kept; see leasehold adopt",
+                    );
+                    prune = prune.only_of(&store);
+                }
+                Some((store, url)) => {
+                    Box::pin(refuse_hidden_clone(&Stack::from_url(url)?)).await?;
+                    Box::pin(check_may_change_encoding(&repository, Some(&store))).await?;
+                }
+                None => Box::pin(check_may_change_encoding(&repository, None)).await?,
             }
         }
         let report = match rules.is_empty() {
@@ -207,16 +210,21 @@ impl<'a> Kept<'a> {
 }
 
 /// Refuses another key or other layers for the catalog, unless `store` has snapshots in it.
-async fn check_may_change_encoding(repository: &SnapshotRepository, store: &Store) -> Result<(), CliError> {
+async fn check_may_change_encoding(
+    repository: &SnapshotRepository,
+    store: Option<&Store>,
+) -> Result<(), CliError> {
     let Some(other) = repository.user_of_another_encoding(None).await? else { return Ok(()) };
     for snapshot in repository.finished().await?.iter().rev() {
-        if snapshot.is_only_of(store).await? {
+        if let Some(store) = store
+            && snapshot.is_only_of(store).await?
+        {
             return Ok(());
         }
     }
     Err(CliError::usage(format!(
         "{other} uses this repository with another key or other layers, so nothing was deleted; use the same ones, or \
-         create a snapshot of this store first"
+         create a snapshot of your store first"
     )))
 }
 
