@@ -6,6 +6,7 @@ mod decode;
 mod direct;
 mod error;
 mod hidden_keys;
+mod job_layers;
 mod key_source;
 mod members;
 mod mirror;

@@ -112,6 +112,7 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
     let opened = opened_stores::add_complete(stack.open_as_member().await?)?;
     refuse_member(&stack, &opened.store).await?;
     skip_ids.check(&opened.store, None).await?;
+    Box::pin(stack.check_verify_is_used()).await?;
     let Records { copied_origins, logs, .. } = Records::find(&opened.store).await?;
     let has_old_route = match Box::pin(routes::check_ages(&stack)).await {
         Err(error) if !accept_older => return Err(CliError::usage(error.message)),

@@ -1,7 +1,7 @@
 //! Opens the underlying stores of a combined store, also while some of them are down or not
 //! mounted.
 
-use leasehold_composites::{Deferred, Partitioned, check_layers, is_member};
+use leasehold_composites::{Deferred, Partitioned, is_member};
 use leasehold_core::{
     Capabilities, Capability, Error, ErrorKind, Limits, Result, Store, store_url::StoreUrl,
 };
@@ -63,24 +63,6 @@ impl Stack {
     /// The errors of [`open_existing`](Self::open_existing).
     pub async fn open_as_member(&self) -> Result<OpenStack> {
         self.build().await?.open(IfMissing::Fail).await
-    }
-
-    /// Checks that each underlying store has the layers of the programs. Writes nothing.
-    ///
-    /// Call it in a job before it moves values. A store that cannot be opened is skipped.
-    ///
-    /// # Errors
-    /// The errors of [`check_layers`].
-    pub async fn check_layers(&self) -> Result<()> {
-        // The inner stacks come first, so that the error names a single store.
-        for stack in self.clone().without_writes().with_descendants().into_iter().rev() {
-            let mut stores = Vec::new();
-            for member in stack.source.members() {
-                stores.extend(member.open_as_member().await.map(|opened| opened.store));
-            }
-            check_layers(&stores).await?;
-        }
-        Ok(())
     }
 
     /// Works like [`open_as_member`](Self::open_as_member), but creates a missing store.

@@ -14,12 +14,17 @@ use crate::{exit::CliError, health::composites, output, progress::Progress, rout
 /// The time in which a running program has copied its write.
 const COPY_DELAY: Duration = Duration::from_secs(2);
 
-/// Checks that no store with a part of the keys is a clone, is old, or has hidden keys.
+/// Checks that no store of callers is a clone, is old, or has other layers or hidden keys.
 pub(super) async fn divided(part: &mut Part, stack: &Stack) -> Result<(), CliError> {
     if stack.divides_keys() && stack.has_copy().await? {
         part.problem(
             "An underlying store is a clone, and may lack later writes".to_owned(),
             "see leasehold adopt --help",
+        );
+    } else if stack.members().is_empty() && stack.has_copy().await? {
+        part.warning(
+            "The store is a clone, so it may lack later writes, and repeat ids".to_owned(),
+            "run leasehold adopt if it replaces the original, or leasehold detach to use both",
         );
     }
     if let Err(error) = Box::pin(stack.check_layers()).await {

@@ -9,7 +9,7 @@ use leasehold::{
     coordination::{IdSkip, SequenceRecord},
     layers::KeptCopy,
     memory::Memory,
-    safety::{Encoding, Frame, InternalFolder, Membership},
+    safety::{Encoding, FOLDER, Frame, InternalFolder, Membership},
 };
 
 use crate::{
@@ -29,12 +29,15 @@ pub(crate) struct SkipIds {
 }
 
 impl SkipIds {
-    /// Checks that the values in `store` need no layer besides those of `above`.
+    /// Checks that the values in `store` have the layers `encrypt` and `verify` of `above`.
     ///
-    /// Ids cannot be raised without such a layer.
+    /// With other layers, the programs could not read the raised ids.
     pub(crate) async fn check(self, store: &Store, above: Option<&Stack>) -> Result<(), CliError> {
         let layers = match above {
-            Some(stack) => Encoding::of(&stack.open_over(Store::new(Memory::new())).await?.store),
+            Some(stack) => {
+                Box::pin(stack.check_verify_is_used_in(store.clone())).await?;
+                Encoding::of(&stack.open_over(Store::new(Memory::new())).await?.store)
+            }
             None => Encoding::PLAIN,
         };
         let is_missing = |frame: Frame| frame.changes_records() && !layers.has(frame);
@@ -89,22 +92,8 @@ impl SkipIds {
     ///
     /// They are not raised, because their programs can have other layers or keys.
     pub(crate) async fn check_other_namespaces(self, stack: &Stack, stored: &Store) -> Result<(), CliError> {
-        let (prefix, mut entries) = (stack.key_prefix(), stored.list("").stream());
-        while self.skips()
-            && !prefix.is_empty()
-            && let Some(Entry { key, .. }) = entries.try_next().await?
-        {
-            if !key.starts_with(&prefix)
-                && SequenceRecord::at(&key).is_some_and(|record| !record.is_unknown())
-            {
-                let message = format!(
-                    "the store was recovered, but ids outside of {prefix:?} can repeat, such as those of {key:?}; \
-                     before their programs start, run `leasehold adopt` with the stack file of each namespace"
-                );
-                return Err(CliError::new(EXIT_FAILED, message));
-            }
-        }
-        Ok(())
+        let is_sequence = |key: &str| SequenceRecord::at(key).is_some_and(|record| !record.is_unknown());
+        self.refuse_outside(stack, stored, is_sequence).await
     }
 
     /// Works like [`check_other_namespaces`](Self::check_other_namespaces), and opens the store first.
@@ -113,6 +102,36 @@ impl SkipIds {
             return Ok(());
         }
         self.check_other_namespaces(stack, &stack.below_all_layers().open_as_member().await?.store).await
+    }
+
+    /// Fails if a cold store has returned any key outside of the namespace of `stack`.
+    ///
+    /// The sequences of its programs were lost with the hot store, and are not raised.
+    pub(crate) async fn check_other_cold_keys(self, stack: &Stack) -> Result<(), CliError> {
+        let stored = stack.below_all_layers().open_as_member().await?.store;
+        self.refuse_outside(stack, &stored, |key| !key.starts_with(FOLDER)).await
+    }
+
+    async fn refuse_outside(
+        self,
+        stack: &Stack,
+        stored: &Store,
+        shows_ids: fn(&str) -> bool,
+    ) -> Result<(), CliError> {
+        let (prefix, mut entries) = (stack.key_prefix(), stored.list("").stream());
+        while self.skips()
+            && !prefix.is_empty()
+            && let Some(Entry { key, .. }) = entries.try_next().await?
+        {
+            if !key.starts_with(&prefix) && shows_ids(&key) {
+                let message = format!(
+                    "the store was recovered, but ids outside of {prefix:?} can repeat, such as those beside {key:?}; \
+                     before their programs start, run `leasehold adopt` with the stack file of each namespace"
+                );
+                return Err(CliError::new(EXIT_FAILED, message));
+            }
+        }
+        Ok(())
     }
 
     fn skips(self) -> bool {

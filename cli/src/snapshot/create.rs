@@ -179,6 +179,7 @@ impl CreateArgs {
 /// Refuses a stack that must not write its identity, and whose snapshots must replace no others.
 async fn check_may_continue_history(stack: &Stack) -> Result<(), CliError> {
     refuse_cloned_follower(&stack.clone().without_writes()).await?;
+    stack.check_verify_is_used().await?;
     routes::checkpoint(stack).await
 }
 

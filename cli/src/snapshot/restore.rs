@@ -68,6 +68,7 @@ impl RestoreArgs {
         }
         Box::pin(store::refuse_partial_copy(&stack)).await?;
         Box::pin(refuse_cloned_follower(&stack)).await?;
+        Box::pin(stack.check_verify_is_used()).await?;
         Box::pin(destination::refuse_uncombined(&Stack::from_url(url)?)).await?;
         // This can create a store, so everything else is checked first.
         let destination = destination::open(url, self.dry_run).await?;

@@ -131,7 +131,7 @@ fn check_needs_a_snapshot_of_this_store() {
 fn check_of_a_clone_needs_its_own_snapshot() {
     let workspace = Workspace::new(&format!("{SINGLE}; $LH snapshot create backup; cp -a data clone"));
     assert_problem(&workspace, "clone --repository backup", "no snapshot of this store");
-    workspace.run("$LH --store clone snapshot create backup; $LH check clone --repository backup").expect(0);
+    workspace.run("$LH --store clone snapshot create backup; $LH check clone --repository backup").expect(1);
 }
 
 #[test]

@@ -149,7 +149,8 @@ fn compaction_with_a_new_layer_waits_for_an_append() {
             r#"stack stack.toml "'data'" "$app"; stack timer.toml "'data'" "{layer}"; stack new.toml "'data'" "{layer}, $app"
             yes aaaaaaaa | head -900 > messages; $LH log append jobs < messages"#
         ));
-        assert!(workspace.run("$LH maintain timer.toml").expect(4).stderr.contains(&format!("layer {name}")));
+        let refused = workspace.run("$LH maintain timer.toml");
+        assert!(refused.code != 0 && refused.stderr.contains(&format!("layer {name}")), "{refused:?}");
         workspace.run("$LH --store new.toml log compact jobs").expect_error(2, "not compacted");
         workspace.run("$LH log read jobs | cmp - messages; cp new.toml stack.toml").expect(0);
         workspace.run("echo a | tee -a messages | $LH log append jobs; $LH maintain timer.toml").expect(0);
@@ -166,4 +167,62 @@ fn recovered_values_of_atomic_are_not_encoded_twice() {
     );
     assert!(workspace.run("$LH --store job.toml snapshot create backup").stderr.contains("atomic"));
     workspace.run("$LH --store new.toml snapshot restore backup").expect_error(2, "without the layer atomic");
+}
+
+#[test]
+fn command_with_an_unused_verify_on_top_changes_nothing() {
+    for store in ["'data'", "{ home = 'data', copies = ['replica'] }"] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{store}" "$secret"; stack job.toml "{store}" "{{ verify = {{}} }}, $secret"
+            $LH put a 1; $LH ids allocate s 9; $LH maintain; $LH snapshot create backup; $LH maintain"#
+        ));
+        let before = workspace.files();
+        for command in ["maintain", "rekey", "adopt", "snapshot restore backup"] {
+            workspace
+                .run(&format!("$LH --store job.toml {command}"))
+                .expect_error(2, "through the layer verify");
+        }
+        workspace.assert_unchanged(&before);
+        let backup = workspace.run("$LH init other; $LH --store job.toml snapshot create other");
+        assert!(backup.expect(0).stderr.contains("no identity"));
+        workspace
+            .run("$LH check --read --repository backup; cp job.toml stack.toml; $LH put z 1; $LH maintain")
+            .expect(0);
+    }
+}
+
+#[test]
+fn recovery_with_an_unused_verify_is_refused() {
+    for (store, command) in [
+        ("{ home = 'data', copies = ['other'] }", "mirror restore"),
+        ("{ hot = 'data', cold = 'other', min-idle = '0s', min-bytes = '64B' }", "tier recover"),
+    ] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{store}"; stack job.toml "{store}" '{{ verify = {{}} }}'
+            seq 100 | $LH put a -; $LH maintain; rm -r data"#
+        ));
+        assert!(workspace.run(&format!("$LH {command} job.toml")).expect(2).stderr.contains("layer verify"));
+        workspace.run(&format!("$LH {command}; $LH ids allocate s 1")).expect(0);
+    }
+}
+
+#[test]
+fn restore_encrypts_nothing_inside_of_checksums_again() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'" "{ verify = {} }, $secret"; stack new.toml "'new'" "$secret"
+        $LH put a 1; $LH --store data snapshot create backup"#,
+    );
+    workspace.run("$LH --store new.toml snapshot restore backup -q").expect_error(2, "encoded twice");
+}
+
+#[test]
+fn prune_without_a_store_keeps_the_layers_of_the_catalog() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; stack job.toml "'backup'" '{ verify = {} }'
+        for value in 1 2; do $LH put a $value; $LH snapshot create backup; done"#,
+    );
+    workspace
+        .run("unset LEASEHOLD_STORE; $LH snapshot prune job.toml --keep 1")
+        .expect_error(2, "other layers");
+    workspace.run("$LH check --repository backup").expect(0);
 }

@@ -226,3 +226,25 @@ fn restore_over_the_cold_segments_of_a_log_needs_a_repair() {
         workspace.run("$LH log read jobs | sort -n | cmp - all").expect(0);
     }
 }
+
+#[test]
+fn tier_recovery_reports_a_namespace_whose_ids_were_lost() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ hot = 'data', cold = 'cold', min-idle = '0s', min-bytes = '1KiB' }" "$app"
+        sed s/app/other/ stack.toml > other.toml; seq 1000 | $LH --store other.toml put a -; seq 1000 | $LH put a -
+        $LH --store other.toml ids allocate s 100; $LH maintain; rm -r data"#,
+    );
+    assert!(workspace.run("$LH tier recover").expect(4).stderr.contains("can repeat"));
+    let ids =
+        workspace.run("$LH adopt other.toml > report; $LH --store other.toml ids allocate s 1").expect(0);
+    assert!(!ids.stdout.starts_with('0'), "{ids:?}");
+}
+
+#[test]
+fn check_warns_of_a_single_clone_until_it_is_adopted() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; $LH put a 1; $LH snapshot create backup; mv data old; cp -a old data"#,
+    );
+    assert!(workspace.run("$LH check").expect(1).stderr.contains("is a clone"));
+    workspace.run("$LH adopt; $LH check").expect(0);
+}

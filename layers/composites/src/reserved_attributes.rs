@@ -88,8 +88,10 @@ impl ReservedAttributes {
         match names.find(|name| self.is_reserved(name) && !is_left_by_migration(name)) {
             None => Ok(()),
             Some(name) => {
-                let message =
-                    format!("attribute names that start with {PREFIX:?} are reserved; rename {name:?}");
+                let message = format!(
+                    "attribute names that start with {PREFIX:?} are reserved; rename {name:?}, or, if this store is \
+                     part of another combined store, put no namespace between the two"
+                );
                 Err(Error::invalid_input(message))
             }
         }

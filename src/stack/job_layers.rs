@@ -1,0 +1,78 @@
+//! Compares the layers of a job with those of the programs.
+
+use std::future::ready;
+
+use futures_util::stream::TryStreamExt;
+use leasehold_composites::check_layers;
+use leasehold_core::{
+    Entry, Error, Result, Store,
+    safety::{FOLDER, Frame},
+};
+
+use super::{Stack, settings::LayerSettings};
+
+impl Stack {
+    /// Checks that this stack has the layers of the programs. Writes nothing.
+    ///
+    /// Call it in a job before it moves values. A store that cannot be opened is skipped.
+    ///
+    /// # Errors
+    /// The errors of [`check_layers`]. Also [`InvalidInput`](crate::ErrorKind::InvalidInput) if the
+    /// stack has the layer `verify`, and no value has passed it.
+    pub async fn check_layers(&self) -> Result<()> {
+        // The inner stacks come first, so that the error names a single store.
+        for stack in self.clone().without_writes().with_descendants().into_iter().rev() {
+            let mut stores = Vec::new();
+            for member in stack.source.members() {
+                stores.extend(member.open_as_member().await.map(|opened| opened.store));
+            }
+            check_layers(&stores).await?;
+        }
+        Box::pin(self.check_verify_is_used()).await
+    }
+
+    /// Refuses the layer `verify` of this stack file, if its store has only values without it.
+    ///
+    /// # Errors
+    /// Also the error of a list.
+    #[doc(hidden)]
+    pub async fn check_verify_is_used(&self) -> Result<()> {
+        if self.verify_position().is_some()
+            && let Ok(stored) = self.below_all_layers().without_writes().open_as_member().await
+        {
+            self.check_verify_is_used_in(stored.store).await?;
+        }
+        Ok(())
+    }
+
+    /// Works like [`check_verify_is_used`](Self::check_verify_is_used) for a replica or a cold store.
+    ///
+    /// The layer changes every value, so the values are evidence, and no record is needed. It also
+    /// changes the records of locks and ids, which programs without it could no longer read.
+    ///
+    /// # Errors
+    /// Also the error of a list.
+    #[doc(hidden)]
+    pub async fn check_verify_is_used_in(&self, stored: Store) -> Result<()> {
+        let Some(position) = self.verify_position() else { return Ok(()) };
+        let mut below = Self { layers: self.layers[..position].to_vec(), ..self.clone() };
+        let is_namespace =
+            |(_, layer): &&(usize, LayerSettings)| matches!(layer, LayerSettings::Namespace(_));
+        below.layers.extend(self.layers[position..].iter().filter(is_namespace).cloned());
+        let store = below.without_caches().open_over(stored).await?.store;
+        // A crash can empty a file that had checksums.
+        let is_no_evidence = |entry: Entry| ready(entry.key.starts_with(FOLDER) || entry.metadata.size == 0);
+        if Frame::find_in_first(usize::MAX, &store, |frame| frame == Frame::Verify).await?.is_some()
+            || store.list("").stream().try_all(is_no_evidence).await?
+        {
+            return Ok(());
+        }
+        let message = "no program has written through the layer verify, so they may be unable to read it; use a \
+                       stack file without that layer, or retry after the programs have written with it";
+        Err(Error::invalid_input(message).with_store(&store))
+    }
+
+    fn verify_position(&self) -> Option<usize> {
+        self.layers.iter().position(|(_, layer)| matches!(layer, LayerSettings::Verify(_)))
+    }
+}
