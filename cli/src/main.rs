@@ -29,6 +29,7 @@ mod mirror;
 #[cfg(feature = "raft")]
 mod node;
 mod node_name;
+mod old_copy;
 mod opened_stores;
 mod outage;
 mod output;

@@ -15,7 +15,7 @@ use leasehold::{
 use crate::{
     exit::{CliError, EXIT_FAILED, EXIT_NEGATIVE},
     ids::SkipIds,
-    opened_stores, output,
+    old_copy, opened_stores, output,
     progress::Progress,
     store::{
         check_job, directory_inside, is_trace_of_job, open_existing, open_or_create, refuse_partial_copy,
@@ -79,6 +79,8 @@ pub(crate) struct MigrateArgs {
     /// Release the old store although the migration has not ended, because the new store is lost
     #[arg(long, requires = "release", conflicts_with = "new")]
     new_store_lost: bool,
+    #[command(flatten)]
+    skip_ids: SkipIds,
     /// Print what would be copied and deleted, and change nothing
     #[arg(short = 'n', long)]
     dry_run: bool,
@@ -158,7 +160,7 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
     report.print(arguments.json, &plan, result.is_ok())?;
     result?;
     if is_clone && report.has_ended {
-        Box::pin(SkipIds { margin: None }.raise_in(&new_stack)).await?;
+        Box::pin(arguments.skip_ids.raise_in(&new_stack)).await?;
     }
     if report.has_ended && opened.store().list("_cluster/blocks/").stream().next().await.is_some() {
         output::print_note(
@@ -186,6 +188,7 @@ async fn open_old(arguments: &MigrateArgs, old_stack: &Stack, new_stack: &Stack)
         old_stack.below_all_layers().check_is_whole().await?;
     }
     check_job(old_stack).await?;
+    Box::pin(old_copy::refuse(old_stack)).await?;
     refuse_partial_copy(old_stack).await.map(|()| old)
 }
 

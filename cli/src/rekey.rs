@@ -17,7 +17,7 @@ use serde_json::json;
 
 use crate::{
     exit::{CliError, EXIT_FAILED, EXIT_NEGATIVE},
-    log, output,
+    log, old_copy, output,
     progress::Progress,
     store,
 };
@@ -98,6 +98,7 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
         // A primary has all values, but does not show which keys its replicas need.
         store::refuse_member(stack).await?;
         store::check_job(stack).await?;
+        Box::pin(old_copy::refuse(stack)).await?;
         Box::pin(refuse_empty(stack, index > 0 || url.is_none())).await?;
         Box::pin(refuse_missing_layer(stack)).await?;
     }

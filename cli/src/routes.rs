@@ -12,7 +12,7 @@ use leasehold::{
 use serde_json::json;
 
 pub(crate) use self::ages::{accept_ages, check_ages, checkpoint};
-use crate::{adopt::refuse_cloned_follower, exit::CliError, output, progress::Progress};
+use crate::{adopt::refuse_cloned_follower, exit::CliError, old_copy, output, progress::Progress};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -68,6 +68,7 @@ pub(crate) async fn run(arguments: RoutesArgs) -> Result<u8, CliError> {
         );
     }
     Box::pin(refuse_cloned_follower(&old)).await?;
+    Box::pin(old_copy::refuse(&old)).await?;
     let change = Box::pin(old.plan_route_change(&new, dry_run)).await?;
     // The old stack does not open while an interrupted change is continued.
     if let Ok(opened) = old.without_writes().open_existing().await

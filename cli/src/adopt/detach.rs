@@ -122,6 +122,11 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
         let result = format!("done: use {store} alone from now on, with the same layers");
         output::print_line(if dry_run { "nothing was changed" } else { &result })?;
     }
+    if !dry_run {
+        output::print_note(
+            "if the store replaces its original, run `leasehold adopt` next, so that no id repeats",
+        );
+    }
     if !detached.members().is_empty() && copied_members.is_empty() {
         output::print_note(
             "that store combines others; if it shares one of them, also detach its own stack file",

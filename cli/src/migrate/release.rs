@@ -1,6 +1,9 @@
 //! `migrate --release`: lets programs write to the old store again.
 
-use leasehold::layers::{Migration, Release};
+use leasehold::{
+    Stack,
+    layers::{Migration, Release},
+};
 use serde_json::json;
 
 use super::MigrateArgs;
@@ -15,6 +18,10 @@ pub(super) async fn run(arguments: &MigrateArgs) -> Result<u8, CliError> {
     let (releases, cancels) = (release.is_some(), release.as_ref().is_some_and(Release::cancels));
     if let Some(release) = release.filter(|_| !arguments.dry_run) {
         release.apply().await?;
+        // Programs may have allocated ids in the new store.
+        if !cancels || arguments.new_store_lost {
+            Box::pin(arguments.skip_ids.raise_in(&Stack::from_url(&arguments.old)?)).await?;
+        }
     }
     if cancels {
         output::print_error(match arguments.new {

@@ -34,7 +34,8 @@ impl SetCopiesArgs {
         {
             return Err(CliError::usage(
                 "the primary is a clone, so nothing was changed; after a move, run `leasehold adopt` with the previous \
-                 replicas first; for staging, run `leasehold detach` with its URL, and `leasehold init` with this file",
+                 replicas first; if they are lost, or for staging, run `leasehold detach` with its URL, and then \
+                 `leasehold init` and `leasehold adopt` with this file",
             ));
         }
         let stores = open_members(&stack, |role| role.starts_with("copy "), self.dry_run).await?;

@@ -22,7 +22,7 @@ use crate::{
     data::destination,
     exit::{CliError, EXIT_USAGE},
     geo::{merge_regions, warn_of_conflicts},
-    log, node_name, opened_stores, output, routes, store,
+    log, node_name, old_copy, opened_stores, output, routes, store,
 };
 
 #[derive(Args, Debug)]
@@ -180,6 +180,7 @@ impl CreateArgs {
 async fn check_may_continue_history(stack: &Stack) -> Result<(), CliError> {
     refuse_cloned_follower(&stack.clone().without_writes()).await?;
     stack.check_verify_is_used().await?;
+    Box::pin(old_copy::refuse(stack)).await?;
     routes::checkpoint(stack).await
 }
 

@@ -237,7 +237,7 @@ fn tier_recovery_reports_a_namespace_whose_ids_were_lost() {
     assert!(workspace.run("$LH tier recover").expect(4).stderr.contains("can repeat"));
     let ids =
         workspace.run("$LH adopt other.toml > report; $LH --store other.toml ids allocate s 1").expect(0);
-    assert!(!ids.stdout.starts_with('0'), "{ids:?}");
+    assert!(!ids.stdout.contains(":0-1"), "{ids:?}");
 }
 
 #[test]
@@ -247,4 +247,46 @@ fn check_warns_of_a_single_clone_until_it_is_adopted() {
     );
     assert!(workspace.run("$LH check").expect(1).stderr.contains("is a clone"));
     workspace.run("$LH adopt; $LH check").expect(0);
+}
+
+#[test]
+fn store_restored_in_place_is_not_rewritten_moved_or_taken_for_current() {
+    for store in [
+        "{ hot = 'data', cold = 'other' }",
+        "{ home = 'data', copies = ['other'] }",
+        "{ partitions = ['other', 'data'] }",
+        "[{ keys = 'b', url = 'other' }, { url = 'data' }]",
+    ] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{store}" "$secret"; stack new.toml "'new'" "$secret"; $LH init
+            stack route.toml "[{{ keys = 'b', url = 'new' }}, {{ url = 'rest' }}]" "$secret"
+            write() {{ for key in $(seq 8); do $LH put $key $1; done; $LH maintain; }}
+            write old; cp -a data monday; write new; $LH snapshot create backup; cp -a monday/. data"#
+        ));
+        let good = workspace.run("$LH snapshot list backup --json").expect(0).stdout;
+        let good: serde_json::Value = serde_json::from_str(&good).unwrap();
+        for command in
+            ["rekey", "migrate stack.toml new.toml --offline", "routes change stack.toml route.toml"]
+        {
+            let refused = workspace.run(&format!("$LH {command}"));
+            assert!(refused.code == 2 && refused.stderr.contains(" old"), "{store}: {refused:?}");
+        }
+        workspace.run("$LH snapshot create backup; $LH snapshot prune backup --keep 1").expect(0);
+        workspace.run(&format!("$LH snapshot verify backup {}", good["id"])).expect(0);
+    }
+}
+
+#[test]
+fn released_store_repeats_no_id_of_its_migration() {
+    for release in [
+        "$LH migrate old new --offline; $LH migrate old --release",
+        "$LH migrate old --release --new-store-lost",
+    ] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{{ old = 'old', new = 'new' }}"; $LH init old; $LH --store old ids allocate s 10
+            $LH init; $LH ids allocate s 10; {release}"#
+        ));
+        let ids = workspace.run("$LH --store old ids allocate s 10").expect(0).stdout;
+        assert!(!ids.contains(":10-20"), "{ids}");
+    }
 }

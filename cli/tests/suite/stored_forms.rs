@@ -92,7 +92,7 @@ fn cloned_primary_with_layers_shares_no_snapshots() {
 fn job_without_the_key_saves_no_part_of_a_store() {
     for (change, reversal) in [
         ("routes change data.toml route.toml", "routes change route.toml data.toml"),
-        ("migrate data.toml new.toml --offline", "migrate data.toml --release"),
+        ("migrate data.toml new.toml --offline", "migrate data.toml --release --skip-ids 0"),
     ] {
         let workspace = workspace(
             r#"for name in data new; do stack $name.toml "'$name'" "$secret"; done

@@ -5,7 +5,7 @@ use std::ops::Range;
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
     Error, ErrorKind, Result, Store,
-    safety::{Gate, GateOptions, Identity, StoreId},
+    safety::{Gate, GateOptions, Identity, Refusal, StoreId},
 };
 use parking_lot::Mutex;
 
@@ -282,8 +282,14 @@ fn explain_refusal(error: Error) -> Error {
     if error.kind() != ErrorKind::InvalidInput {
         return error;
     }
-    Error::invalid_input(format!(
+    let explained = Error::invalid_input(format!(
         "{} (if a store comes from a backup, run `leasehold partitions move --accept-table`)",
         error.message()
-    ))
+    ));
+    match Refusal::of(&error) {
+        // The role shows that the store is not foreign. It is older than its id.
+        Some(Refusal::Foreign) => explained.with_refusal(Refusal::OldCopy),
+        Some(refusal) => explained.with_refusal(refusal),
+        None => explained,
+    }
 }
