@@ -75,7 +75,17 @@ pub(super) async fn is_lost(name: &str) -> bool {
 }
 
 async fn lacks_sign(name: &str, sign: Sign) -> bool {
-    time::timeout(RESPONSE_TIMEOUT, Box::pin(lacks_a_part(name, sign))).await != Ok(false)
+    let is_gone = async |name: &str| {
+        time::timeout(RESPONSE_TIMEOUT, Box::pin(lacks_a_part(name, sign))).await != Ok(false)
+    };
+    // The working directory of the job that has recorded the name may have been removed.
+    is_gone(name).await && (!name.contains("/../") || is_gone(&without_dots(name)).await)
+}
+
+/// Removes each `..` from the paths in `name`, together with the directory before it.
+pub(super) fn without_dots(name: &str) -> String {
+    let Some((before, after)) = name.split_once("/../") else { return name.to_owned() };
+    without_dots(&format!("{}/{after}", before.rsplit_once('/').map_or(before, |(parent, _)| parent)))
 }
 
 /// Returns `true` if one of the URLs in `name` is gone. The name of a combined store has several.

@@ -8,7 +8,11 @@ use leasehold::{
 };
 use serde_json::Value;
 
-use super::{members::inner_first, open, previous::is_lost};
+use super::{
+    members::inner_first,
+    open,
+    previous::{is_lost, without_dots},
+};
 use crate::{exit::CliError, output};
 
 /// The record in which a cold store has its own name.
@@ -226,7 +230,8 @@ async fn recorded_names(follower: &Store) -> Result<[Option<String>; 2], CliErro
 
 /// Returns the `recorded` name, unless it names `store`, also with other spellings of its paths.
 fn other_place(recorded: Option<String>, store: &Store) -> Option<String> {
-    recorded.filter(|recorded| with_real_paths(recorded) != with_real_paths(&store.to_string()))
+    let own = with_real_paths(&store.to_string());
+    recorded.filter(|name| with_real_paths(name) != own && with_real_paths(&without_dots(name)) != own)
 }
 
 /// Resolves the symbolic links and dots in each path of the name of a store.

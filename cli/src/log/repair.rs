@@ -11,6 +11,7 @@ use leasehold::{
         backup::{self, LogKey},
     },
     safety::Identity,
+    safety::Membership,
 };
 
 use super::{FoundLogs, addresses, blocks, open, opener};
@@ -121,9 +122,14 @@ pub(crate) async fn cut_restored_logs(stored: &Store, store: &Store, prefix: &st
         let key = LogKey::parse(&entry.key).filter(|_| !entry.key.ends_with("/root"));
         logs.extend(key.map(|(folder, _)| folder.to_owned()));
     }
+    // The stubs of cold segments, and the keys of other stores, would look like gaps.
+    let outer = Membership::read_outermost(stored).await.ok().flatten().filter(|it| !it.has_all_values());
     let mut are_whole = true;
     for folder in &logs {
         let result = match folder.strip_prefix(prefix) {
+            _ if let Some(outer) = &outer => {
+                Err(Error::invalid_input(format!("the mirror is {outer}, so use the outermost stack file")))
+            }
             Some(folder) => backup::cut_copy(store, folder, &opener()).await,
             None => Err(Error::invalid_input("it is outside of the namespace of this stack file")),
         };

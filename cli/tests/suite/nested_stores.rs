@@ -258,3 +258,23 @@ fn combined_replica_restores_the_records_above_its_mirror() {
         assert_eq!(workspace.run("$LH get a").stdout, "1");
     }
 }
+
+#[test]
+fn restore_of_a_mirrored_hot_store_cuts_no_cold_segment() {
+    let workspace = workspace(
+        r#"stack hot.toml "{ home = 'data', copies = ['replica'] }"; seq 600 > messages
+        stack stack.toml "{ hot = 'hot.toml', cold = 'cold', min-idle = '0s', min-bytes = '1KiB' }"
+        $LH init; $LH log append jobs < messages; $LH maintain; rm -r data"#,
+    );
+    assert!(workspace.run("$LH mirror restore hot.toml").expect(4).stderr.contains("outermost stack file"));
+    workspace.run("$LH log read jobs | cmp - messages").expect(0);
+}
+
+#[test]
+fn original_is_found_after_the_directory_of_its_job_is_removed() {
+    let workspace = workspace(
+        r#"mkdir live job; stack live/stack.toml "{ hot = 'hot', cold = '$PWD/cold' }"; $LH init live/stack.toml
+        $LH --store live/stack.toml put a 1; (cd job; $LH maintain ../live/stack.toml); rmdir job; cp -a live staging"#,
+    );
+    workspace.run("$LH adopt staging/stack.toml").expect_error(2, "still exists");
+}
