@@ -45,7 +45,7 @@ impl Stack {
         Ok(())
     }
 
-    /// Works like [`check_verify_is_used`](Self::check_verify_is_used) for a replica or a cold store.
+    /// Works like [`check_verify_is_used`](Self::check_verify_is_used) for the values in `stored`.
     ///
     /// The layer changes every value, so the values are evidence, and no record is needed. It also
     /// changes the records of locks and ids, which programs without it could no longer read.

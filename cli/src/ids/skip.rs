@@ -96,7 +96,7 @@ impl SkipIds {
         self.refuse_outside(stack, stored, is_sequence).await
     }
 
-    /// Works like [`check_other_namespaces`](Self::check_other_namespaces), and opens the store first.
+    /// Opens the store, and calls [`check_other_namespaces`](Self::check_other_namespaces).
     pub(crate) async fn check_other_namespaces_in(self, stack: &Stack) -> Result<(), CliError> {
         if !self.skips() || stack.key_prefix().is_empty() {
             return Ok(());
