@@ -12,9 +12,9 @@ use leasehold::{
     Error, OpenStack, Stack, Store,
     layers::{MoveOptions, TierPassOptions, TieredStore},
     log::Log,
-    safety::{Identity, Membership, Refusal, Role, find_record},
+    safety::{Identity, Membership, Refusal, Role},
 };
-use serde_json::{Value, json};
+use serde_json::json;
 
 pub(crate) use self::{
     detach::{DetachArgs, run_detach},
@@ -123,7 +123,7 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
     if !logs.is_empty() && !force {
         Box::pin(check_may_take_blocks(&stack)).await?;
         // An original that is not found may have moved, or may be on another machine.
-        if !copied_origins.is_empty() || Identity::read(&opened.store).await?.is_copy() {
+        if !copied_origins.is_empty() || Identity::is_clone(&opened.store).await? {
             return Err(CliError::usage(format!(
                 "log {:?} has the same block stores as the original, whose messages a takeover can delete, so \
                  nothing was changed; for staging, restore a snapshot instead; if this store has replaced the \
@@ -190,26 +190,13 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
     Ok(0)
 }
 
-/// Refuses a takeover of block stores by a trial restore or a clone whose original is seen.
+/// Refuses a takeover of block stores by a clone whose original is seen.
 pub(crate) async fn check_may_take_blocks(stack: &Stack) -> Result<(), CliError> {
     const SHARED: &str = "the same block stores";
-    for store in own_stores(&stack.below_all_layers()).await?.into_iter().chain([open(stack).await?]) {
-        if let Ok(Some(trial)) = find_record(&store, "restore").await.1
-            && let Ok(trial) = trial.json::<Value>().await
-            && let Some(original) = trial["address"].as_str().filter(|name| *name != store.to_string())
-            && !previous::is_lost(original).await
-        {
-            return Err(CliError::usage(format!(
-                "{store} is a trial restore of {original}, which still exists and may use the same block stores, so \
-                 nothing was changed; for staging, restore a snapshot instead; after a loss, see `leasehold adopt --help`"
-            )));
-        }
-    }
     let store = open(stack).await?;
     let Records { copied_origins, logs, .. } = Records::find(&store).await?;
     // The store may have been adopted through another namespace, without these logs.
     for (folder, _) in copied_origins {
-        Box::pin(previous::check_migrated_clone(&store)).await?;
         Box::pin(stack.check_originals_are_gone(SHARED, true)).await?;
         if let Some((namespace, _)) = folder.split_once("/_cluster/") {
             Box::pin(stack.in_namespace(namespace).check_originals_are_gone(SHARED, true)).await?;
@@ -217,7 +204,7 @@ pub(crate) async fn check_may_take_blocks(stack: &Stack) -> Result<(), CliError>
     }
     Box::pin(stack.check_originals_are_gone(SHARED, false)).await?;
     for log in &logs {
-        Box::pin(previous::check_owner_of_blocks(&store, log)).await?;
+        Box::pin(previous::check_owner_of_blocks(stack, &store, log)).await?;
     }
     Ok(())
 }
@@ -226,7 +213,7 @@ pub(crate) async fn check_may_take_blocks(stack: &Stack) -> Result<(), CliError>
 pub(crate) async fn adopt_recovered(store: &Store) -> Result<(), CliError> {
     // An underlying store is adopted with its combined store.
     let is_whole = Membership::read(store).await.is_ok_and(|member| member.is_none_or(|it| !it.is_current()));
-    if is_whole && Identity::read(store).await.is_ok_and(|identity| identity.is_copy()) {
+    if is_whole && Identity::is_clone(store).await.unwrap_or(false) {
         Identity::adopt(store).await?;
     }
     Ok(())

@@ -9,7 +9,7 @@ use leasehold::{
     ErrorKind, Stack, Store,
     layers::{MigratingStore, Migration, MigrationPlan, check_layers},
     memory::Memory,
-    safety::{Encoding, Frame, Identity},
+    safety::{Encoding, Frame},
 };
 
 use crate::{
@@ -18,7 +18,8 @@ use crate::{
     old_copy, opened_stores, output,
     progress::Progress,
     store::{
-        check_job, directory_inside, is_trace_of_job, open_existing, open_or_create, refuse_partial_copy,
+        check_job, directory_inside, is_clone, is_trace_of_job, open_existing, open_or_create,
+        refuse_partial_copy,
     },
 };
 use report::Report;
@@ -114,7 +115,7 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
     Box::pin(new_stack.check_layers()).await?;
     Box::pin(check_layers(&[old.clone(), target.clone()])).await?;
     let adds_layer = Encoding::of(&target).needs_more_than(Encoding::of(&old));
-    let mut migration = describe(&arguments, &old, target);
+    let mut migration = describe(&arguments, &old, target.clone());
     let plan = migration.plan().await?;
     check_foreign(&arguments, &plan)?;
     // A mistyped prefix of a bucket is an empty store, and its migration would succeed.
@@ -131,12 +132,13 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
              that layer above those of the new store"
         ));
     }
-    let is_clone = !plan.has_ended && Box::pin(is_clone(&old_stack, &old)).await?;
+    let is_clone = !plan.has_ended
+        && (Box::pin(is_clone(&old_stack, &old)).await?
+            || plan.has_started && Box::pin(is_clone(&new_stack, &target)).await?);
     if is_clone {
         output::print_error(
-            "warning: the old store is a clone, and its original may have allocated more ids, so the end of the \
-             migration raises all sequences and counters; if it is interrupted then, run `leasehold adopt` with the \
-             new store",
+            "warning: a store is a clone or a backup, so the end of the migration raises all sequences and counters; \
+             the new store stays a clone until you run `leasehold adopt` or `leasehold detach` with it",
         );
     }
     if arguments.dry_run {
@@ -190,14 +192,6 @@ async fn open_old(arguments: &MigrateArgs, old_stack: &Stack, new_stack: &Stack)
     check_job(old_stack).await?;
     Box::pin(old_copy::refuse(old_stack)).await?;
     refuse_partial_copy(old_stack).await.map(|()| old)
-}
-
-async fn is_clone(stack: &Stack, store: &Store) -> leasehold::Result<bool> {
-    match stack.has_copy().await {
-        // The migration does not need a replica that is down.
-        Err(_) if !stack.members().is_empty() => Ok(Identity::read(store).await?.is_copy()),
-        result => result,
-    }
 }
 
 fn describe(arguments: &MigrateArgs, old: &Store, new: Store) -> Migration {

@@ -129,7 +129,7 @@ pub(crate) async fn run(arguments: PartitionsArgs, url: Option<String>) -> Resul
 /// Refuses clones beside stores that their originals may still use. A move would delete keys there.
 async fn refuse_takeover(stack: &Stack, partitioned: &PartitionedStore) -> Result<(), CliError> {
     for shared in partitioned.stores() {
-        if !Identity::read(shared).await?.is_copy() {
+        if !Identity::is_clone(shared).await? {
             return Ok(stack.check_originals_are_gone(&shared.to_string(), false).await?);
         }
     }

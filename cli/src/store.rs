@@ -5,7 +5,7 @@ use std::path::{self, Path, PathBuf};
 use clap::Args;
 use leasehold::{
     ErrorKind, Key, Stack, Store,
-    safety::{Encoding, FOLDER, Membership, Role, SNAPSHOT_HISTORY, find_record},
+    safety::{Encoding, FOLDER, Identity, Membership, Role, SNAPSHOT_HISTORY, find_record},
 };
 use serde_json::Value;
 
@@ -169,6 +169,15 @@ pub(crate) async fn refuse_member(stack: &Stack) -> Result<(), CliError> {
         _ => return Ok(()),
     };
     Err(CliError::usage(format!("{store} is {problem}")))
+}
+
+/// Returns `true` if `stack`, which is open as `store`, has a clone that is not adopted or detached.
+pub(crate) async fn is_clone(stack: &Stack, store: &Store) -> leasehold::Result<bool> {
+    match Box::pin(stack.has_copy()).await {
+        // The caller does not need a replica that is down.
+        Err(_) if !stack.members().is_empty() => Ok(Identity::is_clone(store).await?),
+        result => result,
+    }
 }
 
 /// Returns `true` for the finished result of a read-only `mirror restore`, until it has replicas.

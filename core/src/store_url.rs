@@ -5,6 +5,8 @@
 //! The crate `url` does not fit. It rejects a list of hosts with ports, and it normalizes paths,
 //! which would select other keys.
 
+use std::path::{self, Component, Path, PathBuf};
+
 use percent_encoding::percent_decode_str;
 
 use crate::{Error, Result};
@@ -69,6 +71,20 @@ impl<'a> StoreUrl<'a> {
     fn split_address(self) -> (&'a str, &'a str) {
         self.address().split_once('/').unwrap_or((self.address(), ""))
     }
+}
+
+/// Returns a path that names the same file in each process, also after its working directory is gone.
+///
+/// Symbolic links are resolved only before a `..`, whose meaning depends on them.
+pub fn absolute(path: &Path) -> PathBuf {
+    let path = path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    let start = path.ancestors().find(|start| start.components().next_back() == Some(Component::ParentDir));
+    let resolve = |start: &Path| {
+        let mut resolved = start.canonicalize().ok()?;
+        resolved.extend(path.strip_prefix(start).ok()?);
+        Some(resolved)
+    };
+    start.and_then(resolve).unwrap_or(path)
 }
 
 /// Decodes the percent-encoded `value` of the part or parameter `name`.

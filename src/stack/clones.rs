@@ -44,7 +44,7 @@ impl Stack {
                 if is_below && Encoding::of(&store).changes_records() {
                     continue;
                 }
-                if if_readable(Identity::read(&store).await)?.is_some_and(|identity| identity.is_copy()) {
+                if if_readable(Identity::is_clone(&store).await)? == Some(true) {
                     return Ok(true);
                 }
             }
@@ -189,7 +189,7 @@ impl Stack {
         _ = Identity::follow_rename(&clone).await;
         let name = if_readable(Identity::name_of_original(&clone).await)?.flatten();
         let Some(original) = name.filter(|name| *name != clone.to_string()) else { return Ok(None) };
-        let is_adopted = !Identity::read(&clone).await?.is_copy();
+        let is_adopted = !Identity::is_clone(&clone).await?;
         let own = if_readable(Membership::read(&clone).await)?.flatten().filter(Membership::is_current);
         let has_same_role = match self.compare_roles(&clone, own.as_ref(), &original).await {
             // Layers or permissions can make the records of an existing store unreadable.
@@ -220,10 +220,13 @@ impl Stack {
         let Some(url) = self.url_of_original(name, &clone.to_string()) else { return Ok(None) };
         let store = Self { source: Source::Url(url), ..self.clone() }.open_as_member().await?.store;
         let (identity, member) = (Identity::read(&store).await?, Membership::read(&store).await?);
+        // A trial restore has the role of its original, but in a mirror of its own.
+        let is_derived = Identity::read(clone).await?.is_derived();
+        let is_same = |(role, member): (&Membership, Membership)| {
+            role.has_role_of(&member) || is_derived && role.role() == member.role()
+        };
         // A bucket also opens after its keys were deleted.
-        Ok(identity
-            .is_original()
-            .then(|| role.zip(member).is_some_and(|(role, member)| role.has_role_of(&member))))
+        Ok(identity.is_original().then(|| role.zip(member).is_some_and(is_same)))
     }
 
     /// Returns the names of the stores that have made checkpoints in the stores of this stack.

@@ -330,8 +330,10 @@ async fn store_list_combines_stores_and_stack_files() {
     }
     let old = leasehold::open(&path("old.toml")).await.unwrap();
     let keys: Vec<_> = old.list("").await.unwrap().into_iter().map(|entry| entry.key.to_string()).collect();
-    let records = ["_leasehold/composite", "_leasehold/encoded/origin", "_leasehold/encoded/origin-version"];
-    assert_eq!(keys, [&records[..], &["_leasehold/partial", "a/old", "old/1"]].concat());
+    let (origin, keys): (Vec<_>, Vec<_>) =
+        keys.iter().partition(|key| key.starts_with("_leasehold/encoded/origin"));
+    assert_eq!(keys, ["_leasehold/composite", "_leasehold/partial", "a/old", "old/1"]);
+    assert_eq!(origin.len(), 3);
 
     let [route, retry] = &*opened.levels else { panic!("{:?}", opened.levels) };
     assert_eq!((route.name.as_str(), retry.name.as_str()), ("route", "retry"));

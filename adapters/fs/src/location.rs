@@ -4,12 +4,12 @@
 //! processes then use the other directory, so two processes could hold the same lock.
 
 use std::{
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::atomic::{AtomicU64, Ordering},
     time::Duration,
 };
 
-use leasehold_core::Result;
+use leasehold_core::{Result, store_url};
 use rustix::fs;
 
 use crate::{
@@ -29,9 +29,9 @@ pub(crate) struct Location {
 }
 
 impl Location {
-    pub(crate) fn new(path: PathBuf) -> Self {
+    pub(crate) fn new(path: &Path) -> Self {
         // A relative path has another meaning in another process, or after `chdir`.
-        Self { path: std::path::absolute(&path).unwrap_or(path), next_check: AtomicU64::new(0) }
+        Self { path: store_url::absolute(path), next_check: AtomicU64::new(0) }
     }
 
     /// Returns an error if a check is due, and the path leads to another directory than `root`.

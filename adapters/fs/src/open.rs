@@ -169,7 +169,7 @@ impl FsBuilder {
         let clock = self.environment.clock.clone();
         let locks = Locks::new(root.clone(), layout.stripes, self.lock_timeout, clock);
         Ok(Fs(Arc::new(Inner {
-            location: Location::new(self.path),
+            location: Location::new(&self.path),
             layout,
             dir_syncer: DirSyncer::new(root.clone(), self.durable && !root.in_memory),
             obsolete_files: ObsoleteFiles::default(),

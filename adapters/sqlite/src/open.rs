@@ -1,13 +1,8 @@
 //! Opening a database as a store.
 
-use std::{
-    future::IntoFuture,
-    path::{self, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
+use std::{future::IntoFuture, path::PathBuf, sync::Arc, time::Duration};
 
-use leasehold_core::{BoxFuture, Environment, Limits, Result};
+use leasehold_core::{BoxFuture, Environment, Limits, Result, store_url};
 
 use crate::{
     connection::ConnectionSettings,
@@ -148,7 +143,7 @@ impl SqliteBuilder {
         let connection = connection.map_err(|error| file.explain(error))?;
         Ok(Sqlite(Arc::new(Inner {
             // A relative path has another meaning in another process.
-            path: path::absolute(&self.path).unwrap_or(self.path).display().to_string(),
+            path: store_url::absolute(&self.path).display().to_string(),
             writer: Writer::start(connection, file.clone(), self.settings.lock_timeout)?,
             file,
             settings: self.settings,

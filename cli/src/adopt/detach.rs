@@ -18,9 +18,10 @@ use super::{
 use crate::{
     data::destination::refuse_uncombined,
     exit::CliError,
+    ids::SkipIds,
     output,
     progress::with_progress,
-    store::{find_membership, hidden_member, is_trial, require_url},
+    store::{find_membership, hidden_member, require_url},
 };
 
 #[derive(Args, Debug)]
@@ -32,7 +33,7 @@ command refuses a store that needs values of other stores. To keep a clone tiere
 clone all its stores, and run `leasehold adopt`.
 
 Stop the processes that use the store first. Afterwards, name it alone as `store` in the stack file, \
-and keep the layers.
+and keep the layers. All sequences and counters skip some ids, as after `leasehold adopt`.
 
 Example:
   leasehold detach staging.toml")]
@@ -42,6 +43,8 @@ pub(crate) struct DetachArgs {
     /// Detach a store that is not known to be a clone; the other stores never accept it again
     #[arg(long)]
     force: bool,
+    #[command(flatten)]
+    skip_ids: SkipIds,
 }
 
 pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Result<u8, CliError> {
@@ -111,6 +114,13 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
     for member in copied_members.iter().filter(|_| !dry_run) {
         Identity::adopt(member).await?;
     }
+    if !dry_run {
+        // The store may be a backup that replaces its original.
+        let store = open(detached).await?;
+        let is_whole_stack = std::ptr::eq(detached, &stack);
+        let store = if is_whole_stack { store } else { stack.open_over(store).await?.store };
+        arguments.skip_ids.raise(&store).await?;
+    }
     if json {
         output::print_json(&json!({
             "store": store.to_string(),
@@ -121,11 +131,6 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
     } else {
         let result = format!("done: use {store} alone from now on, with the same layers");
         output::print_line(if dry_run { "nothing was changed" } else { &result })?;
-    }
-    if !dry_run {
-        output::print_note(
-            "if the store replaces its original, run `leasehold adopt` next, so that no id repeats",
-        );
     }
     if !detached.members().is_empty() && copied_members.is_empty() {
         output::print_note(
@@ -138,7 +143,7 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
 /// Refuses an original that other stores know. A stack file for staging may name it by mistake.
 async fn refuse_original(store: &Store) -> Result<(), CliError> {
     let identity = Identity::read(store).await?;
-    if identity.is_copy() || identity.id().is_none() && !is_member(store).await? || is_trial(store).await {
+    if identity.is_copy() || identity.id().is_none() && !is_member(store).await? {
         return Ok(());
     }
     Err(CliError::usage(format!(
@@ -152,7 +157,7 @@ async fn members_of_full_copy(stack: &Stack) -> Result<Vec<Store>, CliError> {
     let mut copies = Vec::new();
     for (_, member) in stack.members() {
         let store = open(member).await?;
-        if stack.has_regions() || !member.members().is_empty() || !Identity::read(&store).await?.is_copy() {
+        if stack.has_regions() || !member.members().is_empty() || !Identity::is_clone(&store).await? {
             return Err(CliError::usage(format!(
                 "the original may use {store}, too, so nothing was changed; copy the values with `leasehold \
                  export` and `import`"

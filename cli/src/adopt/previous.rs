@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use futures_util::TryStreamExt;
 use leasehold::{
-    ErrorKind, Result, Stack, Store,
+    Error, ErrorKind, Result, Stack, Store,
     layers::is_member,
     log::Log,
-    safety::{Identity, Membership, Role},
+    safety::{Identity, MEMBER_RECORD, Membership, Role, find_record},
     store_url::StoreUrl,
 };
 use tokio::time;
 
-use crate::{exit::CliError, log::check_address};
+use crate::{exit::CliError, log::check_address, store::is_clone};
 
 /// The time after which a store that does not respond counts as lost.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -37,27 +37,13 @@ pub(crate) async fn check_is_lost(name: &str, new: &[Store]) -> Result<(), CliEr
     )))
 }
 
-/// Refuses the new store of a migration from a clone of a combined store that is not lost.
-pub(super) async fn check_migrated_clone(store: &Store) -> Result<(), CliError> {
-    if Membership::read(store).await.is_ok_and(|member| member.is_some_and(|it| *it.role() == Role::New))
-        && let Some(original) = Identity::name_of_original(store).await?
-        && !is_lost(&original).await
-    {
-        return Err(CliError::usage(format!(
-            "{store} was migrated from a clone of {original}, which still exists or cannot be checked, so nothing was \
-             changed; for staging, restore a snapshot instead; after a move, see `leasehold adopt --help`"
-        )));
-    }
-    Ok(())
-}
-
 /// Refuses a clone or a released store, if the store that owns the blocks of `log` is not lost.
 ///
 /// Only the block stores know an original that was renamed or migrated after it was cloned.
-pub(super) async fn check_owner_of_blocks(store: &Store, log: &Log) -> Result<(), CliError> {
+pub(super) async fn check_owner_of_blocks(stack: &Stack, store: &Store, log: &Log) -> Result<(), CliError> {
     let member = Membership::read_outermost(store).await.unwrap_or_default();
     let is_released = member.is_some_and(|member| *member.role() == Role::Released);
-    if (is_released || Identity::read(store).await?.is_copy())
+    if (is_released || is_clone(stack, store).await?)
         && let Some(owner) = log.other_owner_of_blocks().await?
         && !lacks_sign(&owner, Sign::RoleOrBlocks).await
     {
@@ -69,23 +55,36 @@ pub(super) async fn check_owner_of_blocks(store: &Store, log: &Log) -> Result<()
     Ok(())
 }
 
+/// Returns `true` if `name` is another URL of `store`, such as one with a second host name.
+///
+/// Two services can have buckets with the same name, but not with the same times of their records.
+pub(super) async fn is_alias(name: &str, store: &Store) -> bool {
+    let own = store.to_string();
+    if StoreUrl(name).split_query().0 != StoreUrl(&own).split_query().0 || check_address(name).is_err() {
+        return false;
+    }
+    let compare = async {
+        let other = Stack::from_url(name)?.open_as_member().await?.store;
+        let mut stamps = Vec::new();
+        for store in [store, &other] {
+            let record = find_record(store, MEMBER_RECORD).await.0 + MEMBER_RECORD;
+            let listed = store.list(record).await?;
+            stamps.push(
+                listed.into_iter().next().map(|entry| (entry.metadata.version, entry.metadata.modified)),
+            );
+        }
+        Ok::<_, Error>(stamps[0] == stamps[1])
+    };
+    matches!(time::timeout(RESPONSE_TIMEOUT, Box::pin(compare)).await, Ok(Ok(true)))
+}
+
 /// Returns `true` if the store `name` is gone, or does not respond.
 pub(super) async fn is_lost(name: &str) -> bool {
     lacks_sign(name, Sign::Role).await
 }
 
 async fn lacks_sign(name: &str, sign: Sign) -> bool {
-    let is_gone = async |name: &str| {
-        time::timeout(RESPONSE_TIMEOUT, Box::pin(lacks_a_part(name, sign))).await != Ok(false)
-    };
-    // The working directory of the job that has recorded the name may have been removed.
-    is_gone(name).await && (!name.contains("/../") || is_gone(&without_dots(name)).await)
-}
-
-/// Removes each `..` from the paths in `name`, together with the directory before it.
-pub(super) fn without_dots(name: &str) -> String {
-    let Some((before, after)) = name.split_once("/../") else { return name.to_owned() };
-    without_dots(&format!("{}/{after}", before.rsplit_once('/').map_or(before, |(parent, _)| parent)))
+    time::timeout(RESPONSE_TIMEOUT, Box::pin(lacks_a_part(name, sign))).await != Ok(false)
 }
 
 /// Returns `true` if one of the URLs in `name` is gone. The name of a combined store has several.
@@ -130,7 +129,9 @@ async fn starts_with_local_member(text: &str, sign: Sign) -> bool {
 async fn is_original_in_use(url: &str, namespace: &str, sign: Sign) -> Result<bool> {
     let store = Stack::from_url(url)?.open_as_member().await?.store;
     let store = if namespace.is_empty() { store } else { store.namespace(namespace)? };
+    // The programs of a replaced store continue with the one that has replaced it.
     let is_in_use = is_member(&store).await?
+        || Membership::read(&store).await?.is_some_and(|member| member.is_replaced())
         || sign == Sign::RoleOrBlocks && store.list("_cluster/blocks/").stream().try_next().await?.is_some();
-    Ok(is_in_use && !Identity::read(&store).await?.is_copy())
+    Ok(is_in_use && !Identity::is_clone(&store).await?)
 }

@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::{
     members::inner_first,
     open,
-    previous::{is_lost, without_dots},
+    previous::{is_alias, is_lost},
 };
 use crate::{exit::CliError, output};
 
@@ -70,7 +70,9 @@ pub(crate) async fn refuse_cloned_follower(stack: &Stack) -> Result<(), CliError
 /// Works like [`refuse_cloned_follower`] for one pair of stores.
 pub(crate) async fn check_follower(leader: &Store, follower: &Store) -> Result<(), CliError> {
     let Ok([of_leader, of_follower]) = recorded_names(follower).await else { return Ok(()) };
-    let (None, Some(previous)) = (other_place(of_leader, leader), other_place(of_follower, follower)) else {
+    let (None, Some(previous)) =
+        (other_place(of_leader, leader).await, other_place(of_follower, follower).await)
+    else {
         return Ok(());
     };
     // The name also changes if the store joins or leaves a combined store.
@@ -172,21 +174,22 @@ async fn of_followers(stack: &Stack) -> Result<Vec<Shared>, CliError> {
         stores.push(store);
     }
     let Some((leader, followers)) = stores.split_first() else { return Ok(found) };
-    let is_clone = Identity::read(leader).await?.is_copy();
+    let is_clone = Identity::is_clone(leader).await?;
     for follower in followers {
         let [of_leader, of_follower] = recorded_names(follower).await?;
         let is_recorded = of_leader.is_some();
-        let (shared, previous) = match (other_place(of_leader, leader), other_place(of_follower, follower)) {
-            (Some(previous), None) => (follower, Previous::Named(previous)),
-            // The original still needs its other store, so that one was renamed, and not cloned.
-            (Some(previous), Some(former)) if is_lost(&former).await && !is_lost(&previous).await => {
-                (follower, Previous::Named(previous))
-            }
-            (None, Some(previous)) => (leader, Previous::Named(previous)),
-            (None, None) if is_clone && is_recorded => (follower, Previous::Replaced),
-            (None, None) if is_clone => (follower, Previous::Unknown),
-            _ => continue,
-        };
+        let (shared, previous) =
+            match (other_place(of_leader, leader).await, other_place(of_follower, follower).await) {
+                (Some(previous), None) => (follower, Previous::Named(previous)),
+                // The original still needs its other store, so that one was renamed, and not cloned.
+                (Some(previous), Some(former)) if is_lost(&former).await && !is_lost(&previous).await => {
+                    (follower, Previous::Named(previous))
+                }
+                (None, Some(previous)) => (leader, Previous::Named(previous)),
+                (None, None) if is_clone && is_recorded => (follower, Previous::Replaced),
+                (None, None) if is_clone => (follower, Previous::Unknown),
+                _ => continue,
+            };
         found.push(Shared { name: shared.to_string(), previous });
     }
     Ok(found)
@@ -199,7 +202,7 @@ async fn of_peers(stack: &Stack) -> Result<Vec<Shared>, CliError> {
         let members = stack.members().into_iter().map(|(_, member)| member);
         match first_role(stack).as_deref() {
             None => match open(stack).await? {
-                store if Identity::read(&store).await?.is_copy() => has_clone = true,
+                store if Identity::is_clone(&store).await? => has_clone = true,
                 store => originals.push(Shared { name: store.to_string(), previous: Previous::Unknown }),
             },
             Some("hot" | "home") if !stack.has_regions() => remaining.extend(members.take(1)),
@@ -228,10 +231,10 @@ async fn recorded_names(follower: &Store) -> Result<[Option<String>; 2], CliErro
     Ok(names)
 }
 
-/// Returns the `recorded` name, unless it names `store`, also with other spellings of its paths.
-fn other_place(recorded: Option<String>, store: &Store) -> Option<String> {
-    let own = with_real_paths(&store.to_string());
-    recorded.filter(|name| with_real_paths(name) != own && with_real_paths(&without_dots(name)) != own)
+/// Returns the `recorded` name, unless it names `store`, also with other paths or host names.
+async fn other_place(recorded: Option<String>, store: &Store) -> Option<String> {
+    let name = recorded.filter(|name| with_real_paths(name) != with_real_paths(&store.to_string()))?;
+    (!Box::pin(is_alias(&name, store)).await).then_some(name)
 }
 
 /// Resolves the symbolic links and dots in each path of the name of a store.

@@ -9,7 +9,7 @@ use leasehold::{
 use tokio::time;
 
 use super::Part;
-use crate::{exit::CliError, health::composites, output, progress::Progress, routes};
+use crate::{exit::CliError, health::composites, output, progress::Progress, routes, store::is_trial};
 
 /// The time in which a running program has copied its write.
 const COPY_DELAY: Duration = Duration::from_secs(2);
@@ -21,7 +21,10 @@ pub(super) async fn divided(part: &mut Part, stack: &Stack) -> Result<(), CliErr
             "An underlying store is a clone, and may lack later writes".to_owned(),
             "see leasehold adopt --help",
         );
-    } else if stack.members().is_empty() && stack.has_copy().await? {
+    } else if stack.members().is_empty()
+        && stack.has_copy().await?
+        && !is_trial(&stack.below_all_layers().open_as_member().await?.store).await
+    {
         part.warning(
             "The store is a clone, so it may lack later writes, and repeat ids".to_owned(),
             "run leasehold adopt if it replaces the original, or leasehold detach to use both",

@@ -1,8 +1,12 @@
 //! The addresses of block stores, which the settings of a log contain.
 
-use std::path;
+use std::path::Path;
 
-use leasehold::{Error, Result, Stack, log::Opener, store_url::StoreUrl};
+use leasehold::{
+    Error, Result, Stack,
+    log::Opener,
+    store_url::{self, StoreUrl},
+};
 
 use crate::exit::CliError;
 
@@ -31,20 +35,19 @@ pub(super) fn for_new_store(url: &str, home: &str) -> Result<String, CliError> {
             "the store of the log encrypts, but {url:?} does not; name a stack file with `encrypt`"
         )));
     }
-    absolute(url)
+    Ok(absolute(url))
 }
 
 /// Makes the path in `url` absolute, because other processes have other working directories.
-pub(super) fn absolute(url: &str) -> Result<String, CliError> {
+pub(super) fn absolute(url: &str) -> String {
     let parts = StoreUrl(url);
     let scheme = match parts.scheme() {
         None => String::new(),
         Some(scheme @ ("fs" | "sqlite")) => format!("{scheme}:"),
-        Some(_) => return Ok(url.to_owned()),
+        Some(_) => return url.to_owned(),
     };
-    let path =
-        path::absolute(parts.file_path()).map_err(|error| CliError::usage(format!("{url:?}: {error}")))?;
-    Ok(format!("{scheme}{}{}", path.display(), &url[parts.split_query().0.len()..]))
+    let path = store_url::absolute(Path::new(parts.file_path()));
+    format!("{scheme}{}{}", path.display(), &url[parts.split_query().0.len()..])
 }
 
 /// Refuses a URL that can contain a secret, or that makes this process send one to a host.

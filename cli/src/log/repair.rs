@@ -82,13 +82,13 @@ impl RepairArgs {
             // A program may have given the log a relative path.
             let is_known =
                 log.block_status().await?.is_some_and(|it| it.stores.iter().any(|it| it.address == *old));
-            let old = if is_known { old.clone() } else { addresses::absolute(old)? };
+            let old = if is_known { old.clone() } else { addresses::absolute(old) };
             log.replace_block_store(&old, &addresses::for_new_store(new, url)?, self.accept_loss).await?;
         }
         if self.adopt {
             // Afterwards, nothing shows that the original may have allocated more ids.
             let store = store::open_existing(url).await?;
-            if log.has_block_stores() && Identity::read(&store).await?.is_copy() {
+            if log.has_block_stores() && Identity::is_clone(&store).await? {
                 self.skip_ids.raise(&store).await?;
             }
             log.adopt_blocks().await?;

@@ -1,13 +1,13 @@
 //! The command `mirror set-copies`, and the opening of underlying stores that may be new.
 
 use clap::Args;
-use leasehold::{CopiedStores, ErrorKind, Stack, Store, layers::MirrorOptions};
+use leasehold::{CopiedStores, ErrorKind, Stack, Store, layers::MirrorOptions, safety::Identity};
 
 use super::pass::run_pass;
 use crate::{
     exit::CliError,
     opened_stores, output,
-    store::{self, StackArg, check_job},
+    store::{self, StackArg, check_job, is_trial},
 };
 
 #[derive(Args, Debug)]
@@ -29,8 +29,10 @@ impl SetCopiesArgs {
     pub(super) async fn run(self, url: Option<String>) -> Result<u8, CliError> {
         let stack = Stack::from_url(&self.file.or(url)?)?;
         check_job(&stack).await?;
+        let mut trial = None;
         if let Some((_, home)) = stack.members().first()
             && Box::pin(home.has_copy()).await.unwrap_or(false)
+            && !is_trial(trial.insert(open_member(home).await?)).await
         {
             return Err(CliError::usage(
                 "the primary is a clone, so nothing was changed; after a move, run `leasehold adopt` with the previous \
@@ -53,6 +55,9 @@ impl SetCopiesArgs {
         output::print_line("stop copying to all other stores, and leave their values in place")?;
         if self.dry_run {
             return Ok(0);
+        }
+        if let Some(trial) = trial {
+            Identity::adopt(&trial).await?;
         }
         let mirror = plan.run().await?;
         output::print_note("restart all programs with this stack file, so that they copy to these stores");

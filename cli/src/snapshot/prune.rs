@@ -103,7 +103,7 @@ impl PruneArgs {
             // The store is optional here, and may be the one that was lost.
             let opened = async { Some((store::open_existing(url.as_ref()?).await.ok()?, url.as_ref()?)) };
             match Box::pin(opened).await {
-                Some((store, _)) if Identity::read(&store).await.is_ok_and(|identity| identity.is_copy()) => {
+                Some((store, _)) if Identity::is_clone(&store).await.unwrap_or(false) => {
                     output::print_note(
                         "the store is a clone, so the snapshots of its original are kept; see leasehold adopt",
                     );

@@ -221,7 +221,7 @@ impl<'a> Pair<'a> {
         };
         let compared = check_clone_ids(&[hot.clone(), cold.clone()]).await;
         let is_mixed = compared.is_err_and(|error| Refusal::of(&error) == Some(Refusal::Foreign));
-        if !is_mixed || Identity::read(hot).await?.is_copy() {
+        if !is_mixed || Identity::is_clone(hot).await? {
             return Ok(());
         }
         Err(CliError::usage(format!(

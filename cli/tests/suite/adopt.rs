@@ -487,7 +487,8 @@ fn derived_store_replaces_no_snapshot_of_the_original() {
     for (prod, lines, derived) in [
         (tiered, &["tier recover fs:new fs:cold"][..], "'fs:new'"),
         (mirrored, &["mirror restore fs:new fs:copy"], "'fs:new'"),
-        (mirrored, &["mirror restore fs:new fs:copy", "adopt fs:new", "detach fs:new"], "'fs:new'"),
+        (mirrored, &["mirror restore fs:new fs:copy", "detach fs:new"], "'fs:new'"),
+        (mirrored, &["mirror restore fs:new fs:copy", "adopt fs:new"], "'fs:new'"),
         ("'fs:prod'", &["migrate fs:clone fs:new --offline"], "'fs:new'"),
         ("'fs:prod'", &["init fs:new", "init derived.toml"], "{ hot = 'fs:clone', cold = 'fs:new' }"),
     ] {

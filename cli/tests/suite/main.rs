@@ -14,6 +14,7 @@ mod conformance;
 mod damaged_replicas;
 mod data;
 mod demo;
+mod derived_clones;
 mod divided_mirrors;
 mod documents;
 #[cfg(feature = "raft")]

@@ -31,6 +31,16 @@ fn partial_clone_of_buckets_changes_no_key_of_its_original() {
 }
 
 #[test]
+fn cold_bucket_under_a_second_host_name_is_not_taken_over() {
+    let run = with_cloned_bucket(
+        r#"echo "store = { hot = 'data', cold = 's3://tests/live?endpoint=$AWS_ENDPOINT_URL' }" > stack.toml
+        $LH put a 1; $LH maintain; cp -a data clone; sed 's/data/clone/; s/127.0.0.1/localhost/' stack.toml > clone.toml"#,
+    );
+    run("$LH adopt clone.toml").expect_error(2, "is shared with");
+    run("sed -i s/live/clone/ clone.toml; $LH adopt clone.toml; $LH maintain").expect(0);
+}
+
+#[test]
 fn clone_of_a_bucket_takes_no_blocks_from_its_original() {
     let run =
         with_cloned_bucket("$LH --store s3://tests/live log create jobs --block-store s3://tests/blocks");

@@ -201,7 +201,8 @@ fn migrated_clone_takes_no_blocks_from_its_original() {
         workspace
             .run("$LH migrate live/app.toml new --offline; $LH --store new log repair jobs --adopt")
             .expect(0);
-        workspace.run(&format!("rm -r live; {adopt}")).expect(0);
+        workspace.run(&format!("rm -r live; {adopt}")).expect_error(2, "still exists");
+        workspace.run(&format!("rm -r new; {adopt}")).expect(0);
     }
 }
 

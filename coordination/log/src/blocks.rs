@@ -84,7 +84,7 @@ impl Blocks {
             let store = self.opener.connect(member).await?;
             check_outlasts(&store, &self.home)?;
             // The mark of a fork would stop the retention of the original.
-            if Identity::read(&self.home).await?.is_copy() {
+            if Identity::is_clone(&self.home).await? {
                 return Err(Identity::refuse_copy(&self.home, &store));
             }
             let put = async { store.put(key, bytes.clone()).await.and(store.flush().await) };

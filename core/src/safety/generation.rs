@@ -62,14 +62,14 @@ impl Pair {
         let is_old = age.as_ref().is_err_and(|error| Refusal::of(error) == Some(Refusal::OldCopy));
         let (decider, target) = (&self.decider.store, &self.target.store);
         let contest = match &descent {
-            Descent::Copy if is_old => {
+            Descent::Copy { .. } if is_old => {
                 let message = format!(
                     "{decider} is an old copy of another store, so nothing was deleted or overwritten in \
                      {target}; use the current store, or {COPY_ADVICE}"
                 );
                 return Err(Error::invalid_input(message).with_refusal(Refusal::Copy));
             }
-            Descent::Copy => return age.and(Err(Identity::refuse_copy(decider, target))),
+            Descent::Copy { .. } => return age.and(Err(Identity::refuse_copy(decider, target))),
             descent => self.contest_key(descent),
         };
         // The other store may be the one that is used by mistake, so it must keep all values.
@@ -119,7 +119,7 @@ impl Pair {
     /// Makes the target accept the deciding store even if it knew another one. Fails for a clone.
     pub(super) async fn replace(&mut self, is_dry_run: bool) -> Result<()> {
         let descent = self.descent().await?;
-        if descent == Descent::Copy {
+        if matches!(descent, Descent::Copy { .. }) {
             return Err(Identity::refuse_copy(&self.decider.store, &self.target.store));
         }
         if is_dry_run {
@@ -168,7 +168,7 @@ impl Pair {
         match self.is_one_store() {
             // A clone that decides about its own values takes nothing from the original.
             true => Ok(Descent::Original { token: String::new() }),
-            false => self.decider.origin().read().await,
+            false => self.decider.descent().await,
         }
     }
 

@@ -169,8 +169,8 @@ fn time(seconds: u64) -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::from_secs(seconds.min(1 << 40))
 }
 
-/// Returns the 128-bit FNV-1a hash. A collision only delays a deletion, because a note has its key.
-fn fnv1a(bytes: &[u8]) -> u128 {
+/// Returns the 128-bit FNV-1a hash. A collision of two notes only delays a deletion.
+pub(super) fn fnv1a(bytes: &[u8]) -> u128 {
     const OFFSET_BASIS: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
     const PRIME: u128 = 0x0100_0000_0000_0000_0000_013b;
     bytes.iter().fold(OFFSET_BASIS, |hash, byte| (hash ^ u128::from(*byte)).wrapping_mul(PRIME))

@@ -2,7 +2,7 @@
 
 use super::{
     Encoding, Refusal,
-    origin::{Descent, Origin},
+    origin::{COPIED, DERIVED, Descent, Origin},
     store_id::{ENCODED, Records, StoreId},
 };
 use crate::{Error, Result, Store};
@@ -16,8 +16,8 @@ pub const SNAPSHOT_HISTORY: &str = "_snapshots/source";
 /// the stores that both use. [`Gate`](super::Gate) refuses it until it is [adopted](Self::adopt).
 ///
 /// A store is the original at its first use, and stays that if it is renamed. [`Origin`] explains
-/// which clones are recognised. A combined store has an identity of its own, like each underlying
-/// store.
+/// which clones are recognised. A store that is filled from a clone [is one, too](Self::derive). A
+/// combined store has an identity of its own, like each underlying store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     id: Option<StoreId>,
@@ -31,10 +31,20 @@ impl Identity {
     /// The errors of [`StoreId::read`].
     ///
     /// # Cost
-    /// Three reads.
+    /// Three reads, and one more request if the store has no identity.
     pub async fn read(store: &Store) -> Result<Self> {
         let records = Records::find(store).await?;
-        Ok(Self { descent: records.origin().read().await?, id: records.id })
+        Ok(Self { descent: records.descent().await?, id: records.id })
+    }
+
+    /// Returns `true` if `store` [is a clone](Self::is_copy). Writes nothing.
+    ///
+    /// Unlike [`read`](Self::read), it also works without the layers of the programs.
+    ///
+    /// # Errors
+    /// The error of the store.
+    pub async fn is_clone(store: &Store) -> Result<bool> {
+        Ok(matches!(Records::without_id(store).await.descent().await?, Descent::Copy { .. }))
     }
 
     /// Returns the identity of `store`, and creates it if there is none. A clone stays a clone.
@@ -68,7 +78,12 @@ impl Identity {
     /// # Errors
     /// The errors of [`StoreId::ensure`].
     pub async fn adopt(store: &Store) -> Result<Self> {
-        Records::find(store).await?.origin().renew().await?;
+        let records = Records::find(store).await?;
+        // Readers without the layers would still see a clone.
+        if records.is_encoded() {
+            records.origin_at("").forget().await?;
+        }
+        records.origin().renew().await?;
         Self::read(store).await
     }
 
@@ -96,21 +111,20 @@ impl Identity {
     /// that was restored in place may also return `None`.
     ///
     /// # Errors
-    /// The errors of [`read`](Self::read).
+    /// The error of the store.
     pub async fn name_of_original(store: &Store) -> Result<Option<String>> {
-        Records::find(store).await?.origin().name_of_original().await
+        Records::without_id(store).await.origin().name_of_original().await
     }
 
-    /// Makes `store`, which receives the values of `clone`, remember the original of that clone.
+    /// Makes `store` count as a clone of the store with the name `original`, until it is adopted.
+    ///
+    /// Call it for a store that receives the values of a clone or of a backup. These values name the
+    /// same blocks as those of the original.
     ///
     /// # Errors
-    /// The errors of [`read`](Self::read), and those of a write.
-    pub async fn inherit_original(store: &Store, clone: &Store) -> Result<()> {
-        // A backup that was restored in place has the name of its original.
-        match Self::name_of_original(clone).await?.filter(|name| *name != clone.to_string()) {
-            Some(name) => Records::find(store).await?.origin().write(Some(name)).await,
-            None => Ok(()),
-        }
+    /// The error of the store.
+    pub async fn derive(store: &Store, original: Option<String>) -> Result<()> {
+        Records::without_id(store).await.origin().derive(original).await
     }
 
     /// Records the new name of a renamed original, so that later clones find it.
@@ -129,7 +143,12 @@ impl Identity {
     /// Returns `true` if the store is a clone that was neither adopted nor detached.
     #[doc(alias = "clone")]
     pub fn is_copy(&self) -> bool {
-        self.descent == Descent::Copy
+        matches!(self.descent, Descent::Copy { .. })
+    }
+
+    /// Returns `true` if the store is a clone because of [`derive`](Self::derive).
+    pub fn is_derived(&self) -> bool {
+        self.descent == DERIVED
     }
 
     /// Returns `true` if the records of the store show that it is the original.
@@ -164,13 +183,29 @@ pub(super) const COPY_ADVICE: &str =
 
 impl Records {
     pub(super) fn origin(&self) -> Origin {
-        // The store above such a layer and the one below it cannot read each other's records.
-        let level = if Encoding::of(&self.store).changes_records() { ENCODED } else { "" };
+        // The store above such a layer and the one below it cannot decode each other's records.
+        self.origin_at(if self.is_encoded() { ENCODED } else { "" })
+    }
+
+    /// Returns the own descent. Without one, a store is a clone if it is one through other layers.
+    pub(super) async fn descent(&self) -> Result<Descent> {
+        Ok(match self.origin().read().await? {
+            Descent::Unrecorded if self.is_encoded() && self.origin_at("").is_derived().await? => DERIVED,
+            Descent::Unrecorded if !self.is_encoded() && self.origin_at(ENCODED).is_copy().await? => COPIED,
+            own => own,
+        })
+    }
+
+    fn is_encoded(&self) -> bool {
+        Encoding::of(&self.store).changes_records()
+    }
+
+    fn origin_at(&self, level: &str) -> Origin {
         Origin::new(&self.store, format!("{}{level}", self.folder.trim_end_matches(ENCODED)))
     }
 
     async fn record_origin(self) -> Result<Identity> {
-        let mut descent = self.origin().read().await?;
+        let mut descent = self.descent().await?;
         if descent == Descent::Unrecorded {
             self.origin().record_if_absent().await?;
             descent = Descent::Original { token: String::new() };

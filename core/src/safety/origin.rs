@@ -1,15 +1,17 @@
-//! The two records that show whether a store was copied.
+//! The records that show whether a store was copied.
 
 use std::time::SystemTime;
 
-use super::InternalFolder;
+use super::{InternalFolder, grace::fnv1a, store_id::ENCODED};
 use crate::{Attributes, Bytes, Capability, Error, Metadata, Result, Store, store_url::StoreUrl};
 
 /// The name of the value whose version is recorded.
 const WITNESS: &str = "origin";
 /// The name of the record with that version.
 const VERSION: &str = "origin-version";
-/// The attribute of that record with the inode of a store that is a file or a directory.
+/// The start of the name of an empty value. The rest is a hash that identifies the witness.
+const STAMP: &str = "origin-stamp-";
+/// The attribute of the record with the inode of a store that is a file or a directory.
 const INODE: &str = "inode";
 /// The attribute of that record with the name of the store.
 const NAME: &str = "store";
@@ -28,7 +30,8 @@ const TOKEN_BYTES: u64 = 32;
 /// one by one, a copied value has another version. So the store has one value that never changes,
 /// the witness, and another one with its version. A copied database file keeps its versions, and so
 /// do hard links. So that record also has the inode of the file or the directory. A copied bucket
-/// is recognised by another URL together with another time of the witness.
+/// is recognised by another URL together with another time of the witness. Above `Encrypt` or
+/// `Verify`, the name of a third value has the same facts, for readers without that layer.
 ///
 /// Any other clone that keeps versions looks like the original. Examples are an image of a disk, a
 /// dump of a database server, and a bucket that was copied without attributes.
@@ -44,11 +47,13 @@ pub(super) enum Descent {
     /// The store has no record, so it becomes the original at its first use.
     Unrecorded,
     /// The token is random after an adoption, and empty before the first one.
-    Original {
-        token: String,
-    },
-    Copy,
+    Original { token: String },
+    /// A derived store was not copied, but has received the values of a clone or of a backup.
+    Copy { is_derived: bool },
 }
+
+pub(super) const COPIED: Descent = Descent::Copy { is_derived: false };
+pub(super) const DERIVED: Descent = Descent::Copy { is_derived: true };
 
 impl Origin {
     /// Returns the records whose keys start with `folder`.
@@ -56,13 +61,20 @@ impl Origin {
         Self { store: store.clone(), folder: folder.into() }
     }
 
-    /// Returns the folder of `key` if it is one of the two records, and `None` for any other key.
+    /// Returns the folder of `key` if it is one of the records, and `None` for any other key.
     ///
     /// Work that rewrites or moves these keys makes the store a clone. If it was the original
     /// before, the work must call [`record`](Self::record) afterwards.
     pub fn folder_of(key: &str) -> Option<&str> {
-        let folder = key.strip_suffix(WITNESS).or_else(|| key.strip_suffix(VERSION))?;
-        (folder.ends_with('/') && InternalFolder::of(key).is_some()).then_some(folder)
+        let (folder, name) = key.split_at(key.rfind('/')? + 1);
+        let is_stamp = folder.ends_with(ENCODED) && name.starts_with(STAMP);
+        ((is_stamp || matches!(name, WITNESS | VERSION)) && InternalFolder::of(key).is_some())
+            .then_some(folder)
+    }
+
+    /// Returns `true` if `key` is the record with the version. Without it, a store is no clone.
+    pub fn is_record(key: &str) -> bool {
+        key.ends_with(VERSION) && Self::folder_of(key).is_some()
     }
 
     /// Returns `true` if the store was copied after the records were written.
@@ -70,7 +82,14 @@ impl Origin {
     /// # Errors
     /// The error of the store.
     pub async fn is_copy(&self) -> Result<bool> {
-        Ok(self.read().await? == Descent::Copy)
+        match self.read().await? {
+            // A reader without the layer cannot decode the record, but finds the stamp by its name.
+            COPIED if self.has_stamps() => match self.store.head(self.key(WITNESS)).await? {
+                Some(witness) => Ok(self.store.head(self.stamp(&witness)).await?.is_none()),
+                None => Ok(true),
+            },
+            descent => Ok(matches!(descent, Descent::Copy { .. })),
+        }
     }
 
     /// Records that the store is the original, also if it is a clone.
@@ -90,8 +109,26 @@ impl Origin {
         self.store.flush().await
     }
 
+    /// Makes the store count as a clone of `original` until the next [`record`](Self::record).
+    pub(super) async fn derive(&self, original: Option<String>) -> Result<()> {
+        let name = self.accepted([original.map(|name| (NAME, name))]);
+        // No version is empty.
+        self.store.put(self.key(VERSION), Bytes::new()).attributes(name).await?;
+        self.store.flush().await
+    }
+
+    /// Returns `true` if the store [is derived](Self::derive), also through other layers.
+    pub(super) async fn is_derived(&self) -> Result<bool> {
+        Ok(self.store.list(self.key(VERSION)).await?.iter().any(|record| record.metadata.size == 0))
+    }
+
+    /// Deletes the record with the version, so that the store counts as unrecorded.
+    pub(super) async fn forget(&self) -> Result<()> {
+        self.store.delete(self.key(VERSION)).await
+    }
+
     /// Works like [`record`](Self::record), for a store that was copied from `parent`.
-    pub(super) async fn write(&self, parent: Option<String>) -> Result<()> {
+    async fn write(&self, parent: Option<String>) -> Result<()> {
         let (version, location) = self.describe(parent).await?;
         self.store.put(self.key(VERSION), version).attributes(location).await?;
         self.store.flush().await
@@ -99,23 +136,26 @@ impl Origin {
 
     pub(super) async fn read(&self) -> Result<Descent> {
         let Some(recorded) = self.store.get(self.key(VERSION)).await? else { return Ok(Descent::Unrecorded) };
-        let inodes = recorded.metadata.attributes.get(INODE).zip(self.store.capabilities().inode());
-        if inodes.is_some_and(|(recorded, own)| recorded != own.to_string()) {
-            return Ok(Descent::Copy);
-        }
         let location = recorded.metadata.attributes.clone();
+        let inodes = location.get(INODE).zip(self.store.capabilities().inode());
+        if inodes.is_some_and(|(recorded, own)| recorded != own.to_string()) {
+            return Ok(COPIED);
+        }
         let recorded = recorded.bytes().await?;
+        if recorded.is_empty() {
+            return Ok(DERIVED);
+        }
         let witness = self.store.get(self.key(WITNESS)).await?;
         let Some(witness) = witness.filter(|witness| witness.version().as_str().as_bytes() == recorded)
         else {
-            return Ok(Descent::Copy);
+            return Ok(COPIED);
         };
         // One bucket can have several URLs, so the name alone proves nothing.
         let times = location.get(WRITTEN).zip(self.time_in_bucket(&witness.metadata));
         if times.is_some_and(|(recorded, own)| recorded != own)
             && location.get(NAME).is_some_and(|name| name != self.store.to_string())
         {
-            return Ok(Descent::Copy);
+            return Ok(COPIED);
         }
         let token = if witness.metadata.size == TOKEN_BYTES { witness.text().await? } else { String::new() };
         Ok(Descent::Original { token })
@@ -171,17 +211,22 @@ impl Origin {
         Ok(record.and_then(|mut record| record.attributes.remove(name)))
     }
 
-    /// Returns the attributes that say where the original is, as far as the store accepts them.
+    /// Returns the attributes that say where the original is.
     fn location(&self, witness: &Metadata, parent: Option<String>) -> Attributes {
-        let capabilities = self.store.capabilities();
-        let inode = capabilities.inode().map(|inode| (INODE, inode.to_string()));
-        let name = Some((NAME, self.store.to_string())).filter(|(_, name)| name.len() <= MAX_NAME_BYTES);
-        let written = self.time_in_bucket(witness).map(|time| (WRITTEN, time));
-        let parent = parent.map(|name| (PARENT, name));
-        let mut attributes = Attributes::new();
-        for (attribute, value) in [inode, name, written, parent].into_iter().flatten() {
-            // A name that is not ASCII stays unknown.
-            _ = attributes.insert(attribute, &value);
+        self.accepted([
+            self.store.capabilities().inode().map(|inode| (INODE, inode.to_string())),
+            Some((NAME, self.store.to_string())),
+            self.time_in_bucket(witness).map(|time| (WRITTEN, time)),
+            parent.map(|name| (PARENT, name)),
+        ])
+    }
+
+    /// Returns the `wanted` attributes, or none if the store cannot hold them.
+    fn accepted<const N: usize>(&self, wanted: [Option<(&str, String)>; N]) -> Attributes {
+        let (capabilities, mut attributes) = (self.store.capabilities(), Attributes::new());
+        for (name, value) in wanted.into_iter().flatten().filter(|(_, value)| value.len() <= MAX_NAME_BYTES) {
+            // A value that is not ASCII stays unknown.
+            _ = attributes.insert(name, &value);
         }
         let is_accepted = capabilities.supports(Capability::Attributes)
             && attributes.bytes() <= capabilities.limits().max_attributes_bytes;
@@ -210,10 +255,39 @@ impl Origin {
         self.store.flush().await?;
         let deleted = || Error::conflict(format!("{key:?} was deleted while it was created; retry"));
         let witness = self.store.head(&key).await?.ok_or_else(deleted)?;
+        if self.has_stamps() {
+            self.store.put(self.stamp(&witness), Bytes::new()).await?;
+        }
         Ok((witness.version.as_str().to_owned(), self.location(&witness, parent)))
+    }
+
+    fn has_stamps(&self) -> bool {
+        self.folder.ends_with(ENCODED)
+    }
+
+    /// Returns a key that changes if `witness` is copied.
+    fn stamp(&self, witness: &Metadata) -> String {
+        let inode = self.store.capabilities().inode();
+        self.key(&stamp_name(witness.version.as_str(), inode, self.time_in_bucket(witness)))
     }
 
     fn key(&self, name: &str) -> String {
         format!("{}{name}", self.folder)
+    }
+}
+
+fn stamp_name(version: &str, inode: Option<u64>, time: Option<String>) -> String {
+    let text = format!("{version} {} {}", inode.unwrap_or_default(), time.unwrap_or_default());
+    format!("{STAMP}{:032x}", fnv1a(text.as_bytes()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn name_of_the_stamp_matches_the_sample() {
+        let sample = include_str!("../../../tests/samples/0.1.1/origin-stamp.txt");
+        assert_eq!(stamp_name("18fb2c6d41a07e53-2c0417", Some(2_884_611), None), sample.trim_end());
     }
 }

@@ -75,6 +75,11 @@ impl Records {
         Ok(Self { store: store.clone(), folder, id })
     }
 
+    /// Finds only the place of the records. The next request reports a store that fails.
+    pub(super) async fn without_id(store: &Store) -> Self {
+        Self { store: store.clone(), folder: find_record(store, "id").await.0, id: None }
+    }
+
     /// Returns the identity. Reads it again if there was none, because another process may have
     /// created it since.
     pub(super) async fn current_id(&self) -> Result<Option<StoreId>> {

@@ -49,7 +49,12 @@ pub async fn check_detach(store: &Store) -> Result<()> {
             }
             None => return Ok(()),
         },
-        Role::Home => return Ok(()),
+        Role::Home => match Membership::read_outermost(store).await?.filter(|it| !it.has_all_values()) {
+            Some(outer) if outer.is_current() => {
+                format!("its mirror is {outer}; name the outermost stack file")
+            }
+            _ => return Ok(()),
+        },
         _ if !member.is_current() || !has_keys(store).await? => return Ok(()),
         Role::Cold => {
             "the hot store may need its values; see --read-only in `leasehold tier recover --help`".into()

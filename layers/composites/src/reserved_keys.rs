@@ -1,7 +1,10 @@
 //! The keys that combined stores keep for their own records.
 
 pub(crate) use leasehold_core::safety::FOLDER;
-use leasehold_core::{Error, Key, Prefix, Result, safety::Refusal};
+use leasehold_core::{
+    Error, Key, Prefix, Result, Store,
+    safety::{Origin, Refusal},
+};
 
 /// The keys of a combined store that callers cannot use: those below `_leasehold/`.
 ///
@@ -75,7 +78,15 @@ impl ReservedKeys {
 ///
 /// A move would give it another version. Without it, the store is the original at its next use.
 pub(crate) fn is_origin(key: &Key) -> bool {
-    leasehold_core::safety::Origin::folder_of(key).is_some_and(|folder| folder.contains(FOLDER))
+    Origin::folder_of(key).is_some_and(|folder| folder.contains(FOLDER))
+}
+
+/// Returns `true` if `key` [is an origin](is_origin) that a move would turn into that of a clone.
+pub(crate) async fn shows_original(store: &Store, key: &Key) -> Result<bool> {
+    match Origin::folder_of(key).filter(|_| is_origin(key) && Origin::is_record(key)) {
+        Some(folder) => Ok(!Origin::new(store, folder).is_copy().await?),
+        None => Ok(false),
+    }
 }
 
 #[cfg(test)]

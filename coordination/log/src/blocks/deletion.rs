@@ -77,7 +77,7 @@ impl Blocks {
 
     /// Works like [`Self::adopt`] for a new log, but a clone of a store stays a clone.
     pub(crate) async fn start(&self) -> Result<()> {
-        match retry(&self.home, || Identity::read(&self.home)).await?.is_copy() {
+        match retry(&self.home, || Identity::is_clone(&self.home)).await? {
             true => Ok(()),
             false => self.claim().await,
         }

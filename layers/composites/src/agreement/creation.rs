@@ -136,13 +136,12 @@ async fn restore(store: &Store, record: Option<Record>) -> Result<()> {
 pub(super) async fn record_origins(members: &[Member<'_>]) -> Result<()> {
     for Member { role, store, .. } in members {
         // The combined store has an origin of its own, so it would pass for the original.
-        if !matches!(role, Role::Cold | Role::Copy(_) | Role::New)
-            && Identity::read(store).await.is_ok_and(|identity| identity.is_copy())
-        {
+        if !matches!(role, Role::Cold | Role::Copy(_) | Role::New) && Identity::is_clone(store).await? {
             store.delete(SNAPSHOT_HISTORY).await?;
-            // The same holds for the new store, whose logs will name the blocks of the original.
             if let Some(new) = members.iter().find(|member| member.role == Role::New) {
-                Identity::inherit_original(new.store, store).await?;
+                // A backup that was restored in place has the name of its original.
+                let original = Identity::name_of_original(store).await?;
+                Identity::derive(new.store, original.filter(|name| *name != store.to_string())).await?;
             }
         }
         match role {

@@ -193,7 +193,7 @@ impl Link {
     pub(super) async fn adopt_clones(&self, is_dry_run: bool) -> Result<bool> {
         let mut has_clone = false;
         for store in self.gates().deciders().await? {
-            let is_clone = Identity::read(store).await?.is_copy();
+            let is_clone = Identity::is_clone(store).await?;
             if is_clone && !is_dry_run {
                 Identity::adopt(store).await?;
             }

@@ -1,6 +1,10 @@
 //! The store that a restore fills, and its record of how far the restore has come.
 
-use leasehold_core::{Error, Json, Result, Store, safety::SNAPSHOT_HISTORY, versioned};
+use leasehold_core::{
+    Error, Json, Result, Store,
+    safety::{Identity, SNAPSHOT_HISTORY},
+    versioned,
+};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -35,9 +39,6 @@ struct Started {
     /// Whether a read-only restore has ended. Programs may have used the store since.
     #[serde(default)]
     is_filled: bool,
-    /// The name of the primary that the replicas still follow after a read-only restore.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    address: Option<String>,
 }
 
 impl NewHome {
@@ -50,13 +51,7 @@ impl NewHome {
                     check_is_empty(home, composite).await?;
                 }
                 let copies = sources.fingerprints().await?;
-                Started {
-                    format: FORMAT,
-                    composite: composite.to_owned(),
-                    copies,
-                    is_filled: false,
-                    address: None,
-                }
+                Started { format: FORMAT, composite: composite.to_owned(), copies, is_filled: false }
             }
         };
         Ok(Self { sources, started })
@@ -79,13 +74,14 @@ impl NewHome {
         self.store().flush().await
     }
 
-    /// Ends a read-only restore.
+    /// Ends a read-only restore. The store is a clone of the primary that the replicas follow.
     pub(super) async fn finish_alone(&self) -> Result<()> {
         // Otherwise its snapshots would replace those of the primary that continues.
         self.store().delete(SNAPSHOT_HISTORY).await?;
         settle(self.store()).await?;
         let address = self.link().pass_record().await?.and_then(|record| record.address);
-        let started = Started { is_filled: true, address, ..self.started.clone() };
+        Identity::derive(self.store(), address).await?;
+        let started = Started { is_filled: true, ..self.started.clone() };
         self.store().put(started_key(self.link()), Json(started)).await?;
         self.store().flush().await
     }
@@ -138,13 +134,8 @@ mod tests {
     #[test]
     fn record_matches_the_sample() {
         let sample = include_str!("../../../../tests/samples/0.1.1/mirror-restore.json").trim_end();
-        let record = Started {
-            format: FORMAT,
-            composite: "7f".to_owned(),
-            copies: vec![17, 4],
-            is_filled: true,
-            address: None,
-        };
+        let record =
+            Started { format: FORMAT, composite: "7f".to_owned(), copies: vec![17, 4], is_filled: true };
         assert_eq!(Json::<Started>::from_bytes(sample.as_bytes()).unwrap(), record);
         assert_eq!(Json(record).to_bytes().unwrap(), sample);
     }

@@ -7,7 +7,7 @@ use std::{sync::Arc, time::SystemTime};
 
 use leasehold_core::{
     Error, Key, Result, Store,
-    safety::{MAX_DEPTH, Phase, Role},
+    safety::{Identity, MAX_DEPTH, Phase, Role},
 };
 use parking_lot::Mutex;
 
@@ -283,6 +283,9 @@ impl RestorePlan {
         }
         for home in &self.homes {
             release(home.store()).await?;
+            if home.is_filled() {
+                Identity::adopt(home.store()).await?;
+            }
         }
         let origin = Some(&*self.reserved.composite);
         let change = MemberChange::begin_as(origin, &self.anchor, members, &self.settings, COMMAND).await?;

@@ -17,7 +17,7 @@ use super::{
 use crate::{
     agreement::{MemberChange, inner_store, refuse_inner_store},
     pass::visit_all,
-    reserved_keys::{ReservedKeys, is_origin},
+    reserved_keys::{ReservedKeys, shows_original},
     same_value::has_same_content,
 };
 
@@ -97,7 +97,7 @@ impl RouteChange {
         let mut change = Self { stores, reserved, plan, progress: Mutex::default() };
         change.plan.is_done = change.stores.stage == Stage::After;
         for store in &change.stores.all {
-            if Identity::read(store).await?.is_copy() {
+            if Identity::is_clone(store).await? {
                 return Err(Identity::refuse_copy(store, change.stores.anchor()));
             }
         }
@@ -139,7 +139,7 @@ impl RouteChange {
         let change = self.stores.begin(&self.reserved).await?;
         // All copies come first, so that a store that is too small has cost no deletion.
         for (index, store) in self.stores.all.iter().enumerate() {
-            let copy = async |entry: Entry| match is_origin(&entry.key) {
+            let copy = async |entry: Entry| match shows_original(store, &entry.key).await? {
                 true => store.delete(entry.key).await,
                 false => self.copy(entry.key).await,
             };

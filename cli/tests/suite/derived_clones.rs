@@ -1,0 +1,101 @@
+//! A store that is filled from a clone or from a replica is a clone, until it is adopted or detached.
+
+use crate::second_generation::workspace;
+
+#[test]
+fn clone_migrated_by_url_takes_no_blocks_and_no_snapshots() {
+    for layers in ["", "$secret", "$app, $secret"] {
+        let workspace = workspace(&format!(
+            r#"for name in data first second sealed; do stack $name.toml "'$name'" "{layers}"; done
+            cp data.toml stack.toml; $LH init; $LH init sealed.toml; $LH put a 1
+            $LH log create jobs --block-store sealed.toml; $LH snapshot create backup > one
+            $LH snapshot create backup; cp -a data clone"#
+        ));
+        for (old, new) in [("clone", "first"), ("first", "second")] {
+            workspace.run(&format!("$LH migrate {old} {new} --offline")).expect(0);
+            let staging = format!("$LH --store {new}.toml");
+            workspace.run(&format!("{staging} log repair jobs --adopt")).expect_error(2, "still exists");
+            let job = format!("{staging} snapshot create backup; $LH snapshot prune backup --keep 2");
+            workspace.run(&format!("{job}; $LH snapshot verify backup $(cut -d' ' -f1 one)")).expect(0);
+        }
+    }
+}
+
+#[test]
+fn encrypted_original_migrated_by_url_stays_the_original() {
+    for layers in ["$secret", "$secret, { atomic = {} }", "{ verify = {} }"] {
+        let workspace = workspace(&format!(
+            r#"stack old.toml "'old'" "{layers}"; stack stack.toml "'new'" "{layers}"
+            $LH --store old.toml put a 1; $LH --store old.toml snapshot create backup"#
+        ));
+        workspace.run("$LH migrate old new --offline; $LH check --repository backup").expect(0);
+    }
+}
+
+#[test]
+fn clone_routed_by_url_stays_a_clone() {
+    for layers in ["$secret", "$app", "$app, $secret"] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "'data'" "{layers}"; route="[{{ keys = 'a', url = 'clone' }}, {{ url = 'rest' }}]"
+            stack plain.toml "$route"; stack staging.toml "$route" "{layers}"
+            $LH put a 1; $LH snapshot create backup; cp -a data clone"#
+        ));
+        let job = "$LH routes change clone plain.toml; $LH --store staging.toml snapshot create backup";
+        assert!(workspace.run(job).expect(2).stderr.contains("is a clone"), "{layers}");
+        workspace
+            .run(&format!("sed -i s/clone/data/ *.toml; rm -rf rest; {}", job.replace("clone", "data")))
+            .expect(0);
+    }
+}
+
+#[test]
+fn trial_restore_of_one_store_writes_to_no_other_one() {
+    let workspace = workspace(
+        r#"for name in data trial; do
+            stack $name-part.toml "{ home = '$name', copies = ['replica'] }"
+            stack $name.toml "[{ keys = 'a', url = 'other' }, { url = '$name-part.toml' }]"
+        done
+        $LH --store data.toml put a 1; $LH maintain data.toml; $LH mirror restore trial-part.toml --read-only"#,
+    );
+    assert!(workspace.run("$LH --store trial.toml put a 2").expect(2).stderr.contains("is a clone of"));
+    assert_eq!(workspace.run("$LH --store data.toml get a").stdout, "1");
+}
+
+#[test]
+fn end_of_a_clone_repeats_no_id() {
+    for (store, layers, end, after) in [
+        ("{ home = 'data', copies = ['other'] }", "", "detach data", "'data'"),
+        ("{ home = 'data', copies = ['other'] }", "$secret", "detach stack.toml", "'data'"),
+        ("{ hot = 'data', cold = 'other' }", "$app", "detach stack.toml", "'data'"),
+        ("{ old = 'other', new = 'data' }", "", "migrate other data --offline", "'data'"),
+    ] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{store}" "{layers}"; stack after.toml "{after}" "{layers}"
+            $LH init other; $LH init; $LH put a 1; $LH ids allocate s 10; cp -a data monday
+            $LH ids allocate s 10; rm -r data; mv monday data; $LH {end}"#
+        ));
+        let ids = workspace.run("$LH --store after.toml ids allocate s 10").expect(0).stdout;
+        assert!(!ids.contains(":10-20"), "{end}: {ids}");
+    }
+}
+
+#[test]
+fn primary_of_a_nested_mirror_is_not_detached_alone() {
+    let workspace = workspace(
+        r#"stack hot.toml "{ home = 'data', copies = ['replica'] }"
+        stack stack.toml "{ hot = 'hot.toml', cold = 'cold' }"; $LH put a 1; cp -a data clone"#,
+    );
+    workspace.run("$LH detach clone").expect_error(2, "outermost stack file");
+}
+
+#[test]
+fn block_store_outlasts_the_working_directory() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; $LH init; mkdir job
+        (cd job; $LH --store ../data log create jobs --block-store ../blocks); rmdir job"#,
+    );
+    assert_eq!(
+        workspace.run("echo 1 | $LH log append jobs; $LH maintain -q > report; $LH log read jobs").stdout,
+        "1\n"
+    );
+}
