@@ -13,6 +13,7 @@
 mod announcement;
 mod encoding;
 mod folder;
+mod frame;
 mod gate;
 mod generation;
 mod grace;
@@ -26,8 +27,9 @@ mod refusal;
 mod store_id;
 
 pub use announcement::Announcement;
-pub use encoding::{Encoding, Frame, KeyId, MissingKey};
+pub use encoding::Encoding;
 pub use folder::{FOLDER, MAX_DEPTH, find_record};
+pub use frame::{Frame, KeyId, MissingKey};
 pub use gate::{DEFAULT_GRACE, Evidence, Gate, GateOptions};
 pub use grace::{Deferred, Kept, KeptValues};
 pub use identity::{Identity, SNAPSHOT_HISTORY};
