@@ -67,7 +67,7 @@ pub(crate) async fn run(arguments: MaintainArgs, url: Option<String>) -> Result<
         Box::pin(destination::check_key(&opened.store)).await?;
     }
     // A compaction writes the messages of the programs with the key of this process.
-    Box::pin(stack.sample_current_keys()).await?;
+    Box::pin(stack.sample_current_keys(store::KEY_SAMPLE_OF_JOBS)).await?;
     if stack.divides_keys() && stack.has_peers() && !arguments.dry_run {
         // The underlying stores of an earlier release have no origin yet. The parts report a failed
         // underlying store.

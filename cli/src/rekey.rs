@@ -57,7 +57,7 @@ pub(crate) struct RekeyArgs {
     /// Encrypt a repository again although it has snapshots of other stores
     #[arg(long)]
     force: bool,
-    /// Return to an earlier key, also if it was retired; put it at the start of `keys` first
+    /// Use the first key although it is retired, or its values are older than those of another key
     #[arg(long, conflicts_with = "dry_run")]
     reinstate: bool,
     /// Print one line of JSON

@@ -4,7 +4,7 @@ use std::path::{self, Path, PathBuf};
 
 use clap::Args;
 use leasehold::{
-    ErrorKind, Key, Stack, Store,
+    ErrorKind, Key, OpenStack, Stack, Store,
     safety::{Encoding, FOLDER, Identity, Membership, Role, SNAPSHOT_HISTORY, find_record},
 };
 use serde_json::Value;
@@ -14,6 +14,11 @@ use crate::{
     exit::{CliError, EXIT_FAILED},
     maintain, opened_stores, output,
 };
+
+/// The number of values with which a job checks its encryption key.
+pub(crate) const KEY_SAMPLE_OF_JOBS: usize = 1_000;
+/// The same for a single write. Locks and sequences are early in a list, and often have the new key.
+const KEY_SAMPLE_OF_WRITES: usize = 16;
 
 #[derive(Args, Debug)]
 pub(crate) struct StackArg {
@@ -59,7 +64,18 @@ pub(crate) async fn open_to_serve(url: &str) -> Result<Store, CliError> {
 /// Exit code 2 for `mem:`, which only one process can see, and for the reasons of
 /// [`open_existing`].
 pub(crate) async fn open_shared(url: &str) -> Result<Store, CliError> {
-    Ok(opened_stores::add(Box::pin(shared(url)?.open_existing()).await?).store)
+    let stack = shared(url)?;
+    Ok(for_writes(&stack, Box::pin(stack.open_existing()).await?).await)
+}
+
+/// Warns of a wrong key file, with which this host writes values that no other one can read.
+///
+/// The sample does not show which host is wrong, so a refusal could stop all the others.
+async fn for_writes(stack: &Stack, opened: OpenStack) -> Store {
+    if let Err(error) = Box::pin(stack.sample_current_keys(KEY_SAMPLE_OF_WRITES)).await {
+        output::print_error(&format!("warning: {error}"));
+    }
+    opened_stores::add(opened).store
 }
 
 /// Works like [`open_shared`], for a command that only shows locks, leaders or members.
@@ -81,7 +97,7 @@ pub(crate) async fn open_or_create(url: &str) -> Result<Store, CliError> {
 pub(crate) async fn open_or_create_stack(stack: &Stack) -> Result<Store, CliError> {
     match stack.open_existing().await {
         Err(error) if error.kind() == ErrorKind::StoreNotFound => {}
-        result => return Ok(opened_stores::add(result?).store),
+        result => return Ok(for_writes(stack, result?).await),
     }
     create_in_empty_directories(stack).await
 }

@@ -188,13 +188,13 @@ impl Stack {
     /// # Errors
     /// Returns [`InvalidInput`](ErrorKind::InvalidInput) if they have other bytes under its id.
     #[doc(hidden)]
-    pub async fn sample_current_keys(&self) -> Result<()> {
+    pub async fn sample_current_keys(&self, max_values: usize) -> Result<()> {
         let (stack, checked, mut levels) = (self.clone().without_writes(), AtomicU64::default(), Vec::new());
         stack.find_encrypted(false, &mut levels);
         // A process whose only key is wrong reads no value that it could write again.
         for level in levels.iter().filter(|level| level.settings.keys.len() > 1) {
             let Ok(rewriter) = level.rewriter(true, &checked).await else { continue };
-            rewriter.sample_current_key().await?;
+            rewriter.sample_current_key(max_values).await?;
         }
         Ok(())
     }

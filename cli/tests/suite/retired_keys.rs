@@ -113,3 +113,33 @@ fn rekey_advises_no_new_store_for_an_unmounted_one() {
     let workspace = after_rekey(r#"1s/=.*/= { hot = "fs:hot", cold = "fs:cold" }/"#);
     workspace.run("rm -r cold; $LH rekey").expect_error(4, "is mounted");
 }
+
+#[test]
+fn retired_key_deletes_nothing_through_atomic() {
+    let workspace = after_rekey("s/]$/, { atomic = {} }]/");
+    workspace.run("$LH --store both.toml del a").expect_error(2, "has replaced the key");
+    assert_eq!(workspace.run("$LH get a").stdout, "1");
+}
+
+#[test]
+fn outdated_host_that_wrote_last_does_not_rekey() {
+    let workspace = Workspace::new(&format!(
+        "{ENCRYPTED}; encrypted both.toml fs:data 1 2; encrypted stack.toml fs:data 2 1
+        $LH --store both.toml put a 1; $LH put b 2; $LH --store both.toml put c 3"
+    ));
+    workspace.run("$LH --store both.toml rekey").expect_error(2, "programs have changed");
+    workspace.run("$LH rekey").expect(0);
+}
+
+#[test]
+fn host_with_a_wrong_key_file_is_warned() {
+    let wrong_host = || {
+        Workspace::new(&format!(
+            "{ENCRYPTED}; encrypted old.toml fs:data 1; encrypted stack.toml fs:data 2 1
+        $LH --store old.toml put b 1; $LH put a 1; printf %064d 3 > key2"
+        ))
+    };
+    for command in ["put b 1", "ids allocate s 1", "lock job -- true", "log append jobs < key1"] {
+        assert!(wrong_host().run(&format!("$LH {command}")).stderr.contains("does not decrypt"), "{command}");
+    }
+}

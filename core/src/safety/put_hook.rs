@@ -4,12 +4,13 @@ use std::{fmt, sync::Arc};
 
 use async_trait::async_trait;
 
+use super::{Encoding, Frame};
 use crate::{
-    BatchOptions, Body, Key, Operation, Outcome, PutOptions, Result, StorageAdapter, Store, Version,
-    forward_calls,
+    BatchOptions, Body, DeleteOptions, Key, Operation, Outcome, PutOptions, Result, StorageAdapter, Store,
+    Version, forward_calls,
 };
 
-/// A step before each put or increment.
+/// A step before each put or increment. With `Atomic`, a delete writes a value, too.
 ///
 /// Unlike a [`Middleware`](crate::Middleware), it does not split batches.
 #[async_trait]
@@ -22,7 +23,11 @@ pub trait PutHook: Send + Sync + Sized + 'static {
 
     /// Returns `store` with this step.
     fn add_to(self, store: &Store) -> Store {
-        let hooked = Hooked { hook: self, inner: store.adapter().clone() };
+        let hooked = Hooked {
+            hook: self,
+            inner: store.adapter().clone(),
+            deletes_write: Encoding::of(store).has(Frame::Atomic),
+        };
         Store::new(hooked).with_environment(store.environment().clone())
     }
 }
@@ -30,6 +35,7 @@ pub trait PutHook: Send + Sync + Sized + 'static {
 struct Hooked<H> {
     hook: H,
     inner: Arc<dyn StorageAdapter>,
+    deletes_write: bool,
 }
 
 impl<H> fmt::Debug for Hooked<H> {
@@ -48,11 +54,18 @@ impl<H> fmt::Display for Hooked<H> {
 #[deny(clippy::missing_trait_methods)]
 impl<H: PutHook> StorageAdapter for Hooked<H> {
     forward_calls!([capabilities, accepts_conditions, process_registry] to self.inner);
-    forward_calls!([head, get, delete, list, flush, watch] to self.inner);
+    forward_calls!([head, get, list, flush, watch] to self.inner);
 
     async fn put(&self, key: &Key, body: Body, options: PutOptions) -> Result<Version> {
         self.hook.before_put(key).await?;
         self.inner.put(key, body, options).await
+    }
+
+    async fn delete(&self, key: &Key, options: DeleteOptions) -> Result<()> {
+        if self.deletes_write {
+            self.hook.before_put(key).await?;
+        }
+        self.inner.delete(key, options).await
     }
 
     async fn increment(&self, key: &Key, delta: i64) -> Result<i64> {
@@ -61,7 +74,10 @@ impl<H: PutHook> StorageAdapter for Hooked<H> {
     }
 
     async fn batch(&self, operations: Vec<Operation>, options: BatchOptions) -> Vec<Result<Outcome>> {
-        let puts = operations.iter().filter(|operation| matches!(operation, Operation::Put(..)));
+        let puts = operations.iter().filter(|operation| match operation {
+            Operation::Delete(..) => self.deletes_write,
+            other => matches!(other, Operation::Put(..)),
+        });
         for key in Vec::from_iter(puts.map(Operation::key)) {
             if let Err(error) = self.hook.before_put(key).await {
                 return operations.iter().map(|_| Err(error.clone())).collect();

@@ -26,8 +26,6 @@ use crate::stack::retired_keys::Retirement;
 
 /// The number of attempts for a value that other programs write at the same time.
 const MAX_ATTEMPTS: usize = 4;
-/// The number of encrypted values in which a sample looks for the current key.
-const MAX_SAMPLED_VALUES: usize = 1_000;
 /// The folders in which the layer `atomic` has its records.
 const ATOMIC_FOLDERS: [&str; 2] = ["_cluster/atomic/", "_cluster/commits/"];
 
@@ -90,26 +88,26 @@ impl Rewriter<'_> {
     pub(super) async fn check_direction(&self) -> Result<()> {
         let Some((later, _)) = self.find_later_key().await? else { return Ok(()) };
         let message = format!(
-            "programs have changed from key {:?} to key {later:?}, so nothing was written; put that key at the start \
-             of `keys` (to return to the earlier key, see `leasehold rekey --help`)",
+            "programs have changed from key {:?} to key {later:?}, as the times of the values show, so nothing was \
+             written; use the stack file of the programs (if this is that file, see --reinstate in `leasehold rekey \
+             --help`)",
             self.current
         );
         Err(Error::invalid_input(message).with_store(&self.below))
     }
 
-    /// Returns a key that is not retired, and whose values start and end after those of the current
-    /// one.
+    /// Returns a key that is not retired, and whose values start after those of the current one.
+    ///
+    /// Their ends show nothing, because one outdated process can write the last value.
     async fn find_later_key(&self) -> Result<Option<(KeyId, Retirement)>> {
-        let (mut entries, mut periods) = (self.entries().await?, BTreeMap::new());
+        let (mut entries, mut starts) = (self.entries().await?, BTreeMap::new());
         while let Some((entry, id)) = entries.try_next().await? {
             let Some(time) = entry.metadata.modified else { continue };
-            let (first, last) = periods.entry(id).or_insert((time, time));
-            (*first, *last) = (time.min(*first), time.max(*last));
+            let start = starts.entry(id).or_insert(time);
+            *start = time.min(*start);
         }
-        let Some(current) = periods.remove(&self.current) else { return Ok(None) };
-        for (id, _) in
-            periods.into_iter().filter(|(_, (first, last))| *first > current.0 && *last >= current.1)
-        {
+        let Some(current) = starts.remove(&self.current) else { return Ok(None) };
+        for (id, _) in starts.into_iter().filter(|(_, start)| *start > current) {
             if let Some(retirement) = Retirement::of(&self.keys, id.as_str())
                 && !retirement.exists_in(&self.namespace()?).await?
             {
@@ -176,10 +174,10 @@ impl Rewriter<'_> {
     }
 
     /// Refuses the current key if sampled values have its id, and it decrypts none of them.
-    pub(super) async fn sample_current_key(&self) -> Result<()> {
+    pub(super) async fn sample_current_key(&self, max_values: usize) -> Result<()> {
         // The work itself reports a store that has failed.
         let Ok(values) = self.values().await else { return Ok(()) };
-        let (mut values, mut result) = (values.take(MAX_SAMPLED_VALUES), Ok(()));
+        let (mut values, mut result) = (values.take(max_values), Ok(()));
         while let Some(Ok((key, id))) = values.next().await {
             if id == self.current && !is_in_trash(&key) {
                 match self.check_decrypts(key).await {
