@@ -10,7 +10,7 @@ use clap::Args;
 use futures_util::future::join_all;
 use leasehold::{
     Error, OpenStack, Stack, Store,
-    layers::{MoveOptions, TierPassOptions, TieredStore},
+    layers::{MirrorOptions, MoveOptions, TierPassOptions, TieredStore},
     log::Log,
     safety::{Identity, Membership, Refusal, Role},
 };
@@ -31,7 +31,8 @@ use crate::{
     data::destination::refuse_uncombined,
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
-    opened_stores, output, routes,
+    mirror::copy_keys,
+    old_copy, opened_stores, output, routes,
     store::{is_trial, require_url},
 };
 
@@ -163,11 +164,18 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
         // Also a clone that looks like its original must not continue the snapshots of that one.
         Identity::adopt(&opened.store).await?;
         // Writes after the last sync or run leave no trace, so only the operator can rule them out.
-        let raised = skip_ids.raise_in(&stack).await;
+        let raised = match (is_older || lacks_writes) && !opened.mirrors.is_empty() {
+            true => Box::pin(sync_older(&stack, skip_ids)).await,
+            false => skip_ids.raise_in(&stack).await,
+        };
         for tiered in opened.tiered.iter().filter(|_| accept_older) {
             Box::pin(check_cold_values(tiered)).await?;
         }
         raised?;
+        // Each namespace is adopted by itself, so that is no failure.
+        if let Err(error) = Box::pin(skip_ids.check_other_namespaces_in(&stack)).await {
+            output::print_error(&format!("warning: {}", error.message));
+        }
     }
     if json {
         output::print_json(
@@ -250,8 +258,7 @@ async fn refuse_member(stack: &Stack, store: &Store) -> Result<(), CliError> {
 
 /// Returns `true` if a shared store has seen a later state. Fails then, unless `accepts_older`.
 async fn check_ages(opened: &OpenStack, logs: &[Log], accepts_older: bool) -> Result<bool, CliError> {
-    let mut ages = join_all(opened.tiered.iter().map(|tiered| tiered.check_age())).await;
-    ages.extend(join_all(opened.mirrors.iter().map(|mirror| mirror.check_age())).await);
+    let mut ages = old_copy::ages_of_leaders(opened).await;
     ages.extend(join_all(logs.iter().map(|log| log.check_age_of_blocks())).await);
     for partitioned in &opened.partitioned {
         // This fails if the table hides a key, which no option can accept.
@@ -266,6 +273,22 @@ async fn check_ages(opened: &OpenStack, logs: &[Log], accepts_older: bool) -> Re
         Some(error) => Err(error.clone().into()),
         None => Ok(ages.iter().any(Result::is_err)),
     }
+}
+
+/// Makes the replicas follow older primaries, which an ordinary sync refuses. Then raises the ids.
+async fn sync_older(stack: &Stack, skip_ids: SkipIds) -> Result<(), CliError> {
+    let opened = opened_stores::add(stack.open_as_member().await?);
+    let options = MirrorOptions::default().accept_older_home();
+    let mut synced = Ok(());
+    for mirror in &opened.mirrors {
+        match copy_keys(mirror, options, false).await {
+            Ok(report) => {
+                report.warnings.iter().chain(&report.problems).for_each(|it| output::print_note(it))
+            }
+            Err(error) => synced = Err(error),
+        }
+    }
+    Box::pin(skip_ids.raise_above_kept(stack, &opened)).await.and(synced)
 }
 
 /// Fails if a later run has deleted cold values that the adopted hot store still refers to.

@@ -1,7 +1,7 @@
 //! Finds a store that has gone back in time, for commands that open no deletion guard.
 
 use futures_util::future::join_all;
-use leasehold::{Stack, safety::Refusal};
+use leasehold::{OpenStack, Result, Stack, safety::Refusal};
 
 use crate::{exit::CliError, routes};
 
@@ -15,10 +15,16 @@ pub(crate) async fn refuse(stack: &Stack) -> Result<(), CliError> {
     // The command itself reports a store that fails, or belongs to another clone.
     let Ok(opened) = Box::pin(stack.clone().without_writes().open_as_member()).await else { return Ok(()) };
     Box::pin(routes::check_ages(stack)).await.map_err(|error| CliError::usage(error.message))?;
-    let mut ages = join_all(opened.tiered.iter().map(|tiered| tiered.check_age())).await;
-    ages.extend(join_all(opened.mirrors.iter().map(|mirror| mirror.check_age())).await);
+    let mut ages = ages_of_leaders(&opened).await;
     ages.extend(join_all(opened.partitioned.iter().map(|partitioned| partitioned.check_age())).await);
     let old =
         ages.into_iter().filter_map(Result::err).find(|error| Refusal::of(error) == Some(Refusal::OldCopy));
     old.map_or(Ok(()), |error| Err(error.into()))
+}
+
+/// Compares each hot store and each primary with the state that its other stores have seen.
+pub(crate) async fn ages_of_leaders(opened: &OpenStack) -> Vec<Result<()>> {
+    let mut ages = join_all(opened.tiered.iter().map(|tiered| tiered.check_age())).await;
+    ages.extend(join_all(opened.mirrors.iter().map(|mirror| mirror.check_age())).await);
+    ages
 }

@@ -114,13 +114,6 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
     for member in copied_members.iter().filter(|_| !dry_run) {
         Identity::adopt(member).await?;
     }
-    if !dry_run {
-        // The store may be a backup that replaces its original.
-        let store = open(detached).await?;
-        let is_whole_stack = std::ptr::eq(detached, &stack);
-        let store = if is_whole_stack { store } else { stack.open_over(store).await?.store };
-        arguments.skip_ids.raise(&store).await?;
-    }
     if json {
         output::print_json(&json!({
             "store": store.to_string(),
@@ -136,6 +129,13 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
         output::print_note(
             "that store combines others; if it shares one of them, also detach its own stack file",
         );
+    }
+    if !dry_run {
+        // The store may be a backup that replaces its original.
+        let rest =
+            if std::ptr::eq(detached, &stack) { stack.clone() } else { stack.with_member_alone(detached) };
+        Box::pin(arguments.skip_ids.raise_in(&rest)).await?;
+        Box::pin(arguments.skip_ids.check_other_namespaces_in(&rest)).await?;
     }
     Ok(0)
 }

@@ -5,7 +5,6 @@ use std::time::Duration;
 use futures_util::TryStreamExt;
 use leasehold::{
     Error, ErrorKind, Result, Stack, Store,
-    layers::is_member,
     log::Log,
     safety::{Identity, MEMBER_RECORD, Membership, Role, find_record},
     store_url::StoreUrl,
@@ -20,9 +19,9 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The evidence that a store at a recorded URL is still in use.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Sign {
-    /// It is part of a combined store.
+    /// It is or was part of a combined store.
     Role,
-    /// It is part of a combined store, or has a log with block stores.
+    /// The same holds, or it has a log with block stores.
     RoleOrBlocks,
 }
 
@@ -129,9 +128,8 @@ async fn starts_with_local_member(text: &str, sign: Sign) -> bool {
 async fn is_original_in_use(url: &str, namespace: &str, sign: Sign) -> Result<bool> {
     let store = Stack::from_url(url)?.open_as_member().await?.store;
     let store = if namespace.is_empty() { store } else { store.namespace(namespace)? };
-    // The programs of a replaced store continue with the one that has replaced it.
-    let is_in_use = is_member(&store).await?
-        || Membership::read(&store).await?.is_some_and(|member| member.is_replaced())
+    // If the store has left its combined store, the programs continue with the one that replaces it.
+    let is_in_use = Membership::read(&store).await?.is_some()
         || sign == Sign::RoleOrBlocks && store.list("_cluster/blocks/").stream().try_next().await?.is_some();
     Ok(is_in_use && !Identity::is_clone(&store).await?)
 }

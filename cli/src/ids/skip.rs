@@ -52,15 +52,20 @@ impl SkipIds {
 
     /// Raises all sequences and counters of `store`, also those whose record is lost.
     ///
-    /// Only warns if `store` is a part of a store, or lacks a layer of the programs. These could
-    /// not read the new records.
+    /// Writes nothing if `store` is a part of a store, or lacks a layer of the programs, which could
+    /// not read the new records. A missing layer is an error if `store` has a sequence.
     pub(crate) async fn raise(self, store: &Store) -> Result<(), CliError> {
         if !self.skips() {
             return Ok(());
         }
         let is_part = Membership::read(store).await.is_ok_and(|it| it.is_some_and(|it| !it.has_all_values()));
         if is_part || Frame::find(store, Frame::changes_records).await.map_err(failed)?.is_some() {
-            output::print_error(&format!("warning: ids may be allocated twice; {ADVICE}"));
+            let message = format!("ids may be allocated twice; {ADVICE}");
+            let entries = store.list("").stream();
+            if !is_part && entries.try_any(|entry| ready(SequenceRecord::at(&entry.key).is_some())).await? {
+                return Err(CliError::new(EXIT_FAILED, message));
+            }
+            output::print_error(&format!("warning: {message}"));
             return Ok(());
         }
         let (skip, how) = match self.margin {

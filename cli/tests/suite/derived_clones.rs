@@ -99,3 +99,31 @@ fn block_store_outlasts_the_working_directory() {
         "1\n"
     );
 }
+
+#[test]
+fn ids_that_were_not_raised_fail_the_command() {
+    let mirror = "{ home = 'data', copies = ['replica'] }";
+    for (store, layer, command) in [
+        ("'data'", "$secret", "migrate data new --offline; $LH migrate data --release"),
+        (mirror, "$secret", "detach data --force"),
+        (mirror, "$app", "--store other.toml ids allocate s 1; $LH detach --force"),
+    ] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{store}" "{layer}"; sed s/app/other/ stack.toml > other.toml
+            $LH put a 1; $LH ids allocate s 1"#
+        ));
+        assert!(workspace.run(&format!("$LH {command}")).expect(4).stderr.contains("leasehold adopt"));
+    }
+}
+
+#[test]
+fn trial_recovery_takes_no_blocks() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ hot = 'data', cold = 'cold', min-idle = '0s', min-bytes = '100' }"; $LH init
+        $LH log create jobs --block-store blocks; seq 12 | $LH log append jobs; $LH maintain
+        $LH tier recover trial cold"#,
+    );
+    for command in ["adopt trial", "--store trial log repair jobs --adopt"] {
+        workspace.run(&format!("$LH {command}")).expect_error(2, "the same block stores");
+    }
+}

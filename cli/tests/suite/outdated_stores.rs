@@ -290,3 +290,23 @@ fn released_store_repeats_no_id_of_its_migration() {
         assert!(!ids.contains(":10-20"), "{ids}");
     }
 }
+
+#[test]
+fn accepted_older_primary_needs_no_further_step() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a old; $LH maintain; cp -a data monday
+        $LH put a new; $LH maintain; rm -r data; mv monday data"#,
+    );
+    workspace.run("$LH adopt --accept-older; $LH maintain; $LH check --read").expect(0);
+    assert!(workspace.run("$LH mirror kept").expect(0).stdout.contains(" a"));
+}
+
+#[test]
+fn primary_with_changed_routes_is_not_taken_for_lost() {
+    let workspace = workspace(
+        r#"for name in one two; do stack $name.toml "[{ keys = 'a', url = '$name' }, { url = 'data' }]"; done
+        stack stack.toml "{ home = 'one.toml', copies = ['replica'] }"; sed s/one.toml/trial/ stack.toml > trial.toml
+        $LH put a 1; $LH maintain; $LH routes change one.toml two.toml"#,
+    );
+    workspace.run("$LH mirror restore trial.toml").expect_error(2, "still exists");
+}

@@ -124,6 +124,8 @@ impl Identity {
     /// # Errors
     /// The error of the store.
     pub async fn derive(store: &Store, original: Option<String>) -> Result<()> {
+        // A combined store above this one has an origin of its own, and would continue the history.
+        store.delete(SNAPSHOT_HISTORY).await?;
         Records::without_id(store).await.origin().derive(original).await
     }
 

@@ -2,7 +2,7 @@
 
 pub(crate) use leasehold_core::safety::FOLDER;
 use leasehold_core::{
-    Error, Key, Prefix, Result, Store,
+    Error, Key, Prefix, Result,
     safety::{Origin, Refusal},
 };
 
@@ -79,14 +79,6 @@ impl ReservedKeys {
 /// A move would give it another version. Without it, the store is the original at its next use.
 pub(crate) fn is_origin(key: &Key) -> bool {
     Origin::folder_of(key).is_some_and(|folder| folder.contains(FOLDER))
-}
-
-/// Returns `true` if `key` [is an origin](is_origin) that a move would turn into that of a clone.
-pub(crate) async fn shows_original(store: &Store, key: &Key) -> Result<bool> {
-    match Origin::folder_of(key).filter(|_| is_origin(key) && Origin::is_record(key)) {
-        Some(folder) => Ok(!Origin::new(store, folder).is_copy().await?),
-        None => Ok(false),
-    }
 }
 
 #[cfg(test)]

@@ -119,8 +119,7 @@ fn primary_that_lacks_keys_is_adopted_only_on_request() {
     machine.shell("rm -r one && mv backup one");
     let refusal = machine.run("adopt prod.toml").expect(2).stderr;
     assert!(refusal.contains("k/2") && refusal.contains("mirror restore"), "{refusal}");
-    machine.succeed("prod", &["adopt --accept-older"]);
-    assert!(machine.run("maintain prod.toml -q").expect(0).stdout.contains("moved 1 value to the trash"));
+    assert!(machine.run("adopt prod.toml --accept-older").expect(0).stderr.contains("value is in the trash"));
 }
 
 #[test]

@@ -1,10 +1,6 @@
 //! The store that a restore fills, and its record of how far the restore has come.
 
-use leasehold_core::{
-    Error, Json, Result, Store,
-    safety::{Identity, SNAPSHOT_HISTORY},
-    versioned,
-};
+use leasehold_core::{Error, Json, Result, Store, safety::Identity, versioned};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -76,8 +72,6 @@ impl NewHome {
 
     /// Ends a read-only restore. The store is a clone of the primary that the replicas follow.
     pub(super) async fn finish_alone(&self) -> Result<()> {
-        // Otherwise its snapshots would replace those of the primary that continues.
-        self.store().delete(SNAPSHOT_HISTORY).await?;
         settle(self.store()).await?;
         let address = self.link().pass_record().await?.and_then(|record| record.address);
         Identity::derive(self.store(), address).await?;

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use futures_util::stream::{Stream, TryStreamExt};
 use leasehold_core::{
     Capability, DeleteOptions, Entry, Error, ErrorKind, GetOptions, Key, ListOptions, Precondition,
-    PutOptions, Result,
-    safety::{Evidence, Gate, GateOptions, Identity, Membership},
+    PutOptions, Result, Store,
+    safety::{Evidence, Gate, GateOptions, Identity, Membership, Origin},
 };
 use parking_lot::Mutex;
 
@@ -17,7 +17,7 @@ use super::{
 use crate::{
     agreement::{MemberChange, inner_store, refuse_inner_store},
     pass::visit_all,
-    reserved_keys::{ReservedKeys, shows_original},
+    reserved_keys::{ReservedKeys, is_origin},
     same_value::has_same_content,
 };
 
@@ -139,7 +139,7 @@ impl RouteChange {
         let change = self.stores.begin(&self.reserved).await?;
         // All copies come first, so that a store that is too small has cost no deletion.
         for (index, store) in self.stores.all.iter().enumerate() {
-            let copy = async |entry: Entry| match shows_original(store, &entry.key).await? {
+            let copy = async |entry: Entry| match self.is_origin_of_original(store, &entry.key).await? {
                 true => store.delete(entry.key).await,
                 false => self.copy(entry.key).await,
             };
@@ -158,6 +158,14 @@ impl RouteChange {
         }
         self.stores.commit(change).await?;
         Ok(self.progress())
+    }
+
+    /// Returns `true` for a record that a move would turn into that of a clone.
+    async fn is_origin_of_original(&self, store: &Store, key: &Key) -> Result<bool> {
+        let Some(folder) = Origin::folder_of(key).filter(|_| is_origin(key)) else { return Ok(false) };
+        // The plan has refused clones of the stores of a route, but a namespace has its own origin.
+        Ok(!self.stores.old.is_plain()
+            || Origin::is_record(key) && !Origin::new(store, folder).is_copy().await?)
     }
 
     async fn count(&self) -> Result<RoutePlan> {

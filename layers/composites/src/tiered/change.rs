@@ -7,7 +7,7 @@ mod recover;
 
 use leasehold_core::{
     Error, Key, Result, Store,
-    safety::{SNAPSHOT_HISTORY, check_outlasts},
+    safety::{Identity, check_outlasts},
 };
 use parking_lot::Mutex;
 
@@ -225,9 +225,9 @@ impl TierChange {
             Kind::Recover if self.is_read_only => {
                 let tiers = tiers(Box::pin(pairing::for_read_only(&self.tiered)).await?);
                 Box::pin(self.start(&tiers, is_dry_run).restore_all()).await?;
-                // Otherwise its snapshots would replace those of the store that continues.
-                hot.delete(SNAPSHOT_HISTORY).await?;
-                hot.flush().await?;
+                if !is_dry_run {
+                    Identity::derive(hot, self.tiered.gates().hot_name().await?).await?;
+                }
             }
             Kind::Recover => {
                 let pairing = Box::pin(pairing::for_recovery(&self.tiered, self.accepts_empty_cold)).await?;
