@@ -28,7 +28,10 @@ impl Stack {
                 let mut listed = store.list("").stream();
                 while let Some(entry) = listed.try_next().await? {
                     let owner = owners.get(&entry.key).copied().unwrap_or(stores.len() - 1);
-                    if names[owner] != *name && InternalFolder::of(&entry.key).is_none() {
+                    // Each store has Leasehold's other records for itself.
+                    let is_routed =
+                        matches!(InternalFolder::of(&entry.key), None | Some(InternalFolder::Cluster));
+                    if names[owner] != *name && is_routed {
                         found.push((store.clone(), entry.key));
                         break;
                     }

@@ -83,6 +83,7 @@ impl RoleChecks {
             inner: store.adapter().clone(),
             store: store.clone(),
             role: OnceLock::new(),
+            must_warn: AtomicBool::new(false),
             is_ended: self.is_ended.clone(),
             is_combined: self.is_combined,
         };
@@ -96,6 +97,8 @@ struct Member {
     /// The adapter of `store`.
     inner: Arc<dyn StorageAdapter>,
     role: OnceLock<Effect>,
+    /// Other stores have a part of the keys, and no write has reported that yet.
+    must_warn: AtomicBool,
     atomic: Option<AtomicGuard>,
     is_ended: Arc<AtomicBool>,
     is_combined: bool,
@@ -110,7 +113,11 @@ impl Member {
             return Ok(*role);
         }
         let role = match Box::pin(Membership::read_outermost(&self.store)).await {
-            Ok(membership) => membership.as_ref().map_or(Effect::Plain, Effect::of),
+            Ok(membership) => {
+                let is_part = |it: &Membership| it.is_current() && matches!(it.role(), Role::Store(_));
+                self.must_warn.store(membership.as_ref().is_some_and(is_part), Ordering::Relaxed);
+                membership.as_ref().map_or(Effect::Plain, Effect::of)
+            }
             // The caller may only write, or the record was written through other layers.
             Err(error)
                 if matches!(
@@ -183,7 +190,16 @@ impl Member {
                 "the store is the old store of a migration or of a change of routes, and accepts no writes; use the \
                  new store, or see `leasehold migrate --help` for --release",
             ),
-            Ok(_) => return access,
+            Ok(_) => {
+                if !self.is_ended.load(Ordering::Relaxed) && self.must_warn.swap(false, Ordering::Relaxed) {
+                    tracing::warn!(
+                        "{} is part of a route or of partitions, whose programs may not see this write, or may \
+                         allocate the same ids; use their stack file",
+                        self.inner
+                    );
+                }
+                return access;
+            }
             Err(error) => error,
         };
         Err(self.error_of_call(&error, operation, key))

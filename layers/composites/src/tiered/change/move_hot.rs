@@ -17,6 +17,7 @@ use super::{
 use crate::{
     agreement::{Member, find},
     pass::visit_all,
+    phase_record::PhaseRecord,
     reserved_keys::{FOLDER, is_origin},
     tiered::{Tiered, mark::Mark, tally::hash, tiers::Tiers},
 };
@@ -53,7 +54,12 @@ impl Run<'_> {
                 format!("a process still writes to the old hot store; stop it, and run `{MOVE}` again");
             return Err(Error::new(ErrorKind::Unavailable, message).with_store(old));
         }
-        finish(change, tiered, &[old]).await
+        finish(change, tiered, &[old]).await?;
+        // A timer may still name the old store. In this role, it refuses writes, such as those of ids.
+        match PhaseRecord::open(old).await? {
+            Some(record) => record.set_role(Role::Old).await,
+            None => Ok(()),
+        }
     }
 
     /// Lists the keys of callers in a hot store, and the records of combined stores around this

@@ -74,7 +74,10 @@ pub(super) async fn require_records(tiered: &Tiered) -> Result<()> {
 /// Checks that the hot store may receive the values of the cold store.
 pub(super) async fn for_recovery(tiered: &Tiered, accepts_empty_cold: bool) -> Result<Pairing> {
     let Tiered { hot, cold, .. } = tiered;
-    if find(hot).await?.1.is_some_and(|record| record.role == Role::Hot && record.phase == Phase::Ended) {
+    let was_hot = |record: &Record| {
+        matches!(record.role, Role::Hot | Role::Old | Role::Released) && record.settings() == SETTINGS
+    };
+    if find(hot).await?.1.is_some_and(|record| was_hot(&record) && record.phase == Phase::Ended) {
         return refuse(hot, "this hot store was moved to another one; use that one, or an empty store");
     }
     let (hot_record, cold_record) = (record(hot, &Role::Hot).await?, record(cold, &Role::Cold).await?);
