@@ -13,6 +13,7 @@ use leasehold::{
 };
 
 use crate::{
+    data::destination,
     exit::{CliError, EXIT_FAILED, EXIT_NEGATIVE},
     ids::SkipIds,
     old_copy, opened_stores, output,
@@ -184,6 +185,7 @@ async fn open_old(arguments: &MigrateArgs, old_stack: &Stack, new_stack: &Stack)
              them encrypted, give the new store a stack file with the layer encrypt",
         );
     }
+    destination::warn_of_other_namespace(&old_stack.key_prefix(), &new_stack.key_prefix());
     let old = open_existing(&arguments.old).await?;
     // The migration checks the role of the old store, but not below a namespace.
     if !old_stack.key_prefix().is_empty() {

@@ -10,7 +10,7 @@ mod verify;
 
 use clap::{Args, Subcommand};
 use leasehold::{
-    Stack,
+    ErrorKind, Stack,
     layers::TierPassOptions,
     safety::Membership,
     snapshots::{AffectedKeys, Snapshot, SnapshotProgress, SnapshotRepository},
@@ -117,6 +117,11 @@ fn warn_of_new_encoding(other_user: Option<String>) {
              key and layers, too; check its stack file"
         ));
     }
+}
+
+/// Returns `true` if a store of `stack` was cloned from one that is still in use, as for staging.
+async fn has_original(stack: &Stack) -> bool {
+    stack.check_originals_are_gone("", true).await.is_err_and(|error| error.kind() == ErrorKind::InvalidInput)
 }
 
 /// Refuses a clone that looks like its original through its layers, and would share its snapshots.

@@ -72,6 +72,7 @@ pub struct CreateSnapshot {
     source: Store,
     source_name: Option<String>,
     default_name: Option<String>,
+    key_prefix: Option<String>,
     resumes: bool,
     is_full: bool,
     changes_encoding: bool,
@@ -88,6 +89,7 @@ impl CreateSnapshot {
             source,
             source_name: None,
             default_name: None,
+            key_prefix: None,
             resumes: false,
             is_full: false,
             changes_encoding: false,
@@ -149,6 +151,13 @@ impl CreateSnapshot {
     /// [`is_complete`](Snapshot::is_complete).
     pub fn allow_incomplete(mut self) -> Self {
         self.allows_incomplete = true;
+        self
+    }
+
+    /// Records the start that namespaces give to the keys of the source, such as `app/`.
+    #[doc(hidden)]
+    pub fn key_prefix(mut self, prefix: String) -> Self {
+        self.key_prefix = Some(prefix);
         self
     }
 
@@ -259,8 +268,12 @@ impl CreateSnapshot {
         let origin = Box::pin(Origin::advance(&self.source, seen)).await.unwrap_or_default();
         let encodings =
             Encodings { source: Encoding::of(&self.source), repository: Encoding::of(repository) };
-        new.origin =
-            Some(Origin { is_named: self.source_name.is_some(), encodings: Some(encodings), ..origin });
+        new.origin = Some(Origin {
+            is_named: self.source_name.is_some(),
+            encodings: Some(encodings),
+            key_prefix: self.key_prefix.clone(),
+            ..origin
+        });
         let is_same = |old: &&UnfinishedSnapshot| {
             let has_same_layers =
                 old.encodings().is_none_or(|old| old == encodings) && encodings.can_reuse(old.encodings());

@@ -37,6 +37,9 @@ pub(crate) struct Origin {
     /// `None` if a preview has written the snapshot, or the catalog after it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) encodings: Option<Encodings>,
+    /// The start of the stored keys of the source, such as `app/`. `None` if it is not known.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) key_prefix: Option<String>,
 }
 
 /// The layers through which the values of a snapshot were read and stored.

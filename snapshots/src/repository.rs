@@ -95,6 +95,14 @@ impl SnapshotRepository {
         check_source(source).await
     }
 
+    /// Returns `true` if a restore has started to fill the empty `store`, and has not ended.
+    ///
+    /// # Errors
+    /// The error of the store.
+    pub async fn has_unfinished_restore(store: &Store) -> Result<bool> {
+        Ok(!store.list(crate::restore::UNFINISHED_RESTORE).await?.is_empty())
+    }
+
     /// Returns the complete snapshots, from the oldest to the newest.
     ///
     /// # Errors

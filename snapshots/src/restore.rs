@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use crate::{
-    AffectedKeys, Snapshot, SnapshotProgress,
+    AffectedKeys, Snapshot, SnapshotProgress, SnapshotRepository,
     checksum::{Checksum, verified},
     data::{read_group, read_large},
     frames::check_destination,
@@ -27,6 +27,9 @@ use crate::{
     repository::check_exists,
     restore_records::RecordRestore,
 };
+
+/// The empty value that a store has while a restore fills it. Only its name is read.
+pub(crate) const UNFINISHED_RESTORE: &str = "_snapshots/restoring";
 
 /// The result of [`SnapshotRepository::restore`](crate::SnapshotRepository::restore).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -142,6 +145,7 @@ impl Restore {
             Ok(is_opaque) => is_opaque,
             Err(error) => return check_exists(&self.repository, &self.snapshot).await.and(Err(error)),
         };
+        let is_marked = self.prefix.is_empty() && !self.is_dry_run && Box::pin(self.mark_if_new()).await?;
         // Ids come first. Programs may be started although the restore was interrupted.
         let (stats, records) = self.restore_records(is_opaque).await;
         let lacks_capability = |error: &Error| matches!(error.kind(), ErrorKind::Unsupported(_));
@@ -175,6 +179,10 @@ impl Restore {
             return Err(error);
         }
         self.destination.flush().await?;
+        if is_marked {
+            self.destination.delete(UNFINISHED_RESTORE).await?;
+            self.destination.flush().await?;
+        }
         records?;
         let Some(first) = damaged.first().first() else {
             return self.unfit.lock().check(&self.destination).map(|()| stats);
@@ -185,6 +193,18 @@ impl Restore {
             damaged.count()
         );
         Err(Error::new(ErrorKind::Corrupt, message).with_store(&self.repository))
+    }
+
+    /// Marks a destination without values, which would look whole after an interruption.
+    ///
+    /// Returns `true` if it has the marker, also from an earlier restore.
+    async fn mark_if_new(&self) -> Result<bool> {
+        let entries = self.destination.list("").stream();
+        if entries.try_any(|entry| ready(KeyKind::of(&entry.key) == KeyKind::Value)).await? {
+            return SnapshotRepository::has_unfinished_restore(&self.destination).await;
+        }
+        self.destination.put(UNFINISHED_RESTORE, "").await?;
+        self.destination.flush().await.map(|()| true)
     }
 
     /// Returns the values of the snapshot that start with the prefix.

@@ -91,6 +91,12 @@ impl Snapshot {
         Some(self.frames.iter().filter_map(|frame| frame.key()).map(String::from).collect())
     }
 
+    /// Returns the start that namespaces gave to the keys of the source, if it was recorded.
+    #[doc(hidden)]
+    pub fn key_prefix(&self) -> Option<&str> {
+        self.origin.as_ref()?.key_prefix.as_deref()
+    }
+
     pub(crate) fn encodings(&self) -> Option<Encodings> {
         self.origin.as_ref()?.encodings
     }

@@ -7,6 +7,7 @@ use indicatif::HumanBytes;
 use leasehold::{
     Entry, Key, OmittedNames, Result, Store,
     safety::{Frame, InternalFolder, SNAPSHOT_HISTORY},
+    snapshots::SnapshotRepository,
 };
 
 use super::Part;
@@ -62,6 +63,12 @@ pub(super) async fn check(
     // A mistyped prefix of a bucket is an empty store.
     if result.is_ok() && is_empty {
         part.warning("The store has no keys".to_owned(), "check its URL");
+    }
+    if result.is_ok() && SnapshotRepository::has_unfinished_restore(store).await? {
+        part.problem(
+            "A restore into the store has not ended".to_owned(),
+            "run leasehold snapshot restore again",
+        );
     }
     if let Some((key, layer)) = encoded {
         part.warning(

@@ -140,3 +140,19 @@ pub(crate) fn warn_of_plain_text(destination: &str) {
         "warning: the values are encrypted, but are written to {destination} as plain text"
     ));
 }
+
+/// Warns that keys which started with `old` in their store start with `new` in the destination.
+pub(crate) fn warn_of_other_namespace(old: &str, new: &str) {
+    let describe = |prefix: &str| match prefix.strip_suffix('/') {
+        Some(name) => format!("the namespace {name:?}"),
+        None => "no namespace".to_owned(),
+    };
+    if old != new {
+        output::print_error(&format!(
+            "warning: the values were read with {}, and are written with {}; programs find them and their ids only \
+             if their layer namespace changes in the same way",
+            describe(old),
+            describe(new)
+        ));
+    }
+}

@@ -13,8 +13,8 @@ use leasehold::{
 };
 
 use super::{
-    check_may_write, list::snapshot_json, may_lack_cold_data, refuse_hidden_clone, require_complete,
-    run_with_progress, warn_of_new_encoding,
+    check_may_write, has_original, list::snapshot_json, may_lack_cold_data, refuse_hidden_clone,
+    require_complete, run_with_progress, warn_of_new_encoding,
 };
 use crate::{
     adopt::refuse_cloned_follower,
@@ -78,8 +78,12 @@ impl CreateArgs {
                 stack.without_writes()
             }
         };
-        let OpenStack { store: source, mirrors, levels, .. } =
+        let OpenStack { store: source, mirrors, partitioned, levels, .. } =
             opened_stores::add(stack.open_existing().await?);
+        for partitioned in &partitioned {
+            // A partition that goes back behind this snapshot is then refused. It may be read-only.
+            _ = partitioned.checkpoint().await;
+        }
         let repository_stack = store::shared(&self.repository)?;
         check_not_inside(&stack, &repository_stack)?;
         let repository = store::open_existing(&self.repository).await?;
@@ -102,6 +106,15 @@ impl CreateArgs {
         };
         let other_user =
             repository.user_of_another_encoding(Some(self.name.as_ref().unwrap_or(&name))).await?;
+        if let Some(other) = other_user.as_ref().filter(|_| !self.change_encoding)
+            && Box::pin(has_original(&stack)).await
+        {
+            return Err(CliError::usage(format!(
+                "{other} uses this repository with another key or other layers, and the original of this store still \
+                 exists, so nothing was written; use another repository (if all its users have these, add \
+                 --change-encoding)"
+            )));
+        }
         // Unlike a missing directory, a mistyped prefix of a bucket opens as an empty store.
         if repository_stack.directories().is_empty() && repository.finished().await?.is_empty() {
             output::print_note("the repository has no snapshots yet; if it should have some, check its URL");
@@ -109,6 +122,7 @@ impl CreateArgs {
         let mut create = repository
             .create(&source)
             .default_name(name)
+            .key_prefix(stack.key_prefix())
             .allow_incomplete()
             .progress(&progress)
             .log_opener(&log::opener());
@@ -181,6 +195,13 @@ async fn check_may_continue_history(stack: &Stack) -> Result<(), CliError> {
     refuse_cloned_follower(&stack.clone().without_writes()).await?;
     stack.check_verify_is_used().await?;
     Box::pin(old_copy::refuse(stack)).await?;
+    if let Ok(opened) = stack.open_existing().await
+        && SnapshotRepository::has_unfinished_restore(&opened.store).await.unwrap_or(false)
+    {
+        return Err(CliError::usage(
+            "a restore into the store has not ended; run `leasehold snapshot restore` again",
+        ));
+    }
     routes::checkpoint(stack).await
 }
 

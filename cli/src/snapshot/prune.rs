@@ -14,7 +14,7 @@ use leasehold::{
 use serde_json::{Value, json};
 
 use super::{
-    check_may_write, open_repository, refuse_hidden_clone, run_with_progress, select::find_id,
+    check_may_write, has_original, open_repository, refuse_hidden_clone, run_with_progress, select::find_id,
     warn_of_new_encoding,
 };
 use crate::{
@@ -35,7 +35,7 @@ Periods are in UTC, and weeks start on Monday. Except with --keep, N can be 0 or
 
 The rules count only complete snapshots whose data exists, and also keep the last one with values of a \
 store that is empty. Nothing is deleted if the catalog lacks a stored snapshot. If --store names a \
-clone of a store, the rules delete only its own snapshots.
+clone, also a detached one whose original is found, the rules delete only its own snapshots.
 
 Exits with 4 if a snapshot is found to be damaged.
 
@@ -103,15 +103,19 @@ impl PruneArgs {
             // The store is optional here, and may be the one that was lost.
             let opened = async { Some((store::open_existing(url.as_ref()?).await.ok()?, url.as_ref()?)) };
             match Box::pin(opened).await {
-                Some((store, _)) if Identity::is_clone(&store).await.unwrap_or(false) => {
-                    output::print_note(
-                        "the store is a clone, so the snapshots of its original are kept; see leasehold adopt",
-                    );
-                    prune = prune.only_of(&store);
-                }
                 Some((store, url)) => {
-                    Box::pin(refuse_hidden_clone(&Stack::from_url(url)?)).await?;
-                    Box::pin(check_may_change_encoding(&repository, Some(&store))).await?;
+                    let (stack, is_clone) =
+                        (Stack::from_url(url)?, Identity::is_clone(&store).await.unwrap_or(false));
+                    if !is_clone {
+                        Box::pin(refuse_hidden_clone(&stack)).await?;
+                        Box::pin(check_may_change_encoding(&repository, Some(&store))).await?;
+                    }
+                    if is_clone || Box::pin(has_original(&stack)).await {
+                        output::print_note(
+                            "the store is or was a clone, so the snapshots of its original are kept; see leasehold adopt",
+                        );
+                        prune = prune.only_of(&store);
+                    }
                 }
                 None => Box::pin(check_may_change_encoding(&repository, None)).await?,
             }

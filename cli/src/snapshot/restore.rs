@@ -87,6 +87,9 @@ impl RestoreArgs {
         if Stack::from_url(&self.repository)?.encrypts() && !Stack::from_url(url)?.encrypts() {
             destination::warn_of_plain_text(&destination.to_string());
         }
+        if let Some(saved) = snapshot.key_prefix() {
+            destination::warn_of_other_namespace(saved, &stack.key_prefix());
+        }
         let progress = SnapshotProgress::default();
         let mut restore = repository.restore(&snapshot, &destination).progress(&progress);
         // The size of a part is not known.

@@ -24,6 +24,7 @@ mod elect;
 mod faketime;
 mod format_2;
 #[cfg(target_os = "linux")]
+mod former_stores;
 mod full_disk;
 mod geo;
 #[cfg(feature = "gossip")]

@@ -310,3 +310,17 @@ fn primary_with_changed_routes_is_not_taken_for_lost() {
     );
     workspace.run("$LH mirror restore trial.toml").expect_error(2, "still exists");
 }
+
+#[test]
+fn partition_older_than_a_snapshot_replaces_no_snapshot() {
+    for name in ["one", "two", "three"] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{{ partitions = ['one', 'two', 'three'] }}"; $LH put a 1; $LH maintain
+            $LH snapshot create backup; cp -al {name} image; for key in $(seq 12); do $LH put $key 1; done
+            $LH snapshot create backup > good; find {name} -mindepth 1 -delete; cp -al image/. {name}"#
+        ));
+        workspace.run("$LH snapshot create backup; $LH snapshot prune backup --keep 1").expect(0);
+        workspace.run("$LH snapshot verify backup $(cut -d' ' -f1 good)").expect(0);
+        workspace.run("$LH check").expect(4);
+    }
+}

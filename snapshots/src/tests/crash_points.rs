@@ -115,9 +115,14 @@ async fn restore_stopped_at_any_call_is_continued() {
         stop.at(call);
         let restore = repository(&stopped_target).restore(&snapshot, &stopped_destination).into_future();
         let was_stopped = stop.run(restore).await.is_none();
+        let is_unfinished =
+            async || crate::SnapshotRepository::has_unfinished_restore(&destination).await.unwrap();
+        let restored = values(&destination).await;
+        assert!(restored.is_empty() || restored == expected[1] || is_unfinished().await);
 
         for _ in 0..2 {
             let stats = repository(&target).restore(&snapshot, &destination).await.unwrap();
+            assert!(!is_unfinished().await);
             assert_eq!((stats.restored + stats.unchanged, stats.refused.count()), (snapshot.values, 0));
             assert_eq!(values(&destination).await, expected[1]);
             stop.apply_late_call().await;

@@ -1,0 +1,48 @@
+//! Jobs and programs that name a store as it was before a change, or before a restore has ended.
+
+use crate::second_generation::workspace;
+
+#[test]
+fn sequence_behind_a_route_is_reported() {
+    let workspace = workspace(
+        r#"stack stack.toml "[{ keys = '_cluster/**', url = 'records' }, { url = 'data' }]"
+        $LH --store data put a 1; $LH routes change data stack.toml; $LH check"#,
+    );
+    assert!(workspace.run("$LH --store data ids allocate s 1").expect(0).stderr.contains("part of a route"));
+    assert!(workspace.run("$LH check").expect(1).stderr.contains("hides keys"));
+}
+
+#[test]
+fn moved_hot_store_allocates_no_id() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ hot = 'old', cold = 'cold' }"; $LH put a 1
+        sed -i "s/'old'/'new'/" stack.toml; $LH tier move --from old"#,
+    );
+    workspace.run("$LH --store old ids allocate s 1").expect_error(2, "accepts no writes");
+}
+
+#[test]
+fn change_of_the_namespace_is_reported() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'" "$app"; stack same.toml "'same'" "$app"; $LH put a 1; $LH snapshot create backup"#,
+    );
+    for command in ["--store trial snapshot restore backup", "migrate stack.toml new --offline"] {
+        assert!(workspace.run(&format!("$LH {command}")).expect(0).stderr.contains("namespace \"app\""));
+    }
+    assert!(
+        !workspace.run("$LH --store same.toml snapshot restore backup").expect(0).stderr.contains("warning")
+    );
+}
+
+#[test]
+fn unfinished_restore_is_no_whole_store() {
+    // The crash tests of the library show that an interruption leaves this marker.
+    let workspace = workspace(
+        r#"stack stack.toml "'new'"; $LH --store data put a 1; $LH --store data put b 2
+        $LH --store data snapshot create backup > good; $LH put a 1; $LH put _snapshots/restoring '' --force"#,
+    );
+    let restore = "$LH snapshot restore backup $(cut -d' ' -f1 good)";
+    assert!(workspace.run("$LH check").expect(4).stderr.contains("has not ended"));
+    assert!(workspace.run("$LH snapshot create backup").expect(0).stderr.contains("no identity"));
+    workspace.run(&format!("{restore}; $LH check --read")).expect(0);
+}
