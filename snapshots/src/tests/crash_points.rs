@@ -115,8 +115,7 @@ async fn restore_stopped_at_any_call_is_continued() {
         stop.at(call);
         let restore = repository(&stopped_target).restore(&snapshot, &stopped_destination).into_future();
         let was_stopped = stop.run(restore).await.is_none();
-        let is_unfinished =
-            async || crate::SnapshotRepository::has_unfinished_restore(&destination).await.unwrap();
+        let is_unfinished = async || SnapshotRepository::has_unfinished_restore(&destination).await.unwrap();
         let restored = values(&destination).await;
         assert!(restored.is_empty() || restored == expected[1] || is_unfinished().await);
 
