@@ -17,6 +17,7 @@ use crate::{
     data::{read_group, read_range},
     groups::group,
     index::SavedValue,
+    key_kind::KeyKind,
     origin::RecordedLayers,
     source::if_readable,
 };
@@ -64,7 +65,13 @@ pub(crate) async fn check_destination(
             (has_sealed, has_others) = (has_sealed || is_sealed, has_others || !is_sealed);
         }
     }
-    if let Some(frame) = missing_layer(destination).await?.filter(|_| !has_sealed) {
+    let mut missing = missing_layer(destination).await?.filter(|_| !has_sealed);
+    // Only its values show the layers of a store that was never saved or restored.
+    if missing.is_none() && saved.is_some() && snapshot.frames.is_empty() {
+        let found = Frame::find(destination, Frame::changes_records).await?;
+        missing = found.filter(|(key, _)| KeyKind::of(key) != KeyKind::Excluded).map(|(_, frame)| frame);
+    }
+    if let Some(frame) = missing {
         let message = format!(
             "the store is used through the layer {frame}, so nothing was written; restore through the stack \
              file that has this layer, or into a new store"

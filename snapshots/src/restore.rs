@@ -26,6 +26,7 @@ use crate::{
     logs::LogRestore,
     repository::check_exists,
     restore_records::RecordRestore,
+    source::if_readable,
 };
 
 /// The empty value that a store has while a restore fills it. Only its name is read.
@@ -203,8 +204,9 @@ impl Restore {
         if entries.try_any(|entry| ready(KeyKind::of(&entry.key) == KeyKind::Value)).await? {
             return SnapshotRepository::has_unfinished_restore(&self.destination).await;
         }
-        self.destination.put(UNFINISHED_RESTORE, "").await?;
-        self.destination.flush().await.map(|()| true)
+        // The caller may only be allowed to write certain keys.
+        let is_marked = if_readable(self.destination.put(UNFINISHED_RESTORE, "").await)?.is_some();
+        self.destination.flush().await.map(|()| is_marked)
     }
 
     /// Returns the values of the snapshot that start with the prefix.

@@ -46,3 +46,13 @@ fn unfinished_restore_is_no_whole_store() {
     assert!(workspace.run("$LH snapshot create backup").expect(0).stderr.contains("no identity"));
     workspace.run(&format!("{restore}; $LH check --read")).expect(0);
 }
+
+#[test]
+fn restore_without_the_key_of_an_unsaved_store_writes_nothing() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'" "$secret"; $LH put a 1; $LH --store other put b 2
+        $LH --store other snapshot create backup"#,
+    );
+    workspace.run("$LH --store data snapshot restore backup").expect_error(2, "the layer encrypt");
+    workspace.run("$LH ids allocate s 1").expect(0);
+}
