@@ -283,7 +283,7 @@ async fn sync_older(stack: &Stack, skip_ids: SkipIds) -> Result<(), CliError> {
     for mirror in &opened.mirrors {
         match copy_keys(mirror, options, false).await {
             Ok(report) => {
-                report.warnings.iter().chain(&report.problems).for_each(|it| output::print_note(it))
+                report.warnings.iter().chain(&report.problems).for_each(|it| output::print_note(it));
             }
             Err(error) => synced = Err(error),
         }

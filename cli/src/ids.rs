@@ -20,7 +20,8 @@ write, and then uses them without access to the store.
 
 A range is printed as NAME:START-END:RECEIPT:CHECK, where END is the first id after the range. Pass \
 a range to `split` and `release` exactly as it was printed. Each range can be split or released \
-once, and only in the store that has allocated it: a range does not name its store. Ids that are neither used nor released are never allocated again.
+once, and only in the store that has allocated it: a range does not name its store. Ids that are \
+neither used nor released are never allocated again.
 
 Example:
   leasehold ids allocate orders 1000")]

@@ -127,6 +127,7 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
              is mounted",
         ));
     }
+    destination::warn_of_other_namespace(&old_stack.key_prefix(), &new_stack.key_prefix());
     if adds_layer && let Ok(Some((key, layer))) = Frame::find(&old, |_| true).await {
         output::print_error(&format!(
             "warning: values such as {key:?} are copied as the layer {layer} has stored them, so the programs need \
@@ -185,7 +186,6 @@ async fn open_old(arguments: &MigrateArgs, old_stack: &Stack, new_stack: &Stack)
              them encrypted, give the new store a stack file with the layer encrypt",
         );
     }
-    destination::warn_of_other_namespace(&old_stack.key_prefix(), &new_stack.key_prefix());
     let old = open_existing(&arguments.old).await?;
     // The migration checks the role of the old store, but not below a namespace.
     if !old_stack.key_prefix().is_empty() {

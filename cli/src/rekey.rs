@@ -10,7 +10,7 @@ use clap::Args;
 use futures_util::stream::TryStreamExt;
 use leasehold::{
     Error, ErrorKind, RekeyReport, Stack,
-    safety::Frame,
+    safety::{Frame, Gate},
     snapshots::{Snapshot, SnapshotRepository},
 };
 use serde_json::json;
@@ -54,7 +54,7 @@ pub(crate) struct RekeyArgs {
     /// List what needs an old key, and write nothing
     #[arg(short = 'n', long)]
     dry_run: bool,
-    /// Encrypt a repository again although it has snapshots of other stores
+    /// Encrypt a repository or a block store again although other stores use it
     #[arg(long)]
     force: bool,
     /// Use the first key although it is retired, or its values are older than those of another key
@@ -106,6 +106,7 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
         // The store itself can be a repository.
         for repository in stacks.iter().filter(|stack| stack.encrypts()) {
             Box::pin(refuse_shared(repository, &stacks[0])).await?;
+            Box::pin(refuse_shared_blocks(repository)).await?;
         }
     }
     for stack in &stacks {
@@ -199,6 +200,21 @@ async fn refuse_shared(repository: &Stack, source: &Stack) -> Result<(), CliErro
         }
     }
     Ok(())
+}
+
+/// Refuses a block store of several stores, of which only one may have the new key.
+async fn refuse_shared_blocks(stack: &Stack) -> Result<(), CliError> {
+    let store = stack.open_existing().await?.store;
+    // The command itself reports records that this key cannot read.
+    let owners = BTreeSet::from_iter(Gate::last_deciders(&store, "log-").await.unwrap_or_default());
+    if owners.len() < 2 {
+        return Ok(());
+    }
+    Err(CliError::usage(format!(
+        "{store} has the blocks of several stores ({}), so nothing was written; give the new key to the programs \
+         of all of them, and then add --force",
+        Vec::from_iter(owners).join(", ")
+    )))
 }
 
 impl Findings {

@@ -17,7 +17,7 @@ use crate::{
 
 /// The number of values with which a job checks its encryption key.
 pub(crate) const KEY_SAMPLE_OF_JOBS: usize = 1_000;
-/// The same for a single write. Locks and sequences are early in a list, and often have the new key.
+/// The same for a single write. Locks and sequences are listed early, and often have the new key.
 const KEY_SAMPLE_OF_WRITES: usize = 16;
 
 #[derive(Args, Debug)]
@@ -187,7 +187,7 @@ pub(crate) async fn refuse_member(stack: &Stack) -> Result<(), CliError> {
     Err(CliError::usage(format!("{store} is {problem}")))
 }
 
-/// Returns `true` if `stack`, which is open as `store`, has a clone that is not adopted or detached.
+/// Returns `true` if `stack`, which is open as `store`, has a store that still counts as a clone.
 pub(crate) async fn is_clone(stack: &Stack, store: &Store) -> leasehold::Result<bool> {
     match Box::pin(stack.has_copy()).await {
         // The caller does not need a replica that is down.

@@ -161,6 +161,10 @@ impl Stack {
         }
         for rewriter in rewriters {
             Box::pin(rewriter.run(&mut report)).await?;
+            if let Some(first) = stacks.first().filter(|first| !is_dry_run && first.stores() != self.stores())
+            {
+                Box::pin(rewriter.retire_keys_of(&first.open_as_member().await?.store)).await?;
+            }
         }
         for level in &levels {
             level.find_remaining(checked, &mut report).await?;

@@ -128,7 +128,7 @@ async fn starts_with_local_member(text: &str, sign: Sign) -> bool {
 async fn is_original_in_use(url: &str, namespace: &str, sign: Sign) -> Result<bool> {
     let store = Stack::from_url(url)?.open_as_member().await?.store;
     let store = if namespace.is_empty() { store } else { store.namespace(namespace)? };
-    // If the store has left its combined store, the programs continue with the one that replaces it.
+    // If the store has left its combined store, the programs continue with its replacement.
     let is_in_use = Membership::read(&store).await?.is_some()
         || sign == Sign::RoleOrBlocks && store.list("_cluster/blocks/").stream().try_next().await?.is_some();
     Ok(is_in_use && !Identity::is_clone(&store).await?)

@@ -181,7 +181,7 @@ async fn of_followers(stack: &Stack) -> Result<Vec<Shared>, CliError> {
         let (shared, previous) =
             match (other_place(of_leader, leader).await, other_place(of_follower, follower).await) {
                 (Some(previous), None) => (follower, Previous::Named(previous)),
-                // The original still needs its other store, so that one was renamed, and not cloned.
+                // The original still needs its other store, so that one was only renamed.
                 (Some(previous), Some(former)) if is_lost(&former).await && !is_lost(&previous).await => {
                     (follower, Previous::Named(previous))
                 }

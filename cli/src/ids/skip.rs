@@ -52,8 +52,8 @@ impl SkipIds {
 
     /// Raises all sequences and counters of `store`, also those whose record is lost.
     ///
-    /// Writes nothing if `store` is a part of a store, or lacks a layer of the programs, which could
-    /// not read the new records. A missing layer is an error if `store` has a sequence.
+    /// Writes nothing if `store` is a part of a store, or lacks a layer of the programs, which
+    /// could not read the new records. A missing layer is an error if `store` has a sequence.
     pub(crate) async fn raise(self, store: &Store) -> Result<(), CliError> {
         if !self.skips() {
             return Ok(());

@@ -1,4 +1,4 @@
-//! A store that is filled from a clone or from a replica is a clone, until it is adopted or detached.
+//! A store that is filled from a clone or a replica is a clone, until it is adopted or detached.
 
 use crate::second_generation::workspace;
 

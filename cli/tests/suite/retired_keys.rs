@@ -143,3 +143,25 @@ fn host_with_a_wrong_key_file_is_warned() {
         assert!(wrong_host().run(&format!("$LH {command}")).stderr.contains("does not decrypt"), "{command}");
     }
 }
+
+#[test]
+fn repository_without_old_snapshots_retires_the_key_of_its_store() {
+    let workspace = Workspace::new(&format!(
+        "{ENCRYPTED}; encrypted old.toml fs:data 1; encrypted stack.toml fs:data 2 1
+        encrypted backup.toml fs:backup 2 1; encrypted timer.toml fs:backup 1 2
+        $LH --store old.toml put a 1; $LH init backup.toml; $LH snapshot create backup.toml; $LH rekey backup.toml"
+    ));
+    workspace.run("$LH snapshot create timer.toml").expect_error(2, "has replaced the key");
+}
+
+#[test]
+fn block_store_of_two_stores_is_not_rekeyed() {
+    let workspace = Workspace::new(&format!(
+        "{ENCRYPTED}; encrypted blocks.toml fs:blocks 1; encrypted stack.toml fs:blocks 2 1; $LH init blocks.toml
+        for name in one two; do export LEASEHOLD_STORE=$name
+            $LH log create jobs --block-store blocks.toml; seq 3 | $LH log append jobs; $LH maintain
+        done"
+    ));
+    workspace.run("$LH rekey").expect_error(2, "several stores");
+    workspace.run("$LH rekey --force").expect(0);
+}

@@ -31,8 +31,8 @@ const PREFIX: &str = "_cluster/ids";
 ///
 /// Each range has a receipt that identifies it permanently. A range can be split or released only
 /// once. This is recorded in a record for its receipt, which is never deleted. A range that is used
-/// up needs no such record. A range does not name its store. If it is released in another store with
-/// the same sequence, that store allocates these IDs twice.
+/// up needs no such record. A range does not name its store. If it is released in another store
+/// with the same sequence, that store allocates these IDs twice.
 ///
 /// All records are under `_cluster/ids/<name>/`.
 ///

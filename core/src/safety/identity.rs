@@ -118,8 +118,8 @@ impl Identity {
 
     /// Makes `store` count as a clone of the store with the name `original`, until it is adopted.
     ///
-    /// Call it for a store that receives the values of a clone or of a backup. These values name the
-    /// same blocks as those of the original.
+    /// Call it for a store that receives the values of a clone or of a backup. These values name
+    /// the same blocks as those of the original.
     ///
     /// # Errors
     /// The error of the store.

@@ -77,6 +77,16 @@ impl Rewriter<'_> {
         self.encrypted.flush().await
     }
 
+    /// Retires the keys that `other` has retired. A timer could return to one that no value has.
+    pub(super) async fn retire_keys_of(&self, other: &Store) -> Result<()> {
+        for retirement in self.keys.ids().skip(1).filter_map(|id| Retirement::of(&self.keys, id)) {
+            if retirement.exists_in(other).await? && !retirement.exists_in(&self.namespace()?).await? {
+                retirement.write(&self.namespace()?).await?;
+            }
+        }
+        Ok(())
+    }
+
     pub(super) async fn reinstate_current_key(&self) -> Result<()> {
         if let Some((_, later)) = self.find_later_key().await? {
             later.write(&self.namespace()?).await?;

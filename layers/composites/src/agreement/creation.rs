@@ -111,7 +111,7 @@ impl<'a> Creation<'a> {
 /// Warns of the stores that programs can no longer use alone. A draft may name one by mistake.
 async fn warn_of_used_stores(members: &[Member<'_>]) {
     for Member { role, store, .. } in members {
-        if matches!(role, Role::Hot | Role::Store(_)) && has_keys(store).await.unwrap_or(false) {
+        if matches!(role, Role::Hot | Role::Store(_) | Role::Old) && has_keys(store).await.unwrap_or(false) {
             tracing::warn!(
                 "{store} has values, and becomes {role} of a combined store; all its programs and backup jobs need \
                  the other stores from now on"

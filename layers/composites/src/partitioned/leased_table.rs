@@ -211,7 +211,7 @@ impl TableReader {
 pub(super) fn missing(store: &Store, key: &Key) -> Error {
     let message = format!(
         "the table of partitions {key:?} is missing; use a complete clone of the first store, or read each \
-         store by its own URL"
+         store alone, with the layers of the programs"
     );
     Error::new(leasehold_core::ErrorKind::Corrupt, message).with_store(store)
 }

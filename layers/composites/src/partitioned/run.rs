@@ -234,7 +234,7 @@ impl PartitionedStore {
                 if table.hides(&entry.key, index) {
                     let message = format!(
                         "the table does not expect the key {:?} in this store, so partitions have moved since \
-                         the backup; copy the values of each store, by its own URL, into new stores",
+                         the backup; export each store alone, with the layers of the programs, and import into new stores",
                         entry.key
                     );
                     return Err(Error::invalid_input(message).with_store(store));

@@ -55,7 +55,7 @@ impl Run<'_> {
             return Err(Error::new(ErrorKind::Unavailable, message).with_store(old));
         }
         finish(change, tiered, &[old]).await?;
-        // A timer may still name the old store. In this role, it refuses writes, such as those of ids.
+        // A timer may still name the old store. In this role, it allocates no ids.
         match PhaseRecord::open(old).await? {
             Some(record) => record.set_role(Role::Old).await,
             None => Ok(()),
