@@ -4,6 +4,7 @@ mod addresses;
 mod append;
 mod blocks;
 mod consume;
+pub(crate) mod diverged;
 mod encoding;
 mod found;
 mod groups;

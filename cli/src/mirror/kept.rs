@@ -20,6 +20,7 @@ use super::StackArgs;
 use crate::{
     duration,
     exit::{CliError, EXIT_FAILED, EXIT_NEGATIVE},
+    log::diverged,
     output,
 };
 
@@ -96,7 +97,14 @@ impl RecoverArgs {
             ));
         }
         for (mirror, value) in &chosen {
-            if Box::pin(would_damage(&stack, mirror, value)).await? {
+            if Box::pin(diverged::has_other_messages(&stack, mirror.store(), &value.key)).await? {
+                code = EXIT_FAILED;
+                output::print_error(&format!(
+                    "{:?} was not recovered, because its log has other messages at these offsets; read it with \
+                     leasehold mirror kept --get ID",
+                    value.key
+                ));
+            } else if Box::pin(would_damage(&stack, mirror, value)).await? {
                 code = EXIT_FAILED;
                 output::print_error(&format!(
                     "{:?} was not replaced, because it is intact, and its value in the trash is damaged",

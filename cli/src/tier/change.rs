@@ -16,7 +16,7 @@ use crate::{
     data::destination::refuse_repeated_layer,
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
-    log::{FoundLogs, check_recovered_logs},
+    log::{FoundLogs, check_recovered_logs, diverged},
     output,
     progress::with_progress,
     store::refuse_other_files,
@@ -61,7 +61,8 @@ pub(super) struct RecoverArgs {
     /// Only read the cold store, and copy its values into the empty hot store
     #[arg(long, conflicts_with_all = TAKEOVER_OPTIONS)]
     read_only: bool,
-    /// Take the cold store over although its hot store still exists, or cannot be checked
+    /// Take the cold store over although its hot store still exists, or cannot be checked, or a log
+    /// has continued in an older hot store
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -124,6 +125,14 @@ pub(super) async fn recover(arguments: RecoverArgs, url: Option<String>) -> Resu
         }
         Box::pin(refuse_cloned_follower(&stack)).await?;
         pair.refuse_hot_of_another_clone().await?;
+        if let (Some(hot), Some(cold)) = (&pair.hot.1, &pair.cold.1)
+            && let Some(partition) = Box::pin(diverged::find_in_tiers(&hot.store, &cold.store)).await?
+        {
+            return Err(CliError::usage(format!(
+                "the log in {partition:?} has continued in an older hot store, and the cold messages would replace \
+                 its new ones, so nothing was changed; save these with `leasehold log read`, and then add --force"
+            )));
+        }
     }
     match &pair.cold.1 {
         Some(opened) if cold.is_some() => Box::pin(refuse_repeated_layer(&opened.store, &stack)).await?,

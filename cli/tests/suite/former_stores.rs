@@ -1,6 +1,6 @@
 //! Jobs and programs that name a store as it was before a change, or before a restore has ended.
 
-use crate::second_generation::workspace;
+use crate::{second_generation::workspace, workspace::Workspace};
 
 #[test]
 fn sequence_behind_a_route_is_reported() {
@@ -55,4 +55,33 @@ fn restore_without_the_key_of_an_unsaved_store_writes_nothing() {
     );
     workspace.run("$LH --store data snapshot restore backup").expect_error(2, "the layer encrypt");
     workspace.run("$LH ids allocate s 1").expect(0);
+}
+
+/// Returns a workspace whose store `data` has gone back to before the messages 11 to 20.
+fn rolled_back(store: &str, layer: &str) -> Workspace {
+    workspace(&format!(
+        r#"stack stack.toml "{store}" "{layer}"; $LH init; seq 10 | $LH log append jobs; $LH maintain; cp -a data monday
+        seq 11 20 | $LH log append jobs; $LH maintain; rm -r data; mv monday data"#
+    ))
+}
+
+#[test]
+fn tier_recovery_replaces_no_later_message() {
+    let tiered = "{ hot = 'data', cold = 'cold', min-idle = '0s', min-bytes = '64B' }";
+    let workspace = rolled_back(tiered, "");
+    workspace.run("echo new | $LH log append jobs; $LH tier recover").expect_error(2, "has continued");
+    assert!(workspace.run("$LH log read jobs").expect(0).stdout.ends_with("10\nnew\n"));
+    let recovered = rolled_back(tiered, "").run("$LH tier recover; $LH log read jobs").expect(0);
+    assert!(recovered.stdout.ends_with("19\n20\n"), "{recovered:?}");
+}
+
+#[test]
+fn segment_from_the_trash_replaces_no_later_message() {
+    for (layer, then) in [("", "true"), ("$app, $secret", "true"), ("", "$LH maintain")] {
+        let workspace = rolled_back("{ home = 'data', copies = ['replica'] }", layer);
+        workspace.run(&format!("$LH adopt --accept-older; echo new | $LH log append jobs; {then}")).expect(0);
+        let recover = "$LH mirror recover --id $($LH mirror kept | awk '/segments/ { print $1 }')";
+        assert!(workspace.run(recover).expect(4).stderr.contains("other messages"), "{layer}");
+        assert!(workspace.run("$LH log read jobs").expect(0).stdout.ends_with("10\nnew\n"));
+    }
 }

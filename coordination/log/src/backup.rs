@@ -100,7 +100,21 @@ pub struct SegmentName {
     offsets: Range<u64>,
 }
 
+/// Returns the offset up to which the stored `root` of a partition has its messages in segments.
+///
+/// # Errors
+/// [`Corrupt`](leasehold_core::ErrorKind::Corrupt) if it is not a root.
+#[doc(hidden)]
+pub fn compacted_offset(root: &[u8]) -> Result<u64> {
+    Root::decode(root).map(|root| root.floor.offset)
+}
+
 impl SegmentName {
+    /// Returns the offsets of the messages in the segment.
+    pub fn offsets(&self) -> Range<u64> {
+        self.offsets.clone()
+    }
+
     /// Reads `object` into memory, and checks that it is this segment.
     ///
     /// # Errors

@@ -1,0 +1,66 @@
+//! Finds logs that have continued after their store went back in time.
+//!
+//! Their new messages have the offsets of the lost ones. A recovery of those would replace them.
+
+use std::{collections::BTreeMap, ops::Range, time::SystemTime};
+
+use futures_util::stream::TryStreamExt;
+use leasehold::{
+    Entry, Key, Result, Stack, Store,
+    log::backup::{LogKey, compacted_offset},
+    safety::find_record,
+};
+
+/// Returns a partition that `hot` has changed after `cold` received a segment that `hot` never saw.
+pub(crate) async fn find_in_tiers(hot: &Store, cold: &Store) -> Result<Option<String>> {
+    let checkpoints = find_record(hot, "id").await.0 + "decides/";
+    let Some(checkpoint) = last_write(hot, &checkpoints).await? else { return Ok(None) };
+    let (mut entries, mut unseen) = (cold.list("").stream(), BTreeMap::new());
+    while let Some(Entry { key, metadata, .. }) = entries.try_next().await? {
+        // The name of a cold value is one segment longer than its key.
+        let key = key.rsplit_once('/').map_or("", |(key, _)| key);
+        if let Some((partition, _)) = segment(key).filter(|_| metadata.modified > Some(checkpoint)) {
+            let time = unseen.entry(partition.to_owned()).or_insert(metadata.modified);
+            *time = metadata.modified.min(*time);
+        }
+    }
+    for (partition, time) in unseen {
+        for folder in ["slots", "segments"] {
+            if last_write(hot, &format!("{partition}/{folder}/")).await? > time {
+                return Ok(Some(partition));
+            }
+        }
+    }
+    Ok(None)
+}
+
+/// Returns `true` if `key` is a segment, and `stored` has other messages at its offsets.
+///
+/// `stored` is the store below the layers of `stack`.
+pub(crate) async fn has_other_messages(stack: &Stack, stored: &Store, key: &str) -> Result<bool> {
+    let Some((partition, offsets)) = segment(key) else { return Ok(false) };
+    let overlaps = |entry: &Entry| {
+        let other = segment(&entry.key).filter(|_| entry.key.as_str() != key);
+        other.is_some_and(|(_, other)| other.start < offsets.end && offsets.start < other.end)
+    };
+    if stored.list(format!("{partition}/segments/")).await?.iter().any(overlaps) {
+        return Ok(true);
+    }
+    let root = Key::new(format!("{partition}/root"))?;
+    let Some(object) = stored.get(&root).await? else { return Ok(false) };
+    // A damaged root must not keep the last copy of a segment in the trash.
+    let root = async { compacted_offset(&stack.decode(&root, object.body).await?.bytes().await?) };
+    let is_ahead = root.await.is_ok_and(|compacted| compacted < offsets.end);
+    Ok(is_ahead
+        && stored.list(format!("{partition}/slots/")).await?.iter().any(|slot| slot.metadata.size > 0))
+}
+
+/// Returns the folder of the partition and the offsets, if `key` is a segment.
+fn segment(key: &str) -> Option<(&str, Range<u64>)> {
+    let (_, LogKey::Segment(name)) = LogKey::parse(key)? else { return None };
+    Some((key.rsplit_once("/segments/")?.0, name.offsets()))
+}
+
+async fn last_write(store: &Store, prefix: &str) -> Result<Option<SystemTime>> {
+    Ok(store.list(prefix).await?.iter().filter_map(|entry| entry.metadata.modified).max())
+}
