@@ -73,7 +73,7 @@ impl<'a> StoreUrl<'a> {
     }
 }
 
-/// Returns a path that names the same file in each process, whatever its working directory.
+/// Returns a path that names the same file in each process, in any working directory.
 ///
 /// Symbolic links are resolved only before a `..`, whose meaning depends on them.
 pub fn absolute(path: &Path) -> PathBuf {
