@@ -283,7 +283,11 @@ async fn sync_older(stack: &Stack, skip_ids: SkipIds) -> Result<(), CliError> {
     for mirror in &opened.mirrors {
         match copy_keys(mirror, options, false).await {
             Ok(report) => {
-                report.warnings.iter().chain(&report.problems).for_each(|it| output::print_note(it));
+                report.warnings.iter().for_each(|warning| output::print_note(warning));
+                if !report.problems.is_empty() {
+                    let message = format!("the store was adopted, but {}", report.problems.join("; "));
+                    synced = Err(CliError::new(EXIT_FAILED, message));
+                }
             }
             Err(error) => synced = Err(error),
         }

@@ -324,3 +324,12 @@ fn partition_older_than_a_snapshot_replaces_no_snapshot() {
         workspace.run("$LH check").expect(4);
     }
 }
+
+#[test]
+fn accepted_older_primary_fails_if_its_replica_is_incomplete() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a old; $LH maintain; cp -a data monday
+        $LH put a new; $LH maintain; rm -r data; mv monday data; touch data/x%zz"#,
+    );
+    assert!(workspace.run("$LH adopt --accept-older").expect(4).stderr.contains("not complete"));
+}
