@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     floor::{self, STORE_FLOOR},
     pool::Pool,
-    range::{IdRange, Part},
+    range::{IdRange, Part, tagged_receipt},
 };
 use crate::{
     cas_record::{CasRecord, State, Transition},
@@ -31,8 +31,8 @@ const PREFIX: &str = "_cluster/ids";
 ///
 /// Each range has a receipt that identifies it permanently. A range can be split or released only
 /// once. This is recorded in a record for its receipt, which is never deleted. A range that is used
-/// up needs no such record. A range does not name its store. If it is released in another store
-/// with the same sequence, that store allocates these IDs twice.
+/// up needs no such record. A range that is released in another store leaves a gap. A clone of a
+/// store counts as the same one until its sequences are [raised](crate::SequenceRecord).
 ///
 /// All records are under `_cluster/ids/<name>/`.
 ///
@@ -136,14 +136,16 @@ impl IdAllocator {
     /// # Cost
     /// One conditional put if this handle changed the sequence last, otherwise one more read.
     pub async fn allocate(&self, count: u64) -> Result<IdRange> {
+        let environment = self.store.environment();
         let take = |pool: &mut Pool| {
+            let tag = *pool.tag.get_or_insert_with(|| environment.random.next_u64() as u32);
             if pool.next() < self.first {
                 pool.skip(self.first);
             }
-            pool.take(count).map(Transition::Write)
+            Ok(Transition::Write((pool.take(count)?, tag)))
         };
-        let ids = self.pool.change(take).await?;
-        Ok(IdRange::new(&*self.name, ids, self.store.environment().random_id()))
+        let (ids, tag) = self.pool.change(take).await?;
+        Ok(IdRange::new(&*self.name, ids, tagged_receipt(tag, &environment.random_id())))
     }
 
     /// Splits the unused IDs of `range` into `parts` ranges of equal size, for example for child
@@ -163,7 +165,10 @@ impl IdAllocator {
     /// # Cost
     /// One conditional put and two reads.
     pub async fn split(&self, range: IdRange, parts: u32) -> Result<Vec<IdRange>> {
-        let into = range.cut(parts, || self.store.environment().random_id())?;
+        let into = range.cut(parts, || {
+            let random = self.store.environment().random_id();
+            range.tag().map(|tag| tagged_receipt(tag, &random)).unwrap_or(random)
+        })?;
         if self.is_from_before_restore(&range).await? {
             return Err(Error::invalid_input(format!(
                 "the ids {} to {} were allocated before the store was restored; allocate new ones",
@@ -178,7 +183,7 @@ impl IdAllocator {
 
     /// Returns the unused IDs of `range` to the sequence. They can be allocated again.
     ///
-    /// A range from before a restore of the store is dropped, and leaves a gap.
+    /// A range of another store, or from before a restore, is dropped, and leaves a gap.
     ///
     /// # Errors
     /// - [`InvalidInput`](ErrorKind::InvalidInput) if the range belongs to another sequence, or was
@@ -201,7 +206,11 @@ impl IdAllocator {
             // The range may be of another sequence, and then these IDs are in use here.
             return Ok(());
         }
-        self.pool.change(|pool| pool.put_back((start, end)).map(Transition::Write)).await
+        let put_back = |pool: &mut Pool| match range.tag() {
+            Some(tag) if pool.tag != Some(tag) => Ok(Transition::Keep(())),
+            _ => pool.put_back((start, end)).map(Transition::Write),
+        };
+        self.pool.change(put_back).await
     }
 
     /// Returns `true` if a restore may have lost the record of what was done with `range`.
@@ -254,6 +263,18 @@ impl fmt::Debug for IdAllocator {
 mod tests {
     use super::*;
     use crate::cas_record::assert_stored_as;
+
+    #[tokio::test]
+    async fn range_released_in_another_store_repeats_no_id() {
+        let connect = || IdAllocator::connect(Store::new(leasehold_memory::Memory::new()), "orders");
+        let (own, other) = (connect().await.unwrap(), connect().await.unwrap());
+        own.allocate(100).await.unwrap();
+        let part = other.split(other.allocate(100).await.unwrap(), 2).await.unwrap().remove(0);
+        own.release(part.clone()).await.unwrap();
+        assert_eq!(own.allocate(1).await.unwrap().start(), 100);
+        other.release(part).await.unwrap();
+        assert_eq!(other.allocate(1).await.unwrap().start(), 0);
+    }
 
     #[test]
     fn range_state_format_matches_the_sample() {

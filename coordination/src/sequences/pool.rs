@@ -18,6 +18,11 @@ pub(crate) struct Pool {
     next: u64,
     /// Released ranges in ascending order. They do not touch each other.
     free: Vec<Piece>,
+    /// The random number with which the receipts of this store start.
+    ///
+    /// A program that does not know the field drops it. Earlier ranges then leave gaps.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) tag: Option<u32>,
 }
 
 impl Pool {
@@ -114,7 +119,9 @@ mod tests {
 
     #[test]
     fn pool_format_matches_the_sample() {
-        assert_stored_as(&Pool { next: 20, free: vec![(3, 7)] }, r#"{"next":20,"free":[[3,7]]}"#);
+        let pool = Pool { next: 20, free: vec![(3, 7)], tag: None };
+        assert_stored_as(&pool, r#"{"next":20,"free":[[3,7]]}"#);
+        assert_stored_as(&Pool { tag: Some(5), ..pool }, r#"{"next":20,"free":[[3,7]],"tag":5}"#);
     }
 
     #[test]

@@ -106,6 +106,12 @@ impl IdRange {
         (self.next, self.end)
     }
 
+    /// Returns the tag of the pool that has allocated the range, or `None` if the receipt has none.
+    pub(super) fn tag(&self) -> Option<u32> {
+        let tag = u32::from_str_radix(self.receipt.get(..8)?, 16).ok()?;
+        (tagged_receipt(tag, &self.receipt) == self.receipt).then_some(tag)
+    }
+
     /// Returns the start of the text, which names the sequence if it is known.
     fn prefix(&self) -> String {
         if self.sequence.is_empty() { String::new() } else { format!("{}:", self.sequence) }
@@ -113,10 +119,21 @@ impl IdRange {
 
     /// Returns a checksum that detects typing errors.
     fn check(&self) -> u32 {
-        // FNV-1a. Its constants are part of the text format.
-        let text = format!("{}{}-{}:{}", self.prefix(), self.next, self.end, self.receipt);
-        text.bytes().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
+        fnv1a(&format!("{}{}-{}:{}", self.prefix(), self.next, self.end, self.receipt))
     }
+}
+
+/// Returns a receipt that consists of `tag`, half of the 32 `random` digits, and a checksum.
+///
+/// The checksum distinguishes it from the receipts of previews, which are all random.
+pub(super) fn tagged_receipt(tag: u32, random: &str) -> String {
+    let start = format!("{tag:08x}{}", random.get(8..24).unwrap_or_default());
+    format!("{start}{:08x}", fnv1a(&start))
+}
+
+/// The constants of this hash are part of the text format.
+fn fnv1a(text: &str) -> u32 {
+    text.bytes().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
 }
 
 impl Iterator for IdRange {
@@ -202,6 +219,13 @@ mod tests {
         let sample = "a:b:100-110:0123456789abcdef0123456789abcdef:082bb7e0";
         assert_eq!(range().to_string(), sample);
         assert_eq!(sample.parse::<IdRange>().unwrap(), range());
+    }
+
+    #[test]
+    fn tagged_receipt_matches_the_sample() {
+        let receipt = tagged_receipt(5, range().receipt());
+        assert_eq!(receipt, "0000000589abcdef012345672a6bed1e");
+        assert_eq!((IdRange::new("a", (0, 1), receipt).tag(), range().tag()), (Some(5), None));
     }
 
     #[test]
