@@ -16,7 +16,7 @@ use crate::{
     retention::list_segments,
     retry::{self, retry},
     root::Root,
-    segment::SegmentId,
+    segment::{IndexEntry, SegmentId},
     settings::{Settings, State},
     slot::Slot,
 };
@@ -133,7 +133,7 @@ impl Survey {
         let stored = unless_damaged(partition.read_root().await)?.map(|(root, _)| root);
         let root = stored.clone().unwrap_or_default();
         let (mut first, mut floor, mut excess) = (root.first, None::<Cursor>, Vec::new());
-        let mut segments = list_segments(partition, u64::MAX).await?;
+        let (mut segments, mut longest) = (list_segments(partition, u64::MAX).await?, None);
         segments.sort_by_key(|(id, _)| (id.offsets.start, id.offsets.end));
         for (id @ SegmentId { offsets, .. }, entry) in
             segments.iter().filter(|(id, _)| id.offsets.end > root.first)
@@ -150,16 +150,27 @@ impl Survey {
                     "a block of {partition} was written through the layer {layer}; give its block store that layer"
                 )));
             }
-            match (end, floor) {
-                (None, _) => excess.push(entry.key.to_string()),
-                // The root may be older than a retention that has deleted the segments before.
-                (Some(end), None) => (first, floor) = (first.max(offsets.start), Some(end)),
-                (Some(end), Some(known)) => floor = Some(if end.offset > known.offset { end } else { known }),
+            let agrees = match (end, floor.zip(longest)) {
+                (Some(end), Some((known, other))) if offsets.start < known.offset => {
+                    let (short, long) = if end.offset > known.offset { (known, id) } else { (end, other) };
+                    !lacks_slot(partition.read_index(long).await, short.last)?
+                }
+                _ => true,
+            };
+            match end.filter(|_| agrees) {
+                None => excess.push(entry.key.to_string()),
+                Some(end) if floor.is_some_and(|known| known.offset >= end.offset) => {}
+                Some(end) => {
+                    // The root may be older than a retention that has deleted the segments before.
+                    first = if floor.is_none() { first.max(offsets.start) } else { first };
+                    (floor, longest) = (Some(end), Some(id));
+                }
             }
         }
         // Without any segment, only the slots above the floor remain.
         let first = if floor.is_some() { first } else { root.floor.offset };
         let floor = floor.filter(|floor| floor.offset != root.floor.offset).unwrap_or(root.floor);
+        excess.extend(find_replaced_slots(partition, root.floor, floor).await?);
         let list = || partition.slots(floor.slot).try_collect::<BTreeSet<u64>>();
         let numbers = retry(&partition.store, list).await?;
         let (mut cursor, mut end) = (floor, floor);
@@ -199,6 +210,36 @@ impl Survey {
         compact(partition, Goal::Reach(self.end)).await?;
         write_root(Root::at(Cursor { closed: is_closed, ..self.end }, self.first)).await.map(drop)
     }
+}
+
+/// Returns the keys of the valid slots after `cursor` in whose place a segment has other messages.
+///
+/// Writers have then continued an older state of the log. `floor` is the end of the segments.
+async fn find_replaced_slots(
+    partition: &Partition,
+    mut cursor: Cursor,
+    floor: Cursor,
+) -> Result<Vec<String>> {
+    let mut keys = Vec::new();
+    while cursor.slot < floor.slot
+        && let Some(bytes) = unless_damaged(partition.read_slot(cursor.slot).await)?.flatten()
+    {
+        let Some(slot) = Slot::decode(&bytes)?.filter(|slot| slot.follows(cursor)) else {
+            cursor.slot += 1;
+            continue;
+        };
+        let index = async { Ok(partition.find_segment(slot.offset).await?.map(|(_, index)| index)) };
+        if !keys.is_empty() || slot.has_messages() && lacks_slot(index.await, slot.id)? {
+            keys.push(partition.slot_key(cursor.slot));
+        }
+        cursor = Cursor { slot: cursor.slot + 1, ..slot.after() };
+    }
+    Ok(keys)
+}
+
+/// Returns `true` if the segment with this `index` exists, and does not have the slot `id`.
+fn lacks_slot(index: Result<Option<Vec<IndexEntry>>>, id: u64) -> Result<bool> {
+    Ok(unless_damaged(index)?.flatten().is_some_and(|index| index.iter().all(|slot| slot.id != id)))
 }
 
 /// Fails if the value of `key` only looks damaged, because the store lacks a layer.

@@ -195,3 +195,38 @@ async fn decoders_accept_random_bytes_without_a_panic() {
         }
     }
 }
+
+/// Returns a store with a log that had three messages, and with the segment that it received later.
+///
+/// The messages 3 to 5 of this segment are others than those that the log has now.
+async fn diverged_log(is_compacted: bool) -> (Store, Log) {
+    let [store, later] = [(); 2].map(|()| store());
+    let log = log_with(&store, 3).await;
+    log.compact().await.unwrap();
+    for key in store.list("").await.unwrap().into_iter().map(|entry| entry.key) {
+        later.put(&key, value(&store, &key).await).await.unwrap();
+    }
+    let later_log = Log::open(&later, "log").await.unwrap();
+    append_numbers(&later_log.writer(), 3..6).await;
+    later_log.compact().await.unwrap();
+    append_numbers(&log.writer(), 103..105).await;
+    if is_compacted {
+        log.compact().await.unwrap();
+    }
+    let segment = keys(&later, "segments").await.pop().unwrap();
+    store.put(&segment, value(&later, &segment).await).await.unwrap();
+    (store, log)
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_histories_are_reported_and_cut_keeps_both() {
+    for (is_compacted, remaining) in [(false, &[0, 1, 2, 3, 4, 5][..]), (true, &[0, 1, 2, 103, 104])] {
+        let (store, log) = diverged_log(is_compacted).await;
+        for cuts in [log.find_gaps().await.unwrap(), log.cut_at_gaps().await.unwrap()] {
+            assert!(matches!(&cuts[..], [cut] if !cut.is_lossless && cut.kept.is_some()), "{cuts:?}");
+        }
+        assert_eq!(keys(&store, "cut/").await.len(), if is_compacted { 1 } else { 2 });
+        assert_eq!(log.find_gaps().await.unwrap(), []);
+        assert_eq!(numbers(log.read_all()).await.unwrap(), remaining);
+    }
+}
