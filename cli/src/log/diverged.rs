@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, ops::Range, time::SystemTime};
 use futures_util::stream::TryStreamExt;
 use leasehold::{
     Entry, Key, Result, Stack, Store,
-    log::backup::{LogKey, compacted_offset},
+    log::backup::{LogKey, compacted_end},
     safety::find_record,
 };
 
@@ -46,13 +46,26 @@ pub(crate) async fn has_other_messages(stack: &Stack, stored: &Store, key: &str)
     if stored.list(format!("{partition}/segments/")).await?.iter().any(overlaps) {
         return Ok(true);
     }
-    let root = Key::new(format!("{partition}/root"))?;
-    let Some(object) = stored.get(&root).await? else { return Ok(false) };
-    // A damaged root must not keep the last copy of a segment in the trash.
-    let root = async { compacted_offset(&stack.decode(&root, object.body).await?.bytes().await?) };
-    let is_ahead = root.await.is_ok_and(|compacted| compacted < offsets.end);
+    let is_ahead = read_end(stack, stored, partition).await?.is_some_and(|(_, offset)| offset < offsets.end);
     Ok(is_ahead
         && stored.list(format!("{partition}/slots/")).await?.iter().any(|slot| slot.metadata.size > 0))
+}
+
+/// Returns `true` if `key` is a slot that readers skip, because segments have its place.
+pub(crate) async fn is_compacted_slot(stack: &Stack, stored: &Store, key: &str) -> Result<bool> {
+    let Some((partition, name)) = LogKey::parse(key).and(key.rsplit_once("/slots/")) else {
+        return Ok(false);
+    };
+    let end = read_end(stack, stored, partition).await?;
+    Ok(end.is_some_and(|(end, _)| name.parse().is_ok_and(|number: u64| number < end)))
+}
+
+/// Returns the slot and the offset at which the segments of `partition` end, if its root is intact.
+async fn read_end(stack: &Stack, stored: &Store, partition: &str) -> Result<Option<(u64, u64)>> {
+    let root = Key::new(format!("{partition}/root"))?;
+    let Some(object) = stored.get(&root).await? else { return Ok(None) };
+    // A damaged root must not keep the last copy of a segment in the trash.
+    Ok(async { compacted_end(&stack.decode(&root, object.body).await?.bytes().await?) }.await.ok())
 }
 
 /// Returns the folder of the partition and the offsets, if `key` is a segment.

@@ -86,7 +86,7 @@ impl RecoverArgs {
         if let Some(id) = self.ids.iter().find(is_missing) {
             return Err(unknown(id));
         }
-        let (mut recovered, mut code) = (0, 0);
+        let (mut recovered, mut skipped_slots, mut code) = (0, 0, 0);
         let continued = continued_logs(&chosen).await?;
         for slots in continued {
             chosen.retain(|(_, value)| !value.key.starts_with(slots.as_str()));
@@ -97,7 +97,9 @@ impl RecoverArgs {
             ));
         }
         for (mirror, value) in &chosen {
-            if Box::pin(diverged::has_other_messages(&stack, mirror.store(), &value.key)).await? {
+            if Box::pin(diverged::is_compacted_slot(&stack, mirror.store(), &value.key)).await? {
+                skipped_slots += 1;
+            } else if Box::pin(diverged::has_other_messages(&stack, mirror.store(), &value.key)).await? {
                 code = EXIT_FAILED;
                 output::print_error(&format!(
                     "{:?} was not recovered, because its log has other messages at these offsets; read it with \
@@ -121,6 +123,15 @@ impl RecoverArgs {
                     value.key
                 ));
             }
+        }
+        if skipped_slots > 0 {
+            // Each compaction puts slots into the trash, so only a chosen one is a failure.
+            code = if self.since.is_some() { code } else { EXIT_FAILED };
+            output::print_error(&format!(
+                "warning: left out {} of logs that were compacted since; if a log lacks their messages, read them \
+                 with leasehold mirror kept --get ID",
+                output::count(skipped_slots, "slot", "slots")
+            ));
         }
         let verb = if self.dry_run { "would recover" } else { "recovered" };
         output::print_note(&format!("{verb} {}", output::values(recovered)));

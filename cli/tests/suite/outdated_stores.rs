@@ -333,3 +333,15 @@ fn accepted_older_primary_fails_if_its_replica_is_incomplete() {
     );
     assert!(workspace.run("$LH adopt --accept-older").expect(4).stderr.contains("not complete"));
 }
+
+#[test]
+fn slots_below_the_segments_do_not_count_as_recovered() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; echo 1 | $LH log append jobs
+        $LH maintain; cp -a data monday; echo 2 | $LH log append jobs; $LH mirror run
+        rm -r data; mv monday data; $LH adopt --accept-older; echo 3 | $LH log append jobs; $LH maintain"#,
+    );
+    assert!(workspace.run("$LH mirror recover --since 1h").stderr.contains("left out"));
+    let newest = "$LH mirror recover --id $($LH mirror kept | grep /slots/ | tail -1 | cut -d' ' -f1)";
+    workspace.run(newest).expect(4);
+}

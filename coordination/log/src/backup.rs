@@ -100,13 +100,13 @@ pub struct SegmentName {
     offsets: Range<u64>,
 }
 
-/// Returns the offset up to which the stored `root` of a partition has its messages in segments.
+/// Returns the slot and the offset at which the segments of a partition end, by its stored `root`.
 ///
 /// # Errors
 /// [`Corrupt`](leasehold_core::ErrorKind::Corrupt) if it is not a root.
 #[doc(hidden)]
-pub fn compacted_offset(root: &[u8]) -> Result<u64> {
-    Root::decode(root).map(|root| root.floor.offset)
+pub fn compacted_end(root: &[u8]) -> Result<(u64, u64)> {
+    Root::decode(root).map(|root| (root.floor.slot, root.floor.offset))
 }
 
 impl SegmentName {
