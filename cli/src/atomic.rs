@@ -1,8 +1,14 @@
 //! What commands say about the layer `Atomic`.
 
-use leasehold::{Stack, Store, store_url::StoreUrl};
+use std::future::ready;
 
-use crate::exit::{CliError, EXIT_FAILED};
+use futures_util::stream::TryStreamExt;
+use leasehold::{Entry, Stack, Store, safety::InternalFolder, store_url::StoreUrl};
+
+use crate::{
+    exit::{CliError, EXIT_FAILED},
+    output,
+};
 
 const MARKER: &str = "_cluster/atomic/format";
 /// The records that show that the layer has written to a store, or to one of its namespaces.
@@ -23,6 +29,17 @@ pub(crate) async fn awaits_first_write(stack: &Stack) -> bool {
     let Some(below) = stack.below_atomic() else { return false };
     let marker = async { below.open_as_member().await?.store.head(MARKER).await };
     matches!(Box::pin(marker).await, Ok(None))
+}
+
+/// Warns before the write that locks out all programs which use `store` without the layer.
+pub(crate) async fn warn_of_first_write(stack: &Stack, store: &Store) {
+    let is_value = |entry: Entry| ready(InternalFolder::of(&entry.key).is_none());
+    if awaits_first_write(stack).await && store.list("").stream().try_any(is_value).await.unwrap_or(false) {
+        output::print_error(
+            "warning: after this write, the store refuses programs without the layer atomic; if it is a mistake, see \
+             \"A command had the layer atomic\" in the runbook",
+        );
+    }
 }
 
 /// Returns the error for a transaction on the store at `url`, which needs the layer for it.

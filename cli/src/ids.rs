@@ -1,9 +1,14 @@
 //! The command `ids`: allocates ranges of unique ids.
 
+mod sequences;
 mod skip;
 
 use clap::{Args, Subcommand};
-use leasehold::coordination::{IdAllocator, IdRange};
+use leasehold::{
+    Store,
+    coordination::{IdAllocator, IdRange},
+    safety::Identity,
+};
 use serde_json::{Value, json};
 
 pub(crate) use self::skip::SkipIds;
@@ -20,8 +25,8 @@ write, and then uses them without access to the store.
 
 A range is printed as NAME:START-END:RECEIPT:CHECK, where END is the first id after the range. Pass \
 a range to `split` and `release` exactly as it was printed. Each range can be split or released \
-once, and only in the store that has allocated it: a range does not name its store. Ids that are \
-neither used nor released are never allocated again.
+once. Ids that are neither used nor released, or are released in another store, are never allocated \
+again.
 
 Example:
   leasehold ids allocate orders 1000")]
@@ -96,6 +101,13 @@ pub(crate) async fn run(arguments: IdsArgs, url: String) -> Result<u8, CliError>
     Ok(0)
 }
 
+/// Returns `true` if `store` was ever restored, recovered, adopted or detached.
+///
+/// Each of these raises the ids. That record moves with the values, unlike the origin of a store.
+pub(crate) async fn were_raised(store: &Store) -> bool {
+    store.list("_cluster/id-floor").await.is_ok_and(|records| !records.is_empty())
+}
+
 /// Changes the sequence `name`, and waits until the replicas of the store have the change, too.
 async fn with_ids<T>(
     url: &str,
@@ -103,6 +115,12 @@ async fn with_ids<T>(
     change: impl AsyncFnOnce(&IdAllocator) -> leasehold::Result<T>,
 ) -> Result<T, CliError> {
     let store = store::open_shared(url).await?;
+    if Identity::is_clone(&store).await.unwrap_or(false) {
+        output::print_error(
+            "warning: the store is a clone, so its original may have allocated the same ids; run `leasehold adopt` \
+             or `leasehold detach`, which skip them",
+        );
+    }
     let result = change(&IdAllocator::connect(store.clone(), name).await?).await?;
     if let Err(error) = store.flush().await {
         // The change is applied, so its result must still be printed.

@@ -66,8 +66,9 @@ pub(crate) async fn run(arguments: MaintainArgs, url: Option<String>) -> Result<
         // With a wrong key, the right one could never read the lease.
         Box::pin(destination::check_key(&opened.store)).await?;
     }
-    // A compaction writes the messages of the programs with the key of this process.
-    Box::pin(stack.sample_current_keys(store::KEY_SAMPLE_OF_JOBS)).await?;
+    // A compaction writes the messages of the programs with the key of this process. If its only
+    // key is wrong, it reads none.
+    Box::pin(stack.sample_current_keys(store::KEY_SAMPLE_OF_JOBS, 2)).await.pop().map_or(Ok(()), Err)?;
     if stack.divides_keys() && stack.has_peers() && !arguments.dry_run {
         // The underlying stores of an earlier release have no origin yet. The parts report a failed
         // underlying store.

@@ -54,7 +54,7 @@ pub(crate) struct RekeyArgs {
     /// List what needs an old key, and write nothing
     #[arg(short = 'n', long)]
     dry_run: bool,
-    /// Encrypt a repository or a block store again although other stores use it
+    /// Accept a repository or a block store that other stores use, or whose new key differs
     #[arg(long)]
     force: bool,
     /// Use the first key although it is retired, or its values are older than those of another key
@@ -107,6 +107,12 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
         for repository in stacks.iter().filter(|stack| stack.encrypts()) {
             Box::pin(refuse_shared(repository, &stacks[0])).await?;
             Box::pin(refuse_shared_blocks(repository)).await?;
+            if let Some(id) = repository.find_differing_key(&stacks[0])? {
+                return Err(CliError::usage(format!(
+                    "key {id:?} has other bytes in a repository than in the store, so nothing was written; check the \
+                     names of its files, and add --force only if the repository shall have a key of its own"
+                )));
+            }
         }
     }
     for stack in &stacks {

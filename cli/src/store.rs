@@ -11,6 +11,7 @@ use serde_json::Value;
 
 use crate::{
     adopt::refuse_cloned_follower,
+    atomic,
     exit::{CliError, EXIT_FAILED},
     maintain, opened_stores, output,
 };
@@ -65,24 +66,30 @@ pub(crate) async fn open_to_serve(url: &str) -> Result<Store, CliError> {
 /// [`open_existing`].
 pub(crate) async fn open_shared(url: &str) -> Result<Store, CliError> {
     let stack = shared(url)?;
-    Ok(for_writes(&stack, Box::pin(stack.open_existing()).await?).await)
+    for_writes(&stack, Box::pin(stack.open_existing()).await?).await
 }
 
-/// Warns of a wrong key file, with which this host writes values that no other one can read.
-///
-/// The sample does not show which host is wrong, so a refusal could stop all the others.
-async fn for_writes(stack: &Stack, opened: OpenStack) -> Store {
-    if let Err(error) = Box::pin(stack.sample_current_keys(KEY_SAMPLE_OF_WRITES)).await {
-        output::print_error(&format!("warning: {error}"));
+/// Refuses a wrong key file, with which this host writes values that no other one can read.
+async fn for_writes(stack: &Stack, opened: OpenStack) -> Result<Store, CliError> {
+    match &Box::pin(stack.sample_current_keys(KEY_SAMPLE_OF_WRITES, 1)).await[..] {
+        [] => {}
+        // The value may be damaged, or the only write of a host with a wrong key file.
+        [error] => output::print_error(&format!("warning: {error}")),
+        _ => {
+            return Err(CliError::usage(
+                "the first key does not decrypt the values that have its id, so nothing was written; check the \
+                 encryption keys, and give this one a new id if those values were written with a wrong file",
+            ));
+        }
     }
-    opened_stores::add(opened).store
+    Ok(opened_stores::add(opened).store)
 }
 
 /// Works like [`open_shared`], for a command that only shows locks, leaders or members.
 ///
 /// Their clients would test the store with writes, which a replica or a partition must not receive.
 pub(crate) async fn open_to_observe(url: &str) -> Result<Store, CliError> {
-    open_shared(url).await.map(Stack::for_observers)
+    Ok(Stack::for_observers(opened_stores::add(Box::pin(shared(url)?.open_existing()).await?).store))
 }
 
 /// Opens a store for a command that writes a value. Creates a missing directory and says so.
@@ -97,7 +104,11 @@ pub(crate) async fn open_or_create(url: &str) -> Result<Store, CliError> {
 pub(crate) async fn open_or_create_stack(stack: &Stack) -> Result<Store, CliError> {
     match stack.open_existing().await {
         Err(error) if error.kind() == ErrorKind::StoreNotFound => {}
-        result => return Ok(for_writes(stack, result?).await),
+        result => {
+            let store = for_writes(stack, result?).await?;
+            Box::pin(atomic::warn_of_first_write(stack, &store)).await;
+            return Ok(store);
+        }
     }
     create_in_empty_directories(stack).await
 }

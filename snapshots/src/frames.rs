@@ -68,13 +68,14 @@ pub(crate) async fn check_destination(
     let mut missing = missing_layer(destination).await?.filter(|_| !has_sealed);
     // Only its values show the layers of a store that was never saved or restored.
     if missing.is_none() && saved.is_some() && snapshot.frames.is_empty() {
-        let found = Frame::find(destination, Frame::changes_records).await?;
+        // A value keeps the frame of one of these layers if the programs have them in another order.
+        let found = Frame::find(destination, |frame| frame.changes_records() || current.has(frame)).await?;
         missing = found.filter(|(key, _)| KeyKind::of(key) != KeyKind::Excluded).map(|(_, frame)| frame);
     }
     if let Some(frame) = missing {
         let message = format!(
             "the store is used through the layer {frame}, so nothing was written; restore through the stack \
-             file that has this layer, or into a new store"
+             file that has this layer at the same place, or into a new store"
         );
         return Err(Error::invalid_input(message).with_store(destination));
     }

@@ -1,6 +1,6 @@
 //! Skips the ids that were allocated after the state to which a store has gone back.
 
-use std::{collections::BTreeSet, future::ready};
+use std::future::ready;
 
 use clap::Args;
 use futures_util::stream::TryStreamExt;
@@ -9,9 +9,10 @@ use leasehold::{
     coordination::{IdSkip, SequenceRecord},
     layers::KeptCopy,
     memory::Memory,
-    safety::{Encoding, FOLDER, Frame, InternalFolder, Membership},
+    safety::{Encoding, FOLDER, Frame, Membership},
 };
 
+use super::sequences::Sequences;
 use crate::{
     exit::{CliError, EXIT_FAILED},
     output,
@@ -43,6 +44,8 @@ impl SkipIds {
         let is_missing = |frame: Frame| frame.changes_records() && !layers.has(frame);
         match Frame::find(store, is_missing).await?.filter(|_| self.skips()) {
             None => Ok(()),
+            // Some programs have no layers, and others use a namespace with layers.
+            Some(_) if above.is_none() && Sequences::find(store).await?.has_plain_root() => Ok(()),
             Some((key, layer)) => Err(CliError::usage(format!(
                 "{key:?} was written through the layer {layer}, so nothing was changed; name a stack file with \
                  the layers of the programs, or add --skip-ids 0, and {ADVICE}"
@@ -52,31 +55,42 @@ impl SkipIds {
 
     /// Raises all sequences and counters of `store`, also those whose record is lost.
     ///
-    /// Writes nothing if `store` is a part of a store, or lacks a layer of the programs, which
-    /// could not read the new records. A missing layer is an error if `store` has a sequence.
+    /// Leaves out a part of a store, and each namespace whose programs have further layers. They
+    /// could not read the new records. That is an error if such a namespace has a sequence.
     pub(crate) async fn raise(self, store: &Store) -> Result<(), CliError> {
         if !self.skips() {
             return Ok(());
         }
-        let is_part = Membership::read(store).await.is_ok_and(|it| it.is_some_and(|it| !it.has_all_values()));
-        if is_part || Frame::find(store, Frame::changes_records).await.map_err(failed)?.is_some() {
-            let message = format!("ids may be allocated twice; {ADVICE}");
-            let entries = store.list("").stream();
-            if !is_part && entries.try_any(|entry| ready(SequenceRecord::at(&entry.key).is_some())).await? {
-                return Err(CliError::new(EXIT_FAILED, message));
-            }
-            output::print_error(&format!("warning: {message}"));
+        let incomplete = format!("ids may be allocated twice; {ADVICE}");
+        if Membership::read(store).await.is_ok_and(|it| it.is_some_and(|it| !it.has_all_values())) {
+            output::print_error(&format!("warning: {incomplete}"));
             return Ok(());
         }
         let (skip, how) = match self.margin {
             None => (IdSkip::at(store.environment().clock.wall()), "to at least"),
             Some(margin) => (IdSkip::by(margin), "by"),
         };
-        Box::pin(raise(store, skip)).await.map_err(failed)?;
-        output::print_note(&format!(
-            "raised all sequences and counters {how} {} (--skip-ids)",
-            skip.after(0)
-        ));
+        let mut sequences = Box::pin(Sequences::find(store)).await.map_err(failed)?;
+        let lacks_layer = Frame::find(store, Frame::changes_records).await.map_err(failed)?.is_some();
+        if lacks_layer {
+            sequences.keep_namespaces_with_plain_records();
+        }
+        Box::pin(sequences.raise(store, skip)).await.map_err(failed)?;
+        match (sequences.first_encoded(), lacks_layer) {
+            (Some(key), _) => {
+                return Err(CliError::new(
+                    EXIT_FAILED,
+                    format!("{key:?} needs another layer, so {incomplete}"),
+                ));
+            }
+            (None, true) => output::print_error(&format!(
+                "warning: programs with other layers use this store, so {incomplete}"
+            )),
+            (None, false) => output::print_note(&format!(
+                "raised all sequences and counters {how} {} (--skip-ids)",
+                skip.after(0)
+            )),
+        }
         Ok(())
     }
 
@@ -142,32 +156,6 @@ impl SkipIds {
     fn skips(self) -> bool {
         self.margin != Some(0)
     }
-}
-
-async fn raise(store: &Store, skip: IdSkip) -> Result<()> {
-    let (mut entries, mut namespaces) = (store.list("").stream(), BTreeSet::from([String::new()]));
-    // The result of reading a value. With a wrong key, programs could not read the new records.
-    let mut sample = (!Encoding::of(store).encrypts()).then_some(Ok(()));
-    while let Some(Entry { key, .. }) = entries.try_next().await? {
-        if !matches!(sample, Some(Ok(()))) && InternalFolder::of(&key).is_none() {
-            sample = Some(read_first_byte(store, &key).await);
-        }
-        let Some(record) = SequenceRecord::at(&key) else { continue };
-        namespaces.extend(SequenceRecord::namespace_of(&key).map(str::to_owned));
-        if !record.is_unknown() {
-            record.skip(store, None, skip).await?;
-        }
-    }
-    sample.transpose()?;
-    for namespace in namespaces {
-        SequenceRecord::unknown_in(&namespace).skip(store, None, skip).await?;
-    }
-    store.flush().await
-}
-
-async fn read_first_byte(store: &Store, key: &str) -> Result<()> {
-    let Some(object) = store.get(key).range(0..1).await? else { return Ok(()) };
-    object.bytes().await.map(drop)
 }
 
 async fn catch_up(stack: &Stack, opened: &OpenStack) -> Result<()> {

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     exit::{CliError, EXIT_FAILED},
-    output, store,
+    ids, output, store,
 };
 
 const RULES: [&str; 7] =
@@ -35,7 +35,7 @@ Periods are in UTC, and weeks start on Monday. Except with --keep, N can be 0 or
 
 The rules count only complete snapshots whose data exists, and also keep the last one with values of a \
 store that is empty. Nothing is deleted if the catalog lacks a stored snapshot. If --store names a \
-clone, also a detached one whose original is found, the rules delete only its own snapshots.
+store that was cloned or restored, as for staging, the rules delete only its own snapshots.
 
 Exits with 4 if a snapshot is found to be damaged.
 
@@ -110,10 +110,12 @@ impl PruneArgs {
                         Box::pin(refuse_hidden_clone(&stack)).await?;
                         Box::pin(check_may_change_encoding(&repository, Some(&store))).await?;
                     }
-                    if is_clone || Box::pin(has_original(&stack)).await {
-                        output::print_note(
-                            "the store is or was a clone, so the snapshots of its original are kept; see leasehold adopt",
-                        );
+                    if is_clone || ids::were_raised(&store).await || Box::pin(has_original(&stack)).await {
+                        if repository.by_source().await?.len() > 1 || is_clone {
+                            output::print_note(
+                                "the store was cloned or restored, so the rules apply only to its own snapshots",
+                            );
+                        }
                         prune = prune.only_of(&store);
                     }
                 }

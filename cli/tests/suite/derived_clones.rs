@@ -140,3 +140,46 @@ fn detached_clone_leaves_the_backups_of_its_original_alone() {
     workspace.run("$LH --store clone snapshot create next.toml").expect_error(2, "another key");
     workspace.run("$LH snapshot verify sealed.toml $(cut -d' ' -f1 first)").expect(0);
 }
+
+#[test]
+fn staging_prunes_no_snapshot_of_production() {
+    for staging in [
+        r#"stack staging.toml "'new'" "$secret"; $LH --store staging.toml snapshot restore backup"#,
+        r#"cp -a data clone; stack staging.toml "'clone'" "$secret"; $LH detach staging.toml
+        stack staging.toml "{ home = 'clone', copies = ['replica'] }" "$secret"; $LH init staging.toml"#,
+        r#"cp -a data clone; stack staging.toml "'clone'" "$secret"; $LH detach staging.toml
+        $LH migrate clone new --offline; stack staging.toml "'new'" "$secret""#,
+    ] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "'data'" "$secret"; $LH put a 1; $LH snapshot create backup
+            $LH snapshot create backup; {staging}; for _ in 1 2; do $LH --store staging.toml snapshot create backup; done"#
+        ));
+        let pruned = workspace.run("$LH --store staging.toml snapshot prune backup --keep 1 --json");
+        assert_eq!(pruned.expect(0).json()["remaining"], 3, "{staging}");
+    }
+}
+
+#[test]
+fn clone_warns_that_its_ids_can_repeat() {
+    let workspace =
+        workspace(r#"stack stack.toml "'data'"; $LH put a 1; $LH snapshot create backup; cp -a data clone"#);
+    assert!(workspace.run("$LH --store clone ids allocate s 1").expect(0).stderr.contains("leasehold adopt"));
+    assert_eq!(workspace.run("$LH ids allocate s 1").expect(0).stderr, "");
+}
+
+#[test]
+fn adoption_by_url_raises_each_namespace_that_it_can() {
+    for (backup, program) in [
+        (r#"stack app.toml "'data'" "$app"; $LH --store app.toml snapshot create backup"#, "app.toml"),
+        (
+            r#"stack app.toml "'data'" "$app, $secret"; $LH --store app.toml put a 1; $LH ids allocate s 1"#,
+            "data",
+        ),
+    ] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "'data'"; $LH put b 1; {backup}; cp -a data monday; rm -r data; mv monday data"#
+        ));
+        let ids = workspace.run(&format!("$LH adopt > plan; $LH --store {program} ids allocate s 1 --json"));
+        assert!(ids.expect(0).json()["start"].as_u64().unwrap() > 1 << 40, "{backup}");
+    }
+}

@@ -226,3 +226,26 @@ fn prune_without_a_store_keeps_the_layers_of_the_catalog() {
         .expect_error(2, "other layers");
     workspace.run("$LH check --repository backup").expect(0);
 }
+
+#[test]
+fn restore_through_swapped_layers_replaces_nothing() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'" "{ verify = {} }, $lz4"; stack swapped.toml "'data'" "$lz4, { verify = {} }"
+        yes | head -c 9000 > value; $LH put a @value; $LH snapshot create backup"#,
+    );
+    workspace.run("$LH --store swapped.toml snapshot restore backup --replace").expect_error(2, "same place");
+    workspace.run("$LH get a | cmp - value").expect(0);
+}
+
+#[test]
+fn first_write_through_atomic_warns_and_can_be_undone() {
+    let workspace =
+        workspace(r#"stack stack.toml "'data'"; stack wrong.toml "'data'" "{ atomic = {} }"; $LH put a 1"#);
+    assert!(
+        workspace.run("$LH --store wrong.toml put b 2").expect(0).stderr.contains("without the layer atomic")
+    );
+    assert_eq!(workspace.run("$LH --store wrong.toml put b 3").expect(0).stderr, "");
+    let undo = "$LH --store wrong.toml snapshot create backup > report; export LEASEHOLD_STORE=new
+        $LH snapshot restore backup > report; $LH get a; $LH get b";
+    assert_eq!(workspace.run(undo).expect(0).stdout, "13");
+}

@@ -165,3 +165,29 @@ fn block_store_of_two_stores_is_not_rekeyed() {
     workspace.run("$LH rekey").expect_error(2, "several stores");
     workspace.run("$LH rekey --force").expect(0);
 }
+
+#[test]
+fn wrong_key_file_replaces_no_value() {
+    for keys in ["1", "1 2"] {
+        let workspace = Workspace::new(&format!(
+            "{ENCRYPTED}; encrypted stack.toml fs:data {keys}; $LH put a 1; $LH put b 1
+            cp key1 right; printf %064d 3 > key1"
+        ));
+        for command in ["put a 2", "incr c", "ids allocate s 1", "lock job -- true"] {
+            workspace.run(&format!("$LH {command}")).expect_error(2, "does not decrypt");
+        }
+        assert_eq!(workspace.run("cp right key1; $LH get a").stdout, "1");
+    }
+}
+
+#[test]
+fn repository_with_a_mistyped_key_file_is_not_rekeyed() {
+    let workspace = Workspace::new(&format!(
+        "{ENCRYPTED}; encrypted stack.toml fs:data 1; encrypted backup.toml fs:backup 1
+        $LH put a 1; $LH init backup.toml; $LH snapshot create backup.toml
+        encrypted stack.toml fs:data 2 1; encrypted backup.toml fs:backup 2 1
+        (umask 077; printf %064d 3 > other); sed s/key2/other/ backup.toml > mistyped.toml"
+    ));
+    workspace.run("$LH rekey mistyped.toml").expect_error(2, "has other bytes");
+    workspace.run("$LH rekey backup.toml").expect(0);
+}

@@ -1,6 +1,10 @@
 //! Continues sequences of IDs and counters after a restore.
 
-use leasehold_core::{Error, ErrorKind, Key, Result, Store, safety::InternalFolder, versioned};
+use leasehold_core::{
+    Error, ErrorKind, Key, Result, Store,
+    safety::{InternalFolder, SNAPSHOT_HISTORY},
+    versioned,
+};
 use serde::Deserialize;
 
 use super::{
@@ -54,6 +58,15 @@ impl SequenceRecord {
         let mut ends = key.match_indices('/').map(|(slash, _)| slash);
         let end = ends.find(|slash| InternalFolder::is_coordination(&key[..=*slash]))?;
         Some(&key[..key[..end].rfind('/').map_or(0, |slash| slash + 1)])
+    }
+
+    /// Returns the namespace of `key`, if it is a record that programs or backups have left there.
+    ///
+    /// The programs may have allocated their first ids after a backup of this namespace.
+    #[doc(hidden)]
+    pub fn namespace_shown_by(key: &str) -> Option<&str> {
+        let saved = key.strip_suffix(SNAPSHOT_HISTORY).filter(|start| start.ends_with('/'));
+        Self::namespace_of(key).or(saved).filter(|namespace| InternalFolder::of(namespace).is_none())
     }
 
     /// Returns `true` for the record that [`unknown_in`](Self::unknown_in) returns.

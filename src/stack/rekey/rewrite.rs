@@ -183,20 +183,20 @@ impl Rewriter<'_> {
         Ok(())
     }
 
-    /// Refuses the current key if sampled values have its id, and it decrypts none of them.
-    pub(super) async fn sample_current_key(&self, max_values: usize) -> Result<()> {
+    /// Returns an error for each sampled value with the id of the current key, if it decrypts none.
+    pub(super) async fn sample_current_key(&self, max_values: usize) -> Vec<Error> {
         // The work itself reports a store that has failed.
-        let Ok(values) = self.values().await else { return Ok(()) };
-        let (mut values, mut result) = (values.take(max_values), Ok(()));
+        let Ok(values) = self.values().await else { return Vec::new() };
+        let (mut values, mut errors) = (values.take(max_values), Vec::new());
         while let Some(Ok((key, id))) = values.next().await {
             if id == self.current && !is_in_trash(&key) {
                 match self.check_decrypts(key).await {
-                    Err(error) if error.kind() == ErrorKind::InvalidInput => result = Err(error),
-                    _ => return Ok(()),
+                    Err(error) if error.kind() == ErrorKind::InvalidInput => errors.push(error),
+                    _ => return Vec::new(),
                 }
             }
         }
-        result
+        errors
     }
 
     async fn check_decrypts(&self, key: Key) -> Result<()> {

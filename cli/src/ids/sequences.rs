@@ -1,0 +1,77 @@
+//! Finds the sequences and counters in all namespaces of a store.
+
+use std::collections::BTreeMap;
+
+use futures_util::stream::TryStreamExt;
+use leasehold::{
+    Bytes, Entry, Key, Result, Store,
+    coordination::{IdSkip, SequenceRecord},
+    safety::{Encoding, Frame, InternalFolder},
+};
+
+/// The records of the sequences and counters in each namespace that has a trace of programs.
+pub(super) struct Sequences {
+    namespaces: BTreeMap<String, Vec<SequenceRecord>>,
+    /// The first record that needs a layer. Its namespace is left out.
+    first_encoded: Option<Key>,
+}
+
+impl Sequences {
+    /// Lists all keys of `store`.
+    ///
+    /// # Errors
+    /// Also the error of a read, if `store` decrypts no value. With a wrong key, the programs could
+    /// not read the raised records.
+    pub(super) async fn find(store: &Store) -> Result<Self> {
+        let mut namespaces = BTreeMap::from([(String::new(), Vec::new())]);
+        let (mut entries, mut encoded) = (store.list("").stream(), BTreeMap::new());
+        let mut sample = (!Encoding::of(store).encrypts()).then_some(Ok(()));
+        while let Some(Entry { key, .. }) = entries.try_next().await? {
+            if !matches!(sample, Some(Ok(()))) && InternalFolder::of(&key).is_none() {
+                sample = Some(read_start(store, &key).await.map(drop));
+            }
+            let Some(namespace) = SequenceRecord::namespace_shown_by(&key) else { continue };
+            let records = namespaces.entry(namespace.to_owned()).or_default();
+            let Some(record) = SequenceRecord::at(&key) else { continue };
+            if Frame::of(&read_start(store, &key).await?).is_some_and(Frame::changes_records) {
+                encoded.entry(namespace.to_owned()).or_insert(key);
+            } else if !record.is_unknown() {
+                records.push(record);
+            }
+        }
+        sample.transpose()?;
+        namespaces.retain(|namespace, _| !encoded.contains_key(namespace));
+        Ok(Self { namespaces, first_encoded: encoded.into_values().next() })
+    }
+
+    pub(super) fn first_encoded(&self) -> Option<&Key> {
+        self.first_encoded.as_ref()
+    }
+
+    /// Returns `true` if programs have allocated ids with exactly the layers of this handle.
+    pub(super) fn has_plain_root(&self) -> bool {
+        self.namespaces.get("").is_some_and(|records| !records.is_empty())
+    }
+
+    /// Leaves out the namespaces in which no record shows the layers of the programs.
+    pub(super) fn keep_namespaces_with_plain_records(&mut self) {
+        self.namespaces.retain(|_, records| !records.is_empty());
+    }
+
+    /// Raises all records, and in each namespace also the sequences whose record is lost.
+    pub(super) async fn raise(&self, store: &Store, skip: IdSkip) -> Result<()> {
+        for (namespace, records) in &self.namespaces {
+            for record in records.iter().chain([&SequenceRecord::unknown_in(namespace)]) {
+                record.skip(store, None, skip).await?;
+            }
+        }
+        store.flush().await
+    }
+}
+
+async fn read_start(store: &Store, key: &str) -> Result<Bytes> {
+    match store.get(key).range(0..Frame::START_BYTES).await? {
+        Some(object) => object.bytes().await,
+        None => Ok(Bytes::new()),
+    }
+}
