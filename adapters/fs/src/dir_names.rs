@@ -123,7 +123,7 @@ impl DirNames {
     /// A long segment has several names, each in the directory of the one before. `parents` is the
     /// path of those names that were already read, empty at first.
     fn read_segments(&mut self, encoding: PathEncoding, directory: &OwnedFd, parents: &str) -> Result<()> {
-        for_each_name(directory, &mut |name, file_type| {
+        let skipped = for_each_name(directory, &mut |name, file_type| {
             if name.starts_with('.') {
                 return Ok(());
             }
@@ -143,8 +143,8 @@ impl DirNames {
                 Some(encoded) => (encoded, true),
                 None => (name, false),
             };
-            let has_wrong_type =
-                is_directory && !may_be_directory || !is_directory && file_type == FileType::Directory;
+            let may_be_value = matches!(file_type, FileType::RegularFile | FileType::Unknown);
+            let has_wrong_type = if is_directory { !may_be_directory } else { !may_be_value };
             // Nearly every name equals its segment and needs no decoding.
             if has_wrong_type {
                 // The file system creates this directory at its top, and it hides no values.
@@ -160,7 +160,9 @@ impl DirNames {
                 self.omitted += 1;
             }
             Ok(())
-        })
+        })?;
+        self.omitted += skipped;
+        Ok(())
     }
 
     fn push(&mut self, name: &str, segment: Option<&str>, is_directory: bool) {

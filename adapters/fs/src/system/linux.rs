@@ -56,28 +56,29 @@ pub(crate) fn dir_id(directory: BorrowedFd<'_>) -> Result<DirId, Errno> {
     Ok((stat.stx_ino, (time.tv_sec as u64).wrapping_mul(1_000_000_000).wrapping_add(u64::from(time.tv_nsec))))
 }
 
-/// Calls `visit` with the name and the type of each entry in `directory`. Skips names that are not
-/// UTF-8.
+/// Calls `visit` with the name and the type of each entry in `directory`. Returns the number of
+/// names that it has skipped, because they are not UTF-8.
 ///
 /// This reads the directory without an allocation for each name.
 pub(crate) fn for_each_name(
     directory: &OwnedFd,
     visit: &mut dyn FnMut(&str, FileType) -> Result<()>,
-) -> Result<()> {
-    let mut buffer = Vec::with_capacity(DIR_BUFFER_BYTES);
+) -> Result<u64> {
+    let (mut buffer, mut skipped) = (Vec::with_capacity(DIR_BUFFER_BYTES), 0);
     let mut entries = fs::RawDir::new(directory, buffer.spare_capacity_mut());
     while let Some(entry) = entries.next() {
         let entry = match entry {
             Ok(entry) => entry,
             // The directory was removed while it was open, so it is empty.
-            Err(Errno::NOENT) => return Ok(()),
+            Err(Errno::NOENT) => break,
             Err(errno) => return Err(from_errno(errno)),
         };
-        if let Ok(name) = entry.file_name().to_str() {
-            visit(name, entry.file_type())?;
+        match entry.file_name().to_str() {
+            Ok(name) => visit(name, entry.file_type())?,
+            Err(_) => skipped += 1,
         }
     }
-    Ok(())
+    Ok(skipped)
 }
 
 /// Sets an extended attribute.

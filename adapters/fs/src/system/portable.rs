@@ -43,14 +43,16 @@ pub(crate) fn dir_id(directory: BorrowedFd<'_>) -> Result<DirId, Errno> {
 pub(crate) fn for_each_name(
     directory: &OwnedFd,
     visit: &mut dyn FnMut(&str, FileType) -> Result<()>,
-) -> Result<()> {
+) -> Result<u64> {
+    let mut skipped = 0;
     for entry in fs::Dir::read_from(directory).map_err(from_errno)? {
         let entry = entry.map_err(from_errno)?;
-        if let Ok(name) = entry.file_name().to_str() {
-            visit(name, entry.file_type())?;
+        match entry.file_name().to_str() {
+            Ok(name) => visit(name, entry.file_type())?,
+            Err(_) => skipped += 1,
         }
     }
-    Ok(())
+    Ok(skipped)
 }
 
 pub(crate) fn set_xattr(_file: BorrowedFd<'_>, _name: &str, _value: &[u8]) -> Result<(), Errno> {
