@@ -6,8 +6,9 @@ use std::{collections::BTreeMap, ops::Range, time::SystemTime};
 
 use futures_util::stream::TryStreamExt;
 use leasehold::{
-    Entry, Key, Result, Stack, Store,
-    log::backup::{LogKey, compacted_end},
+    Bytes, Entry, Key, Result, Stack, Store,
+    layers::KeptCopy,
+    log::backup::{LogKey, compacted_end, follows_other_slots},
     safety::find_record,
 };
 
@@ -46,26 +47,45 @@ pub(crate) async fn has_other_messages(stack: &Stack, stored: &Store, key: &str)
     if stored.list(format!("{partition}/segments/")).await?.iter().any(overlaps) {
         return Ok(true);
     }
-    let is_ahead = read_end(stack, stored, partition).await?.is_some_and(|(_, offset)| offset < offsets.end);
+    let is_ahead =
+        compacted_end(&read_root(stack, stored, partition).await?).is_ok_and(|(_, end)| end < offsets.end);
     Ok(is_ahead
         && stored.list(format!("{partition}/slots/")).await?.iter().any(|slot| slot.metadata.size > 0))
 }
 
 /// Returns `true` if `key` is a slot that readers skip, because segments have its place.
 pub(crate) async fn is_compacted_slot(stack: &Stack, stored: &Store, key: &str) -> Result<bool> {
-    let Some((partition, name)) = LogKey::parse(key).and(key.rsplit_once("/slots/")) else {
-        return Ok(false);
-    };
-    let end = read_end(stack, stored, partition).await?;
-    Ok(end.is_some_and(|(end, _)| name.parse().is_ok_and(|number: u64| number < end)))
+    let Some((partition, number)) = slot(key) else { return Ok(false) };
+    Ok(compacted_end(&read_root(stack, stored, partition).await?).is_ok_and(|(end, _)| number < end))
 }
 
-/// Returns the slot and the offset at which the segments of `partition` end, if its root is intact.
-async fn read_end(stack: &Stack, stored: &Store, partition: &str) -> Result<Option<(u64, u64)>> {
+/// Returns the folder with the slots of a partition, if that has other messages than `kept`.
+pub(crate) async fn find_replaced_slot(
+    stack: &Stack,
+    stored: &Store,
+    kept: &KeptCopy,
+) -> Result<Option<String>> {
+    let Some((partition, _)) = slot(&kept.key) else { return Ok(None) };
+    let is_replaced = stored.head(&kept.key).await?.is_some() || {
+        let slot = async { stack.decode(&kept.key, kept.read().await?.0).await?.bytes().await };
+        follows_other_slots(&read_root(stack, stored, partition).await?, &slot.await.unwrap_or_default())
+    };
+    Ok(is_replaced.then(|| format!("{partition}/slots/")))
+}
+
+/// Returns the root of `partition`, or no bytes if it is missing or damaged.
+///
+/// A damaged root must not keep the last copy of a message in the trash.
+async fn read_root(stack: &Stack, stored: &Store, partition: &str) -> Result<Bytes> {
     let root = Key::new(format!("{partition}/root"))?;
-    let Some(object) = stored.get(&root).await? else { return Ok(None) };
-    // A damaged root must not keep the last copy of a segment in the trash.
-    Ok(async { compacted_end(&stack.decode(&root, object.body).await?.bytes().await?) }.await.ok())
+    let Some(object) = stored.get(&root).await? else { return Ok(Bytes::new()) };
+    Ok(async { stack.decode(&root, object.body).await?.bytes().await }.await.unwrap_or_default())
+}
+
+/// Returns the folder of the partition and the number, if `key` is a slot.
+fn slot(key: &str) -> Option<(&str, u64)> {
+    let (partition, number) = LogKey::parse(key).and(key.rsplit_once("/slots/"))?;
+    Some((partition, number.parse().ok()?))
 }
 
 /// Returns the folder of the partition and the offsets, if `key` is a segment.

@@ -12,7 +12,6 @@ use futures_util::stream::TryStreamExt;
 use leasehold::{
     Body, Clock, ErrorKind, Key, OpenStack, Stack, SystemClock,
     layers::{KeptCopy, MirrorStore},
-    log::backup::LogKey,
 };
 use serde_json::json;
 
@@ -87,7 +86,11 @@ impl RecoverArgs {
             return Err(unknown(id));
         }
         let (mut recovered, mut skipped_slots, mut code) = (0, 0, 0);
-        let continued = continued_logs(&chosen).await?;
+        let mut continued = BTreeSet::new();
+        for (mirror, value) in &chosen {
+            continued.extend(Box::pin(diverged::find_replaced_slot(&stack, mirror.store(), value)).await?);
+        }
+        // The later slots would be damaged without the one that is not replaced.
         for slots in continued {
             chosen.retain(|(_, value)| !value.key.starts_with(slots.as_str()));
             code = EXIT_FAILED;
@@ -147,22 +150,6 @@ impl RecoverArgs {
         let values: Vec<_> = mirror.kept().try_filter(|value| ready(is_chosen(value))).try_collect().await?;
         Ok(if self.since.is_some() { first_of_each_key(values) } else { values })
     }
-}
-
-/// Returns the folders with the slots of logs in which the primary has the key of a `chosen` slot.
-///
-/// That slot is not replaced, and the later ones would be damaged without it.
-async fn continued_logs(chosen: &[(&MirrorStore, KeptCopy)]) -> Result<BTreeSet<String>, CliError> {
-    let mut folders = BTreeSet::new();
-    for (mirror, value) in chosen {
-        if let Some((partition, _)) = value.key.rsplit_once("/slots/")
-            && LogKey::parse(&value.key).is_some()
-            && mirror.store().head(&value.key).await?.is_some()
-        {
-            folders.insert(format!("{partition}/slots/"));
-        }
-    }
-    Ok(folders)
 }
 
 /// Returns `true` if the layers of `stack` reject `value`, and read the one that it would replace.

@@ -2,7 +2,7 @@
 
 use std::{fs::File, os::unix::fs::FileExt};
 
-use crate::workspace::Workspace;
+use crate::{second_generation::workspace, workspace::Workspace};
 
 /// Returns a mirror for each order of layers. Its replicas are `one` and `two`.
 fn mirrors() -> [Workspace; 3] {
@@ -80,4 +80,24 @@ fn restore_without_an_intact_replica_fails() {
                 .contains("1 restored value is damaged")
         );
     }
+}
+
+#[test]
+fn link_or_foreign_name_fails_syncs_and_snapshots() {
+    for change in ["mv data/a moved; ln -s ../moved data/a", r#"touch "data/$(printf '\377')""#] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{{ home = 'data', copies = ['replica'] }}"; $LH put a 1; $LH put b 1; {change}"#
+        ));
+        workspace.run("$LH snapshot create backup").expect(4);
+        workspace.run("$LH mirror run").expect(4);
+    }
+}
+
+#[test]
+fn test_of_the_replica_for_locks_fails_no_sync() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a 1; $LH maintain
+        $LH --store replica put _locks/.preflight/result-1 other --force"#,
+    );
+    workspace.run("$LH maintain").expect(0);
 }

@@ -345,3 +345,13 @@ fn slots_below_the_segments_do_not_count_as_recovered() {
     let newest = "$LH mirror recover --id $($LH mirror kept | grep /slots/ | tail -1 | cut -d' ' -f1)";
     workspace.run(newest).expect(4);
 }
+
+#[test]
+fn slots_after_other_segments_are_not_recovered() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; echo 1 | $LH log append jobs
+        $LH maintain; cp -a data monday; for n in 2 3; do echo $n | $LH log append jobs; done; $LH mirror run
+        rm -r data; mv monday data; $LH adopt --accept-older; echo 4 | $LH log append jobs; $LH maintain"#,
+    );
+    assert!(workspace.run("$LH mirror recover --since 1h").expect(4).stderr.contains("has other messages"));
+}

@@ -26,6 +26,7 @@ use crate::{
     root::Root,
     segment::{MAX_SEGMENT_BYTES, decode_end, segment_offsets},
     settings::{LOGS, SETTINGS, Settings, State, check_name},
+    slot::Slot,
     wire::{FORMAT, damaged},
 };
 
@@ -107,6 +108,16 @@ pub struct SegmentName {
 #[doc(hidden)]
 pub fn compacted_end(root: &[u8]) -> Result<(u64, u64)> {
     Root::decode(root).map(|root| (root.floor.slot, root.floor.offset))
+}
+
+/// Returns `true` if the stored `slot` has the place after the segments of the stored `root`, but
+/// was written after other slots.
+#[doc(hidden)]
+pub fn follows_other_slots(root: &[u8], slot: &Bytes) -> bool {
+    let (Ok(Root { floor, .. }), Ok(Some(slot))) = (Root::decode(root), Slot::decode(slot)) else {
+        return false;
+    };
+    slot.number == floor.slot && !slot.follows(floor)
 }
 
 impl SegmentName {

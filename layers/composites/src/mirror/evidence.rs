@@ -85,7 +85,8 @@ impl MirrorCopy {
         {
             return Ok(Evidence::Superseded);
         }
-        if rules.replaces_foreign {
+        // Even a refused command on the replica leaves the result of its test of the store.
+        if rules.replaces_foreign || key.contains("_locks/.preflight/") {
             return Ok(Evidence::Unproven);
         }
         let message = "the replica has a value that was not copied from the primary, and keeps it; if no other program uses \
