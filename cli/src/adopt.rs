@@ -233,7 +233,10 @@ pub(crate) async fn note_outer_store(store: &Store) {
     let command = match member.role() {
         _ if !member.is_current() => return,
         Role::Home | Role::Region(_) => "mirror restore --help`, because its replicas can have more values",
-        _ => "adopt --accept-older` with the outermost stack file",
+        _ => {
+            "adopt --accept-older` with the outermost stack file; but if a mirror contains this store, see \
+             `leasehold mirror restore --help`, because its replicas can have more values"
+        }
     };
     output::print_note(&format!("the store is {member}; continue with `leasehold {command}"));
 }

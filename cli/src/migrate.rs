@@ -100,6 +100,11 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
     };
     let (old_stack, new_stack) = (Stack::from_url(&arguments.old)?, Stack::from_url(new)?);
     let old = Box::pin(open_old(&arguments, &old_stack, &new_stack)).await?;
+    if new_stack.has_atomic() {
+        let message = "the new store cannot have the layer atomic; name both stores by their URLs, and keep the \
+                       layers in the stack file of the programs";
+        return Err(CliError::new(EXIT_FAILED, message));
+    }
     // A refused command must not leave an empty store behind.
     let (target, is_missing) = match new_stack.open_existing().await {
         Err(error) if error.kind() == ErrorKind::StoreNotFound => {

@@ -12,7 +12,7 @@ use clap::{Args, Subcommand};
 use leasehold::{
     ErrorKind, Stack,
     layers::TierPassOptions,
-    safety::Membership,
+    safety::{Identity, Membership},
     snapshots::{AffectedKeys, Snapshot, SnapshotProgress, SnapshotRepository},
 };
 
@@ -122,6 +122,15 @@ fn warn_of_new_encoding(other_user: Option<String>) {
 /// Returns `true` if a store of `stack` was cloned from one that is still in use, as for staging.
 async fn has_original(stack: &Stack) -> bool {
     stack.check_originals_are_gone("", true).await.is_err_and(|error| error.kind() == ErrorKind::InvalidInput)
+}
+
+/// Returns `true` if `stack` passes for the original, although its hot store or primary is a clone.
+///
+/// Only a single bucket can recognise that it was copied.
+async fn has_cloned_leader(stack: &Stack) -> bool {
+    let Some(&(_, leader)) = stack.members().first() else { return false };
+    let Ok(opened) = stack.clone().without_writes().open_as_member().await else { return false };
+    !Identity::is_clone(&opened.store).await.unwrap_or(true) && leader.has_copy().await.unwrap_or(false)
 }
 
 /// Refuses a clone that looks like its original through its layers, and would share its snapshots.

@@ -7,7 +7,7 @@ use std::{collections::HashSet, time::SystemTime};
 use leasehold_core::{Backoff, Bytes, Capability, Change, Error, ErrorKind, Json, Result, Store, versioned};
 use serde::{Deserialize, Serialize};
 
-use crate::{Snapshot, UnfinishedSnapshot, format};
+use crate::{Snapshot, UnfinishedSnapshot, format, origin::Origin};
 
 /// The key of the catalog. Its name sorts before those of the other keys of a repository.
 pub(crate) const CATALOG: &str = "_snapshots/catalog";
@@ -173,12 +173,12 @@ impl Catalog {
         true
     }
 
-    /// Returns the last generation of the source with the identity `id`.
-    pub(crate) fn generation_of(&self, id: &str) -> u64 {
+    /// Returns the origin with the last generation of the source with the identity `id`.
+    pub(crate) fn last_origin(&self, id: &str) -> Option<&Origin> {
         let finished = self.snapshots.iter().map(|snapshot| &snapshot.origin);
         let origins = finished.chain(self.unfinished.iter().map(|snapshot| &snapshot.origin)).flatten();
         let same = origins.filter(|origin| origin.id.as_deref() == Some(id));
-        same.map(|origin| origin.generation).max().unwrap_or(0)
+        same.max_by_key(|origin| origin.generation)
     }
 
     /// Deletes the snapshots with these ids, complete or not. Keeps those on which unfinished ones

@@ -263,7 +263,7 @@ impl CreateSnapshot {
             }
             return Err(error);
         }
-        let seen = |id: &str| catalog.generation_of(id);
+        let seen = |id: &str| catalog.last_origin(id);
         // A store that is read-only, full or partly down needs its snapshot most.
         let origin = Box::pin(Origin::advance(&self.source, seen)).await.unwrap_or_default();
         let encodings =

@@ -3,8 +3,9 @@
 //! The name of the history is stored in the source. It is not the store id, because a history
 //! continues if the values migrate to another store. [`Identity`] shows whether the source is a
 //! clone, which must not continue it. Not every clone can be recognised. So each snapshot also
-//! raises a number in the source, and a source whose number is too low starts a new history. So
-//! does an adopted source, because nothing shows that its original has stopped.
+//! raises a number in the source, and leaves a random stamp there. A source that lacks the last
+//! ones of the repository starts a new history. So does an adopted source, because nothing shows
+//! that its original has stopped.
 
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
@@ -20,6 +21,8 @@ use crate::{checksum::Checksum, format::is_default, source::if_readable};
 pub(crate) const SOURCE: &str = SNAPSHOT_HISTORY;
 const FORMAT: u32 = 1;
 const MAX_RECORD_BYTES: u64 = 4096;
+/// The number of generations whose stamps a source remembers.
+const MAX_STAMPS: usize = 64;
 
 /// The store from which a snapshot comes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -28,6 +31,9 @@ pub(crate) struct Origin {
     pub(crate) id: Option<String>,
     /// The number of snapshots of the source that were started, in all repositories.
     pub(crate) generation: u64,
+    /// A random number. A source that has gone back in time reaches this generation with another.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) stamp: Option<u32>,
     /// Whether the caller has chosen the name, and so promised that no other store has it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) is_named: bool,
@@ -72,6 +78,18 @@ struct SourceRecord {
     /// The [adoption](Identity::adoption) of the source at its last snapshot.
     #[serde(default, skip_serializing_if = "is_default")]
     adoption: Option<String>,
+    /// The stamps of this generation and of those before it. Previews drop them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    stamps: Vec<u32>,
+}
+
+impl SourceRecord {
+    /// Returns `false` if the source never had the generation of `origin`, or with another stamp.
+    fn has_passed(&self, origin: &Origin) -> bool {
+        let Some(age) = self.generation.checked_sub(origin.generation) else { return false };
+        let own = usize::try_from(age).ok().and_then(|age| self.stamps.get(age));
+        own.zip(origin.stamp).is_none_or(|(own, stamp)| *own == stamp)
+    }
 }
 
 /// The layers through which a store is known to be used.
@@ -109,9 +127,12 @@ pub(crate) fn is_framed(source: &Store) -> bool {
 impl Origin {
     /// Raises the generation of `source`, and returns its identity.
     ///
-    /// `seen` returns the last generation of an identity in the repository. The catalog must have
+    /// `seen` returns the last origin with an identity in the repository. The catalog must have
     /// been read before this call, or a concurrent snapshot would look like an old copy.
-    pub(crate) async fn advance(source: &Store, seen: impl Fn(&str) -> u64 + Sync) -> Result<Self> {
+    pub(crate) async fn advance<'a>(
+        source: &Store,
+        seen: impl Fn(&str) -> Option<&'a Self> + Sync,
+    ) -> Result<Self> {
         let identity = if_readable(Identity::read(source).await)?;
         let is_copy = identity.as_ref().is_some_and(Identity::is_copy);
         let adoption = identity.as_ref().and_then(Identity::adoption).map(str::to_owned);
@@ -128,14 +149,17 @@ impl Origin {
                 // The new store of a migration has the record, but not the adoption.
                 let is_same = adoption.is_none() || adoption == stored.adoption;
                 // The later snapshots of an older store are the only trace of its later writes.
-                is_same && stored.generation >= seen(&stored.id)
+                is_same && seen(&stored.id).is_none_or(|last| stored.has_passed(last))
             });
-            let (id, generation) = match continued {
-                Some(SourceRecord { id, generation, .. }) => (id, generation),
-                None => (source.environment().random_id(), 0),
+            let (id, generation, mut stamps) = match continued {
+                Some(SourceRecord { id, generation, stamps, .. }) => (id, generation, stamps),
+                None => (source.environment().random_id(), 0, Vec::new()),
             };
-            let generation = generation.saturating_add(1);
-            (origin.id, origin.generation) = (Some(id.clone()), generation);
+            let (generation, stamp) =
+                (generation.saturating_add(1), source.environment().random.next_u64() as u32);
+            stamps.insert(0, stamp);
+            stamps.truncate(MAX_STAMPS);
+            (origin.id, origin.generation, origin.stamp) = (Some(id.clone()), generation, Some(stamp));
             let record = SourceRecord {
                 format: FORMAT,
                 id,
@@ -143,6 +167,7 @@ impl Origin {
                 is_framed: was_framed || is_framed(source),
                 encoding: layers.union(Encoding::of(source)).without_keys(),
                 adoption: adoption.clone(),
+                stamps,
             };
             Json(record).to_bytes().map(Change::Put)
         });
@@ -202,7 +227,7 @@ pub(crate) async fn has_created(source: &Store, origin: &Origin) -> Result<bool>
         return Ok(origin.id.is_some() && read_id_of_copy(source).await? == origin.id);
     }
     // A later generation is the work of another store with the same identity.
-    let is_own = |own: SourceRecord| origin.id == Some(own.id) && origin.generation <= own.generation;
+    let is_own = |own: SourceRecord| own.has_passed(origin) && origin.id == Some(own.id);
     Ok(read_record(source).await?.is_some_and(is_own))
 }
 
@@ -246,9 +271,15 @@ mod tests {
     #[tokio::test]
     async fn source_record_format_matches_the_sample() {
         let source = Store::new(Memory::new());
-        source.put(SOURCE, r#"{"format":1,"id":"7f","generation":3,"is_framed":false}"#).await.unwrap();
-        assert_eq!(Origin::advance(&source, |_| 3).await.unwrap().id.unwrap(), "7f");
+        let sample = |fields: String| format!(r#"{{"format":1,"id":"7f",{fields}}}"#);
+        source.put(SOURCE, sample(r#""generation":3,"is_framed":false"#.into())).await.unwrap();
+        let last = Origin { generation: 3, ..Origin::default() };
+        let Origin { id, stamp, .. } = Origin::advance(&source, |_| Some(&last)).await.unwrap();
+        assert_eq!(id.unwrap(), "7f");
         let stored = source.get(SOURCE).await.unwrap().unwrap().text().await.unwrap();
-        assert_eq!(stored, r#"{"format":1,"id":"7f","generation":4,"is_framed":false}"#);
+        assert_eq!(
+            stored,
+            sample(format!(r#""generation":4,"is_framed":false,"stamps":[{}]"#, stamp.unwrap()))
+        );
     }
 }

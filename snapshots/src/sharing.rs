@@ -44,8 +44,8 @@ pub(crate) fn check_clone_may_prune(catalog: &Catalog, repository: &Store) -> Re
     if last_with_other_encoding(catalog, repository).is_none() {
         return Ok(());
     }
-    let message = "the store is a clone, and its original uses this repository with another key or other layers, so \
-                   nothing was written; use the same ones, or see `leasehold adopt --help`";
+    let message = "the store is a clone or was restored, and the last snapshot has another key or other layers, so \
+                   nothing was written; use the same ones, or create a snapshot with these first";
     Err(Error::invalid_input(message).with_store(repository))
 }
 

@@ -13,7 +13,7 @@ use std::sync::{
 use futures_util::future::join;
 use leasehold_core::{
     Attributes, BoxFuture, Error, ErrorKind, GetOptions, Key, Metadata, Result, StorageAdapter, Store,
-    safety::{Announcement, FOLDER, MARK_BYTES, Membership, Role, is_mark_content},
+    safety::{Announcement, FOLDER, InternalFolder, MARK_BYTES, Membership, Phase, Role, is_mark_content},
 };
 
 use super::atomic_guard::AtomicGuard;
@@ -31,6 +31,8 @@ enum Effect {
     Hot,
     /// The store can have tombstones in place of deleted keys.
     WithTombstones,
+    /// The same, and the store still lacks values of the old store of its migration.
+    Unfilled,
     /// A migration or a change of routes has replaced the store.
     Old,
 }
@@ -40,6 +42,7 @@ impl Effect {
         match membership.role() {
             _ if membership.is_replaced() => Self::Old,
             Role::Hot => Self::Hot,
+            Role::New if membership.phase() == Phase::Active => Self::Unfilled,
             _ if membership.has_marks() => Self::WithTombstones,
             _ => Self::Plain,
         }
@@ -177,7 +180,9 @@ impl Member {
     }
 
     /// Checks that `operation` may change `key`.
-    async fn check_write(&self, operation: &'static str, key: &Key) -> Result<()> {
+    ///
+    /// `relies_on_absence` is set if the operation would start a missing key again, as a counter.
+    async fn check_write(&self, operation: &'static str, key: &Key, relies_on_absence: bool) -> Result<()> {
         if key.starts_with(FOLDER) {
             return Ok(());
         }
@@ -190,6 +195,12 @@ impl Member {
                 "the store is the old store of a migration or of a change of routes, and accepts no writes; use the \
                  new store, or see `leasehold migrate --help` for --release",
             ),
+            Ok(Effect::Unfilled) if relies_on_absence || InternalFolder::is_coordination(key) => {
+                Error::invalid_input(
+                    "the store is the new store of a migration, and this write could hide a value, a lock or a log of the \
+                 old one; use the stack file that has both until `leasehold migrate` has copied all values",
+                )
+            }
             Ok(_) => {
                 if !self.is_ended.load(Ordering::Relaxed) && self.must_warn.swap(false, Ordering::Relaxed) {
                     tracing::warn!(

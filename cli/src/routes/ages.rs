@@ -10,7 +10,7 @@ use leasehold::{
 
 use crate::exit::{CliError, EXIT_FAILED};
 
-/// A single store of a route, and the store that knows its last checkpoint.
+/// A store of a route, and the store that knows its last checkpoint.
 struct Pair {
     store: Store,
     witness: Store,
@@ -64,7 +64,7 @@ async fn pairs(stack: &Stack) -> Vec<Pair> {
             route.members().into_iter().map(|(_, member)| member).filter(|_| route.is_route()),
         );
         for (index, member) in members.iter().enumerate() {
-            if !member.members().is_empty() {
+            if member.is_route() {
                 routes.push(member);
             } else if let Ok(store) = member.open_as_member().await.map(|opened| opened.store)
                 && let Ok(witness) = members[(index + 1) % members.len()].open_as_member().await

@@ -5,16 +5,16 @@ use std::path::Path;
 use clap::Args;
 use indicatif::HumanBytes;
 use leasehold::{
-    OmittedNames, OpenStack, Stack,
+    OmittedNames, OpenStack, Stack, Store,
     adapter::is_loopback,
-    safety::{Membership, check_outlasts},
+    safety::{Frame, Membership, SNAPSHOT_HISTORY, check_outlasts},
     snapshots::{SnapshotProgress, SnapshotRepository},
     store_url::StoreUrl,
 };
 
 use super::{
-    check_may_write, has_original, list::snapshot_json, may_lack_cold_data, refuse_hidden_clone,
-    require_complete, run_with_progress, warn_of_new_encoding,
+    check_may_write, has_cloned_leader, has_original, list::snapshot_json, may_lack_cold_data,
+    refuse_hidden_clone, require_complete, run_with_progress, warn_of_new_encoding,
 };
 use crate::{
     adopt::refuse_cloned_follower,
@@ -89,6 +89,7 @@ impl CreateArgs {
         let repository = store::open_existing(&self.repository).await?;
         check_may_write(&self.repository).await?;
         check_outlasts(&repository, &source)?;
+        Box::pin(refuse_encoded_store(&repository)).await?;
         if levels.len() > 1 {
             // An interrupted command or a preview can leave an outdated marker.
             _ = Box::pin(Membership::update_marker(&source)).await;
@@ -193,6 +194,11 @@ impl CreateArgs {
 /// Refuses a stack that must not write its identity, and whose snapshots must replace no others.
 async fn check_may_continue_history(stack: &Stack) -> Result<(), CliError> {
     refuse_cloned_follower(&stack.clone().without_writes()).await?;
+    if Box::pin(has_cloned_leader(stack)).await {
+        return Err(CliError::usage(
+            "its first store is a clone; run `leasehold adopt` or `leasehold detach`",
+        ));
+    }
     stack.check_verify_is_used().await?;
     Box::pin(old_copy::refuse(stack)).await?;
     if let Ok(opened) = stack.open_existing().await
@@ -203,6 +209,22 @@ async fn check_may_continue_history(stack: &Stack) -> Result<(), CliError> {
         ));
     }
     routes::checkpoint(stack).await
+}
+
+/// Refuses to start a repository in a store whose programs could not read its objects.
+async fn refuse_encoded_store(repository: &Store) -> Result<(), CliError> {
+    if !repository.list("_snapshots/catalog").await?.is_empty() {
+        return Ok(());
+    }
+    let Some((key, layer)) = Frame::find(repository, Frame::changes_records).await? else { return Ok(()) };
+    // The values of a snapshot by URL are saved as they were stored.
+    if key.starts_with("_snapshots/") && key.as_str() != SNAPSHOT_HISTORY {
+        return Ok(());
+    }
+    Err(CliError::usage(format!(
+        "{repository} has values of programs with the layer {layer}, such as {key:?}, so nothing was written; use a \
+         separate store for snapshots"
+    )))
 }
 
 /// Returns `true` if the URL has another meaning on another machine.

@@ -14,8 +14,8 @@ use leasehold::{
 use serde_json::{Value, json};
 
 use super::{
-    check_may_write, has_original, open_repository, refuse_hidden_clone, run_with_progress, select::find_id,
-    warn_of_new_encoding,
+    check_may_write, has_cloned_leader, has_original, open_repository, refuse_hidden_clone,
+    run_with_progress, select::find_id, warn_of_new_encoding,
 };
 use crate::{
     exit::{CliError, EXIT_FAILED},
@@ -99,28 +99,10 @@ impl PruneArgs {
         if self.dry_run {
             prune = prune.dry_run();
         }
-        if !rules.is_empty() {
-            // The store is optional here, and may be the one that was lost.
-            let opened = async { Some((store::open_existing(url.as_ref()?).await.ok()?, url.as_ref()?)) };
-            match Box::pin(opened).await {
-                Some((store, url)) => {
-                    let (stack, is_clone) =
-                        (Stack::from_url(url)?, Identity::is_clone(&store).await.unwrap_or(false));
-                    if !is_clone {
-                        Box::pin(refuse_hidden_clone(&stack)).await?;
-                        Box::pin(check_may_change_encoding(&repository, Some(&store))).await?;
-                    }
-                    if is_clone || ids::were_raised(&store).await || Box::pin(has_original(&stack)).await {
-                        if repository.by_source().await?.len() > 1 || is_clone {
-                            output::print_note(
-                                "the store was cloned or restored, so the rules apply only to its own snapshots",
-                            );
-                        }
-                        prune = prune.only_of(&store);
-                    }
-                }
-                None => Box::pin(check_may_change_encoding(&repository, None)).await?,
-            }
+        if !rules.is_empty()
+            && let Some(store) = Box::pin(find_descendant(&repository, url.as_deref())).await?
+        {
+            prune = prune.only_of(&store);
         }
         let report = match rules.is_empty() {
             false => run_with_progress(Box::pin(prune.keep_by(&rules)), &progress, None).await?,
@@ -145,6 +127,11 @@ impl PruneArgs {
         self.print(&report, &kept.collect::<Vec<_>>())?;
         if !self.dry_run {
             warn_of_new_encoding(repository.user_of_another_encoding(None).await?);
+        }
+        if report.kept.iter().any(|(_, reasons)| reasons.contains(&KeepReason::OfOriginal)) {
+            output::print_note(
+                "the store is a clone or was restored, so the snapshots of other stores are kept",
+            );
         }
         for name in &report.shared_names {
             output::print_note(&format!(
@@ -213,6 +200,36 @@ impl<'a> Kept<'a> {
         let Self { id, source, started, reasons } = self;
         json!({"id": id, "store": source, "started": output::rfc3339(*started), "reasons": reasons})
     }
+}
+
+/// Returns the store at `url`, if the repository can have snapshots of the store that it comes from.
+///
+/// # Errors
+/// Refuses a clone that cannot find its own snapshots, and a stack that locks other stores out.
+async fn find_descendant(
+    repository: &SnapshotRepository,
+    url: Option<&str>,
+) -> Result<Option<Store>, CliError> {
+    // The store is optional here, and may be the one that was lost.
+    let opened = async { Some((store::open_existing(url?).await.ok()?, Stack::from_url(url?).ok()?)) };
+    let Some((store, stack)) = Box::pin(opened).await else {
+        return Box::pin(check_may_change_encoding(repository, None)).await.map(|()| None);
+    };
+    if Identity::is_clone(&store).await.unwrap_or(false) {
+        return Ok(Some(store));
+    }
+    Box::pin(refuse_hidden_clone(&stack)).await?;
+    if Box::pin(has_cloned_leader(&stack)).await {
+        return Err(CliError::usage(
+            "the first store is a clone, so nothing was deleted; run `leasehold adopt` or `leasehold detach`",
+        ));
+    }
+    Box::pin(check_may_change_encoding(repository, Some(&store))).await?;
+    // A read-only store would not recognise its own snapshots.
+    let has_identities = repository.finished().await?.iter().any(|snapshot| snapshot.source_id().is_some());
+    let is_descendant =
+        has_identities && ids::were_raised(&store).await || Box::pin(has_original(&stack)).await;
+    Ok(is_descendant.then_some(store))
 }
 
 /// Refuses another key or other layers for the catalog, unless `store` has snapshots in it.

@@ -85,3 +85,21 @@ fn segment_from_the_trash_replaces_no_later_message() {
         assert!(workspace.run("$LH log read jobs").expect(0).stdout.ends_with("10\nnew\n"));
     }
 }
+
+#[test]
+fn new_store_hides_no_record_before_the_copy() {
+    for layers in ["", "$app, $secret"] {
+        let workspace = workspace(&format!(
+            r#"for name in old new; do stack $name.toml "'$name'" "{layers}"; done
+            stack stack.toml "{{ old = 'old', new = 'new' }}" "{layers}"
+            $LH --store old.toml incr n; $LH init new; $LH put a 1"#
+        ));
+        for command in ["ids allocate s 1", "log append jobs < key", "incr n", "lock job -- true"] {
+            workspace
+                .run(&format!("$LH --store new.toml {command}"))
+                .expect_error(2, "stack file that has both");
+        }
+        workspace.run("$LH migrate old new > report").expect(0);
+        assert_eq!(workspace.run("$LH --store new.toml incr n").expect(0).stdout, "2\n");
+    }
+}

@@ -249,3 +249,11 @@ fn first_write_through_atomic_warns_and_can_be_undone() {
         $LH snapshot restore backup > report; $LH get a; $LH get b";
     assert_eq!(workspace.run(undo).expect(0).stdout, "13");
 }
+
+#[test]
+fn encrypted_store_becomes_no_repository_by_its_url() {
+    let workspace =
+        workspace(r#"stack stack.toml "'data'" "$secret"; $LH put a 1; $LH --store other put b 1"#);
+    workspace.run("$LH --store other snapshot create data").expect_error(2, "separate store");
+    workspace.run("$LH check --read").expect(0);
+}

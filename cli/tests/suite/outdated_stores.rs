@@ -355,3 +355,26 @@ fn slots_after_other_segments_are_not_recovered() {
     );
     assert!(workspace.run("$LH mirror recover --since 1h").expect(4).stderr.contains("has other messages"));
 }
+
+#[test]
+fn store_that_lost_writes_replaces_no_good_snapshot() {
+    let tiers = "{ hot = 'hot', cold = 'cold', min-idle = '0s', min-bytes = '64B' }";
+    let recover = "$LH maintain; rm -r hot; $LH tier recover tiers.toml";
+    for (store, before, loss) in [
+        (tiers, "true", recover),
+        ("[{ keys = 'a', url = 'tiers.toml' }, { url = 'rest' }]", "true", recover),
+        ("{ partitions = ['one', 'two'] }", "cp -al two image", "rm -r two/*; cp -al image/* two"),
+        (
+            "'data'",
+            "$LH snapshot create blocks; cp -al data image",
+            "rm -r data/*; cp -al image/* data; $LH snapshot create blocks",
+        ),
+    ] {
+        let workspace = workspace(&format!(
+            r#"stack tiers.toml "{tiers}"; stack stack.toml "{store}"; $LH init; yes | head -c 999 | $LH put b -
+            {before}; $LH put a 1; $LH snapshot create backup > good; {loss}"#
+        ));
+        workspace.run("$LH snapshot create backup; $LH snapshot prune backup --keep 1").expect(0);
+        workspace.run("$LH snapshot verify backup $(cut -d' ' -f1 good)").expect(0);
+    }
+}

@@ -31,6 +31,17 @@ fn partial_clone_of_buckets_changes_no_key_of_its_original() {
 }
 
 #[test]
+fn mirror_whose_primary_is_a_clone_takes_no_snapshots() {
+    // In a copied bucket that keeps its versions, only the records of the primary show the clone.
+    let workspace = Workspace::new(
+        r#"echo 'store = { home = "data", copies = ["replica"] }' > stack.toml; $LH init backup
+        $LH put a 1; $LH snapshot create backup; $LH --store data del _leasehold/origin --force"#,
+    );
+    assert!(workspace.run("$LH snapshot create backup").expect(0).stderr.contains("no identity"));
+    workspace.run("$LH snapshot prune backup --keep 1").expect_error(2, "is a clone");
+}
+
+#[test]
 fn cold_bucket_under_a_second_host_name_is_not_taken_over() {
     let run = with_cloned_bucket(
         r#"echo "store = { hot = 'data', cold = 's3://tests/live?endpoint=$AWS_ENDPOINT_URL' }" > stack.toml

@@ -49,7 +49,7 @@ impl StorageAdapter for RoleAdapter {
     }
 
     async fn put(&self, key: &Key, body: Body, options: PutOptions) -> Result<Version> {
-        self.0.check_write("put", key).await?;
+        self.0.check_write("put", key, options.precondition == Precondition::Absent).await?;
         if let Some((guard, prefix)) = self.0.guard().zip(AtomicGuard::marked_by(key)) {
             Box::pin(guard.register(prefix))
                 .await
@@ -76,7 +76,7 @@ impl StorageAdapter for RoleAdapter {
     }
 
     async fn delete(&self, key: &Key, options: DeleteOptions) -> Result<()> {
-        self.0.check_write("delete", key).await?;
+        self.0.check_write("delete", key, false).await?;
         self.0.inner.delete(key, options).await
     }
 
@@ -94,18 +94,21 @@ impl StorageAdapter for RoleAdapter {
     }
 
     async fn increment(&self, key: &Key, delta: i64) -> Result<i64> {
-        self.0.check_write("increment", key).await?;
+        self.0.check_write("increment", key, true).await?;
         self.0.inner.increment(key, delta).await
     }
 
     async fn batch(&self, operations: Vec<Operation>, options: BatchOptions) -> Vec<Result<Outcome>> {
         let keys: Vec<_> = operations.iter().map(|operation| operation.key().clone()).collect();
-        let is_read: Vec<_> =
-            operations.iter().map(|operation| matches!(operation, Operation::Get(..))).collect();
-        for (key, is_read) in keys.iter().zip(is_read) {
-            let checked = match is_read {
-                true => self.0.check_access("batch", key).await,
-                false => self.0.check_write("batch", key).await,
+        let relies_on_absence = |operation: &Operation| match operation {
+            Operation::Get(..) => None,
+            Operation::Put(_, _, options) => Some(options.precondition == Precondition::Absent),
+            _ => Some(false),
+        };
+        for (key, write) in keys.iter().zip(Vec::from_iter(operations.iter().map(relies_on_absence))) {
+            let checked = match write {
+                None => self.0.check_access("batch", key).await,
+                Some(relies_on_absence) => self.0.check_write("batch", key, relies_on_absence).await,
             };
             if let Err(error) = checked {
                 return keys.iter().map(|_| Err(error.clone())).collect();

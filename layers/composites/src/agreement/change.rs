@@ -120,7 +120,7 @@ impl MemberChange {
                 "another command has changed the underlying stores at the same time; run this one again";
             return Err(Error::conflict(message).with_store(&self.anchor));
         };
-        record_origins(members).await?;
+        record_origins(members, settings).await?;
         for member in members {
             member.store.flush().await?;
         }

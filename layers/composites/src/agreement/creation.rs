@@ -2,7 +2,7 @@
 
 use leasehold_core::{
     Capability, Error, ErrorKind, Json, Result, Store,
-    safety::{Identity, Membership, Phase, Role, SNAPSHOT_HISTORY},
+    safety::{Identity, Kind, Membership, Phase, Role, SNAPSHOT_HISTORY},
 };
 
 use super::{
@@ -42,7 +42,7 @@ impl<'a> Creation<'a> {
         }
         self.refuse_overlap(members, &first.id).await?;
         if first.phase == Phase::New {
-            record_origins(members).await?;
+            record_origins(members, settings).await?;
             warn_of_used_stores(members).await;
             let mut exists = false;
             let activate = |stored: Option<Record>| {
@@ -133,7 +133,7 @@ async fn restore(store: &Store, record: Option<Record>) -> Result<()> {
 /// never follow.
 ///
 /// An underlying store that is a clone already leaves the history of snapshots to its original.
-pub(super) async fn record_origins(members: &[Member<'_>]) -> Result<()> {
+pub(super) async fn record_origins(members: &[Member<'_>], settings: &str) -> Result<()> {
     for Member { role, store, .. } in members {
         // The combined store has an origin of its own, so it would pass for the original.
         if !matches!(role, Role::Cold | Role::Copy(_) | Role::New) && Identity::is_clone(store).await? {
@@ -149,7 +149,12 @@ pub(super) async fn record_origins(members: &[Member<'_>]) -> Result<()> {
             Role::Store(_) | Role::Region(_) | Role::Old | Role::New
                 if !store.capabilities().is_volatile() =>
             {
-                match Identity::record(store).await {
+                // A backup of a partition without its id would look like a new one.
+                let recorded = match Kind::of_settings(settings) == Some(Kind::Partitions) {
+                    true => Identity::ensure(store).await,
+                    false => Identity::record(store).await,
+                };
+                match recorded {
                     // The layers above the combined store have written the id of this store.
                     Err(error) if error.kind() == ErrorKind::Corrupt => {}
                     recorded => _ = recorded?,

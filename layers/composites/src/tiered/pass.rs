@@ -3,7 +3,10 @@
 use std::time::{Duration, SystemTime};
 
 use fastbloom::AtomicBloomFilter;
-use leasehold_core::{Entry, ListOptions, Prefix, Result, safety::GateOptions};
+use leasehold_core::{
+    Entry, ListOptions, Prefix, Result,
+    safety::{GateOptions, SNAPSHOT_HISTORY},
+};
 use parking_lot::Mutex;
 
 use super::{
@@ -162,7 +165,9 @@ impl<'a> Pass<'a> {
             self.spill_time.is_some_and(|time| metadata.modified.is_none_or(|written| written < time));
         let was_read = || self.read_keys.as_ref().is_some_and(|keys| keys.contains(key.as_str()));
         let is_idle = || policy.is_idle(&metadata, self.tiers.environment.clock.wall()) && !was_read();
-        if metadata.size < policy.min_bytes || !(is_spilled || is_idle()) {
+        // A recovery would return this record, and its snapshots would replace the whole ones.
+        let must_stay = key.ends_with(SNAPSHOT_HISTORY);
+        if metadata.size < policy.min_bytes || must_stay || !(is_spilled || is_idle()) {
             return Ok(());
         }
         let mut size = metadata.size;
