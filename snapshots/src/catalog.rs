@@ -128,7 +128,15 @@ impl Catalog {
         };
         let base = self.unfinished.remove(index).base;
         let increments = base.and_then(|base| self.find(&base)).map_or(0, |base| base.increments + 1);
-        self.snapshots.push(Snapshot { increments, ..finished.clone() });
+        // A slow or resumed snapshot has older values than those that have started after it.
+        let is_later = |other: &Snapshot| {
+            let origins = other.origin.as_ref().zip(finished.origin.as_ref());
+            origins.is_some_and(|(other, own)| {
+                own.id.is_some() && other.id == own.id && other.generation > own.generation
+            })
+        };
+        let position = self.snapshots.iter().position(is_later).unwrap_or(self.snapshots.len());
+        self.snapshots.insert(position, Snapshot { increments, ..finished.clone() });
         true
     }
 

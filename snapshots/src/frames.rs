@@ -68,7 +68,7 @@ pub(crate) async fn check_destination(
     let mut missing = missing_layer(destination).await?.filter(|_| !has_sealed);
     // Only its values show the layers of a store that was never saved or restored.
     if missing.is_none() && saved.is_some() && snapshot.frames.is_empty() {
-        // A value keeps the frame of one of these layers if the programs have them in another order.
+        // If the programs have these layers in another order, a value keeps one of their frames.
         let found = Frame::find(destination, |frame| frame.changes_records() || current.has(frame)).await?;
         missing = found.filter(|(key, _)| KeyKind::of(key) != KeyKind::Excluded).map(|(_, frame)| frame);
     }

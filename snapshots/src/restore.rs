@@ -10,6 +10,7 @@ use leasehold_coordination::FencedStore;
 use leasehold_coordination::IdSkip;
 use leasehold_core::{
     Body, BoxFuture, Bytes, Capability, Error, ErrorKind, Key, Precondition, Result, Store, pair_lists,
+    safety::InternalFolder,
 };
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -288,7 +289,8 @@ impl Restore {
             Err(error) if error.kind() == ErrorKind::Corrupt => false,
             Err(error) => return Err(error),
         };
-        if is_equal {
+        // These records of a namespace have its role and its age, which must not go back in time.
+        if is_equal || InternalFolder::Leasehold.contains(&value.key) {
             stats.lock().unchanged += 1;
         } else if self.replaces {
             return Ok(Some(value));

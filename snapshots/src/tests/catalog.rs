@@ -90,6 +90,17 @@ async fn index_format_matches_the_sample() {
 }
 
 #[test]
+fn overtaken_snapshot_is_not_the_newest() {
+    let mut catalog = Catalog::default();
+    for (id, source, generation) in [("later", "7f", 2), ("other", "80", 9), ("slow", "7f", 1)] {
+        let origin = Some(Origin { id: Some(source.to_owned()), generation, ..Origin::default() });
+        assert!(catalog.start(&unfinished(id), false));
+        assert!(catalog.finish(&Snapshot { origin, ..finished(id) }));
+    }
+    assert_eq!(Vec::from_iter(catalog.snapshots.iter().map(|it| &*it.id)), ["slow", "later", "other"]);
+}
+
+#[test]
 fn repeated_changes_have_no_effect() {
     let mut catalog = catalog();
     assert!(!catalog.start(&unfinished("c"), false));
