@@ -18,7 +18,7 @@ mod show;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use leasehold::{Store, log::Log};
+use leasehold::{Stack, Store, log::Log};
 use tokio::time;
 
 pub(crate) use addresses::{check as check_address, opener, opener_without_writes};
@@ -97,6 +97,14 @@ pub(crate) async fn run(arguments: LogArgs, url: &str) -> Result<u8, CliError> {
 
 async fn open(url: &str, name: &str) -> Result<Log, CliError> {
     Ok(Log::open(&store::open_existing(url).await?, name).await?.with_opener(&opener()))
+}
+
+/// Opens a log for a command that writes its records or segments, which the programs must read.
+async fn open_to_change(url: &str, name: &str) -> Result<Log, CliError> {
+    let log = open(url, name).await?;
+    log.check_layers().await?;
+    Box::pin(Stack::from_url(url)?.check_verify_is_used()).await?;
+    Ok(log)
 }
 
 /// Opens a log, and waits until it exists. Returns it with the place at which a caller starts.

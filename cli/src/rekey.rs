@@ -9,8 +9,8 @@ use std::{
 use clap::Args;
 use futures_util::stream::TryStreamExt;
 use leasehold::{
-    Error, ErrorKind, RekeyReport, Stack,
-    safety::{Frame, Gate},
+    Entry, Error, ErrorKind, RekeyReport, Stack,
+    safety::{FOLDER, Frame, Gate},
     snapshots::{Snapshot, SnapshotRepository},
 };
 use serde_json::json;
@@ -54,7 +54,7 @@ pub(crate) struct RekeyArgs {
     /// List what needs an old key, and write nothing
     #[arg(short = 'n', long)]
     dry_run: bool,
-    /// Accept a repository or a block store that other stores use, or whose new key differs
+    /// Accept a store or a repository that others use, or a repository whose new key differs
     #[arg(long)]
     force: bool,
     /// Use the first key although it is retired, or its values are older than those of another key
@@ -107,6 +107,7 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
         for repository in stacks.iter().filter(|stack| stack.encrypts()) {
             Box::pin(refuse_shared(repository, &stacks[0])).await?;
             Box::pin(refuse_shared_blocks(repository)).await?;
+            Box::pin(refuse_other_namespaces(repository)).await?;
             if let Some(id) = repository.find_differing_key(&stacks[0])? {
                 return Err(CliError::usage(format!(
                     "key {id:?} has other bytes in a repository than in the store, so nothing was written; check the \
@@ -206,6 +207,21 @@ async fn refuse_shared(repository: &Stack, source: &Stack) -> Result<(), CliErro
         }
     }
     Ok(())
+}
+
+/// Refuses a namespace above an encrypted underlying store, if other programs use that store, too.
+async fn refuse_other_namespaces(stack: &Stack) -> Result<(), CliError> {
+    let (prefix, below) = (stack.key_prefix(), stack.below_all_layers());
+    if prefix.is_empty() || !below.encrypts() {
+        return Ok(());
+    }
+    let is_outside = |entry: &Entry| ready(!entry.key.starts_with(&prefix) && !entry.key.starts_with(FOLDER));
+    let entries = below.open_as_member().await?.store.list("").stream();
+    let Some(Entry { key, .. }) = entries.try_filter(is_outside).try_next().await? else { return Ok(()) };
+    Err(CliError::usage(format!(
+        "an underlying store also encrypts the keys outside of {prefix:?}, such as {key:?}, so nothing was written; \
+         give the new key to the programs of all namespaces, and then add --force"
+    )))
 }
 
 /// Refuses a block store of several stores, of which only one may have the new key.

@@ -1,5 +1,6 @@
 //! Encrypts all values of a stack with the current key, and finds what still needs an old one.
 
+mod key_files;
 mod rewrite;
 mod scan;
 
@@ -185,43 +186,6 @@ impl Stack {
             level.rewriter(false, &AtomicU64::default()).await?.reinstate_current_key().await?;
         }
         Ok(())
-    }
-
-    /// Checks with a sample that the programs have the first key of each layer `encrypt`, too.
-    ///
-    /// Returns an error for each sampled value that has the id of such a key, if it decrypts none.
-    /// Only layers with at least `min_keys` keys are checked.
-    #[doc(hidden)]
-    pub async fn sample_current_keys(&self, max_values: usize, min_keys: usize) -> Vec<Error> {
-        let (stack, checked, mut levels) = (self.clone().without_writes(), AtomicU64::default(), Vec::new());
-        stack.find_encrypted(false, &mut levels);
-        let mut errors = Vec::new();
-        for level in levels.iter().filter(|level| level.settings.keys.len() >= min_keys) {
-            if let Ok(rewriter) = level.rewriter(true, &checked).await {
-                errors.extend(rewriter.sample_current_key(max_values).await);
-            }
-        }
-        errors
-    }
-
-    /// Returns the id of a first key that has other bytes in `other`, although both share a key.
-    ///
-    /// # Errors
-    /// The error of a key that cannot be read.
-    #[doc(hidden)]
-    pub fn find_differing_key(&self, other: &Self) -> Result<Option<String>> {
-        let (mut own_levels, mut other_levels) = (Vec::new(), Vec::new());
-        self.find_encrypted(false, &mut own_levels);
-        other.find_encrypted(false, &mut other_levels);
-        for (own, other) in own_levels.iter().flat_map(|own| other_levels.iter().map(move |it| (own, it))) {
-            let (first, own, other) =
-                (&own.settings.keys[0].id, own.settings.key_ring()?, other.settings.key_ring()?);
-            let is_shared = |id: &str| own.fingerprint(id) == other.fingerprint(id);
-            if other.fingerprint(first).is_some() && !is_shared(first) && own.ids().any(is_shared) {
-                return Ok(Some(first.clone()));
-            }
-        }
-        Ok(None)
     }
 
     /// Searches for values whose content is the ciphertext of an old key, after a copy without it.

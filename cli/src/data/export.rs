@@ -5,6 +5,7 @@ use std::{
     future::ready,
     io,
     path::{Path, PathBuf},
+    sync::OnceLock,
 };
 
 use clap::Args;
@@ -67,21 +68,13 @@ impl ExportArgs {
         if stack.encrypts() {
             destination::warn_of_plain_text(&directory.to_string_lossy());
         }
-        if let Ok(Some((key, layer))) = Frame::find(&store, |_| true).await
-            && key.starts_with(&**prefix)
-        {
-            output::print_error(&format!(
-                "warning: values such as {key:?} are copied as the layer {layer} has stored them; to decode them, use \
-                 the stack file that has this layer"
-            ));
-        }
         if !dry_run {
             fs::create_dir_all(directory)
                 .map_err(|error| CliError::usage(format!("{directory:?} cannot be created: {error}")))?;
             partial_file::remove_leftovers(directory);
         }
         let (omitted, mut internal, mut files) = (OmittedNames::default(), 0, Files::default());
-        let mut omits_logs = false;
+        let (mut omits_logs, encoded) = (false, OnceLock::new());
         let mut is_exported = |key: &Key| {
             if self.transfer.excludes(&key[prefix.len()..]) {
                 return false;
@@ -103,11 +96,18 @@ impl ExportArgs {
                 Ok(false) => Ok(Transferred::skipped(key, reason)),
                 Err(error) => Transferred::skipped_by(&key, error),
             },
-            (key, Ok(file)) => {
-                self.copy(&store, &key, &file).await.or_else(|error| Transferred::skipped_by(&key, error))
-            }
+            (key, Ok(file)) => self
+                .copy(&store, &key, &file, &encoded)
+                .await
+                .or_else(|error| Transferred::skipped_by(&key, error)),
         });
         let mut totals = self.transfer.copy_all(copies).await?;
+        if let Some((key, layer)) = encoded.get() {
+            output::print_error(&format!(
+                "warning: values such as {key:?} are copied as the layer {layer} has stored them; to decode them, use \
+                 the stack file that has this layer"
+            ));
+        }
         if omitted.count() > 0 {
             let names =
                 output::count(omitted.count(), "name in the store that is", "names in the store that are");
@@ -119,12 +119,19 @@ impl ExportArgs {
             output::print_note(&format!("left out {keys} in namespaces; see --all"));
         }
         if omits_logs {
-            output::print_note("left out logs; save them with leasehold snapshot create");
+            output::print_note("left out logs; save them with leasehold snapshot create, or see --all");
         }
         self.transfer.report(&totals)
     }
 
-    async fn copy(&self, store: &Store, key: &Key, file: &NewFile) -> leasehold::Result<Transferred> {
+    /// Copies one value. Sets `encoded` if it is in the stored form of a layer.
+    async fn copy(
+        &self,
+        store: &Store,
+        key: &Key,
+        file: &NewFile,
+        encoded: &OnceLock<(Key, Frame)>,
+    ) -> leasehold::Result<Transferred> {
         let path = self.transfer.directory.join(&file.relative);
         self.prepare_parents(file).map_err(not_written)?;
         let replaced = match fs::symlink_metadata(&path) {
@@ -143,8 +150,12 @@ impl ExportArgs {
         if is_replaced && !self.transfer.replace {
             return Ok(Transferred::skipped(key, format!("{path:?} has another content; see --replace")));
         }
-        let object = store.get(key).await?.ok_or_else(deleted)?;
-        let bytes = object.metadata.size;
+        let Object { metadata, range, body, .. } = store.get(key).await?.ok_or_else(deleted)?;
+        let (frame, body) = Frame::peek(body).await?;
+        if let Some(frame) = frame {
+            encoded.get_or_init(|| (key.clone(), frame));
+        }
+        let (bytes, object) = (metadata.size, Object::new(metadata, range, body));
         if !self.transfer.dry_run {
             write(&path, object, replaced.as_ref()).await?;
         }

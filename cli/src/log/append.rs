@@ -5,7 +5,7 @@ use std::iter;
 use clap::{Args, ValueEnum};
 use futures_util::future::join_all;
 use leasehold::{
-    Error,
+    Error, ErrorKind,
     log::{Log, Message, Position, Writer},
 };
 use tokio::{
@@ -78,7 +78,13 @@ impl AppendArgs {
         };
         let not_opened =
             |error: CliError| CliError { message: format!("{}: {}", were_stored(0), error.message), ..error };
-        let writer = open.await.map_err(not_opened)?.writer();
+        let log = open.await.map_err(not_opened)?;
+        if log.check_layers().await.is_err_and(|error| error.kind() == ErrorKind::InvalidInput) {
+            output::print_error(
+                "warning: this is the first append through a further layer; all readers need it, too",
+            );
+        }
+        let writer = log.writer();
         let (sender, chunks) = mpsc::channel(MAX_CHUNKS);
         let read = async { Ok::<_, CliError>(self.read(sender, writer.max_message_bytes()).await) };
         // The lines before an invalid one are appended. A failed append does not wait for stdin.

@@ -202,10 +202,10 @@ impl<'a> Kept<'a> {
     }
 }
 
-/// Returns the store at `url`, if the repository can have snapshots of the store that it comes from.
+/// Returns the store at `url`, if the repository can have snapshots of its original.
 ///
 /// # Errors
-/// Refuses a clone that cannot find its own snapshots, and a stack that locks other stores out.
+/// Refuses a store whose own snapshots are unknown, and a stack that locks other stores out.
 async fn find_descendant(
     repository: &SnapshotRepository,
     url: Option<&str>,
@@ -213,6 +213,12 @@ async fn find_descendant(
     // The store is optional here, and may be the one that was lost.
     let opened = async { Some((store::open_existing(url?).await.ok()?, Stack::from_url(url?).ok()?)) };
     let Some((store, stack)) = Box::pin(opened).await else {
+        if url.is_some() && repository.by_source().await?.len() > 1 {
+            return Err(CliError::usage(
+                "the store cannot be opened, and the repository has snapshots of several stores, so nothing was \
+                 deleted; check the store with `leasehold check` (without --store, the rules apply to all of them)",
+            ));
+        }
         return Box::pin(check_may_change_encoding(repository, None)).await.map(|()| None);
     };
     if Identity::is_clone(&store).await.unwrap_or(false) {

@@ -183,3 +183,12 @@ fn adoption_by_url_raises_each_namespace_that_it_can() {
         assert!(ids.expect(0).json()["start"].as_u64().unwrap() > 1 << 40, "{backup}");
     }
 }
+
+#[test]
+fn missing_staging_prunes_no_snapshot_of_production() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; $LH put a 1; $LH snapshot create backup; $LH snapshot create backup
+        $LH --store new snapshot restore backup; $LH --store new snapshot create backup; rm -r new"#,
+    );
+    workspace.run("$LH --store new snapshot prune backup --keep 1").expect_error(2, "cannot be opened");
+}

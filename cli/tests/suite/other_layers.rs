@@ -257,3 +257,34 @@ fn encrypted_store_becomes_no_repository_by_its_url() {
     workspace.run("$LH --store other snapshot create data").expect_error(2, "separate store");
     workspace.run("$LH check --read").expect(0);
 }
+
+#[test]
+fn log_commands_write_through_no_further_layer() {
+    for layer in ["$lz4", "{ verify = {} }"] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "'data'"; stack wrong.toml "'data'" "{layer}"; seq 3000 | $LH log append jobs"#
+        ));
+        for command in
+            ["trim jobs --before 1 --force", "resize jobs 2", "retention jobs --max-age 9d --force"]
+        {
+            workspace
+                .run(&format!("$LH --store wrong.toml log {command}"))
+                .expect_error(2, "through the layer");
+        }
+        assert_eq!(workspace.run("$LH log read jobs | wc -l").stdout, "3000\n");
+        assert!(
+            workspace.run("echo 1 | $LH --store wrong.toml log append jobs").stderr.contains("further layer")
+        );
+    }
+}
+
+#[test]
+fn copies_find_a_missing_layer_after_many_small_values() {
+    let workspace = workspace(
+        r#"for name in old new; do stack $name.toml "'fs:$name?durable=false'" "$lz4"; done
+        mkdir files; (cd files; seq 1001 | xargs touch; yes | head -c 9000 > z); $LH --store old.toml import files
+        stack stack.toml "{ old = 'old', new = 'new.toml' }""#,
+    );
+    assert!(workspace.run("$LH --store old export copy").stderr.contains("as the layer compress"));
+    assert!(workspace.run("$LH init; $LH migrate old new.toml").expect(2).stderr.contains("a second time"));
+}

@@ -378,3 +378,13 @@ fn store_that_lost_writes_replaces_no_good_snapshot() {
         workspace.run("$LH snapshot verify backup $(cut -d' ' -f1 good)").expect(0);
     }
 }
+
+#[test]
+fn restore_of_a_whole_store_makes_no_namespace_outdated() {
+    let workspace = workspace(
+        r#"stack app.toml "'data'" "$app"; stack stack.toml "{ home = 'app.toml', copies = ['replica'] }"
+        $LH put a 1; $LH maintain; $LH --store data snapshot create backup; $LH put a 2; $LH maintain
+        $LH --store data snapshot restore backup --replace"#,
+    );
+    assert_eq!(workspace.run("$LH maintain > report; $LH --store replica get a").expect(0).stdout, "1");
+}

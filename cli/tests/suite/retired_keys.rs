@@ -191,3 +191,25 @@ fn repository_with_a_mistyped_key_file_is_not_rekeyed() {
     workspace.run("$LH rekey mistyped.toml").expect_error(2, "has other bytes");
     workspace.run("$LH rekey backup.toml").expect(0);
 }
+
+#[test]
+fn namespace_rekeys_no_underlying_store_of_another_one() {
+    let workspace = Workspace::new(&format!(
+        r#"{ENCRYPTED}; encrypted cold.toml fs:cold 1; echo 'store = {{ hot = "hot", cold = "cold.toml" }}' > all.toml
+        (cat all.toml; echo 'layer = [{{ namespace = {{ name = "a" }} }}]') > stack.toml
+        $LH put a 1; $LH --store all.toml put b/b 1; encrypted cold.toml fs:cold 2 1"#
+    ));
+    workspace.run("$LH rekey").expect_error(2, "all namespaces");
+    workspace.run("$LH rekey --force").expect(0);
+}
+
+#[test]
+fn store_with_verify_above_encrypt_is_rekeyed() {
+    let workspace = Workspace::new(&format!(
+        r#"{ENCRYPTED}; keys() {{ encrypted stack.toml fs:data $@; encrypted backup.toml fs:backup $@
+            sed -i 's/ }}]$/ }}, {{ verify = {{ strict = true }} }}]/' stack.toml; grep -q strict stack.toml; }}
+        keys 1; $LH put a 1; $LH init backup.toml; $LH snapshot create backup.toml
+        keys 2 1; $LH rekey backup.toml; keys 2"#
+    ));
+    workspace.run("$LH check --read --repository backup.toml").expect(0);
+}

@@ -14,9 +14,9 @@ use futures_util::{
 };
 use leasehold_core::{
     BoxStream, Capability, Entry, Error, ErrorKind, Key, Result, Store,
-    safety::{FOLDER, KeyId, Origin, find_record},
+    safety::{FOLDER, Frame, KeyId, Origin, find_record},
 };
-use leasehold_layers::KeyRing;
+use leasehold_layers::{KeyRing, Verify};
 
 use super::{
     RekeyReport, if_readable, is_in_trash,
@@ -80,7 +80,12 @@ impl Rewriter<'_> {
     /// Retires the keys that `other` has retired. A timer could return to one that no value has.
     pub(super) async fn retire_keys_of(&self, other: &Store) -> Result<()> {
         for retirement in self.keys.ids().skip(1).filter_map(|id| Retirement::of(&self.keys, id)) {
-            if retirement.exists_in(other).await? && !retirement.exists_in(&self.namespace()?).await? {
+            let is_retired = match retirement.exists_in(other).await {
+                // The record has no checksum, which a strict layer `verify` reports.
+                Err(error) if error.kind() == ErrorKind::Corrupt => true,
+                exists => exists?,
+            };
+            if is_retired && !retirement.exists_in(&self.namespace()?).await? {
                 retirement.write(&self.namespace()?).await?;
             }
         }
@@ -240,12 +245,16 @@ impl Rewriter<'_> {
 
     /// Rewrites one of the two records whose versions show that the store is not a clone.
     async fn rewrite_origin(&self, key: Key) -> Result<bool> {
-        if frame(&self.encrypted, &key).await?.is_some() {
-            let message =
-                "another layer encodes this record; `leasehold adopt` writes it with the current key";
-            return Err(Error::invalid_input(message).with_context("put", &key).with_store(&self.below));
-        }
-        let origin = Origin::new(&self.encrypted, Origin::folder_of(&key).unwrap_or_default());
+        let store = match frame(&self.encrypted, &key).await? {
+            None => self.encrypted.clone(),
+            Some(Frame::Verify) => self.encrypted.clone().layer(Verify::new()),
+            Some(_) => {
+                let message =
+                    "another layer encodes this record; `leasehold adopt` writes it with the current key";
+                return Err(Error::invalid_input(message).with_context("put", &key).with_store(&self.below));
+            }
+        };
+        let origin = Origin::new(&store, Origin::folder_of(&key).unwrap_or_default());
         let was_copy = origin.is_copy().await?;
         let is_written = self.rewrite(key).await?;
         if !was_copy && origin.is_copy().await? {

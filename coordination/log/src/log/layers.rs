@@ -24,7 +24,7 @@ impl Log {
         for partition in self.all_partitions(&settings) {
             if Tail::at_floor(&partition).await?.cursor != Tail::at_end(&partition).await?.cursor {
                 return Err(Error::invalid_input(format!(
-                    "no program has appended to log {:?} through the layer {layer}, so it was not compacted; use \
+                    "no program has appended to log {:?} through the layer {layer}, so it was not compacted or changed; use \
                      the stack file of its programs, or restart them with this layer, and retry after their next append",
                     self.name()
                 )));

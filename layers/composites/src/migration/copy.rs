@@ -7,7 +7,7 @@ use leasehold_core::{
 };
 use parking_lot::Mutex;
 
-use super::stores::Stores;
+use super::{records::refuse_second_encoding, stores::Stores};
 use crate::pass::visit_all;
 
 /// The key in which snapshots store the identity of their source.
@@ -44,6 +44,8 @@ impl Stores {
         if self.has_ended().await? {
             return Ok(());
         }
+        // A program that starts the migration reads only a sample.
+        refuse_second_encoding(&self.old, &self.new, usize::MAX).await?;
         let copy = |entry: Entry| async move {
             match self.overlay.copy_value(&entry.key).await {
                 Ok(Some(bytes)) => {
