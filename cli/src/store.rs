@@ -214,7 +214,12 @@ pub(crate) async fn is_trial(store: &Store) -> bool {
         && Membership::read_outermost(store)
             .await
             .is_ok_and(|it| it.is_some_and(|it| *it.role() == Role::Home))
-        && store.list(format!("{folder}decides/")).await.is_ok_and(|guards| guards.is_empty())
+        && store.list(format!("{folder}decides/")).await.is_ok_and(|guards| {
+            // The guards of block stores show no replica.
+            guards
+                .iter()
+                .all(|guard| guard.key.rsplit('/').next().is_some_and(|name| name.starts_with("log-")))
+        })
 }
 
 /// Returns the membership of a stack, or of its store below the layers, with the store that has it.

@@ -3,7 +3,7 @@
 //! Even the source can have some, from before a layer with lower limits was added.
 
 use futures_util::stream::TryStreamExt;
-use leasehold_core::{Capability, Error, Result, Store};
+use leasehold_core::{Capability, Error, Result, Store, safety::Origin};
 
 use crate::{
     AffectedKeys, Snapshot,
@@ -13,6 +13,10 @@ use crate::{
 
 /// Checks that `store` accepts the size and the attributes of `value`.
 pub(crate) fn check_fits(value: &SavedValue, store: &Store) -> Result<()> {
+    // This record of a namespace works without its attributes.
+    if Origin::is_record(&value.key) {
+        return Ok(());
+    }
     if !value.attributes.is_empty() {
         store.require(Capability::Attributes)?;
     }

@@ -74,7 +74,7 @@ impl Prune {
     }
 
     /// Lets [`keep`](Self::keep) and [`keep_by`](Self::keep_by) delete only snapshots
-    /// [of `source`](Snapshot::is_of).
+    /// [of `source`](Snapshot::is_of), and none from before its adoption.
     ///
     /// Use it in a clone of a store that shares the repository with its original.
     pub fn only_of(mut self, source: &Store) -> Self {
@@ -157,7 +157,7 @@ impl Prune {
         let (mut good, mut old) = (Vec::new(), Vec::new());
         for history in histories {
             if let Some((source, newest)) = self.source.as_ref().zip(history.last())
-                && !newest.is_of(source).await?
+                && !newest.is_only_of(source).await?
             {
                 report
                     .kept

@@ -365,12 +365,11 @@ impl Restore {
         } else {
             (body, if self.replaces { Precondition::None } else { Precondition::Absent })
         };
-        destination
-            .put(key, body)
-            .attributes(value.attributes.clone())
-            .precondition(condition)
-            .await
-            .map(drop)
+        let mut put = destination.put(key, body).precondition(condition);
+        if destination.capabilities().supports(Capability::Attributes) {
+            put = put.attributes(value.attributes.clone());
+        }
+        put.await.map(drop)
     }
 }
 

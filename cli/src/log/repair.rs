@@ -10,8 +10,7 @@ use leasehold::{
         Cut, Log,
         backup::{self, LogKey},
     },
-    safety::Identity,
-    safety::Membership,
+    safety::{Identity, Membership, Refusal},
 };
 
 use super::{FoundLogs, addresses, blocks, open, opener};
@@ -90,6 +89,16 @@ impl RepairArgs {
             let store = store::open_existing(url).await?;
             if log.has_block_stores() && Identity::is_clone(&store).await? {
                 self.skip_ids.raise(&store).await?;
+            }
+            if log
+                .check_age_of_blocks()
+                .await
+                .is_err_and(|error| Refusal::of(&error) == Some(Refusal::OldCopy))
+            {
+                output::print_error(
+                    "warning: another clone has later messages in these block stores, which this one can delete now; \
+                     if that clone still exists, save them with `leasehold snapshot create` before a timer runs",
+                );
             }
             log.adopt_blocks().await?;
         }

@@ -192,3 +192,38 @@ fn missing_staging_prunes_no_snapshot_of_production() {
     );
     workspace.run("$LH --store new snapshot prune backup --keep 1").expect_error(2, "cannot be opened");
 }
+
+#[test]
+fn adopted_clone_without_snapshots_prunes_none() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; $LH put a 1; $LH snapshot create backup; $LH snapshot create backup
+        cp -a data clone; $LH adopt clone"#,
+    );
+    assert_eq!(
+        workspace.run("$LH --store clone snapshot prune backup --keep 1 --json").json()["remaining"],
+        2
+    );
+}
+
+#[test]
+fn clone_with_a_namespace_above_atomic_is_recognised() {
+    for layers in ["{ atomic = {} }, $app", "$secret, { atomic = {} }, $app"] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "'data'" "{layers}"; $LH put a 1; $LH snapshot create backup
+            cp -a data clone; sed s/data/clone/ stack.toml > clone.toml; $LH check --read"#
+        ));
+        assert!(workspace.run("$LH check clone.toml").expect(1).stderr.contains("is a clone"), "{layers}");
+        let whole = "sed 's/, { namespace[^]]*//' stack.toml > all.toml; sed s/data/new/ all.toml > new.toml
+            $LH --store all.toml snapshot create blocks; $LH --store new.toml snapshot restore blocks";
+        workspace.run(whole).expect(0);
+    }
+}
+
+#[test]
+fn adopted_trial_restore_can_have_block_stores() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a 1; $LH maintain; rm -r data
+        $LH mirror restore new replica; $LH adopt new; $LH --store new log create jobs --block-store blocks"#,
+    );
+    workspace.run("$LH maintain new; $LH check new").expect(0);
+}

@@ -42,6 +42,15 @@ fn mirror_whose_primary_is_a_clone_takes_no_snapshots() {
 }
 
 #[test]
+fn clone_of_a_bucket_with_atomic_finds_its_original() {
+    let run = with_cloned_bucket(
+        r#"printf 'store = "s3://tests/live"\nlayer = [{ atomic = {} }]' > stack.toml; $LH put a 1
+        $LH log create jobs --block-store s3://tests/blocks; sed s/live/clone/ stack.toml > clone.toml"#,
+    );
+    run("$LH --store clone.toml log repair jobs --adopt").expect_error(2, "which still exists");
+}
+
+#[test]
 fn cold_bucket_under_a_second_host_name_is_not_taken_over() {
     let run = with_cloned_bucket(
         r#"echo "store = { hot = 'data', cold = 's3://tests/live?endpoint=$AWS_ENDPOINT_URL' }" > stack.toml

@@ -2,8 +2,11 @@
 
 use std::time::SystemTime;
 
-use super::{InternalFolder, grace::fnv1a, store_id::ENCODED};
-use crate::{Attributes, Bytes, Capability, Error, Metadata, Result, Store, store_url::StoreUrl};
+use super::{Frame, InternalFolder, grace::fnv1a, store_id::ENCODED};
+use crate::{
+    Attributes, Bytes, Capability, Error, ErrorKind, Metadata, Precondition, Result, Store,
+    store_url::StoreUrl,
+};
 
 /// The name of the value whose version is recorded.
 const WITNESS: &str = "origin";
@@ -113,8 +116,7 @@ impl Origin {
     pub(super) async fn derive(&self, original: Option<String>) -> Result<()> {
         let name = self.accepted([original.map(|name| (NAME, name))]);
         // No version is empty.
-        self.store.put(self.key(VERSION), Bytes::new()).attributes(name).await?;
-        self.store.flush().await
+        self.put_record(Bytes::new(), name, Precondition::None).await
     }
 
     /// Returns `true` if the store [is derived](Self::derive), also through other layers.
@@ -130,7 +132,21 @@ impl Origin {
     /// Works like [`record`](Self::record), for a store that was copied from `parent`.
     async fn write(&self, parent: Option<String>) -> Result<()> {
         let (version, location) = self.describe(parent).await?;
-        self.store.put(self.key(VERSION), version).attributes(location).await?;
+        self.put_record(version.into(), location, Precondition::None).await
+    }
+
+    async fn put_record(
+        &self,
+        content: Bytes,
+        attributes: Attributes,
+        condition: Precondition,
+    ) -> Result<()> {
+        let put = || self.store.put(self.key(VERSION), content.clone()).precondition(condition.clone());
+        match put().attributes(attributes).await {
+            // `Atomic` passes them on for this key, but a store above or below it may not.
+            Err(error) if error.kind() == ErrorKind::Unsupported(Capability::Attributes) => put().await?,
+            written => written?,
+        };
         self.store.flush().await
     }
 
@@ -164,9 +180,9 @@ impl Origin {
     /// Works like [`record`](Self::record), but leaves existing records as they are.
     pub(super) async fn record_if_absent(&self) -> Result<()> {
         let (version, location) = self.describe(None).await?;
-        match self.store.put(self.key(VERSION), version).attributes(location).if_absent().await {
-            Err(error) if !error.is_conflict() => Err(error),
-            _ => self.store.flush().await,
+        match self.put_record(version.into(), location, Precondition::Absent).await {
+            Err(error) if error.is_conflict() => self.store.flush().await,
+            written => written,
         }
     }
 
@@ -202,8 +218,7 @@ impl Origin {
             return Ok(());
         }
         let (_, location) = self.describe(attributes.remove(PARENT)).await?;
-        self.store.put(self.key(VERSION), record.body).attributes(location).if_match(version).await?;
-        self.store.flush().await
+        self.put_record(record.body.bytes().await?, location, Precondition::Matches(version)).await
     }
 
     async fn attribute(&self, name: &str) -> Result<Option<String>> {
@@ -228,7 +243,8 @@ impl Origin {
             // A value that is not ASCII stays unknown.
             _ = attributes.insert(name, &value);
         }
-        let is_accepted = capabilities.supports(Capability::Attributes)
+        let is_accepted = (capabilities.supports(Capability::Attributes)
+            || capabilities.encoding().has(Frame::Atomic))
             && attributes.bytes() <= capabilities.limits().max_attributes_bytes;
         if is_accepted { attributes } else { Attributes::new() }
     }

@@ -8,7 +8,9 @@ use leasehold_core::{
     Backoff, BatchOptions, Body, BoxStream, Capabilities, Capability, ChangeStream, DeleteOptions, Entry,
     Environment, Error, ErrorKind, GetOptions, GetResult, Key, Limits, ListOptions, Metadata, Operation,
     Outcome, ProcessRegistry, PutOptions, Result, StorageAdapter, Version, WatchScope, async_trait,
-    batch_by_key, increment_with_cas, safety::Frame, validate_batch,
+    batch_by_key, increment_with_cas,
+    safety::{Frame, Origin},
+    validate_batch,
 };
 
 use crate::{
@@ -154,7 +156,10 @@ impl StorageAdapter for AtomicAdapter {
     }
 
     async fn put(&self, key: &Key, body: Body, options: PutOptions) -> Result<Version> {
-        self.capabilities.check_put(&options).map_err(|error| self.describe(error, "put", key))?;
+        // Only the attributes of this record show that a bucket was copied.
+        if !Origin::is_record(key) {
+            self.capabilities.check_put(&options).map_err(|error| self.describe(error, "put", key))?;
+        }
         if self.forwards_write("put", key)? {
             return self.inner().put(key, body, options).await;
         }

@@ -2,7 +2,7 @@
 
 use leasehold_core::{
     Error, Key, Result,
-    safety::{Announcement, InternalFolder},
+    safety::{Announcement, InternalFolder, Origin},
 };
 
 const RECORDS: &str = "_cluster/commits/";
@@ -30,9 +30,12 @@ pub(crate) fn is_announcement(key: &Key) -> bool {
 
 /// Returns `true` if a key, or each key with this prefix, is stored without a header.
 ///
-/// Processes with and without the layer must agree on leases and on the identity of the store.
+/// Processes with and without the layer must agree on leases and on the identity of the store. The
+/// version in a header would also survive a copy, so a clone of a namespace would look original.
 pub(crate) fn passes_through(key: &str) -> bool {
-    InternalFolder::is_coordination(key) || InternalFolder::at_root(key) == Some(InternalFolder::Leasehold)
+    InternalFolder::is_coordination(key)
+        || InternalFolder::at_root(key) == Some(InternalFolder::Leasehold)
+        || Origin::folder_of(key).is_some()
 }
 
 /// Returns `true` if the layer keeps its own state in `key`.
