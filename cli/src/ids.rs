@@ -5,9 +5,9 @@ mod skip;
 
 use clap::{Args, Subcommand};
 use leasehold::{
-    Store,
+    Stack, Store,
     coordination::{IdAllocator, IdRange},
-    safety::Identity,
+    safety::{Identity, Role},
 };
 use serde_json::{Value, json};
 
@@ -115,6 +115,14 @@ async fn with_ids<T>(
     change: impl AsyncFnOnce(&IdAllocator) -> leasehold::Result<T>,
 ) -> Result<T, CliError> {
     let store = store::open_shared(url).await?;
+    if let Ok((_, Some(member))) = Box::pin(store::find_membership(&Stack::from_url(url)?)).await
+        && member.is_current()
+        && matches!(member.role(), Role::Copy(_))
+    {
+        return Err(CliError::usage(format!(
+            "{store} is a replica, whose primary allocates the same ids; use the stack file of the mirror"
+        )));
+    }
     if Identity::is_clone(&store).await.unwrap_or(false) {
         output::print_error(
             "warning: the store is a clone, so its original may have allocated the same ids; run `leasehold adopt` \

@@ -101,9 +101,10 @@ async fn open(url: &str, name: &str) -> Result<Log, CliError> {
 
 /// Opens a log for a command that writes its records or segments, which the programs must read.
 async fn open_to_change(url: &str, name: &str) -> Result<Log, CliError> {
-    let log = open(url, name).await?;
+    let (log, stack) = (open(url, name).await?, Stack::from_url(url)?);
+    Box::pin(stack.check_is_whole()).await?;
     log.check_layers().await?;
-    Box::pin(Stack::from_url(url)?.check_verify_is_used()).await?;
+    Box::pin(stack.check_verify_is_used()).await?;
     Ok(log)
 }
 

@@ -16,6 +16,7 @@ use super::{
     records::refuse_shared_blocks,
 };
 use crate::{
+    atomic,
     data::destination::refuse_uncombined,
     exit::CliError,
     ids::SkipIds,
@@ -52,6 +53,12 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
     let stack = Stack::from_url(&require_url(own_url.or(url))?)?;
     Box::pin(refuse_empty(&stack)).await?;
     Box::pin(refuse_uncombined(&stack)).await?;
+    // The first write through that layer locks out all programs without it.
+    if Box::pin(atomic::awaits_first_write(&stack)).await {
+        return Err(CliError::usage(
+            "no program has written through the layer atomic, so nothing was changed; use a stack file without it",
+        ));
+    }
     let members = stack.members();
     let roles: Vec<_> = members.iter().map(|(role, _)| role.as_str()).collect();
     let mut copied_members = Vec::new();

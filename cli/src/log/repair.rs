@@ -63,6 +63,8 @@ impl RepairArgs {
         if !self.cut {
             return self.repair(&log, url).await;
         }
+        // The keys in the other underlying stores would look like gaps.
+        Box::pin(Stack::from_url(url)?.check_is_whole()).await?;
         let cuts = if self.dry_run { log.find_gaps().await? } else { log.cut_at_gaps().await? };
         if cuts.is_empty() {
             return output::print_line("the log has no gap").map(drop);

@@ -103,3 +103,24 @@ fn new_store_hides_no_record_before_the_copy() {
         assert_eq!(workspace.run("$LH --store new.toml incr n").expect(0).stdout, "2\n");
     }
 }
+
+#[test]
+fn one_store_of_a_route_changes_no_log() {
+    let workspace = workspace(
+        r#"stack stack.toml "[{ keys = '**/segments/**', url = 'far' }, { url = 'data' }]"
+        seq 3 | $LH log append jobs; $LH maintain; echo 4 | $LH log append jobs"#,
+    );
+    for command in ["repair jobs --cut", "compact jobs", "trim jobs --before 1 --force"] {
+        workspace.run(&format!("$LH --store data log {command}")).expect_error(2, "use the stack file");
+    }
+    assert_eq!(workspace.run("$LH maintain > report; $LH log read jobs").stdout, "1\n2\n3\n4\n");
+}
+
+#[test]
+fn replica_allocates_no_ids() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }" "$app"; stack one.toml "'replica'" "$app"
+        $LH put a 1"#,
+    );
+    workspace.run("$LH --store one.toml ids allocate s 1").expect_error(2, "is a replica");
+}

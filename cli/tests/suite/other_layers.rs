@@ -241,6 +241,7 @@ fn restore_through_swapped_layers_replaces_nothing() {
 fn first_write_through_atomic_warns_and_can_be_undone() {
     let workspace =
         workspace(r#"stack stack.toml "'data'"; stack wrong.toml "'data'" "{ atomic = {} }"; $LH put a 1"#);
+    workspace.run("$LH detach wrong.toml --force").expect_error(2, "through the layer atomic");
     assert!(
         workspace.run("$LH --store wrong.toml put b 2").expect(0).stderr.contains("without the layer atomic")
     );

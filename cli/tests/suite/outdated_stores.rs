@@ -388,3 +388,14 @@ fn restore_of_a_whole_store_makes_no_namespace_outdated() {
     );
     assert_eq!(workspace.run("$LH maintain > report; $LH --store replica get a").expect(0).stdout, "1");
 }
+
+#[test]
+fn cut_keeps_the_later_of_two_histories() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; echo 1 | $LH log append jobs; $LH maintain; cp -a data lost
+        echo 2 | $LH --store lost log append jobs; $LH maintain lost; seq 3 4 | $LH log append jobs; $LH maintain
+        key=$($LH --store lost ls --all | grep /segments/ | tail -1); $LH --store lost get $key | $LH put $key - --force"#,
+    );
+    workspace.run("$LH log repair jobs --cut").expect(4);
+    assert_eq!(workspace.run("$LH log read jobs").expect(0).stdout, "1\n3\n4\n");
+}

@@ -43,7 +43,10 @@ pub(super) const MAX_CHUNKS: u64 = 1 << 20;
 
 /// Returns the error for a damaged frame.
 pub(crate) fn corrupt_frame(reason: &str) -> Error {
-    let message = format!("the stored value is damaged: {reason}; restore it from a backup or delete it");
+    let message = format!(
+        "the stored value is damaged: {reason}; restore it from a backup, or in a mirror with `leasehold mirror \
+         verify --heal`"
+    );
     Error::new(ErrorKind::Corrupt, message)
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures_util::TryStreamExt;
-use leasehold_core::{Error, ErrorKind, Result, safety::Frame};
+use leasehold_core::{Error, ErrorKind, Key, Result, safety::Frame};
 
 use super::Log;
 use crate::{
@@ -17,7 +17,7 @@ use crate::{
     retry::{self, retry},
     root::Root,
     segment::{IndexEntry, SegmentId},
-    settings::{Settings, State},
+    settings::{Generation, Settings, State},
     slot::Slot,
 };
 
@@ -98,19 +98,34 @@ impl Log {
         Ok(cuts)
     }
 
-    /// Checks that no generation after the last known one has messages.
+    /// Checks that no partition has messages that the settings do not know.
     async fn check_generations(&self, settings: &Settings) -> Result<()> {
-        let prefix = self.key(&format!("{}/", settings.current().number + 1));
-        let entries = retry(&self.store, || self.store.list(&prefix)).await?;
-        if entries.iter().all(|entry| entry.key.ends_with("/root")) {
-            return Ok(());
-        }
-        let message = format!(
-            "the settings of log {:?} are older than its last resize; repeat that `leasehold log resize` with the \
-             same number of partitions, and then run `leasehold log repair --cut`",
-            self.name()
-        );
+        let Generation { number, partitions } = settings.current();
+        let message = match (self.stored_partitions(number + 1).await?, self.stored_partitions(number).await?)
+        {
+            (Some(count), _) => format!(
+                "the settings of log {:?} are older than its last resize; repeat that `leasehold log resize` with the \
+                 same number of partitions, which is at least {count}, and then run `leasehold log repair --cut`",
+                self.name()
+            ),
+            (None, Some(count)) if count > partitions => format!(
+                "log {:?} has messages in {count} partitions, but its settings have only {partitions}; restore it \
+                 from a snapshot",
+                self.name()
+            ),
+            _ => return Ok(()),
+        };
         Err(Error::new(ErrorKind::Corrupt, message))
+    }
+
+    /// Returns the number of partitions up to the last one with messages, if there is one.
+    async fn stored_partitions(&self, generation: u32) -> Result<Option<u32>> {
+        let prefix = self.key(&format!("{generation}/"));
+        let entries = retry(&self.store, || self.store.list(&prefix)).await?;
+        let names = entries.iter().filter_map(|entry| entry.key[prefix.len()..].split_once('/'));
+        let numbers =
+            names.filter(|(_, name)| *name != "root").filter_map(|(number, _)| number.parse::<u32>().ok());
+        Ok(numbers.max().map(|last| last.saturating_add(1)))
     }
 }
 
@@ -138,7 +153,7 @@ impl Survey {
         for (id @ SegmentId { offsets, .. }, entry) in
             segments.iter().filter(|(id, _)| id.offsets.end > root.first)
         {
-            let end = match floor {
+            let mut end = match floor {
                 Some(floor) if offsets.start > floor.offset => None,
                 _ => unless_damaged(partition.read_segment_end(id).await)?.flatten(),
             };
@@ -150,20 +165,28 @@ impl Survey {
                     "a block of {partition} was written through the layer {layer}; give its block store that layer"
                 )));
             }
-            let agrees = match (end, floor.zip(longest)) {
-                (Some(end), Some((known, other))) if offsets.start < known.offset => {
-                    let (short, long) = if end.offset > known.offset { (known, id) } else { (end, other) };
-                    !lacks_slot(partition.read_index(long).await, short.last)?
+            if let (Some(own), Some((known, (other, other_key)))) = (end, floor.zip(longest))
+                && offsets.start < known.offset
+            {
+                let (short, long) = if own.offset > known.offset { (known, id) } else { (own, other) };
+                if lacks_slot(partition.read_index(long).await, short.last)? {
+                    // The writers have continued the later history, after the other one was lost.
+                    let replaces_other = offsets.start == other.offsets.start
+                        && own.offset > known.offset
+                        && last_time(partition, id).await? > last_time(partition, other).await?;
+                    match replaces_other {
+                        true => excess.push(Key::to_string(other_key)),
+                        false => end = None,
+                    }
                 }
-                _ => true,
-            };
-            match end.filter(|_| agrees) {
+            }
+            match end {
                 None => excess.push(entry.key.to_string()),
                 Some(end) if floor.is_some_and(|known| known.offset >= end.offset) => {}
                 Some(end) => {
                     // The root may be older than a retention that has deleted the segments before.
                     first = if floor.is_none() { first.max(offsets.start) } else { first };
-                    (floor, longest) = (Some(end), Some(id));
+                    (floor, longest) = (Some(end), Some((id, &entry.key)));
                 }
             }
         }
@@ -235,6 +258,11 @@ async fn find_replaced_slots(
         cursor = Cursor { slot: cursor.slot + 1, ..slot.after() };
     }
     Ok(keys)
+}
+
+/// Returns the time of the last slot in a segment.
+async fn last_time(partition: &Partition, id: &SegmentId) -> Result<Option<u64>> {
+    Ok(partition.read_index(id).await?.and_then(|index| Some(index.last()?.time)))
 }
 
 /// Returns `true` if the segment with this `index` exists, and does not have the slot `id`.

@@ -230,3 +230,12 @@ async fn two_histories_are_reported_and_cut_keeps_both() {
         assert_eq!(numbers(log.read_all()).await.unwrap(), remaining);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn messages_in_an_unknown_partition_fail_the_cut() {
+    let store = store();
+    let log = mixed_log(&store).await;
+    let segment = keys(&store, "segments").await.remove(0);
+    store.put(segment.replace("/0/0/", "/0/2/"), value(&store, &segment).await).await.unwrap();
+    assert_fails(log.find_gaps().await, Corrupt, "3 partitions");
+}
