@@ -1,6 +1,6 @@
 //! The optional features and guarantees that a store can claim.
 
-use std::{array, fmt};
+use std::{array, fmt, num::NonZeroU64, time::SystemTime};
 
 use crate::{Error, ErrorKind, Limits, Precondition, PutOptions, Result, safety::Encoding};
 
@@ -104,7 +104,13 @@ pub struct Capabilities {
 
 /// The inode of a store. All are equal, because two stores of one kind have equal capabilities.
 #[derive(Clone, Copy, Eq)]
-struct Inode(Option<u64>);
+struct Inode {
+    number: Option<u64>,
+    /// The birth time in nanoseconds since 1970.
+    born: Option<NonZeroU64>,
+}
+
+const NO_INODE: Inode = Inode { number: None, born: None };
 
 impl PartialEq for Inode {
     fn eq(&self, _: &Self) -> bool {
@@ -120,7 +126,7 @@ impl Capabilities {
             limits,
             is_volatile: false,
             encoding: Encoding::PLAIN,
-            inode: Inode(None),
+            inode: NO_INODE,
             removed_by: [None; Capability::ALL.len()],
         }
     }
@@ -185,7 +191,7 @@ impl Capabilities {
             limits: self.limits.min(other.limits),
             is_volatile: self.is_volatile || other.is_volatile,
             encoding: self.encoding.beside(other.encoding),
-            inode: Inode(None),
+            inode: NO_INODE,
             removed_by: array::from_fn(|number| self.removed_by[number].or(other.removed_by[number])),
         }
     }
@@ -227,14 +233,22 @@ impl Capabilities {
     }
 
     /// Sets the inode of the file or directory with all values, by which clones are recognised.
+    ///
+    /// A restored backup often receives the number of the deleted original, but is `born` later.
     #[doc(hidden)]
     #[must_use]
-    pub const fn with_inode(self, inode: Option<u64>) -> Self {
-        Self { inode: Inode(inode), ..self }
+    pub fn with_inode(self, number: Option<u64>, born: Option<SystemTime>) -> Self {
+        let born = born.and_then(|time| time.duration_since(SystemTime::UNIX_EPOCH).ok());
+        let born = born.and_then(|age| NonZeroU64::new(age.as_nanos().try_into().ok()?));
+        Self { inode: Inode { number, born }, ..self }
     }
 
     pub(crate) const fn inode(&self) -> Option<u64> {
-        self.inode.0
+        self.inode.number
+    }
+
+    pub(crate) fn birth_time(&self) -> Option<u64> {
+        self.inode.born.map(NonZeroU64::get)
     }
 
     /// Replaces the limits.

@@ -31,7 +31,7 @@ impl StorageAdapter for Fs {
         if system::SUPPORTS_WATCH {
             capabilities = capabilities.with(Capability::Watch);
         }
-        capabilities.with_inode(Some(self.0.root.inode))
+        capabilities.with_inode(Some(self.0.root.inode), self.0.born)
     }
 
     async fn head(&self, key: &Key) -> Result<Option<Metadata>> {

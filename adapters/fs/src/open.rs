@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use crate::{
     blocking::run_blocking,
     dir_sync::DirSyncer,
-    internal_files::repair_permissions,
+    internal_files::{INTERNAL_DIR, repair_permissions},
     io_limits::IoPermits,
     layout::{Generation, Layout},
     location::Location,
@@ -171,6 +171,7 @@ impl FsBuilder {
         Ok(Fs(Arc::new(Inner {
             location: Location::new(&self.path),
             layout,
+            born: self.path.join(INTERNAL_DIR).metadata().and_then(|stat| stat.created()).ok(),
             dir_syncer: DirSyncer::new(root.clone(), self.durable && !root.in_memory),
             obsolete_files: ObsoleteFiles::default(),
             staging_dir: Mutex::new(None),

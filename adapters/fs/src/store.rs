@@ -1,6 +1,6 @@
 //! The store handle and the state that all its clones share.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, sync::Arc, time::SystemTime};
 
 use leasehold_core::{Capability, Environment, Error, Key, Limits, PutOptions, Result};
 use parking_lot::Mutex;
@@ -21,6 +21,9 @@ pub(crate) struct Inner {
     pub(crate) location: Location,
     pub(crate) root: Arc<Root>,
     pub(crate) layout: Layout,
+    /// The birth time of the internal directory. On overlayfs, that of the root changes with the
+    /// first write.
+    pub(crate) born: Option<SystemTime>,
     pub(crate) locks: Locks,
     pub(crate) dir_syncer: DirSyncer,
     pub(crate) obsolete_files: ObsoleteFiles,

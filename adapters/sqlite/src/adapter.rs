@@ -28,7 +28,7 @@ impl StorageAdapter for Sqlite {
             .with(Capability::ExactListSizes)
             .with(Capability::Watch)
             .with(Capability::AllKeys)
-            .with_inode(Some(self.0.file.inode()));
+            .with_inode(Some(self.0.file.inode()), self.0.file.born);
         if self.0.settings.durable && !self.0.file.in_memory {
             capabilities.with(Capability::Durable)
         } else {

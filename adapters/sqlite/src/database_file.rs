@@ -33,6 +33,8 @@ pub(crate) struct DatabaseFile {
     pub(crate) path: PathBuf,
     /// The device and the inode.
     id: (u64, u64),
+    /// The birth time, if the filesystem reports it.
+    pub(crate) born: Option<SystemTime>,
     /// Set if the filesystem is in memory, so that no write survives a power failure.
     pub(crate) in_memory: bool,
     /// The time of the last write, if the file is read without SQLite's locks.
@@ -88,6 +90,7 @@ impl DatabaseFile {
         let needs_no_locks = !is_in_writable_directory(&path) && !log_path(&path).exists();
         Ok(Self {
             id: (stat.dev(), stat.ino()),
+            born: stat.created().ok(),
             in_memory: is_memory_filesystem(directory.as_fd()),
             unlocked_since: stat.modified().ok().filter(|_| needs_no_locks),
             path,

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::site::Site;
+use crate::{second_generation::workspace, site::Site};
 
 /// A backup that copies only the database file would lose the writes in its `-wal` file.
 #[test]
@@ -22,5 +22,17 @@ fn database_file_alone_has_all_writes() {
         fs::copy(site.path("app.db"), site.path(&copy)).unwrap();
         let get = format!("get {key}");
         assert_eq!(run(&copy, &get).stdout, run("app.db", &get).expect(0).stdout, "{write}");
+    }
+}
+
+/// On ext4, the new file usually receives the inode of the deleted one.
+#[test]
+fn backup_in_the_place_of_the_deleted_file_is_a_clone() {
+    for layer in ["", "$secret"] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "'sqlite:app.db'" "{layer}"; $LH put a 1; $LH snapshot create backup
+            cp app.db saved; rm app.db; cp saved app.db"#
+        ));
+        assert!(workspace.run("$LH ids allocate orders 1").expect(0).stderr.contains("is a clone"));
     }
 }

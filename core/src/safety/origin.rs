@@ -16,6 +16,8 @@ const VERSION: &str = "origin-version";
 const STAMP: &str = "origin-stamp-";
 /// The attribute of the record with the inode of a store that is a file or a directory.
 const INODE: &str = "inode";
+/// The attribute of that record with the birth time of such a store, in nanoseconds since 1970.
+const BORN: &str = "born";
 /// The attribute of that record with the name of the store.
 const NAME: &str = "store";
 /// The attribute of that record with the name of the store from which an adopted one was copied.
@@ -32,9 +34,10 @@ const TOKEN_BYTES: u64 = 32;
 /// A clone has the same content as its original. But in a directory, and wherever values are copied
 /// one by one, a copied value has another version. So the store has one value that never changes,
 /// the witness, and another one with its version. A copied database file keeps its versions, and so
-/// do hard links. So that record also has the inode of the file or the directory. A copied bucket
-/// is recognised by another URL together with another time of the witness. Above `Encrypt` or
-/// `Verify`, the name of a third value has the same facts, for readers without that layer.
+/// do hard links. So that record also has the inode and the birth time of the file or directory. A
+/// copied bucket is recognised by another URL together with another time of the witness. Above
+/// `Encrypt` or `Verify`, the name of a third value has these facts, except the birth time, for
+/// readers without that layer.
 ///
 /// Any other clone that keeps versions looks like the original. Examples are an image of a disk, a
 /// dump of a database server, and a bucket that was copied without attributes.
@@ -87,10 +90,12 @@ impl Origin {
     pub async fn is_copy(&self) -> Result<bool> {
         match self.read().await? {
             // A reader without the layer cannot decode the record, but finds the stamp by its name.
-            COPIED if self.has_stamps() => match self.store.head(self.key(WITNESS)).await? {
-                Some(witness) => Ok(self.store.head(self.stamp(&witness)).await?.is_none()),
-                None => Ok(true),
-            },
+            COPIED if self.has_stamps() => {
+                let Some(witness) = self.store.head(self.key(WITNESS)).await? else { return Ok(true) };
+                let record = self.store.head(self.key(VERSION)).await?;
+                Ok(record.is_some_and(|record| self.is_another_file(&record.attributes))
+                    || self.store.head(self.stamp(&witness)).await?.is_none())
+            }
             descent => Ok(matches!(descent, Descent::Copy { .. })),
         }
     }
@@ -153,8 +158,7 @@ impl Origin {
     pub(super) async fn read(&self) -> Result<Descent> {
         let Some(recorded) = self.store.get(self.key(VERSION)).await? else { return Ok(Descent::Unrecorded) };
         let location = recorded.metadata.attributes.clone();
-        let inodes = location.get(INODE).zip(self.store.capabilities().inode());
-        if inodes.is_some_and(|(recorded, own)| recorded != own.to_string()) {
+        if self.is_another_file(&location) {
             return Ok(COPIED);
         }
         let recorded = recorded.bytes().await?;
@@ -226,10 +230,23 @@ impl Origin {
         Ok(record.and_then(|mut record| record.attributes.remove(name)))
     }
 
+    /// Returns the attributes that identify the file or directory of the store, if they are known.
+    fn file(&self) -> [Option<(&'static str, String)>; 2] {
+        let capabilities = self.store.capabilities();
+        [(INODE, capabilities.inode()), (BORN, capabilities.birth_time())]
+            .map(|(name, number)| Some((name, number?.to_string())))
+    }
+
+    fn is_another_file(&self, location: &Attributes) -> bool {
+        self.file().into_iter().flatten().any(|(name, own)| location.get(name).is_some_and(|it| it != own))
+    }
+
     /// Returns the attributes that say where the original is.
     fn location(&self, witness: &Metadata, parent: Option<String>) -> Attributes {
+        let [inode, born] = self.file();
         self.accepted([
-            self.store.capabilities().inode().map(|inode| (INODE, inode.to_string())),
+            inode,
+            born,
             Some((NAME, self.store.to_string())),
             self.time_in_bucket(witness).map(|time| (WRITTEN, time)),
             parent.map(|name| (PARENT, name)),

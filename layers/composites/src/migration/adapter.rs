@@ -39,7 +39,7 @@ impl StorageAdapter for MigrationAdapter {
         let limits = new.limits();
         let max_attributes_bytes = limits.max_attributes_bytes.saturating_sub(ATTRIBUTE_BYTES);
         let mut capabilities = new
-            .with_inode(None)
+            .with_inode(None, None)
             .with_encoding(new.encoding().beside(old.encoding()))
             .with_limits(Limits { max_attributes_bytes, ..limits })
             .weakened("a migration", [Capability::AtomicBatch]);
