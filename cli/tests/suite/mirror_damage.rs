@@ -101,3 +101,13 @@ fn test_of_the_replica_for_locks_fails_no_sync() {
     );
     workspace.run("$LH maintain").expect(0);
 }
+
+#[test]
+fn heal_without_the_layer_keeps_the_intact_replicas() {
+    for workspace in mirrors() {
+        damage(&workspace, "home");
+        let heal = "head -1 stack.toml > bare.toml; $LH mirror verify bare.toml --heal";
+        workspace.run(heal).expect_error(2, "needs the layer");
+        assert_intact(&workspace, &["one", "two"]);
+    }
+}

@@ -191,8 +191,9 @@ impl MemberChange {
                 );
                 return Err(Error::invalid_input(message).with_store(member.store));
             }
+            // A store that was removed keeps its role, with the ID of that time.
             let is_twin = |(other, twin): &&(&Member<'_>, Record)| {
-                other.role != member.role && twin.role == record.role
+                other.role != member.role && twin.role == record.role && twin.id == record.id
             };
             if let Some((other, _)) = records.iter().find(is_twin).filter(|_| interrupted.is_none()) {
                 return Err(same_store(member, other));

@@ -45,10 +45,12 @@ impl MirrorCopy {
     }
 
     async fn has_later_write(&self, key: &Key) -> Result<bool> {
-        let stored = self.store.head(key).await?.map(|stored| self.read_stored(stored)).transpose()?;
+        let Some(stored) = self.store.head(key).await? else { return Ok(false) };
+        let (size, stored) = (stored.size, self.read_stored(stored)?);
         let (copied, home) = match (stored, self.head_at_home(key).await?) {
-            (Some(Stored::Copy(copied)), Some(home)) => (copied, home),
-            (Some(Stored::Copy(_) | Stored::Foreign), None) => return Ok(true),
+            (Stored::Copy(copied), Some(home)) => (copied, home),
+            (Stored::Copy(_), None) => return Ok(true),
+            (Stored::Foreign, None) => return Ok(!self.is_bare_tombstone(key, size).await?),
             _ => return Ok(false),
         };
         if home.modified.zip(copied.modified).is_none_or(|(home, copied)| home >= copied) {
