@@ -19,7 +19,7 @@ use crate::{
     data::destination,
     duration,
     exit::{CliError, EXIT_LOST, EXIT_NOT_ACQUIRED, shutdown_with_timeout},
-    mirror, opened_stores, output, partitions, routes,
+    mirror, old_copy, opened_stores, output, partitions, routes,
     signals::Signals,
     store::{self, StackArg},
     tier,
@@ -134,7 +134,10 @@ impl MaintainArgs {
         for error in &opened.failed_members {
             printer.part("store", None, Err(error.clone().into()))?;
         }
-        Box::pin(logs::run(&opened.store, self.dry_run, printer)).await?;
+        // New segments would conflict with those of a recovery. The other parts report such a store.
+        if !Box::pin(old_copy::ages_of_leaders(opened)).await.iter().any(old_copy::is_old) {
+            Box::pin(logs::run(&opened.store, self.dry_run, printer)).await?;
+        }
         for partitioned in &opened.partitioned {
             let result = partitions::run_moves(partitioned, MoveOptions::default(), self.dry_run).await;
             printer.part("partitions", name(partitioned.store(), &opened.partitioned).as_deref(), result)?;

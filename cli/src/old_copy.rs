@@ -17,9 +17,12 @@ pub(crate) async fn refuse(stack: &Stack) -> Result<(), CliError> {
     Box::pin(routes::check_ages(stack)).await.map_err(|error| CliError::usage(error.message))?;
     let mut ages = ages_of_leaders(&opened).await;
     ages.extend(join_all(opened.partitioned.iter().map(|partitioned| partitioned.check_age())).await);
-    let old =
-        ages.into_iter().filter_map(Result::err).find(|error| Refusal::of(error) == Some(Refusal::OldCopy));
-    old.map_or(Ok(()), |error| Err(error.into()))
+    Ok(ages.into_iter().find(is_old).unwrap_or(Ok(()))?)
+}
+
+/// Returns `true` if the check of an age has found an old copy, and has not only failed.
+pub(crate) fn is_old(age: &Result<()>) -> bool {
+    age.as_ref().is_err_and(|error| Refusal::of(error) == Some(Refusal::OldCopy))
 }
 
 /// Compares each hot store and each primary with the state that its other stores have seen.

@@ -231,6 +231,14 @@ pub(crate) async fn has_created(source: &Store, origin: &Origin) -> Result<bool>
     Ok(read_record(source).await?.is_some_and(is_own))
 }
 
+/// Returns `true` if `source` passes for an original, and lacks the last origin that was `seen`.
+pub(crate) async fn is_behind<'a>(source: &Store, seen: impl Fn(&str) -> Option<&'a Origin>) -> Result<bool> {
+    let Some(record) = read_record(source).await? else { return Ok(false) };
+    Ok(seen(&record.id).is_some_and(|last| !record.has_passed(last))
+        && !Identity::is_clone(source).await?
+        && !is_newly_adopted(source).await?)
+}
+
 /// Returns `true` if `source` was adopted after its last snapshot.
 pub(crate) async fn is_newly_adopted(source: &Store) -> Result<bool> {
     let identity = if_readable(Identity::read(source).await)?;

@@ -8,6 +8,7 @@ use crate::{
     data::StoredData,
     histories::{histories, with_failures},
     limits::find_unfit,
+    origin::is_behind,
     repair::{read_current, repair},
     sharing::last_with_other_encoding,
     source::check_source,
@@ -183,6 +184,19 @@ impl SnapshotRepository {
         let is_changed = last_with_other_encoding(&catalog, &self.0).is_some();
         let mut sources = catalog.snapshots.into_iter().map(|snapshot| snapshot.source);
         Ok(sources.rfind(|source| is_changed && Some(&**source) != name))
+    }
+
+    /// Returns `true` if the identity of `source` has a snapshot of a state that `source` never had.
+    ///
+    /// `source` has then gone back in time, or an identical clone of it was saved.
+    ///
+    /// # Errors
+    /// The error of either store.
+    #[doc(hidden)]
+    pub async fn is_ahead_of(&self, source: &Store) -> Result<bool> {
+        // In the other order, a concurrent snapshot would look like a later state.
+        let catalog = Catalog::read(&self.0).await?;
+        is_behind(source, |id| catalog.last_origin(id)).await
     }
 
     /// Returns the snapshots that are being created, and those whose creation was interrupted.

@@ -235,6 +235,7 @@ impl Restore {
             is_dry_run: self.is_dry_run,
             stats: RestoreStats { is_opaque, ..RestoreStats::default() },
             damaged: AffectedKeys::default(),
+            unreadable: None,
             clusters: Default::default(),
         };
         let result = records.run(&self.snapshot).await;

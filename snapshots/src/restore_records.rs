@@ -8,11 +8,12 @@ use std::{
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use leasehold_coordination::{IdSkip, SequenceRecord};
-use leasehold_core::{Bytes, Capability, ErrorKind, Key, Result, Store, pair_lists};
+use leasehold_core::{Bytes, Capability, Error, ErrorKind, Key, Result, Store, pair_lists};
 use leasehold_log::backup::LogKey;
 
 use crate::{
     AffectedKeys, RestoreStats, Snapshot,
+    base::is_damaged,
     checksum::{Checksum, damaged},
     data::{Content, read_group, read_large},
     groups::{MAX_CONCURRENT_VALUES, group},
@@ -29,6 +30,8 @@ pub(crate) struct RecordRestore<'a> {
     pub(crate) is_dry_run: bool,
     pub(crate) stats: RestoreStats,
     pub(crate) damaged: AffectedKeys,
+    /// A record that is damaged in the destination.
+    pub(crate) unreadable: Option<Key>,
     /// The state of the cluster in each namespace that has shard data.
     pub(crate) clusters: BTreeMap<String, Cluster>,
 }
@@ -82,7 +85,9 @@ impl RecordRestore<'_> {
             }
             self.stats.skipped_ids = self.skip.after(0);
         }
-        Ok(())
+        let Some(key) = &self.unreadable else { return Ok(()) };
+        let message = format!("{key:?} is damaged, so its ids were not raised; restore into a new store");
+        Err(Error::new(ErrorKind::Corrupt, message).with_store(self.destination))
     }
 
     /// Returns `true` if the restored keys can have ids of the sequences in `namespace`.
@@ -124,9 +129,12 @@ impl RecordRestore<'_> {
         };
         let mut raised = stream::iter(sequences).map(raise).buffer_unordered(MAX_CONCURRENT_VALUES);
         while let Some((key, result)) = raised.next().await {
-            match result {
-                Err(error) if error.kind() == ErrorKind::Corrupt => self.damaged.add(key),
-                result => result?,
+            if !is_damaged(&result) {
+                result?;
+            } else if is_damaged(&read(destination, &key).await) {
+                self.unreadable = Some(key);
+            } else {
+                self.damaged.add(key);
             }
         }
         Ok(())
@@ -192,6 +200,11 @@ impl RecordRestore<'_> {
         }
         Ok(Cluster::Marked)
     }
+}
+
+async fn read(store: &Store, key: &Key) -> Result<Option<Bytes>> {
+    let Some(object) = store.get(key).await? else { return Ok(None) };
+    object.bytes().await.map(Some)
 }
 
 /// Returns `false` for a namespace that snapshots leave out, such as that of a conformance test.

@@ -5,17 +5,17 @@ use std::future::ready;
 use clap::Args;
 use futures_util::stream::TryStreamExt;
 use leasehold::{
-    Entry, ErrorKind, OpenStack, Result, Stack, Store,
+    Entry, ErrorKind, Key, OpenStack, Result, Stack, Store,
     coordination::{IdSkip, SequenceRecord},
     layers::KeptCopy,
     memory::Memory,
-    safety::{Encoding, FOLDER, Frame, Membership},
+    safety::{Encoding, Frame, Membership},
 };
 
 use super::sequences::Sequences;
 use crate::{
     exit::{CliError, EXIT_FAILED},
-    output,
+    output, store,
 };
 
 const ADVICE: &str = "before programs use this store, run `leasehold adopt` with a stack file that \
@@ -107,14 +107,6 @@ impl SkipIds {
         self.raise(&opened.store).await.and(caught_up.map_err(failed))
     }
 
-    /// Fails if a recovery of `stored` has also returned ids outside of the namespace of `stack`.
-    ///
-    /// They are not raised, because their programs can have other layers or keys.
-    pub(crate) async fn check_other_namespaces(self, stack: &Stack, stored: &Store) -> Result<(), CliError> {
-        let is_sequence = |key: &str| SequenceRecord::at(key).is_some_and(|record| !record.is_unknown());
-        self.refuse_outside(stack, stored, is_sequence).await
-    }
-
     /// Opens the store, and calls [`check_other_namespaces`](Self::check_other_namespaces).
     pub(crate) async fn check_other_namespaces_in(self, stack: &Stack) -> Result<(), CliError> {
         if !self.skips() || stack.key_prefix().is_empty() {
@@ -123,26 +115,16 @@ impl SkipIds {
         self.check_other_namespaces(stack, &stack.below_all_layers().open_as_member().await?.store).await
     }
 
-    /// Fails if a cold store has returned any key outside of the namespace of `stack`.
+    /// Fails if the recovered store `stored` has any key outside of the namespace of `stack`.
     ///
-    /// The sequences of its programs were lost with the hot store, and are not raised.
-    pub(crate) async fn check_other_cold_keys(self, stack: &Stack) -> Result<(), CliError> {
-        let stored = stack.below_all_layers().open_as_member().await?.store;
-        self.refuse_outside(stack, &stored, |key| !key.starts_with(FOLDER)).await
-    }
-
-    async fn refuse_outside(
-        self,
-        stack: &Stack,
-        stored: &Store,
-        shows_ids: fn(&str) -> bool,
-    ) -> Result<(), CliError> {
+    /// The sequences of its programs may be lost, and those programs can have other layers or keys.
+    pub(crate) async fn check_other_namespaces(self, stack: &Stack, stored: &Store) -> Result<(), CliError> {
         let (prefix, mut entries) = (stack.key_prefix(), stored.list("").stream());
         while self.skips()
             && !prefix.is_empty()
             && let Some(Entry { key, .. }) = entries.try_next().await?
         {
-            if !key.starts_with(&prefix) && shows_ids(&key) {
+            if !key.starts_with(&prefix) && shows_programs(&key) {
                 let message = format!(
                     "the store was recovered, but ids outside of {prefix:?} can repeat, such as those beside {key:?}; \
                      before their programs start, run `leasehold adopt` with the stack file of each namespace"
@@ -156,6 +138,11 @@ impl SkipIds {
     fn skips(self) -> bool {
         self.margin != Some(0)
     }
+}
+
+/// Returns `false` for the keys that jobs and combined stores write by themselves.
+fn shows_programs(key: &Key) -> bool {
+    !store::is_trace_of_job(key) && SequenceRecord::at(key).is_none_or(|record| !record.is_unknown())
 }
 
 async fn catch_up(stack: &Stack, opened: &OpenStack) -> Result<()> {

@@ -10,7 +10,7 @@ use leasehold::{
         Cut, Log,
         backup::{self, LogKey},
     },
-    safety::{Identity, Membership, Refusal},
+    safety::{Identity, Membership},
 };
 
 use super::{FoundLogs, addresses, blocks, open, opener};
@@ -18,7 +18,7 @@ use crate::{
     adopt::check_may_take_blocks,
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
-    output, store,
+    old_copy, output, store,
 };
 
 #[derive(Args, Debug)]
@@ -92,11 +92,7 @@ impl RepairArgs {
             if log.has_block_stores() && Identity::is_clone(&store).await? {
                 self.skip_ids.raise(&store).await?;
             }
-            if log
-                .check_age_of_blocks()
-                .await
-                .is_err_and(|error| Refusal::of(&error) == Some(Refusal::OldCopy))
-            {
+            if old_copy::is_old(&log.check_age_of_blocks().await) {
                 output::print_error(
                     "warning: another clone has later messages in these block stores, which this one can delete now; \
                      if that clone still exists, save them with `leasehold snapshot create` before a timer runs",

@@ -120,6 +120,12 @@ impl CreateArgs {
         if repository_stack.directories().is_empty() && repository.finished().await?.is_empty() {
             output::print_note("the repository has no snapshots yet; if it should have some, check its URL");
         }
+        if Box::pin(repository.is_ahead_of(&source)).await.unwrap_or(false) {
+            output::print_error(
+                "warning: the store is older than its last snapshot, so its ids can repeat, and it starts a new \
+                 history; if it is a restored backup or a disk image, run `leasehold adopt`",
+            );
+        }
         let mut create = repository
             .create(&source)
             .default_name(name)

@@ -150,7 +150,7 @@ pub(super) async fn recover(arguments: RecoverArgs, url: Option<String>) -> Resu
         let alone = (read_only && cold.is_none()).then(|| stack.with_member_alone(members[0]));
         let recovered = alone.as_ref().unwrap_or(&stack);
         skip_ids.raise_in(recovered).await?;
-        code = Box::pin(skip_ids.check_other_cold_keys(recovered)).await.and(code);
+        code = Box::pin(skip_ids.check_other_namespaces_in(recovered)).await.and(code);
         if recovered.key_prefix().is_empty() {
             output::print_note(
                 "ids in a namespace may repeat; to raise them, run leasehold adopt with that layer",

@@ -317,7 +317,7 @@ fn partition_older_than_a_snapshot_replaces_no_snapshot() {
         let workspace = workspace(&format!(
             r#"stack stack.toml "{{ partitions = ['one', 'two', 'three'] }}"; $LH put a 1; $LH maintain
             $LH snapshot create backup; cp -al {name} image; for key in $(seq 12); do $LH put $key 1; done
-            $LH snapshot create backup > good; find {name} -mindepth 1 -delete; cp -al image/. {name}"#
+            $LH snapshot create backup > good; rm -r {name}/*; cp -al image/* {name}"#
         ));
         workspace.run("$LH snapshot create backup; $LH snapshot prune backup --keep 1").expect(0);
         workspace.run("$LH snapshot verify backup $(cut -d' ' -f1 good)").expect(0);
@@ -398,4 +398,79 @@ fn cut_keeps_the_later_of_two_histories() {
     );
     workspace.run("$LH log repair jobs --cut").expect(4);
     assert_eq!(workspace.run("$LH log read jobs").expect(0).stdout, "1\n3\n4\n");
+}
+
+#[test]
+fn snapshot_of_an_old_image_warns_of_its_ids() {
+    for (step, warns) in [("true", true), ("$LH adopt", false)] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "'data'"; $LH put a 1; $LH snapshot create backup; cp -al data image
+            $LH snapshot create backup; rm -r data/*; cp -al image/* data; {step}"#
+        ));
+        let created = workspace.run("$LH snapshot create backup").expect(0);
+        assert_eq!(created.stderr.contains("older than its last snapshot"), warns);
+    }
+}
+
+#[test]
+fn recovery_names_a_namespace_whose_ids_are_lost() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }" "$app"; sed s/app/b/ stack.toml > b.toml
+        $LH put a 1; $LH --store b.toml put a 1; $LH maintain; rm -r data"#,
+    );
+    assert!(workspace.run("$LH mirror restore").expect(4).stderr.contains("ids outside of"));
+}
+
+#[test]
+fn snapshot_of_a_log_with_old_settings_is_incomplete() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; echo 1 | $LH log append jobs; key=_cluster/logs/jobs/settings
+        $LH get $key > old; $LH log resize jobs 2; echo 2 | $LH log append jobs; $LH maintain
+        $LH put $key @old --force"#,
+    );
+    workspace.run("$LH snapshot create backup").expect(4);
+}
+
+#[test]
+fn tombstone_without_attributes_is_no_later_write() {
+    let workspace = workspace(
+        r#"mkdir live; stack live/app.toml "{ home = 'data', copies = ['replica'] }"
+        export LEASEHOLD_STORE=live/app.toml; $LH put a 1; $LH put b 1; $LH maintain; $LH del b; $LH maintain
+        cp -r live saved; rm -r live; mv saved live"#,
+    );
+    workspace.run("$LH adopt live/app.toml --force; $LH maintain live/app.toml").expect(0);
+}
+
+#[test]
+fn removed_replica_returns_after_another_took_its_position() {
+    let workspace = workspace(
+        r#"copies() { stack stack.toml "{ home = 'data', copies = [$1] }"; }
+        copies "'one', 'two'"; $LH put a 1; $LH maintain; copies "'two'"; $LH mirror set-copies; $LH put a 2
+        copies "'one', 'two'""#,
+    );
+    let read = workspace.run("$LH mirror set-copies > plan; $LH --store one get a").expect(0);
+    assert_eq!(read.stdout, "2");
+}
+
+#[test]
+fn timer_on_an_old_hot_store_hinders_no_recovery() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ hot = 'hot', cold = 'cold', min-idle = '0s', min-bytes = '100B' }"; $LH init
+        seq 10 | $LH log append jobs; $LH maintain; seq 11 20 | $LH log append jobs; cp -a hot old
+        seq 21 900 | $LH log append jobs; $LH maintain; $LH maintain; rm -r hot; mv old hot"#,
+    );
+    workspace.run("$LH maintain").expect(4);
+    workspace.run("$LH tier recover --dry-run").expect(0);
+}
+
+/// The directory and its values keep their inodes, as a backup can after the original was deleted.
+#[test]
+fn directory_with_the_same_inodes_is_born_later() {
+    for layer in ["", "$secret"] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "'data'" "{layer}"; $LH put a 1; $LH snapshot create backup
+            cp -a data/.leasehold saved; rm -r data/.leasehold; mv saved data/.leasehold"#
+        ));
+        assert!(workspace.run("$LH ids allocate orders 1").expect(0).stderr.contains("is a clone"));
+    }
 }

@@ -126,3 +126,12 @@ fn internal_keys_of_a_namespace_need_force() {
     }
     assert_eq!(store.run(["ls", "--all"]).expect(0).stdout, "tenant/_locks/job\n");
 }
+
+#[test]
+fn restore_over_a_damaged_sequence_blames_the_store() {
+    let workspace = crate::second_generation::workspace(
+        r#"stack stack.toml "'data'" "$secret"; $LH put a 1; $LH ids allocate orders 5
+        $LH snapshot create backup; truncate -s -1 "$(find data -name pool)""#,
+    );
+    workspace.run("$LH snapshot restore backup --replace").expect_error(4, "restore into a new store");
+}

@@ -16,6 +16,7 @@ use crate::{
     scan::Scan,
     settings::{Settings, State},
     tail::Tail,
+    wire::damaged,
 };
 
 /// Returns the archive of the log whose keys start with `folder`. This does not write.
@@ -39,6 +40,10 @@ pub async fn export(
     // The groups come first, so that none is ahead of the end of a partition.
     let groups = progress_frames(read_groups(&log, &settings).await?);
     let (partitions, current) = (log.all_partitions(&settings), settings.current().number);
+    // These segments were listed before the settings were read, so no resize explains them.
+    if copied.iter().any(|name| name.generation > current) {
+        return Err(damaged("the settings of the log are older than its last resize"));
+    }
     // A resize may close the last generation at any time. The restored log does not continue it.
     let start = Frame::Start {
         settings: Some(Settings { state: State::Open, blocks: None, layers: None, ..settings }),
