@@ -213,3 +213,11 @@ fn store_with_verify_above_encrypt_is_rekeyed() {
     ));
     workspace.run("$LH check --read --repository backup.toml").expect(0);
 }
+
+#[test]
+fn write_without_any_key_of_the_values_warns() {
+    let workspace = crate::second_generation::workspace(
+        r#"stack old.toml "'data'" "$secret"; sed 's/"1"/"2"/' old.toml > stack.toml; $LH put a 1"#,
+    );
+    assert!(workspace.run("$LH --store old.toml put b 1").expect(0).stderr.contains(r#"need the key "2""#));
+}

@@ -189,11 +189,16 @@ impl Rewriter<'_> {
     }
 
     /// Returns an error for each sampled value with the id of the current key, if it decrypts none.
+    ///
+    /// Returns one error if all sampled values have unknown keys.
     pub(super) async fn sample_current_key(&self, max_values: usize) -> Vec<Error> {
         // The work itself reports a store that has failed.
         let Ok(values) = self.values().await else { return Vec::new() };
         let (mut values, mut errors) = (values.take(max_values), Vec::new());
+        let (mut last, mut has_known_key) = (None, false);
         while let Some(Ok((key, id))) = values.next().await {
+            last = Some(id);
+            has_known_key |= self.keys.fingerprint(id.as_str()).is_some();
             if id == self.current && !is_in_trash(&key) {
                 match self.check_decrypts(key).await {
                     Err(error) if error.kind() == ErrorKind::InvalidInput => errors.push(error),
@@ -201,6 +206,13 @@ impl Rewriter<'_> {
                 }
             }
         }
+        errors.extend(last.filter(|_| !has_known_key).map(|id| {
+            Error::invalid_input(format!(
+                "the stored values need the key {id:?}, so their programs may be unable to read those of key {:?}; \
+                 use their current stack file",
+                self.current
+            ))
+        }));
         errors
     }
 
