@@ -33,7 +33,7 @@ use crate::{
     ids::SkipIds,
     mirror::copy_keys,
     old_copy, opened_stores, output, routes,
-    store::{is_trial, require_url},
+    store::{is_clone, is_trial, require_url},
 };
 
 #[derive(Args, Debug)]
@@ -133,7 +133,8 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
             )));
         }
     }
-    let lacks_writes = match Box::pin(find_later_write(&opened, &shared)).await? {
+    let has_clone = is_clone(&stack, &opened.store).await?;
+    let lacks_writes = match Box::pin(find_later_write(&opened, &shared, has_clone)).await? {
         Some(refusal) if !accept_older => return Err(refusal),
         refusal => refusal.is_some(),
     };

@@ -1,6 +1,6 @@
 //! Finds the stores that `adopt` would take over from another clone.
 
-use std::{fs, iter};
+use std::fs;
 
 use leasehold::{
     ErrorKind, OpenStack, Stack, Store,
@@ -110,13 +110,17 @@ pub(super) async fn record_cold_names(stack: &Stack) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Returns the refusal for a cloned primary that lacks a write of a replica that it takes over.
+/// Returns the refusal for a primary that lacks a write of a replica, unless both are clones.
 pub(super) async fn find_later_write(
     opened: &OpenStack,
     shared: &[String],
+    has_clone: bool,
 ) -> Result<Option<CliError>, CliError> {
-    for (mirror, replica) in opened.mirrors.iter().flat_map(|mirror| iter::repeat(mirror).zip(shared)) {
-        match mirror.check_has_writes_of(replica).await {
+    // A backup that was restored in place can look like the original.
+    let is_in_place = shared.is_empty() && !has_clone;
+    for mirror in &opened.mirrors {
+        match mirror.check_has_writes_of(|replica| is_in_place || shared.iter().any(|it| it == replica)).await
+        {
             Err(error) if Refusal::of(&error) == Some(Refusal::OldCopy) => {
                 return Ok(Some(CliError::usage(format!(
                     "{}, so nothing was changed; to keep them, run `leasehold mirror restore` with a new primary, \

@@ -1,26 +1,30 @@
 //! Finds the writes that a replica has received, and that a restored primary lacks.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::SystemTime};
 
 use futures_util::stream::TryStreamExt;
-use leasehold_core::{Error, Key, OmittedNames, Result, safety::Refusal};
+use leasehold_core::{
+    Error, Key, OmittedNames, Result,
+    safety::{InternalFolder, Refusal, SNAPSHOT_HISTORY},
+};
 
 use super::{copy::MirrorCopy, link::Link, pairs::visit_pairs, source_mark::Stored, store::MirrorStore};
 use crate::{reserved_keys::FOLDER, same_value::read_digest};
 
 impl MirrorStore {
-    /// Checks that the primary has all writes of the replica with this name. Writes nothing.
+    /// Checks that the primary has all writes of the replicas with chosen names. Writes nothing.
     ///
     /// [`check_age`](Self::check_age) does not find the writes after the last sync.
     ///
     /// # Errors
-    /// Returns [`Refusal::OldCopy`] if the primary lacks a key, or has an older value of it.
+    /// Returns [`Refusal::OldCopy`] if the primary lacks a key, or has an older value of it. A
+    /// value that was replicated after the last sync must be equal.
     ///
     /// # Cost
     /// A list of both stores, and two `head` requests for each key.
     #[doc(hidden)]
-    pub async fn check_has_writes_of(&self, replica: &str) -> Result<()> {
-        for copy in self.copies.iter().filter(|copy| copy.link.copy.to_string() == replica) {
+    pub async fn check_has_writes_of(&self, is_chosen: impl Fn(&str) -> bool + Sync) -> Result<()> {
+        for copy in self.copies.iter().filter(|copy| is_chosen(&copy.link.copy.to_string())) {
             copy.check_has_no_later_write().await?;
         }
         Ok(())
@@ -29,8 +33,9 @@ impl MirrorStore {
 
 impl MirrorCopy {
     async fn check_has_no_later_write(self: &Arc<Self>) -> Result<()> {
+        let synced = self.link.time_of_record().await?;
         let check = |key: Key| async move {
-            if key.starts_with(FOLDER) || !self.has_later_write(&key).await? {
+            if key.starts_with(FOLDER) || !self.has_later_write(&key, synced).await? {
                 return Ok(());
             }
             let Link { home, copy, .. } = &self.link;
@@ -44,8 +49,11 @@ impl MirrorCopy {
         Ok(())
     }
 
-    async fn has_later_write(&self, key: &Key) -> Result<bool> {
+    /// `synced` is the time of the last sync on the clock of the replica.
+    async fn has_later_write(&self, key: &Key, synced: Option<SystemTime>) -> Result<bool> {
         let Some(stored) = self.store.head(key).await? else { return Ok(false) };
+        // A later time in the primary proves nothing then. A restore or a program may have set it.
+        let is_unconfirmed = stored.modified >= synced && !is_replaceable(key);
         let (size, stored) = (stored.size, self.read_stored(stored)?);
         let (copied, home) = match (stored, self.head_at_home(key).await?) {
             (Stored::Copy(copied), Some(home)) => (copied, home),
@@ -53,7 +61,8 @@ impl MirrorCopy {
             (Stored::Foreign, None) => return Ok(!self.is_bare_tombstone(key, size).await?),
             _ => return Ok(false),
         };
-        if home.modified.zip(copied.modified).is_none_or(|(home, copied)| home >= copied) {
+        let is_older = home.modified.zip(copied.modified).is_some_and(|(home, copied)| home < copied);
+        if !is_older && !is_unconfirmed {
             return Ok(false);
         }
         // Archives round file times down, so an earlier time alone proves nothing.
@@ -61,4 +70,9 @@ impl MirrorCopy {
         let [home, copied] = digests.map(|read| read.map(|(_, digest)| digest));
         Ok(home != copied)
     }
+}
+
+/// Returns `true` for a record that timers rewrite, such as a lock, and that has no data of users.
+fn is_replaceable(key: &Key) -> bool {
+    InternalFolder::is_coordination(key) && !key.contains("_cluster/logs/") || key.ends_with(SNAPSHOT_HISTORY)
 }

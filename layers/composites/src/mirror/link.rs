@@ -129,6 +129,11 @@ impl Link {
         }
     }
 
+    /// Returns the time at which the replica has stored the record, as at the end of a sync.
+    pub(super) async fn time_of_record(&self) -> Result<Option<SystemTime>> {
+        Ok(self.copy.head(self.record_key()).await?.and_then(|record| record.modified))
+    }
+
     /// Counts a sync in which no key failed. `is_complete` is `false` if the primary has names that
     /// are not keys.
     pub(super) async fn count_pass(&self, is_complete: bool) -> Result<()> {
