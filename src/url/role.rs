@@ -13,7 +13,9 @@ use std::sync::{
 use futures_util::future::join;
 use leasehold_core::{
     Attributes, BoxFuture, Error, ErrorKind, GetOptions, Key, Metadata, Result, StorageAdapter, Store,
-    safety::{Announcement, FOLDER, InternalFolder, MARK_BYTES, Membership, Phase, Role, is_mark_content},
+    safety::{
+        Announcement, FOLDER, InternalFolder, Kind, MARK_BYTES, Membership, Phase, Role, is_mark_content,
+    },
 };
 
 use super::atomic_guard::AtomicGuard;
@@ -21,6 +23,8 @@ use adapter::RoleAdapter;
 
 /// The record that the check of a store for leases reads before it writes.
 const CHECK_RESULT: &str = "_locks/.preflight/result-1";
+/// The folder in which that check writes.
+const CHECK_FOLDER: &str = "_locks/.preflight/";
 
 /// The effect of a role on programs that open the store alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,6 +91,7 @@ impl RoleChecks {
             store: store.clone(),
             role: OnceLock::new(),
             must_warn: AtomicBool::new(false),
+            part: OnceLock::new(),
             is_ended: self.is_ended.clone(),
             is_combined: self.is_combined,
         };
@@ -102,6 +107,8 @@ struct Member {
     role: OnceLock<Effect>,
     /// Other stores have a part of the keys, and no write has reported that yet.
     must_warn: AtomicBool,
+    /// The record, if this is a store of a route or of partitions.
+    part: OnceLock<Membership>,
     atomic: Option<AtomicGuard>,
     is_ended: Arc<AtomicBool>,
     is_combined: bool,
@@ -118,8 +125,12 @@ impl Member {
         let role = match Box::pin(Membership::read_outermost(&self.store)).await {
             Ok(membership) => {
                 let is_part = |it: &Membership| it.is_current() && matches!(it.role(), Role::Store(_));
-                self.must_warn.store(membership.as_ref().is_some_and(is_part), Ordering::Relaxed);
-                membership.as_ref().map_or(Effect::Plain, Effect::of)
+                let effect = membership.as_ref().map_or(Effect::Plain, Effect::of);
+                if let Some(part) = membership.filter(is_part) {
+                    self.must_warn.store(true, Ordering::Relaxed);
+                    self.part.get_or_init(|| part);
+                }
+                effect
             }
             // The caller may only write, or the record was written through other layers.
             Err(error)
@@ -201,6 +212,9 @@ impl Member {
                  old one; use the stack file that has both until `leasehold migrate` has copied all values",
                 )
             }
+            Ok(_) if relies_on_absence && self.may_be_elsewhere(key) => Error::invalid_input(
+                "the store is part of a route or of partitions, and another part can have this key; use their stack file",
+            ),
             Ok(_) => {
                 if !self.is_ended.load(Ordering::Relaxed) && self.must_warn.swap(false, Ordering::Relaxed) {
                     tracing::warn!(
@@ -214,6 +228,16 @@ impl Member {
             Err(error) => error,
         };
         Err(self.error_of_call(&error, operation, key))
+    }
+
+    /// Returns `true` if a new `key` could be a second lock, sequence or log of the same name.
+    fn may_be_elsewhere(&self, key: &Key) -> bool {
+        let Some(part) = self.part.get().filter(|_| !self.is_ended.load(Ordering::Relaxed)) else {
+            return false;
+        };
+        InternalFolder::is_coordination(key)
+            && !key.contains(CHECK_FOLDER)
+            && (part.kind() == Some(Kind::Partitions) || part.routes_elsewhere(key))
     }
 
     /// Names the caller's own call in the error of a check, because it knows nothing about records.

@@ -126,6 +126,11 @@ impl RestoreArgs {
                  `leasehold adopt` with a stack file that has it and all their layers",
             );
         }
+        if stack.key_prefix().is_empty() && self.skip_ids != Some(0) && !self.json {
+            output::print_note(
+                "if a namespace got its first ids after the snapshot, run `leasehold adopt` with its stack file",
+            );
+        }
         require_complete(&snapshot)?;
         Box::pin(check_recovered_logs(&destination, &mixed_logs)).await?;
         if stats.foreign_clusters.count() > 0 {

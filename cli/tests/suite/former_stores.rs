@@ -8,7 +8,9 @@ fn sequence_behind_a_route_is_reported() {
         r#"stack stack.toml "[{ keys = '_cluster/**', url = 'records' }, { url = 'data' }]"
         $LH --store data put a 1; $LH routes change data stack.toml; $LH check"#,
     );
-    assert!(workspace.run("$LH --store data ids allocate s 1").expect(0).stderr.contains("part of a route"));
+    // An earlier release allocates ids there.
+    let write = workspace.run("$LH --store data put _cluster/ids/s/pool 1 --force").expect(0);
+    assert!(write.stderr.contains("part of a route"));
     assert!(workspace.run("$LH check").expect(1).stderr.contains("hides keys"));
 }
 

@@ -474,3 +474,30 @@ fn directory_with_the_same_inodes_is_born_later() {
         assert!(workspace.run("$LH ids allocate orders 1").expect(0).stderr.contains("is a clone"));
     }
 }
+
+#[test]
+fn later_time_of_a_backup_hides_no_write_of_the_replica() {
+    for restore in [
+        "rm -r data; cp -a image data; echo 3 | $LH log append jobs; $LH put a 3",
+        "rm -r data; cp -r --preserve=xattr image data",
+        "rm -r data/*; cp -al image/* data",
+    ] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{{ home = 'data', copies = ['replica'] }}"; $LH put a 1; echo 1 | $LH log append jobs
+            $LH maintain; cp -al data image; $LH put a 2; echo 2 | $LH log append jobs; {restore}"#
+        ));
+        workspace.run("$LH adopt").expect_error(2, "lacks writes of its replica");
+    }
+}
+
+#[test]
+fn former_url_of_a_route_starts_no_second_sequence() {
+    let workspace = workspace(
+        r#"stack stack.toml "[{ keys = ['a, b', '_cluster/**'], url = 'fast' }, { url = 'data' }]"
+        $LH --store data put a 1; $LH --store data ids allocate orders 5; $LH routes change data stack.toml"#,
+    );
+    assert!(
+        workspace.run("$LH --store data ids allocate orders 5").expect(2).stderr.contains("another part")
+    );
+    workspace.run("$LH --store data lock job -- true; $LH --store fast ids allocate users 5").expect(0);
+}

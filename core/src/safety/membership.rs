@@ -3,12 +3,12 @@
 //! Each underlying store has the record `_leasehold/composite`. Released programs compare and print
 //! its texts, so these keep their bytes. This module is the only one that interprets them.
 
-use std::fmt;
+use std::{fmt, iter};
 
 use serde::{Deserialize, Serialize};
 
 use super::{Encoding, FOLDER, Frame, InternalFolder, MAX_DEPTH, find_record};
-use crate::{Error, ErrorKind, Json, Key, Result, Store};
+use crate::{Error, ErrorKind, Json, Key, KeyPattern, Result, Store};
 
 /// The name of the record in the [folder](find_record) of an underlying store.
 pub const MEMBER_RECORD: &str = "composite";
@@ -306,9 +306,26 @@ impl Membership {
 
     /// Returns the number of stores of a route, or `None` for any other combined store.
     pub fn stores_of_route(&self) -> Option<usize> {
-        let numbers = self.settings.split(" in store ").skip(1);
-        let last = numbers.filter_map(|rest| rest.split(',').next()?.parse().ok()).max();
+        let last = self.route().map(|(_, number)| number).max();
         last.filter(|_| self.kind() == Some(Kind::Route))
+    }
+
+    /// Returns `true` if this is a store of a route, and the route has `key` in another store.
+    pub fn routes_elsewhere(&self, key: &Key) -> bool {
+        let is_match = |(pattern, _): &(&str, _)| KeyPattern::new(pattern).is_ok_and(|it| it.matches(key));
+        self.kind() == Some(Kind::Route)
+            && self.role != Role::Store(self.route().find(is_match).map_or(1, |(_, number)| number))
+    }
+
+    /// Returns the patterns of a route in order, each with the number of its store.
+    fn route(&self) -> impl Iterator<Item = (&str, usize)> {
+        let mut rest = self.settings.strip_prefix("a route with ").unwrap_or_default();
+        iter::from_fn(move || {
+            let (pattern, after) = rest.split_once(" in store ")?;
+            let number;
+            (number, rest) = after.split_once(", ").unwrap_or((after, ""));
+            Some((pattern, number.parse().ok()?))
+        })
     }
 
     /// Returns the state of the combined store.
