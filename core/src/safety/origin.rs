@@ -26,6 +26,8 @@ const PARENT: &str = "parent";
 const WRITTEN: &str = "written";
 /// The length of the longest recorded name. Combined stores need space for their own attributes.
 const MAX_NAME_BYTES: usize = 256;
+/// The recorded version while the witness is rewritten. It matches all versions.
+const ANY_VERSION: &str = "any version";
 /// The length of the text that an adoption writes into the witness.
 const TOKEN_BYTES: u64 = 32;
 
@@ -83,6 +85,12 @@ impl Origin {
         key.ends_with(VERSION) && Self::folder_of(key).is_some()
     }
 
+    /// Returns `true` if `key` is the value whose version is recorded.
+    #[doc(hidden)]
+    pub fn is_witness(key: &str) -> bool {
+        key.ends_with(WITNESS) && Self::folder_of(key).is_some()
+    }
+
     /// Returns `true` if the store was copied after the records were written.
     ///
     /// # Errors
@@ -94,7 +102,8 @@ impl Origin {
                 let Some(witness) = self.store.head(self.key(WITNESS)).await? else { return Ok(true) };
                 let record = self.store.head(self.key(VERSION)).await?;
                 Ok(record.is_some_and(|record| self.is_another_file(&record.attributes))
-                    || self.store.head(self.stamp(&witness)).await?.is_none())
+                    || self.store.head(self.stamp_of_any_version()).await?.is_none()
+                        && self.store.head(self.stamp(&witness)).await?.is_none())
             }
             descent => Ok(matches!(descent, Descent::Copy { .. })),
         }
@@ -106,6 +115,31 @@ impl Origin {
     /// The error of the store.
     pub async fn record(&self) -> Result<()> {
         self.write(self.attribute(PARENT).await.unwrap_or_default()).await
+    }
+
+    /// Lets the original accept a rewritten witness until the next [`record`](Self::record).
+    ///
+    /// Meanwhile, only a copied file or directory is recognised as a clone.
+    ///
+    /// # Errors
+    /// The error of the store.
+    #[doc(hidden)]
+    pub async fn suspend(&self) -> Result<()> {
+        let Some(record) = self.store.head(self.key(VERSION)).await? else { return Ok(()) };
+        if self.has_stamps() {
+            self.store.put(self.stamp_of_any_version(), Bytes::new()).await?;
+        }
+        self.put_record(ANY_VERSION.into(), record.attributes, Precondition::None).await
+    }
+
+    /// Returns `true` if the original [is suspended](Self::suspend).
+    ///
+    /// # Errors
+    /// The error of the store.
+    #[doc(hidden)]
+    pub async fn is_suspended(&self) -> Result<bool> {
+        let Some(record) = self.store.get(self.key(VERSION)).await? else { return Ok(false) };
+        Ok(record.bytes().await? == ANY_VERSION)
     }
 
     /// Makes the store count as a clone until the next [`record`](Self::record).
@@ -137,7 +171,11 @@ impl Origin {
     /// Works like [`record`](Self::record), for a store that was copied from `parent`.
     async fn write(&self, parent: Option<String>) -> Result<()> {
         let (version, location) = self.describe(parent).await?;
-        self.put_record(version.into(), location, Precondition::None).await
+        self.put_record(version.into(), location, Precondition::None).await?;
+        if self.has_stamps() {
+            self.store.delete(self.stamp_of_any_version()).await?;
+        }
+        Ok(())
     }
 
     async fn put_record(
@@ -157,7 +195,7 @@ impl Origin {
 
     pub(super) async fn read(&self) -> Result<Descent> {
         let Some(recorded) = self.store.get(self.key(VERSION)).await? else { return Ok(Descent::Unrecorded) };
-        let location = recorded.metadata.attributes.clone();
+        let Metadata { attributes: location, version, .. } = recorded.metadata.clone();
         if self.is_another_file(&location) {
             return Ok(COPIED);
         }
@@ -166,10 +204,13 @@ impl Origin {
             return Ok(DERIVED);
         }
         let witness = self.store.get(self.key(WITNESS)).await?;
-        let Some(witness) = witness.filter(|witness| witness.version().as_str().as_bytes() == recorded)
-        else {
-            return Ok(COPIED);
-        };
+        let Some(witness) = witness else { return Ok(COPIED) };
+        if recorded != witness.version().as_str() && recorded != ANY_VERSION {
+            // The witness may have been rewritten between the two reads.
+            let is_unchanged =
+                self.store.head(self.key(VERSION)).await?.is_some_and(|it| it.version == version);
+            return if is_unchanged { Ok(COPIED) } else { Box::pin(self.read()).await };
+        }
         // One bucket can have several URLs, so the name alone proves nothing.
         let times = location.get(WRITTEN).zip(self.time_in_bucket(&witness.metadata));
         if times.is_some_and(|(recorded, own)| recorded != own)
@@ -302,6 +343,10 @@ impl Origin {
     fn stamp(&self, witness: &Metadata) -> String {
         let inode = self.store.capabilities().inode();
         self.key(&stamp_name(witness.version.as_str(), inode, self.time_in_bucket(witness)))
+    }
+
+    fn stamp_of_any_version(&self) -> String {
+        self.key(&stamp_name(ANY_VERSION, self.store.capabilities().inode(), None))
     }
 
     fn key(&self, name: &str) -> String {

@@ -257,3 +257,19 @@ async fn sample_of_a_contested_store_is_read_and_continued() {
     Identity::adopt(hot).await.unwrap();
     assert!(!open().await.unwrap().is_contested());
 }
+
+#[tokio::test]
+async fn suspended_original_is_no_clone_at_any_step() {
+    let [store] = stores();
+    let origin = Origin::new(&store, "_leasehold/");
+    let adopted = Identity::adopt(&store).await.unwrap();
+    let rewrite =
+        async || store.put("_leasehold/origin", adopted.adoption().unwrap().to_owned()).await.unwrap();
+    origin.suspend().await.unwrap();
+    rewrite().await;
+    assert_eq!(Identity::read(&store).await.unwrap(), adopted);
+    origin.record().await.unwrap();
+    assert_eq!(Identity::read(&store).await.unwrap(), adopted);
+    rewrite().await;
+    assert!(origin.is_copy().await.unwrap());
+}

@@ -61,8 +61,10 @@ impl Rewriter<'_> {
                     retirement.write(&self.namespace()?).await?;
                 }
                 match Origin::folder_of(&key) {
+                    // An interrupted call can have rewritten all records, and left the origin suspended.
+                    Some(_) if Origin::is_record(&key) => origins.push((key, id)),
                     _ if id == self.current => {}
-                    Some(_) => origins.push(key),
+                    Some(_) => origins.push((key, id)),
                     None => writes.push(self.rewrite(key)),
                 }
             }
@@ -70,8 +72,8 @@ impl Rewriter<'_> {
                 count(result, report)?;
             }
             // One after the other, because the two records of a store depend on each other.
-            for key in origins {
-                count(self.rewrite_origin(key).await, report)?;
+            for (key, id) in origins {
+                count(self.rewrite_origin(key, id == self.current).await, report)?;
             }
         }
         self.encrypted.flush().await
@@ -256,10 +258,11 @@ impl Rewriter<'_> {
     }
 
     /// Rewrites one of the two records whose versions show that the store is not a clone.
-    async fn rewrite_origin(&self, key: Key) -> Result<bool> {
+    async fn rewrite_origin(&self, key: Key, is_current: bool) -> Result<bool> {
         let store = match frame(&self.encrypted, &key).await? {
             None => self.encrypted.clone(),
             Some(Frame::Verify) => self.encrypted.clone().layer(Verify::new()),
+            Some(_) if is_current => return Ok(false),
             Some(_) => {
                 let message =
                     "another layer encodes this record; `leasehold adopt` writes it with the current key";
@@ -267,9 +270,13 @@ impl Rewriter<'_> {
             }
         };
         let origin = Origin::new(&store, Origin::folder_of(&key).unwrap_or_default());
-        let was_copy = origin.is_copy().await?;
-        let is_written = self.rewrite(key).await?;
-        if !was_copy && origin.is_copy().await? {
+        let is_original = !self.is_dry_run && !origin.is_copy().await?;
+        // Otherwise the store would be a clone meanwhile, and stay one after an interruption.
+        if is_original && Origin::is_witness(&key) {
+            origin.suspend().await?;
+        }
+        let is_written = !is_current && self.rewrite(key).await?;
+        if is_original && origin.is_suspended().await? {
             origin.record().await?;
         }
         Ok(is_written)
