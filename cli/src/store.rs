@@ -69,8 +69,14 @@ pub(crate) async fn open_shared(url: &str) -> Result<Store, CliError> {
     for_writes(&stack, Box::pin(stack.open_existing()).await?).await
 }
 
-/// Refuses a wrong key file, with which this host writes values that no other one can read.
 async fn for_writes(stack: &Stack, opened: OpenStack) -> Result<Store, CliError> {
+    refuse_wrong_key(stack).await?;
+    Box::pin(stack.follow_renames()).await;
+    Ok(opened_stores::add(opened).store)
+}
+
+/// Refuses a wrong key file, with which this host writes values that no other one can read.
+pub(crate) async fn refuse_wrong_key(stack: &Stack) -> Result<(), CliError> {
     match &Box::pin(stack.sample_current_keys(KEY_SAMPLE_OF_WRITES, 1)).await[..] {
         [] => {}
         // The value may be damaged, or the only write of a host with a wrong key file.
@@ -78,11 +84,11 @@ async fn for_writes(stack: &Stack, opened: OpenStack) -> Result<Store, CliError>
         _ => {
             return Err(CliError::usage(
                 "the first key does not decrypt the values that have its id, so nothing was written; check the \
-                 encryption keys, and give this one a new id if those values were written with a wrong file",
+                 encryption keys and the layers, and give this one a new id if those values were written with a wrong file",
             ));
         }
     }
-    Ok(opened_stores::add(opened).store)
+    Ok(())
 }
 
 /// Works like [`open_shared`], for a command that only shows locks, leaders or members.

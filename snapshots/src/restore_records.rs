@@ -8,7 +8,7 @@ use std::{
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use leasehold_coordination::{IdSkip, SequenceRecord};
-use leasehold_core::{Bytes, Capability, Error, ErrorKind, Key, Result, Store, pair_lists};
+use leasehold_core::{Bytes, Capability, Error, ErrorKind, Key, Result, Store, pair_lists, safety::Frame};
 use leasehold_log::backup::LogKey;
 
 use crate::{
@@ -58,6 +58,7 @@ impl RecordRestore<'_> {
         });
         let mut records = pin!(records);
         let (mut namespaces, mut with_floor) = (BTreeSet::from([String::new()]), BTreeSet::new());
+        let mut foreign = BTreeSet::new();
         while let Some(records) = records.try_next().await? {
             let (mut saved, mut sequences) = (Vec::new(), Vec::new());
             for (value, entry) in records {
@@ -65,6 +66,14 @@ impl RecordRestore<'_> {
                 let key = key.expect("a pair has at least one item");
                 let namespace = SequenceRecord::namespace_of(&key).expect("the key is that of a record");
                 if !self.concerns(namespace) || !is_saved(namespace) {
+                    continue;
+                }
+                // Programs with other layers or keys could not read their raised records.
+                if value.is_none()
+                    && !namespaces.contains(namespace)
+                    && (foreign.contains(namespace) || Frame::is_foreign(self.destination, &key).await?)
+                {
+                    foreign.insert(namespace.to_owned());
                     continue;
                 }
                 namespaces.insert(namespace.to_owned());

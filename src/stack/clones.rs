@@ -93,6 +93,20 @@ impl Stack {
         Ok(())
     }
 
+    /// Records the names of the underlying files and directories, so that later clones find them.
+    ///
+    /// Stores that fail, or refuse the write, are skipped.
+    #[doc(hidden)]
+    pub async fn follow_renames(&self) {
+        for stack in self.with_descendants().into_iter().skip(1) {
+            if matches!(&stack.source, Source::Url(url) if is_local(url))
+                && let Ok(opened) = stack.open_as_member().await
+            {
+                _ = Identity::follow_rename(&opened.store).await;
+            }
+        }
+    }
+
     /// Returns this stack with the layer `namespace` on top.
     #[doc(hidden)]
     #[must_use]

@@ -180,8 +180,16 @@ async fn of_followers(stack: &Stack) -> Result<Vec<Shared>, CliError> {
     }
     let Some((leader, followers)) = stores.split_first() else { return Ok(found) };
     let is_clone = Identity::is_clone(leader).await?;
+    // The original may have been renamed after its last sync or run.
+    let mut renamed = Identity::name_of_original(leader).await?.filter(|_| is_clone);
+    if let Some(name) = &renamed
+        && is_lost(name).await
+    {
+        renamed = None;
+    }
     for follower in followers {
         let [of_leader, of_follower] = recorded_names(follower).await?;
+        let of_leader = of_leader.map(|name| renamed.clone().unwrap_or(name));
         let is_recorded = of_leader.is_some();
         let (shared, previous) =
             match (other_place(of_leader, leader).await, other_place(of_follower, follower).await) {

@@ -14,7 +14,7 @@ use super::Part;
 use crate::{
     exit::CliError,
     health::{self, snapshots::MAX_CLOCK_DIFFERENCE},
-    output,
+    ids, output,
     progress::Progress,
     snapshot::{is_replaced, may_lack_cold_data},
 };
@@ -32,6 +32,8 @@ pub(super) struct Backup {
     snapshots: Vec<Snapshot>,
     /// The number of all other ones.
     others: u64,
+    /// The last earlier snapshot with the same name, unless the store was restored or adopted.
+    replaced: Option<Snapshot>,
 }
 
 impl Backup {
@@ -61,6 +63,13 @@ impl Backup {
         // A restore chooses by this order, and not by the clocks of the hosts.
         let finished = repository.finished().await?;
         snapshots.sort_by_cached_key(|snapshot| finished.iter().position(|other| other.id == snapshot.id));
+        let mut replaced = None;
+        if let Some(first) = snapshots.first()
+            && !ids::were_raised(source).await
+        {
+            let earlier = finished.into_iter().take_while(|other| other.id != first.id);
+            replaced = earlier.filter(|other| other.source == first.source).last();
+        }
         let may_lack_cold_data = Box::pin(may_lack_cold_data(stack)).await?;
         Ok(Self {
             source: source.clone(),
@@ -70,6 +79,7 @@ impl Backup {
             may_lack_cold_data,
             snapshots,
             others,
+            replaced,
         })
     }
 
@@ -108,6 +118,16 @@ impl Backup {
                 output::values(*values)
             );
             part.problem(fact, "check that leasehold snapshot create uses this stack file");
+        }
+        if let Some(old) = self.replaced.as_ref().filter(|old| old.values > *values) {
+            part.warning(
+                format!(
+                    "Another store had this name in snapshot {}, with {}",
+                    old.id,
+                    output::values(old.values)
+                ),
+                "check that its disk is mounted; if it was replaced on purpose, prune its snapshots",
+            );
         }
         for layer in
             snapshot.undecoded_layers().into_iter().filter(|_| snapshot.lacks_layers_of(&self.source))

@@ -1,6 +1,6 @@
 //! Finds the sequences and counters in all namespaces of a store.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::stream::TryStreamExt;
 use leasehold::{
@@ -12,8 +12,10 @@ use leasehold::{
 /// The records of the sequences and counters in each namespace that has a trace of programs.
 pub(super) struct Sequences {
     namespaces: BTreeMap<String, Vec<SequenceRecord>>,
-    /// The first record that needs a layer. Its namespace is left out.
+    /// The first sequence that needs other layers or keys.
     first_encoded: Option<Key>,
+    /// Whether a namespace is left out, because one of its records needs these.
+    pub(super) has_foreign: bool,
 }
 
 impl Sequences {
@@ -24,24 +26,26 @@ impl Sequences {
     /// not read the raised records.
     pub(super) async fn find(store: &Store) -> Result<Self> {
         let mut namespaces = BTreeMap::from([(String::new(), Vec::new())]);
-        let (mut entries, mut encoded) = (store.list("").stream(), BTreeMap::new());
+        let (mut entries, mut foreign, mut first_encoded) = (store.list("").stream(), BTreeSet::new(), None);
         let mut sample = (!Encoding::of(store).encrypts()).then_some(Ok(()));
         while let Some(Entry { key, .. }) = entries.try_next().await? {
             if !matches!(sample, Some(Ok(()))) && InternalFolder::of(&key).is_none() {
                 sample = Some(read_start(store, &key).await.map(drop));
             }
             let Some(namespace) = SequenceRecord::namespace_shown_by(&key) else { continue };
+            let record = SequenceRecord::at(&key);
+            let is_first = !namespaces.contains_key(namespace);
             let records = namespaces.entry(namespace.to_owned()).or_default();
-            let Some(record) = SequenceRecord::at(&key) else { continue };
-            if Frame::of(&read_start(store, &key).await?).is_some_and(Frame::changes_records) {
-                encoded.entry(namespace.to_owned()).or_insert(key);
-            } else if !record.is_unknown() {
-                records.push(record);
+            if (is_first || record.is_some()) && Frame::is_foreign(store, &key).await? {
+                foreign.insert(namespace.to_owned());
+                first_encoded = first_encoded.or(record.map(|_| key));
+            } else {
+                records.extend(record.filter(|record| !record.is_unknown()));
             }
         }
         sample.transpose()?;
-        namespaces.retain(|namespace, _| !encoded.contains_key(namespace));
-        Ok(Self { namespaces, first_encoded: encoded.into_values().next() })
+        namespaces.retain(|namespace, _| !foreign.contains(namespace));
+        Ok(Self { namespaces, first_encoded, has_foreign: !foreign.is_empty() })
     }
 
     pub(super) fn first_encoded(&self) -> Option<&Key> {

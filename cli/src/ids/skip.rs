@@ -76,11 +76,11 @@ impl SkipIds {
             sequences.keep_namespaces_with_plain_records();
         }
         Box::pin(sequences.raise(store, skip)).await.map_err(failed)?;
-        match (sequences.first_encoded(), lacks_layer) {
+        match (sequences.first_encoded(), lacks_layer || sequences.has_foreign) {
             (Some(key), _) => {
                 return Err(CliError::new(
                     EXIT_FAILED,
-                    format!("{key:?} needs another layer, so {incomplete}"),
+                    format!("{key:?} needs another layer or key, or is damaged, so {incomplete}"),
                 ));
             }
             (None, true) => output::print_error(&format!(

@@ -22,7 +22,7 @@ use crate::{
     data::destination,
     exit::{CliError, EXIT_USAGE},
     geo::{merge_regions, warn_of_conflicts},
-    log, node_name, old_copy, opened_stores, output, routes, store,
+    ids, log, node_name, old_copy, opened_stores, output, routes, store,
 };
 
 #[derive(Args, Debug)]
@@ -80,6 +80,7 @@ impl CreateArgs {
         };
         let OpenStack { store: source, mirrors, partitioned, levels, .. } =
             opened_stores::add(stack.open_existing().await?);
+        Box::pin(stack.follow_renames()).await;
         for partitioned in &partitioned {
             // A partition that goes back behind this snapshot is then refused. It may be read-only.
             _ = partitioned.checkpoint().await;
@@ -108,11 +109,11 @@ impl CreateArgs {
         let other_user =
             repository.user_of_another_encoding(Some(self.name.as_ref().unwrap_or(&name))).await?;
         if let Some(other) = other_user.as_ref().filter(|_| !self.change_encoding)
-            && Box::pin(has_original(&stack)).await
+            && (ids::were_raised(&source).await || Box::pin(has_original(&stack)).await)
         {
             return Err(CliError::usage(format!(
-                "{other} uses this repository with another key or other layers, and the original of this store still \
-                 exists, so nothing was written; use another repository (if all its users have these, add \
+                "{other} uses this repository with another key or other layers, and this store was cloned or \
+                 restored, so nothing was written; use another repository (if all its users have these, add \
                  --change-encoding)"
             )));
         }

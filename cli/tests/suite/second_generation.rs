@@ -283,3 +283,55 @@ fn timer_with_other_bytes_for_the_new_key_compacts_nothing() {
         workspace.run("$LH maintain; $LH log read jobs").expect(0);
     }
 }
+
+#[test]
+fn recovery_writes_no_floor_for_a_tenant_with_another_key() {
+    for (layer, command) in [("", "snapshot restore backup"), ("$secret", "adopt")] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "'data'" "{layer}"; stack app.toml "'data'" "$app, $secret"; sed -i 's/"1"/"2"/' app.toml
+            $LH put a 1; $LH snapshot create backup; $LH --store app.toml lock job -- true; $LH {command}"#
+        ));
+        workspace.run("$LH --store app.toml ids allocate orders 1").expect(0);
+    }
+}
+
+#[test]
+fn adopt_without_the_namespace_below_encrypt_writes_nothing() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'" "$app, $secret"; stack wrong.toml "'data'" "$secret"; $LH put a 1; $LH put b 1"#,
+    );
+    for command in ["adopt wrong.toml", "detach wrong.toml --force"] {
+        workspace.run(&format!("$LH {command}")).expect_error(2, "does not decrypt");
+    }
+}
+
+#[test]
+fn clone_of_a_renamed_original_takes_no_cold_store() {
+    for write in ["put b 1", "snapshot create backup"] {
+        let workspace = workspace(&format!(
+            r#"tiers() {{ stack $1 "{{ hot = '$2', cold = 'cold' }}"; }}; tiers stack.toml old; $LH put a 1; $LH maintain
+            mv old data; tiers stack.toml data; $LH {write}; cp -a data clone; tiers clone.toml clone"#
+        ));
+        workspace.run("$LH adopt clone.toml").expect_error(2, "still exists");
+    }
+}
+
+#[test]
+fn detached_primary_changes_no_key_of_a_shared_repository() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; stack old.toml "'backup'" "$secret"
+        (umask 077; printf %064d 2 > new); sed 's/keys = \[/&{ id = "2", file = "new" }, /' old.toml > new.toml
+        $LH put a 1; $LH maintain; $LH snapshot create old.toml
+        cp -a data clone; $LH detach clone; $LH --store clone snapshot create old.toml"#,
+    );
+    workspace.run("$LH --store clone snapshot create new.toml").expect_error(2, "--change-encoding");
+}
+
+#[test]
+fn check_warns_of_a_new_store_at_the_same_path() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; $LH put a 1; $LH put b 1; $LH snapshot create backup
+        mv data unmounted; $LH put c 1; $LH snapshot create backup"#,
+    );
+    assert!(workspace.run("$LH check --repository backup").expect(1).stderr.contains("Another store had"));
+}

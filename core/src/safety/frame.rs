@@ -115,6 +115,24 @@ impl Frame {
         Ok(None)
     }
 
+    /// Returns `true` if the record `key` was written with other layers or keys than `store` has.
+    ///
+    /// The programs that own it could not read a record that `store` writes beside it.
+    ///
+    /// # Errors
+    /// The error of the store.
+    #[doc(hidden)]
+    pub async fn is_foreign(store: &Store, key: &str) -> Result<bool> {
+        let read = async {
+            let Some(object) = store.get(key).range(0..Self::START_BYTES).await? else { return Ok(None) };
+            object.bytes().await.map(|start| Self::of(&start))
+        };
+        match read.await {
+            Err(error) if error.kind() == ErrorKind::Corrupt || MissingKey::of(&error).is_some() => Ok(true),
+            frame => Ok(frame?.is_some_and(Self::changes_records)),
+        }
+    }
+
     /// Returns the frame of a value, and the one inside that of `Verify`, if it can be read.
     async fn read_frames(store: &Store, Entry { key, .. }: Entry) -> (Key, [Option<Self>; 2]) {
         let range = 0..Self::VERIFIED_OFFSET as u64 + Self::START_BYTES;
