@@ -31,6 +31,18 @@ fn partial_clone_of_buckets_changes_no_key_of_its_original() {
 }
 
 #[test]
+fn bucket_without_its_metadata_takes_no_replica() {
+    let run = with_cloned_bucket(
+        r#"echo 'store = { home = "s3://tests/live", copies = ["replica"] }' > stack.toml
+        $LH put a 1; $LH maintain; sed s/live/clone/ stack.toml > clone.toml"#,
+    );
+    run("export LEASEHOLD_STORE=s3://tests/clone; key=_leasehold/origin-version
+        $LH get $key > record; $LH put $key @record --force")
+    .expect(0);
+    assert!(run("$LH maintain clone.toml").expect(4).stderr.contains("is a clone"));
+}
+
+#[test]
 fn mirror_whose_primary_is_a_clone_takes_no_snapshots() {
     // In a copied bucket that keeps its versions, only the records of the primary show the clone.
     let workspace = Workspace::new(

@@ -37,12 +37,12 @@ const TOKEN_BYTES: u64 = 32;
 /// one by one, a copied value has another version. So the store has one value that never changes,
 /// the witness, and another one with its version. A copied database file keeps its versions, and so
 /// do hard links. So that record also has the inode and the birth time of the file or directory. A
-/// copied bucket is recognised by another URL together with another time of the witness. Above
+/// copied bucket lacks these attributes, or has another URL and another time of the witness. Above
 /// `Encrypt` or `Verify`, the name of a third value has these facts, except the birth time, for
 /// readers without that layer.
 ///
-/// Any other clone that keeps versions looks like the original. Examples are an image of a disk, a
-/// dump of a database server, and a bucket that was copied without attributes.
+/// Any other clone that keeps versions looks like the original. Examples are an image of a disk,
+/// and a dump of a database server.
 #[derive(Clone, Debug)]
 pub struct Origin {
     store: Store,
@@ -211,8 +211,13 @@ impl Origin {
                 self.store.head(self.key(VERSION)).await?.is_some_and(|it| it.version == version);
             return if is_unchanged { Ok(COPIED) } else { Box::pin(self.read()).await };
         }
+        let time = self.time_in_bucket(&witness.metadata);
+        if time.is_some() && location.is_empty() && self.store.capabilities().supports(Capability::Attributes)
+        {
+            return Ok(COPIED);
+        }
         // One bucket can have several URLs, so the name alone proves nothing.
-        let times = location.get(WRITTEN).zip(self.time_in_bucket(&witness.metadata));
+        let times = location.get(WRITTEN).zip(time);
         if times.is_some_and(|(recorded, own)| recorded != own)
             && location.get(NAME).is_some_and(|name| name != self.store.to_string())
         {
