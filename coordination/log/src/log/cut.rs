@@ -45,7 +45,8 @@ impl Log {
     /// partitions that were changed.
     ///
     /// # Errors
-    /// [`Corrupt`](ErrorKind::Corrupt) if the settings are older than the partitions.
+    /// [`Corrupt`](ErrorKind::Corrupt) if the settings are older than the partitions. Those that
+    /// the settings know are still cut.
     ///
     /// # Cancel safety
     /// Call it again before the log is used.
@@ -63,12 +64,17 @@ impl Log {
 
     async fn cut(&self, is_dry_run: bool) -> Result<Vec<Cut>> {
         let (settings, mut cuts) = (self.settings().await?, Vec::new());
-        self.check_generations(&settings).await?;
+        // A resize can be repeated only after the partitions before it are whole.
+        let outdated = match self.check_generations(&settings).await {
+            Err(error) if !is_dry_run && error.kind() == ErrorKind::Corrupt => Some(error),
+            checked => checked.map(|()| None)?,
+        };
         let groups = progress::read_groups(self, &settings).await?;
         for partition in self.all_partitions(&settings) {
             let Position { generation, partition: number, .. } = partition.position(0);
             let is_current = generation == settings.current().number;
-            let must_be_closed = (!is_current || settings.state == State::Open).then_some(!is_current);
+            let is_open = settings.state == State::Open && outdated.is_none();
+            let must_be_closed = (!is_current || is_open).then_some(!is_current);
             let survey = Survey::read(&partition).await?;
             let (first, end) = (partition.position(survey.first), partition.position(survey.end.offset));
             let is_whole = survey.is_whole && must_be_closed.is_none_or(|closed| closed == survey.end.closed);
@@ -77,7 +83,9 @@ impl Log {
                 let folder = format!("cut/{}/", self.store.environment().random_id());
                 cut.kept = (!survey.excess.is_empty()).then(|| partition.key(&folder));
                 if !is_dry_run {
-                    survey.apply(&partition, &folder, !is_current).await?;
+                    survey
+                        .apply(&partition, &folder, !is_current || outdated.is_some() && survey.end.closed)
+                        .await?;
                 }
             }
             for (group, offsets) in &groups {
@@ -95,7 +103,15 @@ impl Log {
             }
             cuts.extend((!cut.is_lossless || survey.has_old_root).then_some(cut));
         }
-        Ok(cuts)
+        let Some(error) = outdated else { return Ok(cuts) };
+        let ends = Vec::from_iter(cuts.iter().filter(|cut| !cut.is_lossless).map(|cut| cut.end.to_string()));
+        Err(match ends.is_empty() {
+            true => error,
+            false => Error::new(
+                error.kind(),
+                format!("the log was cut at {}, and {}", ends.join(", "), error.message()),
+            ),
+        })
     }
 
     /// Checks that no partition has messages that the settings do not know.
