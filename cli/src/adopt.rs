@@ -174,10 +174,7 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
             Box::pin(check_cold_values(tiered)).await?;
         }
         raised?;
-        // Each namespace is adopted by itself, so that is no failure.
-        if let Err(error) = Box::pin(skip_ids.check_other_namespaces_in(&stack)).await {
-            output::print_error(&format!("warning: {}", error.message));
-        }
+        skip_ids.warn_of_other_namespaces(&stack).await;
     }
     if json {
         output::print_json(

@@ -25,7 +25,7 @@ pub(crate) use addresses::{check as check_address, opener, opener_without_writes
 pub(crate) use blocks::{ENCRYPT_ADVICE, block_problems, unencrypted_store};
 pub(crate) use found::{FoundLogs, block_stores};
 pub(crate) use manage::compact;
-pub(crate) use repair::{check_recovered_logs, cut_restored_logs};
+pub(crate) use repair::{adopt_restored_blocks, check_recovered_logs, cut_restored_logs};
 pub(crate) use show::describe_retention;
 
 use self::place::Place;

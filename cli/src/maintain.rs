@@ -49,7 +49,7 @@ pub(crate) struct MaintainArgs {
     #[arg(short = 'n', long)]
     dry_run: bool,
     /// Delete the values in the trash of a mirror when they are this old [default: 7d]
-    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_retention)]
     grace: Option<Duration>,
     /// Print one line of JSON for each part
     #[arg(long)]

@@ -107,6 +107,13 @@ impl SkipIds {
         self.raise(&opened.store).await.and(caught_up.map_err(failed))
     }
 
+    /// Names the next step for other namespaces. Each is adopted by itself, so that is no failure.
+    pub(crate) async fn warn_of_other_namespaces(self, stack: &Stack) {
+        if let Err(error) = Box::pin(self.check_other_namespaces_in(stack)).await {
+            output::print_error(&format!("warning: {}", error.message));
+        }
+    }
+
     /// Opens the store, and calls [`check_other_namespaces`](Self::check_other_namespaces).
     pub(crate) async fn check_other_namespaces_in(self, stack: &Stack) -> Result<(), CliError> {
         if !self.skips() || stack.key_prefix().is_empty() {
@@ -140,9 +147,12 @@ impl SkipIds {
     }
 }
 
-/// Returns `false` for the keys that jobs and combined stores write by themselves.
+/// Returns `false` for the keys that jobs, layers and combined stores write by themselves.
 fn shows_programs(key: &Key) -> bool {
-    !store::is_trace_of_job(key) && SequenceRecord::at(key).is_none_or(|record| !record.is_unknown())
+    !store::is_trace_of_job(key)
+        && !key.contains("_cluster/atomic/")
+        && !key.contains("_cluster/commits/")
+        && SequenceRecord::at(key).is_none_or(|record| !record.is_unknown())
 }
 
 async fn catch_up(stack: &Stack, opened: &OpenStack) -> Result<()> {
@@ -151,12 +161,17 @@ async fn catch_up(stack: &Stack, opened: &OpenStack) -> Result<()> {
         let record = kept.key.strip_prefix(prefix.as_str()).and_then(SequenceRecord::at);
         ready(Ok(record.map(|record| (record, kept))))
     };
+    // The programs could not read a record that is written without their layer.
+    let lacks_layer = Frame::find(store, Frame::changes_records).await?.is_some();
     for mirror in &opened.mirrors {
         // The writes below can add values to the trash.
         let sequences: Vec<(SequenceRecord, KeptCopy)> =
             mirror.kept().try_filter_map(&sequence).try_collect().await?;
         for (record, kept) in sequences {
             let saved = stack.decode(&kept.key, kept.read().await?.0).await?.bytes().await?;
+            if lacks_layer && Frame::of(&saved).is_some_and(Frame::changes_records) {
+                continue;
+            }
             match record.raise(store, Some(&saved[..]), 0).await {
                 // The value has the header of the layer Atomic, or the form of a layer of an
                 // underlying store.

@@ -17,7 +17,7 @@ use crate::{exit::CliError, output, pass_report::PassReport, store};
 #[derive(Args, Debug)]
 struct Limits {
     /// Remove messages this time after their append, such as 7d, also if a group needs them
-    #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse)]
+    #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse_retention)]
     max_age: Option<Duration>,
     /// Remove the oldest messages of a partition that has more than this size, such as 10GiB
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]

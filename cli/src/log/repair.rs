@@ -87,18 +87,7 @@ impl RepairArgs {
             log.replace_block_store(&old, &addresses::for_new_store(new, url)?, self.accept_loss).await?;
         }
         if self.adopt {
-            // Afterwards, nothing shows that the original may have allocated more ids.
-            let store = store::open_existing(url).await?;
-            if log.has_block_stores() && Identity::is_clone(&store).await? {
-                self.skip_ids.raise(&store).await?;
-            }
-            if old_copy::is_old(&log.check_age_of_blocks().await) {
-                output::print_error(
-                    "warning: another clone has later messages in these block stores, which this one can delete now; \
-                     if that clone still exists, save them with `leasehold snapshot create` before a timer runs",
-                );
-            }
-            log.adopt_blocks().await?;
+            Box::pin(self.adopt(log, url)).await?;
         }
         if let Some(status) = log.repair_blocks().await? {
             output::print_line(&format!("restored {}", output::count(status.restored, "copy", "copies")))?;
@@ -114,6 +103,23 @@ impl RepairArgs {
         }
         let slots = output::count(log.repair().await?, "slot", "slots");
         output::print_line(&format!("deleted {slots} that paused writers had left behind")).map(drop)
+    }
+
+    async fn adopt(&self, log: &Log, url: &str) -> Result<(), CliError> {
+        let (store, is_old) =
+            (store::open_existing(url).await?, old_copy::is_old(&log.check_age_of_blocks().await));
+        // Afterwards, nothing shows that the original may have allocated more ids.
+        if is_old || log.has_block_stores() && Identity::is_clone(&store).await? {
+            self.skip_ids.raise(&store).await?;
+            self.skip_ids.warn_of_other_namespaces(&Stack::from_url(url)?).await;
+        }
+        if is_old {
+            output::print_error(
+                "warning: another clone has later messages in these block stores, which this one can delete now; \
+                 if that clone still exists, save them with `leasehold snapshot create` before a timer runs",
+            );
+        }
+        Ok(log.adopt_blocks().await?)
     }
 }
 
@@ -150,6 +156,24 @@ pub(crate) async fn cut_restored_logs(stored: &Store, store: &Store, prefix: &st
         }
     }
     Ok(are_whole)
+}
+
+/// Gives the block stores to a restored primary. Any clone of the lost one could adopt them instead.
+pub(crate) async fn adopt_restored_blocks(store: &Store) -> Result<()> {
+    if Membership::read_outermost(store).await.ok().flatten().is_some_and(|it| !it.has_all_values()) {
+        return Ok(());
+    }
+    for (name, log) in FoundLogs::list(store, "").await?.open(store, &opener()).await {
+        if let Ok(log) = log
+            && log.has_block_stores()
+            && let Err(error) = log.adopt_blocks().await
+        {
+            output::print_error(&format!(
+                "warning: log {name:?} still needs `leasehold log repair --adopt`: {error}"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Fails if a recovery has mixed old and new keys of one of the `logs`, so that it needs a repair.

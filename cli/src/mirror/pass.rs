@@ -27,7 +27,7 @@ pub(super) struct RunArgs {
     #[command(flatten)]
     change: ChangeArgs,
     /// Delete the values in the trash that are older than this [default: 7d]
-    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_retention)]
     grace: Option<Duration>,
 }
 

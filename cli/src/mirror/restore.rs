@@ -22,7 +22,7 @@ use crate::{
     data::destination::refuse_repeated_layer,
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
-    log::cut_restored_logs,
+    log::{adopt_restored_blocks, cut_restored_logs},
     opened_stores, output,
     progress::with_progress,
     store::require_url,
@@ -202,6 +202,9 @@ impl RestoreArgs {
         // Regions cannot allocate ids, because their reads are not current.
         let raised = if self.regions.is_empty() { self.skip_ids.raise(&store).await } else { Ok(()) };
         let has_whole_logs = cut_restored_logs(&stored, &store, &prefix).await?;
+        if !self.read_only && self.regions.is_empty() {
+            Box::pin(adopt_restored_blocks(&store)).await?;
+        }
         store.flush().await?;
         raised.map(|()| has_whole_logs)
     }

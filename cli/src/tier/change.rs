@@ -146,6 +146,12 @@ pub(super) async fn recover(arguments: RecoverArgs, url: Option<String>) -> Resu
     };
     let report = pair.run(&options, Some(first_step), recover).await?;
     let mut code = print_result(&report, &options);
+    if report.unchanged > 0 {
+        output::print_error(
+            "warning: some hot values have later times than their cold ones, which a tier run deletes; if the hot \
+             store was copied without its file times, as by `cp -r`, run this command with --prefer-cold",
+        );
+    }
     if !options.dry_run {
         let alone = (read_only && cold.is_none()).then(|| stack.with_member_alone(members[0]));
         let recovered = alone.as_ref().unwrap_or(&stack);

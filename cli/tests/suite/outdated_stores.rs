@@ -501,3 +501,61 @@ fn former_url_of_a_route_starts_no_second_sequence() {
     );
     workspace.run("$LH --store data lock job -- true; $LH --store fast ids allocate users 5").expect(0);
 }
+
+#[test]
+fn adoption_of_blocks_raises_the_ids_of_an_old_image() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; $LH put a 1; $LH log create jobs --block-store blocks; echo 1 | $LH log append jobs
+        $LH maintain; cp -al data image; $LH ids allocate orders 5; echo 2 | $LH log append jobs; $LH maintain
+        rm -r data/*; cp -al image/* data; $LH log repair jobs --adopt"#,
+    );
+    assert!(!workspace.run("$LH ids allocate orders 5").expect(0).stdout.starts_with("orders:0-"));
+}
+
+#[test]
+fn sync_without_the_key_writes_no_plain_sequence() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }" "$secret"; head -1 stack.toml > timer.toml
+        $LH put a 1; $LH maintain; cp -al data image; $LH ids allocate orders 5; $LH maintain
+        rm -r data/*; cp -al image/* data; $LH mirror run timer.toml --accept-older-home"#,
+    );
+    workspace.run("$LH adopt; $LH ids allocate orders 5").expect(0);
+}
+
+#[test]
+fn trial_takes_no_blocks_from_the_restored_primary() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH init; $LH log create jobs --block-store blocks
+        echo 1 | $LH log append jobs; $LH maintain; $LH mirror restore trial replica
+        rm -r data; sed -i s/data/new/ stack.toml; $LH mirror restore"#,
+    );
+    workspace.run("$LH --store trial log repair jobs --adopt").expect_error(2, "the same block stores");
+}
+
+#[test]
+fn records_of_atomic_are_no_other_namespace() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }" "$app, { atomic = {} }"
+        $LH put a 1; $LH maintain; rm -r data"#,
+    );
+    workspace.run("$LH mirror restore").expect(0);
+}
+
+#[test]
+fn advice_after_a_lost_resize_returns_all_messages() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ hot = 'hot', cold = 'cold', min-idle = '0s', min-bytes = '1KiB' }"; $LH init
+        seq 300 | $LH log append jobs; $LH maintain; cp -a hot old; seq 301 600 | $LH log append jobs
+        $LH log resize jobs 2; seq 601 1900 | $LH log append jobs; $LH maintain; rm -r hot; mv old hot"#,
+    );
+    workspace.run("$LH tier recover").expect(4);
+    workspace.run("$LH log repair jobs --cut").expect_error(4, "repeat that `leasehold log resize`");
+    workspace.run("$LH log resize jobs 2; $LH log repair jobs --cut").expect(0);
+    assert_eq!(workspace.run("$LH log read jobs").expect(0).stdout.lines().count(), 1900);
+}
+
+#[test]
+fn retention_without_a_unit_warns() {
+    let workspace = workspace(r#"stack stack.toml "'data'"; $LH init"#);
+    assert!(workspace.run("$LH log create jobs --max-age 7").expect(0).stderr.contains("means 7 seconds"));
+}
