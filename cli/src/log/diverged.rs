@@ -73,6 +73,11 @@ pub(crate) async fn find_replaced_slot(
     Ok(is_replaced.then(|| format!("{partition}/slots/")))
 }
 
+/// Returns `true` if `key` has the offset of a group.
+pub(crate) fn is_offset(key: &str) -> bool {
+    LogKey::parse(key).is_some() && key.rsplit('/').nth(1) == Some("offsets")
+}
+
 /// Returns the root of `partition`, or no bytes if it is missing or damaged.
 ///
 /// A damaged root must not keep the last copy of a message in the trash.

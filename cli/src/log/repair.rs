@@ -158,7 +158,7 @@ pub(crate) async fn cut_restored_logs(stored: &Store, store: &Store, prefix: &st
     Ok(are_whole)
 }
 
-/// Gives the block stores to a restored primary. Any clone of the lost one could adopt them instead.
+/// Gives the block stores to a restored primary, so that no clone of the lost one can adopt them.
 pub(crate) async fn adopt_restored_blocks(store: &Store) -> Result<()> {
     if Membership::read_outermost(store).await.ok().flatten().is_some_and(|it| !it.has_all_values()) {
         return Ok(());

@@ -86,6 +86,13 @@ impl RecoverArgs {
             return Err(unknown(id));
         }
         let (mut recovered, mut skipped_slots, mut code) = (0, 0, 0);
+        let count = chosen.len();
+        chosen.retain(|(_, value)| self.since.is_none() || !diverged::is_offset(&value.key));
+        if chosen.len() < count {
+            output::print_error(
+                "warning: left out the offsets of groups, which could skip new messages; see `leasehold log move-group`",
+            );
+        }
         let mut continued = BTreeSet::new();
         for (mirror, value) in &chosen {
             continued.extend(Box::pin(diverged::find_replaced_slot(&stack, mirror.store(), value)).await?);

@@ -69,6 +69,9 @@ impl Log {
             Err(error) if !is_dry_run && error.kind() == ErrorKind::Corrupt => Some(error),
             checked => checked.map(|()| None)?,
         };
+        if !is_dry_run && outdated.is_none() {
+            self.delete_later_offsets(&settings).await?;
+        }
         let groups = progress::read_groups(self, &settings).await?;
         for partition in self.all_partitions(&settings) {
             let Position { generation, partition: number, .. } = partition.position(0);
@@ -112,6 +115,20 @@ impl Log {
                 format!("the log was cut at {}, and {}", ends.join(", "), error.message()),
             ),
         })
+    }
+
+    /// Deletes the offsets in lost generations. After a resize, groups would skip new messages.
+    async fn delete_later_offsets(&self, settings: &Settings) -> Result<()> {
+        let folder = self.key("");
+        for entry in retry(&self.store, || self.store.list(&folder)).await? {
+            if let [generation, "groups", _, "offsets", _] =
+                Vec::from_iter(entry.key[folder.len()..].split('/'))[..]
+                && generation.parse().is_ok_and(|number: u32| number > settings.current().number)
+            {
+                retry(&self.store, || self.store.delete(&entry.key)).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Checks that no partition has messages that the settings do not know.
