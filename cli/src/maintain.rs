@@ -134,7 +134,7 @@ impl MaintainArgs {
         for error in &opened.failed_members {
             printer.part("store", None, Err(error.clone().into()))?;
         }
-        // New segments would conflict with those of a recovery. The other parts report such a store.
+        // New segments would conflict with those of a recovery. Later parts report such a store.
         if !Box::pin(old_copy::ages_of_leaders(opened)).await.iter().any(old_copy::is_old) {
             Box::pin(logs::run(&opened.store, self.dry_run, printer)).await?;
         }

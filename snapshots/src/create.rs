@@ -77,6 +77,7 @@ pub struct CreateSnapshot {
     is_full: bool,
     changes_encoding: bool,
     allows_incomplete: bool,
+    is_copy: bool,
     omitted: Option<OmittedNames>,
     progress: SnapshotProgress,
     opener: Opener,
@@ -94,6 +95,7 @@ impl CreateSnapshot {
             is_full: false,
             changes_encoding: false,
             allows_incomplete: false,
+            is_copy: false,
             omitted: None,
             progress: SnapshotProgress::default(),
             opener: Opener::default(),
@@ -158,6 +160,13 @@ impl CreateSnapshot {
     #[doc(hidden)]
     pub fn key_prefix(mut self, prefix: String) -> Self {
         self.key_prefix = Some(prefix);
+        self
+    }
+
+    /// Keeps a snapshot without an identity apart from those of an original with the same name.
+    #[doc(hidden)]
+    pub fn of_a_copy(mut self) -> Self {
+        self.is_copy = true;
         self
     }
 
@@ -270,6 +279,7 @@ impl CreateSnapshot {
             Encodings { source: Encoding::of(&self.source), repository: Encoding::of(repository) };
         new.origin = Some(Origin {
             is_named: self.source_name.is_some(),
+            is_copy: origin.is_copy || self.is_copy,
             encodings: Some(encodings),
             key_prefix: self.key_prefix.clone(),
             ..origin

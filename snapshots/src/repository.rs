@@ -186,7 +186,7 @@ impl SnapshotRepository {
         Ok(sources.rfind(|source| is_changed && Some(&**source) != name))
     }
 
-    /// Returns `true` if the identity of `source` has a snapshot of a state that `source` never had.
+    /// Returns `true` if the identity of `source` has a snapshot of a state that it never had.
     ///
     /// `source` has then gone back in time, or an identical clone of it was saved.
     ///

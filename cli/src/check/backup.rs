@@ -112,6 +112,9 @@ impl Backup {
         let Some(snapshot @ Snapshot { id, values, bytes, .. }) = self.newest_complete() else {
             return Ok(());
         };
+        if *values == 0 {
+            part.warning(format!("Snapshot {id} has no values"), "check the URL of the store");
+        }
         if older > *values {
             let fact = format!(
                 "Snapshot {id} has {}, but {older} in the store are older than it",

@@ -71,9 +71,10 @@ impl CreateArgs {
         let stack = if atomic::awaits_first_write(&stack).await { stack.without_writes() } else { stack };
         store::refuse_partial_copy(&stack).await?;
         Box::pin(refuse_hidden_clone(&stack)).await?;
-        let stack = match Box::pin(check_may_continue_history(&stack)).await {
-            Ok(()) => stack,
-            Err(doubt) => {
+        let doubt = Box::pin(check_may_continue_history(&stack)).await.err();
+        let stack = match &doubt {
+            None => stack,
+            Some(doubt) => {
                 output::print_error(&format!("warning: the snapshot has no identity: {}", doubt.message));
                 stack.without_writes()
             }
@@ -137,6 +138,9 @@ impl CreateArgs {
         if let Some(name) = self.name {
             create = create.source_name(name);
         }
+        if doubt.is_some() {
+            create = create.of_a_copy();
+        }
         if self.skip_foreign {
             create = create.count_omitted(&OmittedNames::default());
         }
@@ -166,7 +170,7 @@ impl CreateArgs {
             output::print_error("warning: the store has no values; check its URL");
         }
         warn_of_new_encoding(other_user);
-        if snapshot.is_of_a_copy() {
+        if snapshot.is_of_a_copy() && doubt.is_none() {
             output::print_error(
                 "warning: the store is a clone, so its snapshots are kept apart from those of the original; if it \
                  has replaced the original, run `leasehold adopt`",

@@ -116,7 +116,7 @@ fn check_needs_a_snapshot_of_this_store() {
     let workspace = Workspace::new(SINGLE);
     assert_problem(&workspace, "--repository backup", "it is empty");
     // The other store has had the same path, and so its snapshot has the same name.
-    workspace.run("$LH snapshot create backup; mv data other; $LH put a 1").expect(0);
+    workspace.run("$LH snapshot create backup; mv data other; $LH put a 1; $LH put b 1").expect(0);
     assert_problem(&workspace, "--repository backup", "no snapshot of this store");
     workspace.run("$LH check other --repository backup").expect(0);
 

@@ -559,3 +559,32 @@ fn retention_without_a_unit_warns() {
     let workspace = workspace(r#"stack stack.toml "'data'"; $LH init"#);
     assert!(workspace.run("$LH log create jobs --max-age 7").expect(0).stderr.contains("means 7 seconds"));
 }
+
+#[test]
+fn offsets_of_lost_messages_skip_no_new_ones() {
+    for loss in [
+        "mv replica away; $LH log resize jobs 2; seq 9 | $LH log append jobs; mv away replica; $consume
+        rm -r data; $LH mirror restore; $LH log resize jobs 2",
+        "cp -a data old; seq 9 | $LH log append jobs; $consume; $LH mirror run; rm -r data; mv old data
+        $LH adopt --accept-older",
+    ] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{{ home = 'data', copies = ['replica'] }}"; $LH init; echo 0 | $LH log append jobs
+            consume="$LH log consume jobs --group g --until-empty -- cat"; $LH maintain
+            {loss}; yes new | head -12 | $LH log append jobs; $LH mirror recover --since 1h || true"#
+        ));
+        let consumed = workspace.run("$LH log consume jobs --group g --until-empty -- cat").expect(0);
+        assert_eq!(consumed.stdout.matches("new").count(), 12, "{loss}");
+    }
+}
+
+#[test]
+fn snapshots_of_an_old_image_displace_no_history() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a 1; $LH maintain; cp -al data old
+        $LH put b 1; $LH maintain; $LH snapshot create backup > good; cp -al data new
+        rm -r data/*; cp -al old/* data; $LH snapshot create backup
+        rm -r data/*; cp -al new/* data; $LH snapshot create backup; $LH snapshot prune backup --keep 2"#,
+    );
+    workspace.run("$LH snapshot verify backup $(cut -d' ' -f1 good)").expect(0);
+}

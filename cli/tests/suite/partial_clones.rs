@@ -36,8 +36,9 @@ fn bucket_without_its_metadata_takes_no_replica() {
         r#"echo 'store = { home = "s3://tests/live", copies = ["replica"] }' > stack.toml
         $LH put a 1; $LH maintain; sed s/live/clone/ stack.toml > clone.toml"#,
     );
-    run("export LEASEHOLD_STORE=s3://tests/clone; key=_leasehold/origin-version
-        $LH get $key > record; $LH put $key @record --force")
+    // On S3, the copy keeps the version of the witness. This server gives it a new one.
+    run("export LEASEHOLD_STORE=s3://tests/clone
+        $LH put _leasehold/origin-version $($LH put _leasehold/origin '' --force) --force")
     .expect(0);
     assert!(run("$LH maintain clone.toml").expect(4).stderr.contains("is a clone"));
 }

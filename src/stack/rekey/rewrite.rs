@@ -61,7 +61,7 @@ impl Rewriter<'_> {
                     retirement.write(&self.namespace()?).await?;
                 }
                 match Origin::folder_of(&key) {
-                    // An interrupted call can have rewritten all records, and left the origin suspended.
+                    // An interrupted call can leave the origin suspended, with the current key.
                     Some(_) if Origin::is_record(&key) => origins.push((key, id)),
                     _ if id == self.current => {}
                     Some(_) => origins.push((key, id)),
