@@ -276,6 +276,10 @@ impl MirrorCopy {
         let is_kept = evidence == Evidence::Unproven;
         if is_kept {
             self.check_is_not_nested(key).await?;
+            if rules.own_write.is_some() && !rules.gate.is_dry_run() {
+                // The value may be of a primary that has replaced this one since the guard opened.
+                Box::pin(self.link.check_age()).await.inspect_err(|_| self.gate.close())?;
+            }
         }
         let (effect, body, attributes) = match home {
             Some(home) => {

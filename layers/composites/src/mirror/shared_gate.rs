@@ -8,7 +8,9 @@ use parking_lot::Mutex;
 
 use super::{link::Link, options::MirrorOptions};
 
-/// The time after which the deletion guard is opened again, with a checkpoint.
+/// The time after which the deletion guard is opened again, to notice a takeover.
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+/// The time after which it also makes a checkpoint.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// A deletion guard that is opened at its first use. All callers wait for the same requests.
@@ -19,6 +21,8 @@ struct Opening {
     gate: Shared<BoxFuture<'static, Result<Arc<Gate>>>>,
     /// The time on the monotonic clock.
     started: Duration,
+    /// The time of the last checkpoint, or of the first opening.
+    checkpoint: Duration,
 }
 
 impl SharedGate {
@@ -30,12 +34,13 @@ impl SharedGate {
             let failure = opening.as_ref().and_then(|opening| opening.gate.peek()?.as_ref().err());
             let was_refused = failure.is_some_and(is_refusal);
             // Many processes are short, so the first opening makes no checkpoint.
-            let needs_checkpoint = opening
-                .as_ref()
-                .is_some_and(|opening| now.saturating_sub(opening.started) > CHECKPOINT_INTERVAL);
-            if opening.is_none() || failure.is_some() || needs_checkpoint {
+            let checkpoint = opening.as_ref().map_or(now, |opening| opening.checkpoint);
+            let needs_checkpoint = now.saturating_sub(checkpoint) > CHECKPOINT_INTERVAL;
+            let is_due = opening.as_ref().is_none_or(|it| now.saturating_sub(it.started) > CHECK_INTERVAL);
+            if is_due || failure.is_some() {
                 let gate = open(link.clone(), needs_checkpoint, was_refused).boxed().shared();
-                *opening = Some(Opening { gate, started: now });
+                let checkpoint = if needs_checkpoint { now } else { checkpoint };
+                *opening = Some(Opening { gate, started: now, checkpoint });
             }
             opening.as_ref().expect("the opening has started").gate.clone()
         };

@@ -1,8 +1,10 @@
 //! Restores that only read the copies, and restores that take them over.
 
-use leasehold_core::{ErrorKind, Store, safety::Refusal};
+use std::time::Duration;
+
+use leasehold_core::{Clock, ErrorKind, Store, SystemClock, safety::Refusal};
 use leasehold_layers::{Compress, FaultInjection, OperationKind, ReadOnly};
-use leasehold_testkit::{Moment, Stop};
+use leasehold_testkit::{Moment, Stop, TestClock};
 
 use super::{kept_texts, keys, memory, mirror, open, text};
 use crate::{MirrorStore, Route, store_content::backup};
@@ -177,4 +179,19 @@ async fn restore_without_the_layers_of_the_copy_is_refused() {
     assert_eq!(new.list("").await.unwrap(), []);
     trial(&new, &copy).await.unwrap();
     assert_eq!(text(&new, "a").await.unwrap(), value);
+}
+
+#[tokio::test(start_paused = true)]
+async fn running_process_notices_a_takeover_within_a_minute() {
+    let (old, copy) = production(
+        &memory().with_environment(TestClock::paused().starting_at(SystemClock.wall()).environment()),
+    )
+    .await;
+    old.store().put("before", "old").await.unwrap();
+    old.store().flush().await.unwrap();
+    mirror(&memory(), &[&copy]).restore().await.unwrap();
+    tokio::time::sleep(Duration::from_secs(61)).await;
+    old.store().put("after", "old").await.unwrap();
+    _ = old.store().flush().await;
+    assert!(copy.head("before").await.unwrap().is_some() && copy.head("after").await.unwrap().is_none());
 }
