@@ -12,6 +12,7 @@ use futures_util::stream::TryStreamExt;
 use leasehold::{
     Body, Clock, ErrorKind, Key, OpenStack, Stack, SystemClock,
     layers::{KeptCopy, MirrorStore},
+    log::backup::LogKey,
 };
 use serde_json::json;
 
@@ -87,7 +88,8 @@ impl RecoverArgs {
         }
         let (mut recovered, mut skipped_slots, mut code) = (0, 0, 0);
         let count = chosen.len();
-        chosen.retain(|(_, value)| self.since.is_none() || !diverged::is_offset(&value.key));
+        chosen
+            .retain(|(_, value)| self.since.is_none() || LogKey::generation_of_offset(&value.key).is_none());
         if chosen.len() < count {
             output::print_error(
                 "warning: left out the offsets of groups, which could skip new messages; see `leasehold log move-group`",

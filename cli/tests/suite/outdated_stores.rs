@@ -549,7 +549,10 @@ fn advice_after_a_lost_resize_returns_all_messages() {
         $LH log resize jobs 2; seq 601 1900 | $LH log append jobs; $LH maintain; rm -r hot; mv old hot"#,
     );
     workspace.run("$LH tier recover").expect(4);
-    workspace.run("$LH log repair jobs --cut").expect_error(4, "repeat that `leasehold log resize`");
+    let preview = workspace.run("$LH log repair jobs --cut --dry-run").expect(4).stderr;
+    let error = workspace.run("$LH log repair jobs --cut").expect(4).stderr;
+    assert!(error.contains("repeat that `leasehold log resize`"), "{error}");
+    assert_eq!(preview.replace("would be", "was"), error);
     workspace.run("$LH log resize jobs 2; $LH log repair jobs --cut").expect(0);
     assert_eq!(workspace.run("$LH log read jobs").expect(0).stdout.lines().count(), 1900);
 }

@@ -159,6 +159,16 @@ impl LogKey {
         let kind = if rest == SETTINGS { Self::Settings } else { segment().unwrap_or(Self::Other) };
         Some((&key[..key.len() - rest.len()], kind))
     }
+
+    /// Returns the generation in which `key` has the offset of a group, or `None` for other keys.
+    #[doc(hidden)]
+    pub fn generation_of_offset(key: &str) -> Option<u32> {
+        let (folder, _) = Self::parse(key)?;
+        match Vec::from_iter(key[folder.len()..].split('/'))[..] {
+            [generation, "groups", _, "offsets", _] => generation.parse().ok(),
+            _ => None,
+        }
+    }
 }
 
 /// Checks that the log whose keys start with `folder` has settings. A backup omits it otherwise.

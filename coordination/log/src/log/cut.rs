@@ -8,6 +8,7 @@ use leasehold_core::{Error, ErrorKind, Key, Result, safety::Frame};
 use super::Log;
 use crate::{
     Position,
+    backup::LogKey,
     compaction::{Goal, compact},
     cursor::Cursor,
     partition::Partition,
@@ -66,7 +67,7 @@ impl Log {
         let (settings, mut cuts) = (self.settings().await?, Vec::new());
         // A resize can be repeated only after the partitions before it are whole.
         let outdated = match self.check_generations(&settings).await {
-            Err(error) if !is_dry_run && error.kind() == ErrorKind::Corrupt => Some(error),
+            Err(error) if error.kind() == ErrorKind::Corrupt => Some(error),
             checked => checked.map(|()| None)?,
         };
         if !is_dry_run && outdated.is_none() {
@@ -108,23 +109,20 @@ impl Log {
         }
         let Some(error) = outdated else { return Ok(cuts) };
         let ends = Vec::from_iter(cuts.iter().filter(|cut| !cut.is_lossless).map(|cut| cut.end.to_string()));
+        let was = if is_dry_run { "would be" } else { "was" };
         Err(match ends.is_empty() {
             true => error,
             false => Error::new(
                 error.kind(),
-                format!("the log was cut at {}, and {}", ends.join(", "), error.message()),
+                format!("the log {was} cut at {}, and {}", ends.join(", "), error.message()),
             ),
         })
     }
 
     /// Deletes the offsets in lost generations. After a resize, groups would skip new messages.
     async fn delete_later_offsets(&self, settings: &Settings) -> Result<()> {
-        let folder = self.key("");
-        for entry in retry(&self.store, || self.store.list(&folder)).await? {
-            if let [generation, "groups", _, "offsets", _] =
-                Vec::from_iter(entry.key[folder.len()..].split('/'))[..]
-                && generation.parse().is_ok_and(|number: u32| number > settings.current().number)
-            {
+        for entry in retry(&self.store, || self.store.list(self.key(""))).await? {
+            if LogKey::generation_of_offset(&entry.key).is_some_and(|it| it > settings.current().number) {
                 retry(&self.store, || self.store.delete(&entry.key)).await?;
             }
         }
