@@ -23,6 +23,8 @@ const FORMAT: u32 = 1;
 const MAX_RECORD_BYTES: u64 = 4096;
 /// The number of generations whose stamps a source remembers.
 const MAX_STAMPS: usize = 64;
+/// The number of repositories whose last stamp it also remembers.
+const MAX_REPOSITORIES: usize = 32;
 
 /// The store from which a snapshot comes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -65,7 +67,7 @@ impl Encodings {
     }
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 struct SourceRecord {
     format: u32,
     id: String,
@@ -81,6 +83,12 @@ struct SourceRecord {
     /// The stamps of this generation and of those before it. Previews drop them.
     #[serde(default, skip_serializing_if = "is_default")]
     stamps: Vec<u32>,
+    /// The generation and the stamp of the last snapshot in each repository. Previews drop them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    last_stamps: Vec<(u64, u32)>,
+    /// Whether this history began because the source lacked a snapshot of the previous one.
+    #[serde(default, skip_serializing_if = "is_default")]
+    went_back: bool,
 }
 
 impl SourceRecord {
@@ -89,6 +97,27 @@ impl SourceRecord {
         let Some(age) = self.generation.checked_sub(origin.generation) else { return false };
         let own = usize::try_from(age).ok().and_then(|age| self.stamps.get(age));
         own.zip(origin.stamp).is_none_or(|(own, stamp)| *own == stamp)
+    }
+
+    /// Works like [`has_passed`](Self::has_passed) for the `last` snapshot in a repository, whose
+    /// stamp is also known after many snapshots in other repositories.
+    fn continues(&self, last: &Origin) -> bool {
+        let is_older_than_stamps = self.stamps.len() == MAX_STAMPS
+            && self.generation.saturating_sub(last.generation) >= MAX_STAMPS as u64;
+        match last.stamp.filter(|_| is_older_than_stamps) {
+            Some(stamp) => self.last_stamps.contains(&(last.generation, stamp)),
+            None => self.has_passed(last),
+        }
+    }
+
+    /// Starts the next generation, for the repository whose last snapshot is `last`.
+    fn raise(&mut self, stamp: u32, last: Option<&Origin>) {
+        self.generation = self.generation.saturating_add(1);
+        self.stamps.insert(0, stamp);
+        self.stamps.truncate(MAX_STAMPS);
+        self.last_stamps.retain(|(generation, _)| last.is_none_or(|last| last.generation != *generation));
+        self.last_stamps.insert(0, (self.generation, stamp));
+        self.last_stamps.truncate(MAX_REPOSITORIES);
     }
 }
 
@@ -145,30 +174,24 @@ impl Origin {
             }
             let layers = stored.as_ref().map_or(Encoding::PLAIN, |stored| stored.encoding);
             let was_framed = stored.as_ref().is_some_and(|stored| stored.is_framed);
-            let continued = stored.filter(|stored| {
-                // The new store of a migration has the record, but not the adoption.
-                let is_same = adoption.is_none() || adoption == stored.adoption;
-                // The later snapshots of an older store are the only trace of its later writes.
-                is_same && seen(&stored.id).is_none_or(|last| stored.has_passed(last))
-            });
-            let (id, generation, mut stamps) = match continued {
-                Some(SourceRecord { id, generation, stamps, .. }) => (id, generation, stamps),
-                None => (source.environment().random_id(), 0, Vec::new()),
-            };
-            let (generation, stamp) =
-                (generation.saturating_add(1), source.environment().random.next_u64() as u32);
-            stamps.insert(0, stamp);
-            stamps.truncate(MAX_STAMPS);
-            (origin.id, origin.generation, origin.stamp) = (Some(id.clone()), generation, Some(stamp));
-            let record = SourceRecord {
+            // The new store of a migration has the record, but not the adoption.
+            let same = stored.filter(|stored| adoption.is_none() || adoption == stored.adoption);
+            // The later snapshots of an older store are the only trace of its later writes.
+            let went_back =
+                same.as_ref().is_some_and(|it| seen(&it.id).is_some_and(|last| !it.continues(last)));
+            let new =
+                || SourceRecord { id: source.environment().random_id(), went_back, ..Default::default() };
+            let mut record = SourceRecord {
                 format: FORMAT,
-                id,
-                generation,
                 is_framed: was_framed || is_framed(source),
                 encoding: layers.union(Encoding::of(source)).without_keys(),
                 adoption: adoption.clone(),
-                stamps,
+                ..same.filter(|_| !went_back).unwrap_or_else(new)
             };
+            let stamp = source.environment().random.next_u64() as u32;
+            record.raise(stamp, seen(&record.id));
+            (origin.id, origin.generation, origin.stamp) =
+                (Some(record.id.clone()), record.generation, Some(stamp));
             Json(record).to_bytes().map(Change::Put)
         });
         advanced.await?;
@@ -231,10 +254,11 @@ pub(crate) async fn has_created(source: &Store, origin: &Origin) -> Result<bool>
     Ok(read_record(source).await?.is_some_and(is_own))
 }
 
-/// Returns `true` if `source` passes for an original, and lacks the last origin that was `seen`.
+/// Returns `true` if `source` lacks the last origin that was `seen`, or has lacked an earlier one,
+/// and still passes for the original.
 pub(crate) async fn is_behind<'a>(source: &Store, seen: impl Fn(&str) -> Option<&'a Origin>) -> Result<bool> {
     let Some(record) = read_record(source).await? else { return Ok(false) };
-    Ok(seen(&record.id).is_some_and(|last| !record.has_passed(last))
+    Ok((record.went_back || seen(&record.id).is_some_and(|last| !record.continues(last)))
         && !Identity::is_clone(source).await?
         && !is_newly_adopted(source).await?)
 }
@@ -285,9 +309,7 @@ mod tests {
         let Origin { id, stamp, .. } = Origin::advance(&source, |_| Some(&last)).await.unwrap();
         assert_eq!(id.unwrap(), "7f");
         let stored = source.get(SOURCE).await.unwrap().unwrap().text().await.unwrap();
-        assert_eq!(
-            stored,
-            sample(format!(r#""generation":4,"is_framed":false,"stamps":[{}]"#, stamp.unwrap()))
-        );
+        let stamps = format!(r#""stamps":[{0}],"last_stamps":[[4,{0}]]"#, stamp.unwrap());
+        assert_eq!(stored, sample(format!(r#""generation":4,"is_framed":false,{stamps}"#)));
     }
 }

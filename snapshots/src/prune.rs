@@ -2,10 +2,7 @@
 
 use std::{collections::HashSet, time::Duration};
 
-use leasehold_core::{
-    Error, ErrorKind, Result, Store,
-    safety::{Gate, GateOptions},
-};
+use leasehold_core::{Error, ErrorKind, Result, Store};
 
 use crate::{
     KeepReason, KeepRule, PruneStats, Snapshot, SnapshotProgress,
@@ -51,7 +48,7 @@ pub struct PruneReport {
 #[derive(Debug)]
 pub struct Prune {
     repository: Store,
-    options: GateOptions,
+    is_dry_run: bool,
     /// The store whose snapshots the rules may delete, or `None` for all.
     source: Option<Store>,
     progress: SnapshotProgress,
@@ -59,24 +56,20 @@ pub struct Prune {
 
 impl Prune {
     pub(crate) fn new(repository: Store) -> Self {
-        Self {
-            repository,
-            options: GateOptions::default(),
-            source: None,
-            progress: SnapshotProgress::default(),
-        }
+        Self { repository, is_dry_run: false, source: None, progress: SnapshotProgress::default() }
     }
 
     /// Checks everything and reports the result, but writes and deletes nothing.
     pub fn dry_run(mut self) -> Self {
-        self.options.dry_run = true;
+        self.is_dry_run = true;
         self
     }
 
     /// Lets [`keep`](Self::keep) and [`keep_by`](Self::keep_by) delete only snapshots
     /// [of `source`](Snapshot::is_of), and none from before its adoption.
     ///
-    /// Use it in a clone of a store that shares the repository with its original.
+    /// Use it in a clone of a store that shares the repository with its original. All methods then
+    /// refuse to change the key or the layers of the catalog.
     pub fn only_of(mut self, source: &Store) -> Self {
         self.source = Some(source.clone());
         self
@@ -318,14 +311,13 @@ impl Prune {
             check_clone_may_prune(before, store)?;
         }
         // A store without snapshots may be a mistyped one, so it receives no records.
-        let dry_run = self.options.dry_run || *before == Catalog::default();
-        let gate = Gate::open(store, store, "prune", GateOptions { dry_run, ..self.options }).await?;
+        let dry_run = self.is_dry_run || *before == Catalog::default();
         let mut after = before.clone();
         match dry_run {
             true => _ = delete(&mut after)?,
             false => after = Catalog::change(store, delete).await?,
         }
-        report.stats = sweep(store, &after, &gate, &self.progress).await?;
+        report.stats = sweep(store, &after, dry_run, &self.progress).await?;
         let is_deleted = |id: &&String| after.deleted.contains(id) && before.knows(id);
         report.deleted = ids.iter().filter(is_deleted).cloned().collect();
         report.remaining = after.snapshots.iter().filter(|snapshot| snapshot.is_complete()).count() as u64;

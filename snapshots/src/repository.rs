@@ -188,7 +188,8 @@ impl SnapshotRepository {
 
     /// Returns `true` if the identity of `source` has a snapshot of a state that it never had.
     ///
-    /// `source` has then gone back in time, or an identical clone of it was saved.
+    /// `source` has then gone back in time, or an identical clone of it was saved. The result stays
+    /// `true` after later snapshots, until `source` is adopted.
     ///
     /// # Errors
     /// The error of either store.

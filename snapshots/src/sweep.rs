@@ -6,10 +6,7 @@
 use std::{collections::HashSet, future::ready};
 
 use futures_util::stream::TryStreamExt;
-use leasehold_core::{
-    DeleteOptions, Entry, Result, Store,
-    safety::{Evidence, Gate},
-};
+use leasehold_core::{Entry, Result, Store};
 
 use crate::{
     SnapshotProgress,
@@ -35,7 +32,7 @@ pub struct PruneStats {
 pub(crate) async fn sweep(
     store: &Store,
     catalog: &Catalog,
-    gate: &Gate,
+    is_dry_run: bool,
     progress: &SnapshotProgress,
 ) -> Result<PruneStats> {
     let mut used = HashSet::new();
@@ -49,7 +46,7 @@ pub(crate) async fn sweep(
     let deleted: HashSet<&str> = catalog.deleted.iter().map(|id| &**id).collect();
     let mut found = HashSet::new();
     let mut stats = PruneStats::default();
-    let data = delete_all(store, gate, DATA, |id, entry| {
+    let data = delete_all(store, is_dry_run, DATA, |id, entry| {
         found.insert(id.to_owned());
         let is_used = object_id(&entry.key).is_none_or(|id| used.contains(&id));
         let is_deleted = removable.contains(id) && !is_used;
@@ -62,12 +59,12 @@ pub(crate) async fn sweep(
         is_deleted
     });
     data.await?;
-    let indexes = delete_all(store, gate, INDEXES, |id, _| {
+    let indexes = delete_all(store, is_dry_run, INDEXES, |id, _| {
         found.insert(id.to_owned());
         deleted.contains(id)
     });
     indexes.await?;
-    if gate.is_dry_run() {
+    if is_dry_run {
         return Ok(stats);
     }
     // A deleted snapshot is remembered until the lists have none of its objects. A process that
@@ -84,16 +81,14 @@ pub(crate) async fn sweep(
 /// Deletes the objects below `folder` that `is_unused` selects by the id of their snapshot.
 async fn delete_all(
     store: &Store,
-    gate: &Gate,
+    is_dry_run: bool,
     folder: &str,
     mut is_unused: impl FnMut(&str, &Entry) -> bool + Send,
 ) -> Result<()> {
     let unused = store.list(folder).stream().try_filter(|entry| {
         let id = entry.key.strip_prefix(folder).and_then(|key| key.split('/').next()).unwrap_or_default();
-        ready(is_unused(id, entry))
+        ready(is_unused(id, entry) && !is_dry_run)
     });
-    let delete = |entry: Entry| async move {
-        gate.delete(&entry.key, DeleteOptions::default(), Evidence::Superseded).await
-    };
+    let delete = |entry: Entry| async move { store.delete(entry.key).await };
     unused.try_for_each_concurrent(MAX_CONCURRENT_VALUES, delete).await
 }

@@ -306,3 +306,26 @@ async fn route_in_namespaces_is_saved_only_with_all_its_stores() {
         assert_eq!(snapshot.is_complete(), number == 3);
     }
 }
+
+#[tokio::test]
+async fn rare_repository_notices_a_rollback_and_nothing_else() {
+    let ([source, hourly, weekly], [image, later_hourly, _]) = (stores(), stores());
+    let (hourly, later_hourly, weekly) =
+        (repository(&hourly), repository(&later_hourly), repository(&weekly));
+    let first = create(&weekly, &source).await;
+    copy(&source, &image).await;
+    for id in ["origin", "origin-version"] {
+        image.delete(format!("_leasehold/{id}")).await.unwrap();
+    }
+    let mut ids = Vec::new();
+    for (store, hourly, hours) in [(&source, &hourly, 70), (&image, &later_hourly, 140)] {
+        for _ in 0..hours {
+            create(hourly, store).await;
+        }
+        ids.push((
+            create(&weekly, store).await.source_id() == first.source_id(),
+            weekly.is_ahead_of(store).await.unwrap(),
+        ));
+    }
+    assert_eq!(ids, [(true, false), (false, true)]);
+}
