@@ -12,7 +12,7 @@ use leasehold::{
     Error, OpenStack, Stack, Store,
     layers::{MirrorOptions, MoveOptions, TierPassOptions, TieredStore},
     log::Log,
-    safety::{Identity, Membership, Refusal, Role},
+    safety::{Frame, Identity, Membership, Refusal, Role, SNAPSHOT_HISTORY},
 };
 use serde_json::json;
 
@@ -113,9 +113,11 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
     }
     let opened = opened_stores::add_complete(stack.open_as_member().await?)?;
     refuse_member(&stack, &opened.store).await?;
+    // Without the layer of the id, no option helps.
+    Identity::read(&opened.store).await?;
     skip_ids.check(&opened.store, None).await?;
     Box::pin(stack.check_verify_is_used()).await?;
-    let Records { copied_origins, logs, .. } = Records::find(&opened.store).await?;
+    let Records { copied_origins, logs, cloned_namespaces, .. } = Records::find(&opened.store).await?;
     let has_old_route = match Box::pin(routes::check_ages(&stack)).await {
         Err(error) if !accept_older => return Err(CliError::usage(error.message)),
         checked => checked.is_err(),
@@ -176,6 +178,11 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
         raised?;
         skip_ids.warn_of_other_namespaces(&stack).await;
     }
+    for name in cloned_namespaces {
+        output::print_error(&format!(
+            "warning: {name:?} stays a clone; also run `leasehold adopt` with its stack file"
+        ));
+    }
     if json {
         output::print_json(
             &json!({"copies": copies, "shared": shared, "is_older": accept_older, "dry_run": dry_run}),
@@ -216,14 +223,22 @@ pub(crate) async fn check_may_take_blocks(stack: &Stack) -> Result<(), CliError>
     Ok(())
 }
 
-/// Makes a recovered store the original. Its restored records look like those of a clone.
+/// Makes a recovered store the original, with a new history of snapshots.
+///
+/// The earlier snapshots can have the only copy of the values that the recovery has lost.
 pub(crate) async fn adopt_recovered(store: &Store) -> Result<(), CliError> {
     // An underlying store is adopted with its combined store.
     let is_whole = Membership::read(store).await.is_ok_and(|member| member.is_none_or(|it| !it.is_current()));
-    if is_whole && Identity::is_clone(store).await.unwrap_or(false) {
+    if is_whole && (Identity::is_clone(store).await.unwrap_or(false) || has_snapshots(store).await) {
         Identity::adopt(store).await?;
     }
     Ok(())
+}
+
+/// Returns `true` if `store` has a history of snapshots, and the layers of its backup job.
+async fn has_snapshots(store: &Store) -> bool {
+    store.head(SNAPSHOT_HISTORY).await.is_ok_and(|record| record.is_some())
+        && Frame::is_foreign(store, SNAPSHOT_HISTORY).await.is_ok_and(|is_foreign| !is_foreign)
 }
 
 /// Names the next step after a recovery of `store`, if it is part of another combined store.

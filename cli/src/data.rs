@@ -14,7 +14,7 @@ mod output_file;
 mod partial_file;
 mod put;
 mod stat;
-mod stored_form;
+pub(crate) mod stored_form;
 mod transact;
 mod transfer;
 mod update;

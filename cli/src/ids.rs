@@ -13,8 +13,10 @@ use serde_json::{Value, json};
 
 pub(crate) use self::skip::SkipIds;
 use crate::{
+    data::stored_form::refuse_new_plain_record,
     exit::CliError,
     output::{self, require_printed},
+    snapshot::has_cloned_leader,
     store,
 };
 
@@ -123,7 +125,10 @@ async fn with_ids<T>(
             "{store} is a replica, whose primary allocates the same ids; use the stack file of the mirror"
         )));
     }
-    if Identity::is_clone(&store).await.unwrap_or(false) {
+    Box::pin(refuse_new_plain_record(&store, &format!("_cluster/ids/{name}/"))).await?;
+    if Identity::is_clone(&store).await.unwrap_or(false)
+        || Box::pin(has_cloned_leader(&Stack::from_url(url)?)).await
+    {
         output::print_error(
             "warning: the store is a clone, so its original may have allocated the same ids; run `leasehold adopt` \
              or `leasehold detach`, which skip them",

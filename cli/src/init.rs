@@ -66,6 +66,9 @@ pub(crate) async fn run(arguments: InitArgs, url: String) -> Result<u8, CliError
         output::print_line(&format!("created a new store in {store}"))?;
     } else {
         output::print_line(&format!("{store} is a store already"))?;
+        if stack.directories().is_empty() && store.list("").stream().next().await.is_none() {
+            output::print_note("it has no keys, like each new or mistyped prefix of a bucket");
+        }
     }
     Ok(0)
 }

@@ -29,7 +29,7 @@ pub(crate) use repair::{adopt_restored_blocks, check_recovered_logs, cut_restore
 pub(crate) use show::describe_retention;
 
 use self::place::Place;
-use crate::{exit::CliError, output, store};
+use crate::{data::stored_form::refuse_new_plain_record, exit::CliError, output, store};
 
 /// The time between two reads of a log that does not exist yet.
 const CREATION_INTERVAL: Duration = Duration::from_secs(1);
@@ -128,4 +128,11 @@ async fn wait_for_log(store: &Store, name: &str, from: Place) -> Result<(Log, Pl
 /// Formats a number of messages, such as "1 message".
 fn messages(count: u64) -> String {
     output::count(count, "message", "messages")
+}
+
+/// Opens the store for a command that creates the log `name` if it is missing.
+async fn store_for_new_log(url: &str, name: &str) -> Result<Store, CliError> {
+    let store = store::open_or_create(url).await?;
+    Box::pin(refuse_new_plain_record(&store, &format!("_cluster/logs/{name}/"))).await?;
+    Ok(store)
 }

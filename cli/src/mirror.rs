@@ -13,7 +13,7 @@ use leasehold::{
     layers::{MirrorOptions, MirrorStore},
 };
 
-use crate::{exit::CliError, ids::SkipIds, opened_stores, output, store::StackArg};
+use crate::{adopt::adopt_recovered, exit::CliError, ids::SkipIds, opened_stores, output, store::StackArg};
 pub(crate) use members::open_members;
 pub(crate) use pass::{copy_keys, run_pass};
 
@@ -128,6 +128,9 @@ impl ChangeArgs {
     /// Skips the ids that were allocated after the state of an accepted primary.
     async fn finish(&self, stack: &Stack, opened: &OpenStack) -> Result<(), CliError> {
         let margin = if self.accept_older_home && !self.dry_run { self.skip_ids } else { Some(0) };
+        if self.accept_older_home && !self.dry_run {
+            Box::pin(adopt_recovered(&opened.store)).await?;
+        }
         Box::pin(SkipIds { margin }.raise_above_kept(stack, opened)).await?;
         Box::pin(SkipIds { margin }.check_other_namespaces_in(stack)).await
     }

@@ -56,7 +56,8 @@ pub(crate) fn print_events(is_verbose: bool) {
             .with_target("leasehold", LevelFilter::WARN)
             // The commands report the end of a lease themselves.
             .with_target("leasehold_coordination", LevelFilter::ERROR)
-            .with_target("leasehold_coordination::outage", LevelFilter::WARN),
+            .with_target("leasehold_coordination::outage", LevelFilter::WARN)
+            .with_target("leasehold_coordination::preflight", LevelFilter::WARN),
     };
     tracing_subscriber::registry().with(events.with_filter(own)).init();
 }

@@ -13,6 +13,7 @@ use leasehold::{
 use serde_json::json;
 
 use crate::{
+    adopt::adopt_recovered,
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
     opened_stores, output,
@@ -117,6 +118,7 @@ pub(crate) async fn run(arguments: PartitionsArgs, url: Option<String>) -> Resul
             }
             Box::pin(move_partitions(partitioned, arguments)).await?;
             if arguments.accept_table && !arguments.dry_run {
+                Box::pin(adopt_recovered(&opened.store)).await?;
                 Box::pin(arguments.skip_ids.raise_in(&stack)).await?;
                 Box::pin(arguments.skip_ids.check_other_namespaces_in(&stack)).await?;
             }

@@ -86,10 +86,11 @@ pub(crate) async fn is_replaced(repository: &Stack) -> bool {
 
 /// Refuses an underlying store of a combined repository, in which intact snapshots look damaged.
 ///
-/// Also refuses a clone that may share some of these stores with its original.
+/// Also refuses a clone that may share some of these stores with its original, and a wrong key.
 async fn check_may_write(url: &str) -> Result<(), CliError> {
     let repository = Stack::from_url(url)?;
     Box::pin(repository.check_is_whole()).await?;
+    store::refuse_wrong_key(&repository).await?;
     Box::pin(store::refuse_partial_copy(&repository)).await
 }
 
@@ -127,7 +128,7 @@ async fn has_original(stack: &Stack) -> bool {
 /// Returns `true` if `stack` passes for the original, although its hot store or primary is a clone.
 ///
 /// Only a single bucket can recognise that it was copied.
-async fn has_cloned_leader(stack: &Stack) -> bool {
+pub(crate) async fn has_cloned_leader(stack: &Stack) -> bool {
     let Some(&(_, leader)) = stack.members().first() else { return false };
     let Ok(opened) = stack.clone().without_writes().open_as_member().await else { return false };
     !Identity::is_clone(&opened.store).await.unwrap_or(true) && leader.has_copy().await.unwrap_or(false)

@@ -12,7 +12,9 @@ use std::{
 };
 
 use futures_util::future::{BoxFuture, join};
-use leasehold_core::{Capability, Error, ErrorKind, Json, Precondition, PutOptions, Result, Store, Version};
+use leasehold_core::{
+    Capability, Error, ErrorKind, Json, Precondition, PutOptions, Result, Store, Version, safety::Encoding,
+};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -210,7 +212,12 @@ async fn test_once(store: &Store, remaining: Option<RemainingTest>) -> Result<()
     races::test_store(store).await?;
     // Other processes that use the store with a layer such as `Encrypt` could not read a new
     // result.
-    let Some(place) = place else { return Ok(()) };
+    let Some(place) = place else {
+        if !Encoding::of(store).changes_records() {
+            tracing::warn!(%store, "programs with other layers use this store, and cannot read the locks of this one");
+        }
+        return Ok(());
+    };
     match save_result(store, place, passed).await {
         // Some services accept one write per second and key. If many processes start at once, not
         // all of them can save the result in time. The store has passed nevertheless.

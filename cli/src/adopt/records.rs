@@ -1,10 +1,12 @@
 //! Finds the records of logs and shards that refer to other stores.
 
+use std::collections::BTreeSet;
+
 use futures_util::stream::TryStreamExt;
 use leasehold::{
     Entry, ErrorKind, Stack, Store,
     log::Log,
-    safety::{Frame, InternalFolder, Origin},
+    safety::{Frame, Identity, InternalFolder, Origin},
 };
 
 use crate::{
@@ -14,12 +16,15 @@ use crate::{
 };
 
 /// The records in all namespaces of a store that refer to other stores.
+#[derive(Default)]
 pub(super) struct Records {
     /// The origins that logs and shards have for themselves, if they show a clone. Each follows the
     /// name of its folder.
     pub(super) copied_origins: Vec<(String, Origin)>,
     /// The logs that have block stores.
     pub(super) logs: Vec<Log>,
+    /// The namespaces that have an identity of their own, and are clones.
+    pub(super) cloned_namespaces: BTreeSet<String>,
     /// A layer that the store lacks to read one of the origins.
     missing_layer: Option<Frame>,
 }
@@ -27,9 +32,15 @@ pub(super) struct Records {
 impl Records {
     pub(super) async fn find(store: &Store) -> Result<Self, CliError> {
         let (mut entries, mut found) = (store.list("").stream(), FoundLogs::default());
-        let mut records = Self { copied_origins: Vec::new(), logs: Vec::new(), missing_layer: None };
+        let mut records = Self::default();
         while let Some(Entry { key, .. }) = entries.try_next().await? {
             found.add(&key);
+            if let Some((name, _)) = key.split_once("/_leasehold/").filter(|_| Origin::is_record(&key))
+                && InternalFolder::at_root(&key).is_none()
+                && Identity::is_clone(&store.namespace(name)?).await.unwrap_or(false)
+            {
+                records.cloned_namespaces.insert(name.to_owned());
+            }
             let folder = Origin::folder_of(&key).filter(|_| InternalFolder::Cluster.contains(&key));
             let Some((folder, origin)) = folder.map(|folder| (folder, Origin::new(store, folder))) else {
                 continue;
@@ -60,7 +71,7 @@ pub(super) async fn refuse_shared_blocks(stack: &Stack) -> Result<(), CliError> 
     // A former underlying store may not open with the others, and may lack the layers of the
     // programs.
     let records = async { Records::find(&stack.open_as_member().await?.store).await };
-    let Ok(Records { copied_origins, logs, missing_layer }) = records.await else { return Ok(()) };
+    let Ok(Records { copied_origins, logs, missing_layer, .. }) = records.await else { return Ok(()) };
     if let Some(layer) = missing_layer {
         return Err(CliError::usage(format!(
             "the store refers to blocks or shards in other stores, which cannot be checked without the layer {layer}, \

@@ -96,6 +96,12 @@ impl Backup {
         reads_all: bool,
         older: u64,
     ) -> Result<(), CliError> {
+        if Box::pin(self.repository.is_ahead_of(&self.source)).await? {
+            part.problem(
+                "The store has gone back behind a snapshot, so its ids can repeat".to_owned(),
+                "run leasehold adopt; if it is no backup or disk image, a clone of it uses this repository",
+            );
+        }
         let Some(newest) = self.snapshots.last_chunk::<1>() else {
             let detail = match self.others {
                 0 => "it is empty; check its URL, and run leasehold snapshot create".to_owned(),

@@ -6,7 +6,7 @@ use std::{iter, path::Path};
 
 use clap::Args;
 use futures_util::{StreamExt, stream};
-use leasehold::{Capability, ErrorKind, Key, Precondition, Prefix, Stack, Store};
+use leasehold::{Capability, ErrorKind, Key, Precondition, Prefix, Stack, Store, safety::SNAPSHOT_HISTORY};
 use walkdir::{DirEntry, WalkDir};
 
 use super::{
@@ -97,6 +97,13 @@ impl ImportArgs {
             return Ok(Transferred::skipped(path, "its name is not UTF-8"));
         };
         match self.force.parse(&format!("{}{relative}", self.transfer.prefix)) {
+            // With it, the snapshots of this store would replace those of the exported one.
+            Ok(key) if Path::new(key.as_str()).ends_with(SNAPSHOT_HISTORY) => {
+                output::print_note(&format!(
+                    "left out {path:?}, the identity of another store in its backups"
+                ));
+                Ok(Transferred::Ignored)
+            }
             Ok(key) => {
                 self.copy(store, &key, path).await.or_else(|error| Transferred::skipped_by(&key, error))
             }

@@ -13,12 +13,11 @@ use tokio::{
     sync::mpsc,
 };
 
-use super::{encoding::from_json, opener};
+use super::{encoding::from_json, opener, store_for_new_log};
 use crate::{
     exit::{CliError, EXIT_UNKNOWN},
     output,
     signals::Signals,
-    store,
 };
 
 /// The limit of a line. A message at its limit can be six times as long in JSON.
@@ -73,7 +72,7 @@ impl AppendArgs {
     pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
         let open = async {
             Ok::<_, CliError>(
-                Log::create(&store::open_or_create(url).await?, &self.name).opener(&opener()).await?,
+                Log::create(&store_for_new_log(url, &self.name).await?, &self.name).opener(&opener()).await?,
             )
         };
         let not_opened =

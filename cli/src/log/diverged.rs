@@ -14,8 +14,7 @@ use leasehold::{
 
 /// Returns a partition that `hot` has changed after `cold` received a segment that `hot` never saw.
 pub(crate) async fn find_in_tiers(hot: &Store, cold: &Store) -> Result<Option<String>> {
-    let checkpoints = find_record(hot, "id").await.0 + "decides/";
-    let Some(checkpoint) = last_write(hot, &checkpoints).await? else { return Ok(None) };
+    let Some(checkpoint) = last_checkpoint(hot, "decides").await? else { return Ok(None) };
     let (mut entries, mut unseen) = (cold.list("").stream(), BTreeMap::new());
     while let Some(Entry { key, metadata, .. }) = entries.try_next().await? {
         // The name of a cold value is one segment longer than its key.
@@ -33,6 +32,11 @@ pub(crate) async fn find_in_tiers(hot: &Store, cold: &Store) -> Result<Option<St
         }
     }
     Ok(None)
+}
+
+/// Returns the time of the last checkpoint in the records `decides` or `gates` of `store`.
+pub(crate) async fn last_checkpoint(store: &Store, records: &str) -> Result<Option<SystemTime>> {
+    last_write(store, &format!("{}{records}/", find_record(store, "id").await.0)).await
 }
 
 /// Returns `true` if `key` is a segment, and `stored` has other messages at its offsets.
@@ -71,11 +75,6 @@ pub(crate) async fn find_replaced_slot(
         follows_other_slots(&read_root(stack, stored, partition).await?, &slot.await.unwrap_or_default())
     };
     Ok(is_replaced.then(|| format!("{partition}/slots/")))
-}
-
-/// Returns `true` if `key` has the offset of a group.
-pub(crate) fn is_offset(key: &str) -> bool {
-    LogKey::parse(key).is_some() && key.rsplit('/').nth(1) == Some("offsets")
 }
 
 /// Returns the root of `partition`, or no bytes if it is missing or damaged.

@@ -11,8 +11,9 @@ use super::{
     blocks::{self, BlockArgs},
     messages, open_to_change, opener,
     show::describe_retention,
+    store_for_new_log,
 };
-use crate::{exit::CliError, output, pass_report::PassReport, store};
+use crate::{exit::CliError, output, pass_report::PassReport};
 
 #[derive(Args, Debug)]
 struct Limits {
@@ -67,7 +68,8 @@ pub(super) struct CreateArgs {
 impl CreateArgs {
     pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
         let block_stores = self.blocks.to_stores(url)?;
-        let mut create = Log::create(&store::open_or_create(url).await?, &self.name).opener(&opener());
+        let mut create =
+            Log::create(&store_for_new_log(url, &self.name).await?, &self.name).opener(&opener());
         if let Some(stores) = block_stores {
             create = create.block_stores(stores);
         }

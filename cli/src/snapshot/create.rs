@@ -124,8 +124,8 @@ impl CreateArgs {
         }
         if Box::pin(repository.is_ahead_of(&source)).await.unwrap_or(false) {
             output::print_error(
-                "warning: the store is older than its last snapshot, so its ids can repeat, and it starts a new \
-                 history; if it is a restored backup or a disk image, run `leasehold adopt`",
+                "warning: the store is older than its last snapshot, or than an earlier one, so its ids can repeat, \
+                 and it has a new history; run `leasehold adopt`",
             );
         }
         let mut create = repository
@@ -139,6 +139,7 @@ impl CreateArgs {
             create = create.source_name(name);
         }
         if doubt.is_some() {
+            // Snapshots without an identity are sorted by their name, which the original has, too.
             create = create.of_a_copy();
         }
         if self.skip_foreign {

@@ -18,6 +18,7 @@ use super::{
     run_with_progress, select::find_id, warn_of_new_encoding,
 };
 use crate::{
+    adopt::refuse_cloned_follower,
     exit::{CliError, EXIT_FAILED},
     ids, output, store,
 };
@@ -99,7 +100,14 @@ impl PruneArgs {
         if self.dry_run {
             prune = prune.dry_run();
         }
-        if !rules.is_empty()
+        // A deletion by name also writes the catalog, which the other stores must be able to read.
+        let locks_out = async || {
+            Ok::<_, CliError>(
+                repository.user_of_another_encoding(None).await?.is_some()
+                    && repository.by_source().await?.len() > 1,
+            )
+        };
+        if (!rules.is_empty() || Box::pin(locks_out()).await?)
             && let Some(store) = Box::pin(find_descendant(&repository, url.as_deref())).await?
         {
             prune = prune.only_of(&store);
@@ -230,6 +238,8 @@ async fn find_descendant(
             "the first store is a clone, so nothing was deleted; run `leasehold adopt` or `leasehold detach`",
         ));
     }
+    Box::pin(store::refuse_partial_copy(&stack)).await?;
+    Box::pin(refuse_cloned_follower(&stack.clone().without_writes())).await?;
     Box::pin(check_may_change_encoding(repository, Some(&store))).await?;
     // A read-only store would not recognise its own snapshots.
     let has_identities = repository.finished().await?.iter().any(|snapshot| snapshot.source_id().is_some());

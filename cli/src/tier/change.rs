@@ -16,7 +16,10 @@ use crate::{
     data::destination::refuse_repeated_layer,
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
-    log::{FoundLogs, check_recovered_logs, diverged},
+    log::{
+        FoundLogs, check_recovered_logs,
+        diverged::{self, last_checkpoint},
+    },
     output,
     progress::with_progress,
     store::refuse_other_files,
@@ -61,8 +64,8 @@ pub(super) struct RecoverArgs {
     /// Only read the cold store, and copy its values into the empty hot store
     #[arg(long, conflicts_with_all = TAKEOVER_OPTIONS)]
     read_only: bool,
-    /// Take the cold store over although its hot store still exists, or cannot be checked, or a log
-    /// has continued in an older hot store
+    /// Take the cold store over although its hot store still exists, or cannot be checked, or an
+    /// older hot store has lost its file times or has continued a log
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -125,6 +128,12 @@ pub(super) async fn recover(arguments: RecoverArgs, url: Option<String>) -> Resu
         }
         Box::pin(refuse_cloned_follower(&stack)).await?;
         pair.refuse_hot_of_another_clone().await?;
+        if pair.has_new_file_times().await? && Box::pin(recover(pair.tiered()).plan()).await?.unchanged > 0 {
+            return Err(CliError::usage(
+                "the hot store was copied without its file times, so its values only look later than the cold ones, \
+                 and nothing was changed; copy it again with `cp -a`, or add --prefer-cold (--force keeps the hot ones)",
+            ));
+        }
         if let (Some(hot), Some(cold)) = (&pair.hot.1, &pair.cold.1)
             && let Some(partition) = Box::pin(diverged::find_in_tiers(&hot.store, &cold.store)).await?
         {
@@ -243,6 +252,16 @@ impl<'a> Pair<'a> {
             "{hot} is not known to be a backup, and belongs to another clone than {cold}, so nothing was changed; name \
              an empty hot store, or use --force if no program uses this one"
         )))
+    }
+
+    /// Returns `true` if the last checkpoint of a cloned hot store has the time of the copy.
+    ///
+    /// Each checkpoint reaches the hot store first, so its real time there is never the later one.
+    async fn has_new_file_times(&self) -> Result<bool, CliError> {
+        let (Some(hot), Some(cold)) = (&self.hot.1, &self.cold.1) else { return Ok(false) };
+        let (own, seen) =
+            (last_checkpoint(&hot.store, "decides").await?, last_checkpoint(&cold.store, "gates").await?);
+        Ok(seen.is_some() && own > seen && Identity::is_clone(&hot.store).await?)
     }
 
     /// Prints the plan of a change, and applies it.

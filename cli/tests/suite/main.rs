@@ -71,6 +71,7 @@ mod released;
 mod released_output;
 mod renamed_originals;
 mod retired_keys;
+mod rolled_back;
 mod round_trips;
 mod routes;
 #[cfg(feature = "raft")]
@@ -78,6 +79,7 @@ mod s3_tls;
 mod second_generation;
 mod serve;
 mod services;
+mod shared_repositories;
 mod shared_stores;
 #[cfg(feature = "raft")]
 mod site;

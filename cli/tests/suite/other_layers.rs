@@ -289,3 +289,16 @@ fn copies_find_a_missing_layer_after_many_small_values() {
     assert!(workspace.run("$LH --store old export copy").stderr.contains("as the layer compress"));
     assert!(workspace.run("$LH init; $LH migrate old new.toml").expect(2).stderr.contains("a second time"));
 }
+
+#[test]
+fn url_of_an_encrypted_store_starts_no_log_or_sequence() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'" "$secret"; stack tenant.toml "'shared'" "$app, $secret"
+        for file in stack tenant; do $LH --store $file.toml put a 1; $LH --store $file.toml lock job -- true; done"#,
+    );
+    for command in ["log create a", "log append b < /dev/null", "ids allocate c 1"] {
+        workspace.run(&format!("$LH --store data {command}")).expect_error(2, "layer encrypt or verify");
+        workspace.run(&format!("$LH {command}; $LH --store shared {command}")).expect(0);
+    }
+    assert!(workspace.run("$LH --store data lock other -- true").expect(0).stderr.contains("other layers"));
+}

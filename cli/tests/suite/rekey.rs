@@ -263,7 +263,7 @@ fn advice_for_a_plain_record_repairs_locks_and_ids() {
     let workspace = Workspace::new(
         r#"(umask 077; printf "%064d" 1 > key)
         printf "store = 'fs:data'\nlayer = [{ encrypt = { keys = [{ id = '1', file = 'key' }] } }]" > stack.toml
-        $LH put a 1; $LH lock other -- true"#,
+        $LH put a 1; $LH lock other -- true; $LH --store fs:data put plain 1"#,
     );
     for (command, key) in [("lock job -- true", "_locks/job"), ("ids allocate o 10", "_cluster/ids/o/pool")] {
         workspace.run(&format!("$LH --store fs:data {command}")).expect(0);

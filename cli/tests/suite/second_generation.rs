@@ -335,3 +335,13 @@ fn check_warns_of_a_new_store_at_the_same_path() {
     );
     assert!(workspace.run("$LH check --repository backup").expect(1).stderr.contains("Another store had"));
 }
+
+#[test]
+fn adoption_names_a_namespace_that_stays_a_clone() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'" "$app"; $LH put a 1; $LH snapshot create backup
+        cp -a data new; rm -r data; mv new data"#,
+    );
+    assert!(workspace.run("$LH adopt data").expect(0).stderr.contains("\"app\" stays a clone"));
+    assert!(!workspace.run("$LH adopt; $LH adopt data").expect(0).stderr.contains("stays a clone"));
+}

@@ -35,7 +35,8 @@ pub(super) async fn raise(store: &Store, key: &str, at_least: u64, skip: IdSkip)
     let record = CasRecord::new(store.clone(), Key::from_stored(key)?);
     let raise = |floor: &mut Floor| {
         let first = skip.after(floor.first.max(at_least));
-        Ok(match std::mem::replace(&mut floor.first, first) == first {
+        // The record also shows that the store was restored, so a floor of 0 is written, too.
+        Ok(match std::mem::replace(&mut floor.first, first) == first && first > 0 {
             true => Transition::Keep(()),
             false => Transition::Write(()),
         })

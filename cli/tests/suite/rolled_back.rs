@@ -1,0 +1,84 @@
+//! Stores that have gone back in time, or have received the records of another store.
+
+use crate::{second_generation::workspace, workspace::Workspace};
+
+/// Returns the number of snapshots in `backup` that have `values`.
+fn snapshots_with(workspace: &Workspace, values: u32) -> usize {
+    let list = workspace.run("$LH snapshot list backup --json").expect(0).stdout;
+    list.lines()
+        .filter(|line| serde_json::from_str::<serde_json::Value>(line).unwrap()["values"] == values)
+        .count()
+}
+
+#[test]
+fn accepted_partition_leaves_the_snapshots_of_lost_keys() {
+    // Only one of the stores has the record of the snapshots.
+    for lost in ["a", "b"] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{{ partitions = ['a', 'b'] }}"; mkdir files; (cd files; touch $(seq 20))
+            $LH import files; $LH snapshot create backup; cp -a {lost} monday
+            $LH import files --prefix new/; $LH snapshot create backup; rm -r {lost}; mv monday {lost}
+            $LH partitions move --accept-table; $LH snapshot create backup; $LH snapshot prune backup --keep 1"#
+        ));
+        assert_eq!(snapshots_with(&workspace, 40), 1, "{lost}");
+    }
+}
+
+#[test]
+fn import_of_all_keys_takes_no_snapshots_over() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a 1; $LH snapshot create backup
+        $LH export files --all; export LEASEHOLD_STORE=staging; $LH import files --force; $LH put b 1
+        $LH snapshot create backup; $LH snapshot create backup; $LH snapshot prune backup --keep 1"#,
+    );
+    let list = workspace.run("$LH snapshot list backup --json").stdout;
+    let id = |line| serde_json::from_str::<serde_json::Value>(line).unwrap()["store_id"].clone();
+    let ids = Vec::from_iter(list.lines().map(id));
+    assert!(ids.len() == 2 && ids[0] != ids[1], "{list}");
+}
+
+#[test]
+fn restore_that_skips_no_ids_prunes_only_its_own() {
+    let workspace = workspace(
+        "stack stack.toml \"'data'\"; $LH put a 1; for _ in 1 2; do $LH snapshot create backup; done
+        export LEASEHOLD_STORE=staging; $LH snapshot restore backup --skip-ids 0; $LH put b 1
+        $LH snapshot create backup; $LH snapshot prune backup --keep 1",
+    );
+    assert_eq!(snapshots_with(&workspace, 1), 2);
+}
+
+#[test]
+fn check_reports_a_rollback_until_the_adoption() {
+    let workspace = workspace(
+        "stack stack.toml \"'data'\"; $LH put a 1; $LH snapshot create backup; cp -al data image
+        $LH snapshot create backup; rm -r data/*; cp -al image/* data
+        $LH snapshot create backup; $LH snapshot create backup",
+    );
+    assert!(workspace.run("$LH check --repository backup").expect(4).stderr.contains("ids can repeat"));
+    workspace.run("$LH adopt; $LH snapshot create backup; $LH check --repository backup").expect(0);
+}
+
+#[test]
+fn hot_store_without_its_file_times_needs_a_choice() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ hot = 'hot', cold = 'cold', min-idle = '0s', min-bytes = '1KiB' }"
+        $LH put a old; $LH maintain; cp -a hot monday; seq 999 | $LH put a -; $LH maintain; rm -r hot
+        cp -a monday hot; find hot -type f -exec touch -d '+1 minute' {} +"#,
+    );
+    workspace.run("$LH tier recover").expect_error(2, "without its file times");
+    workspace.run("$LH tier recover --prefer-cold").expect(0);
+    assert!(workspace.run("$LH get a").stdout.ends_with("999\n"));
+}
+
+#[test]
+fn replaced_primary_overwrites_nothing_in_the_replica() {
+    let workspace = workspace(
+        r#"for at in old new; do stack $at.toml "{ home = '$at', copies = ['replica'], wait-for-copies = true }"; done
+        $LH --store old.toml log create jobs; $LH maintain old.toml; mkfifo input output
+        $LH --store old.toml log append jobs --positions < input > output 2> errors & exec 7> input 8< output
+        echo first >&7; read _ <&8
+        $LH mirror restore new.toml --force 7>&-; echo new | $LH --store new.toml log append jobs
+        echo old >&7; exec 7>&-; wait $! || true; $LH mirror restore trial replica"#,
+    );
+    assert_eq!(workspace.run("$LH --store trial log read jobs").stdout, "first\nnew\n");
+}

@@ -1,0 +1,62 @@
+//! Repositories that several stores, or hosts with different keys, use.
+
+use crate::{second_generation::workspace, workspace::Workspace};
+
+/// Puts the key 2 before the key 1 in the stack file `$1`.
+const ROTATE: &str = r#"rotate() { sed -i 's/keys = \[/&{ id = "2", file = "next" }, /' $1; }
+    (umask 077; printf %064d 2 > next)"#;
+
+fn encrypted_repository(script: &str) -> Workspace {
+    workspace(&format!(
+        r#"stack stack.toml "'data'"; stack repo.toml "'backup'" "$secret"; {ROTATE}
+        $LH put a 1; $LH snapshot create repo.toml; {script}"#
+    ))
+}
+
+#[test]
+fn partial_clone_prunes_no_snapshot_of_its_original() {
+    for store in [
+        "{ partitions = ['a', 'b'] }",
+        "[{ keys = 'x', url = 'b' }, { url = 'a' }]",
+        "{ home = 'a', copies = ['b'] }",
+    ] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{store}"; $LH put k 1; $LH maintain; for _ in 1 2; do $LH snapshot create backup; done
+            cp -a b clone; sed "s/'b'/'clone'/" stack.toml > staging.toml"#
+        ));
+        workspace.run("$LH --store staging.toml snapshot prune backup --keep 1");
+        assert_eq!(workspace.run("$LH snapshot list backup --json").stdout.lines().count(), 2, "{store}");
+    }
+}
+
+#[test]
+fn deletion_by_name_locks_no_other_store_out() {
+    let workspace = encrypted_repository(
+        "cp -a data staging; $LH detach staging; $LH --store staging snapshot create repo.toml > own
+        cp repo.toml other.toml; rotate other.toml",
+    );
+    for store in ["LEASEHOLD_STORE=staging", "unset LEASEHOLD_STORE;"] {
+        let prune = format!("{store} $LH snapshot prune other.toml $(cut -c1-8 own)");
+        workspace.run(&prune).expect_error(2, "another key");
+    }
+    workspace.run("$LH snapshot create repo.toml").expect(0);
+}
+
+#[test]
+fn repair_with_a_wrong_key_file_keeps_the_catalog() {
+    let workspace =
+        encrypted_repository("rotate repo.toml; $LH snapshot create repo.toml; printf %064d 3 > next");
+    workspace.run("$LH snapshot repair repo.toml").expect_error(2, "does not decrypt");
+    workspace.run("printf %064d 2 > next; $LH snapshot create repo.toml").expect(0);
+}
+
+#[test]
+fn prune_works_after_the_loss_of_its_first_key() {
+    let workspace = encrypted_repository(
+        "cp repo.toml lost.toml; rotate lost.toml; $LH snapshot create lost.toml > own
+        $LH snapshot prune lost.toml --keep 3; $LH snapshot repair repo.toml --key-is-lost",
+    );
+    workspace
+        .run("$LH snapshot prune repo.toml $(cut -c1-8 own); $LH snapshot prune repo.toml --keep 1")
+        .expect(0);
+}
