@@ -209,7 +209,8 @@ impl Found {
     /// Refuses a route whose values a change has moved away. It would open as a new, empty store.
     fn refuse_replaced_route(&self, members: &[Member<'_>], settings: &str) -> Result<()> {
         let was_member = |member: &Member<'_>| {
-            self.ended.iter().any(|record| record.role == member.role && record.settings() == settings)
+            let has_role = |record: &Record| record.role == member.role || record.role == Role::Old;
+            self.ended.iter().any(|record| has_role(record) && record.settings() == settings)
         };
         if Kind::of_settings(settings) != Some(Kind::Route) || !members.iter().all(was_member) {
             return Ok(());

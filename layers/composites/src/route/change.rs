@@ -134,7 +134,7 @@ impl RouteChange {
     /// Two lists of each store, and seven requests for each key that moves.
     pub async fn apply(&self) -> Result<RouteStats> {
         if self.plan.is_done {
-            return Ok(self.progress());
+            return self.stores.close_removed().await.map(|()| self.progress());
         }
         let change = self.stores.begin(&self.reserved).await?;
         // All copies come first, so that a store that is too small has cost no deletion.

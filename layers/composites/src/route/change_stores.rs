@@ -233,7 +233,20 @@ impl ChangeStores {
         let mut removed: Vec<_> = (members.len()..self.all.len()).collect();
         removed.sort_by_key(|index| *index == self.anchor_index());
         let removed: Vec<_> = removed.into_iter().map(|index| &self.all[index]).collect();
-        change.commit(&members, &self.new.settings(), &removed).await
+        change.commit(&members, &self.new.settings(), &removed).await?;
+        self.close_removed().await
+    }
+
+    /// Makes the stores that have left the route refuse writes. Timers may still name one of them.
+    pub(super) async fn close_removed(&self) -> Result<()> {
+        let has_left =
+            |it: &PhaseRecord| it.last_known() == Phase::Ended && matches!(it.role, Role::Store(_));
+        for store in &self.all[self.new.stores.len()..] {
+            if let Some(record) = PhaseRecord::open(store).await?.filter(has_left) {
+                record.set_role(Role::Old).await?;
+            }
+        }
+        Ok(())
     }
 }
 

@@ -1,4 +1,7 @@
-use leasehold_core::{Result, Store, safety::Membership};
+use leasehold_core::{
+    Result, Store,
+    safety::{Membership, Role},
+};
 use leasehold_memory::Memory;
 use leasehold_testkit::{Moment, Stop};
 
@@ -77,8 +80,16 @@ async fn change_stopped_at_any_call_is_continued_or_undone() {
                 let has_not_begun = is_untouched || error.message().contains("does not describe");
                 assert!(is_undone && has_not_begun, "{call}: {error}");
             }
-            let is_replaced = Membership::read(&stores[0]).await.unwrap().is_some_and(|it| it.is_replaced());
-            assert_eq!(is_replaced, to == WITHOUT_FIRST, "{call}");
+            for (index, store) in stores.iter().enumerate() {
+                let is_used = index == to.0 || to.1.iter().any(|(_, used)| *used == index);
+                // A store that has never joined the route can have a role of the interrupted change.
+                let has_joined = |it: &Membership| !matches!(it.role(), Role::Other(_));
+                let member = Membership::read(store).await.unwrap().filter(has_joined);
+                assert!(
+                    member.as_ref().is_none_or(|it| it.is_replaced() != is_used),
+                    "{call}, {to:?}: {member:?}"
+                );
+            }
             assert_complete(&stores, to).await;
             if let Some(result) = result {
                 assert!(result.unwrap().deleted > 0 && call > 20);
