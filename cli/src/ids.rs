@@ -126,9 +126,14 @@ async fn with_ids<T>(
         )));
     }
     Box::pin(refuse_new_plain_record(&store, &format!("_cluster/ids/{name}/"))).await?;
-    if Identity::is_clone(&store).await.unwrap_or(false)
-        || Box::pin(has_cloned_leader(&Stack::from_url(url)?)).await
-    {
+    let stack = Stack::from_url(url)?;
+    let is_clone = match stack.members().is_empty() {
+        true => Box::pin(stack.has_copy()).await.unwrap_or(false),
+        false => {
+            Identity::is_clone(&store).await.unwrap_or(false) || Box::pin(has_cloned_leader(&stack)).await
+        }
+    };
+    if is_clone {
         output::print_error(
             "warning: the store is a clone, so its original may have allocated the same ids; run `leasehold adopt` \
              or `leasehold detach`, which skip them",

@@ -28,6 +28,7 @@ use crate::{
     repository::check_exists,
     restore_records::RecordRestore,
     source::if_readable,
+    verify::find_damaged,
 };
 
 /// The empty value that a store has while a restore fills it. Only its name is read.
@@ -189,6 +190,15 @@ impl Restore {
         let Some(first) = damaged.first().first() else {
             return self.unfit.lock().check(&self.destination).map(|()| stats);
         };
+        // This reports a missing layer of the repository, with which intact data looks the same.
+        let key = first.clone();
+        find_damaged(
+            &self.repository,
+            &self.snapshot,
+            move |value| value.key == key,
+            &SnapshotProgress::default(),
+        )
+        .await?;
         let message = format!(
             "the saved data of some values is damaged: {}, the first one is {first:?}; an older snapshot may have \
              them, and the restore has continued with all others",

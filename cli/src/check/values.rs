@@ -6,7 +6,7 @@ use futures_util::TryStreamExt;
 use indicatif::HumanBytes;
 use leasehold::{
     Entry, Key, OmittedNames, Result, Store,
-    safety::{Frame, InternalFolder, SNAPSHOT_HISTORY},
+    safety::{Frame, InternalFolder, Membership, SNAPSHOT_HISTORY},
     snapshots::SnapshotRepository,
 };
 
@@ -26,7 +26,7 @@ pub(super) async fn check(
 ) -> Result<(), CliError> {
     let (omitted, listed, reads) = (OmittedNames::default(), Cell::new(0), Cell::new(reads_all));
     let (mut values, mut bytes, mut unreadable, mut first_error) = (0, 0, Vec::new(), None);
-    let (mut is_empty, mut encoded) = (true, None);
+    let (mut is_empty, mut encoded, mut members) = (true, None, Vec::new());
     let walk = async {
         let entries = store.list("").count_omitted(&omitted).stream();
         let entries = entries.try_filter(|entry| ready(!is_below_layers(&entry.key))).map_ok(|entry| {
@@ -41,6 +41,7 @@ pub(super) async fn check(
         let mut entries = pin!(entries.try_buffered(MAX_CONCURRENT_READS));
         while let Some((key, value)) = entries.try_next().await? {
             is_empty &= store::is_trace_of_job(&key);
+            members.extend(Membership::namespace_of(&key).map(str::to_owned));
             match value {
                 Ok(None) => {}
                 Ok(Some((size, frame))) => {
@@ -69,6 +70,17 @@ pub(super) async fn check(
             "A restore into the store has not ended".to_owned(),
             "run leasehold snapshot restore again",
         );
+    }
+    for name in members {
+        if Membership::read(&store.namespace(&name)?)
+            .await
+            .is_ok_and(|it| it.is_some_and(|it| it.is_replaced()))
+        {
+            part.problem(
+                format!("The prefix {name:?} was migrated, so this store and its snapshots have only its old values"),
+                "save the new store, too; then run leasehold migrate --release with the old stack file",
+            );
+        }
     }
     if let Some((key, layer)) = encoded {
         part.warning(

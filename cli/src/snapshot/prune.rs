@@ -1,6 +1,6 @@
 //! The command `snapshot prune`.
 
-use std::time::SystemTime;
+use std::{collections::BTreeSet, time::SystemTime};
 
 use clap::{ArgGroup, Args};
 use indicatif::HumanBytes;
@@ -101,13 +101,7 @@ impl PruneArgs {
             prune = prune.dry_run();
         }
         // A deletion by name also writes the catalog, which the other stores must be able to read.
-        let locks_out = async || {
-            Ok::<_, CliError>(
-                repository.user_of_another_encoding(None).await?.is_some()
-                    && repository.by_source().await?.len() > 1,
-            )
-        };
-        if (!rules.is_empty() || Box::pin(locks_out()).await?)
+        if (!rules.is_empty() || repository.user_of_another_encoding(None).await?.is_some())
             && let Some(store) = Box::pin(find_descendant(&repository, url.as_deref())).await?
         {
             prune = prune.only_of(&store);
@@ -241,11 +235,30 @@ async fn find_descendant(
     Box::pin(store::refuse_partial_copy(&stack)).await?;
     Box::pin(refuse_cloned_follower(&stack.clone().without_writes())).await?;
     Box::pin(check_may_change_encoding(repository, Some(&store))).await?;
-    // A read-only store would not recognise its own snapshots.
-    let has_identities = repository.finished().await?.iter().any(|snapshot| snapshot.source_id().is_some());
     let is_descendant =
-        has_identities && ids::were_raised(&store).await || Box::pin(has_original(&stack)).await;
+        Box::pin(has_saved_ancestor(repository, &stack)).await? || Box::pin(has_original(&stack)).await;
     Ok(is_descendant.then_some(store))
+}
+
+/// Returns `true` if a saved namespace of the store below `stack` was cloned or restored.
+///
+/// Each namespace has its own identity, and `stack` can name another one than the backup jobs.
+async fn has_saved_ancestor(repository: &SnapshotRepository, stack: &Stack) -> Result<bool, CliError> {
+    let snapshots = repository.finished().await?;
+    // A read-only store would not recognise its own snapshots.
+    let saved = snapshots.iter().filter(|snapshot| snapshot.source_id().is_some());
+    let own = stack.key_prefix();
+    let prefixes =
+        BTreeSet::from_iter(saved.flat_map(|snapshot| [snapshot.key_prefix().unwrap_or_default(), &own]));
+    let stored = stack.below_all_layers().without_writes().open_as_member().await?.store;
+    for prefix in prefixes {
+        let store =
+            prefix.strip_suffix('/').map_or_else(|| Ok(stored.clone()), |name| stored.namespace(name))?;
+        if Identity::is_clone(&store).await.unwrap_or(false) || ids::were_raised(&store).await {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Refuses another key or other layers for the catalog, unless `store` has snapshots in it.

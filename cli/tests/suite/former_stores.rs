@@ -126,3 +126,26 @@ fn replica_allocates_no_ids() {
     );
     workspace.run("$LH --store one.toml ids allocate s 1").expect_error(2, "is a replica");
 }
+
+#[test]
+fn store_that_a_route_has_dropped_accepts_no_writes() {
+    let workspace = workspace(
+        r#"for at in small big; do stack $at.toml "[{ keys = 'a', url = 'one' }, { url = '$at' }]"; done
+        $LH init small.toml; $LH --store small.toml ids allocate o 5; $LH routes change small.toml big.toml"#,
+    );
+    for command in ["put b 1", "ids allocate o 5", "lock job -- true"] {
+        workspace.run(&format!("$LH --store small {command}")).expect_error(2, "accepts no writes");
+    }
+    workspace.run("$LH routes change big.toml small.toml; $LH --store small.toml put b 1").expect(0);
+    workspace.run("$LH migrate big --release; $LH --store big put b 1").expect(0);
+}
+
+#[test]
+fn check_reports_a_migrated_prefix_until_its_release() {
+    let workspace = workspace(
+        r#"for at in shared own; do stack $at.toml "'$at'" "$app"; done
+        $LH --store shared.toml put a 1; $LH --store shared put b 1; $LH migrate shared.toml own.toml --offline"#,
+    );
+    assert!(workspace.run("$LH check shared").expect(4).stderr.contains("was migrated"));
+    workspace.run("$LH migrate shared.toml --release; $LH check shared").expect(0);
+}

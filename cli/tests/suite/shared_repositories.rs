@@ -60,3 +60,40 @@ fn prune_works_after_the_loss_of_its_first_key() {
         .run("$LH snapshot prune repo.toml $(cut -c1-8 own); $LH snapshot prune repo.toml --keep 1")
         .expect(0);
 }
+
+#[test]
+fn clone_prunes_no_snapshot_of_another_namespace() {
+    for [saved, staging] in [["$app", ""], ["", "$app"], ["$app, $secret", ""]] {
+        for copy in ["cp -a data clone", "$LH --store restored.toml snapshot restore backup"] {
+            let workspace = workspace(&format!(
+                r#"stack stack.toml "'data'" "{saved}"; stack restored.toml "'clone'" "{saved}"
+                stack staging.toml "'clone'" "{staging}"
+                $LH put a 1; for _ in 1 2; do $LH snapshot create backup; done; {copy}"#
+            ));
+            workspace.run("$LH --store staging.toml snapshot prune backup --keep 1").expect(0);
+            assert_eq!(
+                workspace.run("$LH snapshot list backup --json").stdout.lines().count(),
+                2,
+                "{saved} {copy}"
+            );
+        }
+    }
+}
+
+#[test]
+fn clone_without_snapshots_changes_no_key_by_a_deletion() {
+    let workspace =
+        encrypted_repository("$LH snapshot create repo.toml > last; cp -a data clone; rotate repo.toml");
+    workspace
+        .run("$LH --store clone snapshot prune repo.toml $(cut -c1-8 last)")
+        .expect_error(2, "another key");
+}
+
+#[test]
+fn restore_names_a_missing_layer_of_the_repository() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; stack repo.toml "'backup'" "$lz4"
+        seq 3000 | $LH put a -; $LH snapshot create repo.toml; $LH init new"#,
+    );
+    workspace.run("$LH --store new snapshot restore backup").expect_error(2, "layer compress");
+}

@@ -118,8 +118,8 @@ impl Blocks {
         let gate = self.gate_of_original(store, GateOptions { dry_run, ..GateOptions::default() }).await;
         gate.map_err(|error| match error.kind() {
             ErrorKind::InvalidInput => Error::invalid_input(
-                "the blocks belong to another clone of this log; for staging, restore a snapshot instead; if \
-                 this store has replaced the other one permanently, run `leasehold log repair NAME --adopt`",
+                "the blocks belong to another clone of this log, or to this store before it was combined; for staging, \
+                 restore a snapshot instead; if no other store uses them any more, run `leasehold log repair NAME --adopt`",
             )
             .with_source(error),
             _ => error,

@@ -347,7 +347,8 @@ async fn check_sources(sources: &Sources, has_record: &[bool]) -> Result<Option<
                 continue;
             }
             Some(_) => {
-                "the replicas follow different primaries, so nothing was restored; name only the current ones"
+                "the replicas follow different primaries, so nothing was restored; name only the current ones, and keep \
+                 the others, which can have the only copy of a write"
             }
         };
         return Err(Error::invalid_input(message).with_store(&copy.link.copy));
