@@ -101,7 +101,7 @@ impl SnapshotRepository {
     /// # Errors
     /// The error of the store.
     pub async fn has_unfinished_restore(store: &Store) -> Result<bool> {
-        Ok(!store.list(crate::restore::UNFINISHED_RESTORE).await?.is_empty())
+        Ok(!store.list(leasehold_core::safety::UNFINISHED_RESTORE).await?.is_empty())
     }
 
     /// Returns the complete snapshots, from the oldest to the newest.

@@ -10,7 +10,7 @@ use leasehold_coordination::FencedStore;
 use leasehold_coordination::IdSkip;
 use leasehold_core::{
     Body, BoxFuture, Bytes, Capability, Error, ErrorKind, Key, Precondition, Result, Store, pair_lists,
-    safety::InternalFolder,
+    safety::{InternalFolder, UNFINISHED_RESTORE},
 };
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -30,9 +30,6 @@ use crate::{
     source::if_readable,
     verify::find_damaged,
 };
-
-/// The empty value that a store has while a restore fills it. Only its name is read.
-pub(crate) const UNFINISHED_RESTORE: &str = "_snapshots/restoring";
 
 /// The result of [`SnapshotRepository::restore`](crate::SnapshotRepository::restore).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
     Error, ListOptions, Result, Store,
-    safety::{Origin, Phase, Role},
+    safety::{Origin, Phase, Role, SNAPSHOT_HISTORY},
 };
 
 use super::{Migration, records::Records, stores::Stores};
@@ -53,13 +53,14 @@ impl Release {
 
     /// Releases the old store.
     ///
-    /// If the migration has ended, its logs cannot delete in block stores until they are adopted.
+    /// If the migration has ended, its logs cannot delete in block stores until they are adopted,
+    /// and it starts a new history of snapshots.
     ///
     /// # Errors
     /// The first error of a store. Plan the release again then.
     pub async fn apply(self) -> Result<()> {
         if self.has_ended {
-            release_blocks(&self.old.store).await?;
+            separate(&self.old.store).await?;
             // Processes that still open the migration need the ID in the record.
             self.old.advance(Phase::Ended).await?;
             return self.old.set_role(Role::Released).await;
@@ -73,14 +74,20 @@ impl Release {
     }
 }
 
-/// Makes the logs in `old` count as clones, because the new store names the same blocks.
-async fn release_blocks(old: &Store) -> Result<()> {
+/// Leaves the blocks and the snapshots that both stores name to the new one.
+///
+/// The logs in `old` then count as clones, and its next snapshot starts a new history.
+async fn separate(old: &Store) -> Result<()> {
     let mut entries = old.list("").stream();
     while let Some(entry) = entries.try_next().await? {
         if let Some(folder) =
             Origin::folder_of(&entry.key).filter(|folder| folder.contains("_cluster/blocks/"))
         {
             Origin::new(old, folder).revoke().await?;
+        } else if entry.key.as_str() == SNAPSHOT_HISTORY
+            || entry.key.ends_with(&format!("/{SNAPSHOT_HISTORY}"))
+        {
+            old.delete(entry.key).await?;
         }
     }
     Ok(())

@@ -1,6 +1,10 @@
 //! The store that a restore fills, and its record of how far the restore has come.
 
-use leasehold_core::{Error, Json, Result, Store, safety::Identity, versioned};
+use leasehold_core::{
+    Error, Json, Result, Store,
+    safety::{Identity, SNAPSHOT_HISTORY, UNFINISHED_RESTORE},
+    versioned,
+};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -65,8 +69,13 @@ impl NewHome {
     /// Writes the values that the store lacks.
     pub(super) async fn fill(&self, accepts_ambiguous: bool, stats: &Mutex<RestoreStats>) -> Result<()> {
         self.store().put(started_key(self.link()), Json(&self.started)).await?;
+        self.store().put(UNFINISHED_RESTORE, "").await?;
         self.store().flush().await?;
         self.sources.copy_to_home(accepts_ambiguous, stats).await?;
+        // The snapshots of the lost primary can have values that the replicas lack.
+        self.store().delete(SNAPSHOT_HISTORY).await?;
+        self.store().flush().await?;
+        self.store().delete(UNFINISHED_RESTORE).await?;
         self.store().flush().await
     }
 

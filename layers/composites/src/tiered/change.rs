@@ -7,7 +7,7 @@ mod recover;
 
 use leasehold_core::{
     Error, Key, Result, Store,
-    safety::{Identity, check_outlasts},
+    safety::{Identity, UNFINISHED_RESTORE, check_outlasts},
 };
 use parking_lot::Mutex;
 
@@ -224,9 +224,15 @@ impl TierChange {
             }
             Kind::Recover if self.is_read_only => {
                 let tiers = tiers(Box::pin(pairing::for_read_only(&self.tiered)).await?);
+                if !is_dry_run {
+                    hot.put(UNFINISHED_RESTORE, "").await?;
+                    hot.flush().await?;
+                }
                 Box::pin(self.start(&tiers, is_dry_run).restore_all()).await?;
                 if !is_dry_run {
                     Identity::derive(hot, self.tiered.gates().hot_name().await?).await?;
+                    hot.delete(UNFINISHED_RESTORE).await?;
+                    hot.flush().await?;
                 }
             }
             Kind::Recover => {
