@@ -5,7 +5,7 @@ mod skip;
 
 use clap::{Args, Subcommand};
 use leasehold::{
-    Stack, Store,
+    Stack,
     coordination::{IdAllocator, IdRange},
     safety::{Identity, Role},
 };
@@ -101,13 +101,6 @@ pub(crate) async fn run(arguments: IdsArgs, url: String) -> Result<u8, CliError>
         }
     }
     Ok(0)
-}
-
-/// Returns `true` if `store` was ever restored, recovered, adopted or detached.
-///
-/// Each of these raises the ids. That record moves with the values, unlike the origin of a store.
-pub(crate) async fn were_raised(store: &Store) -> bool {
-    store.list("_cluster/id-floor").await.is_ok_and(|records| !records.is_empty())
 }
 
 /// Changes the sequence `name`, and waits until the replicas of the store have the change, too.

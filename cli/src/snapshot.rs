@@ -10,9 +10,9 @@ mod verify;
 
 use clap::{Args, Subcommand};
 use leasehold::{
-    ErrorKind, Stack,
+    ErrorKind, Stack, Store,
     layers::TierPassOptions,
-    safety::{Identity, Membership},
+    safety::{Identity, Membership, Role},
     snapshots::{AffectedKeys, Snapshot, SnapshotProgress, SnapshotRepository},
 };
 
@@ -118,6 +118,15 @@ fn warn_of_new_encoding(other_user: Option<String>) {
              key and layers, too; check its stack file"
         ));
     }
+}
+
+/// Returns `true` if `store` was ever restored, recovered, adopted, detached or migrated.
+///
+/// Such a store may be a staging copy. All but a migration raise the ids, and that record moves
+/// with the values, unlike the origin of a store.
+pub(crate) async fn has_predecessor(store: &Store) -> bool {
+    store.list("_cluster/id-floor").await.is_ok_and(|records| !records.is_empty())
+        || Membership::read(store).await.is_ok_and(|it| it.is_some_and(|it| *it.role() == Role::New))
 }
 
 /// Returns `true` if a store of `stack` was cloned from one that is still in use, as for staging.

@@ -14,9 +14,9 @@ use super::Part;
 use crate::{
     exit::CliError,
     health::{self, snapshots::MAX_CLOCK_DIFFERENCE},
-    ids, output,
+    output,
     progress::Progress,
-    snapshot::{is_replaced, may_lack_cold_data},
+    snapshot::{has_predecessor, is_replaced, may_lack_cold_data},
 };
 
 const MAX_CONCURRENT_READS: usize = 16;
@@ -65,7 +65,7 @@ impl Backup {
         snapshots.sort_by_cached_key(|snapshot| finished.iter().position(|other| other.id == snapshot.id));
         let mut replaced = None;
         if let Some(first) = snapshots.first()
-            && !ids::were_raised(source).await
+            && !has_predecessor(source).await
         {
             let earlier = finished.into_iter().take_while(|other| other.id != first.id);
             replaced = earlier.filter(|other| other.source == first.source).last();

@@ -66,10 +66,7 @@ pub(super) async fn check(
         part.warning("The store has no keys".to_owned(), "check its URL");
     }
     if result.is_ok() && SnapshotRepository::has_unfinished_restore(store).await? {
-        part.problem(
-            "A restore into the store has not ended".to_owned(),
-            "run leasehold snapshot restore again",
-        );
+        part.problem("A restore into the store has not ended".to_owned(), "run its command again");
     }
     for name in members {
         if Membership::read(&store.namespace(&name)?)

@@ -13,8 +13,8 @@ use leasehold::{
 };
 
 use super::{
-    check_may_write, has_cloned_leader, has_original, list::snapshot_json, may_lack_cold_data,
-    refuse_hidden_clone, require_complete, run_with_progress, warn_of_new_encoding,
+    check_may_write, has_cloned_leader, has_original, has_predecessor, list::snapshot_json,
+    may_lack_cold_data, refuse_hidden_clone, require_complete, run_with_progress, warn_of_new_encoding,
 };
 use crate::{
     adopt::refuse_cloned_follower,
@@ -22,7 +22,7 @@ use crate::{
     data::destination,
     exit::{CliError, EXIT_USAGE},
     geo::{merge_regions, warn_of_conflicts},
-    ids, log, node_name, old_copy, opened_stores, output, routes, store,
+    log, node_name, old_copy, opened_stores, output, routes, store,
 };
 
 #[derive(Args, Debug)]
@@ -110,11 +110,11 @@ impl CreateArgs {
         let other_user =
             repository.user_of_another_encoding(Some(self.name.as_ref().unwrap_or(&name))).await?;
         if let Some(other) = other_user.as_ref().filter(|_| !self.change_encoding)
-            && (ids::were_raised(&source).await || Box::pin(has_original(&stack)).await)
+            && (has_predecessor(&source).await || Box::pin(has_original(&stack)).await)
         {
             return Err(CliError::usage(format!(
-                "{other} uses this repository with another key or other layers, and this store was cloned or \
-                 restored, so nothing was written; use another repository (if all its users have these, add \
+                "{other} uses this repository with another key or other layers, and this store was cloned, \
+                 restored or migrated, so nothing was written; use another repository (if all its users have these, add \
                  --change-encoding)"
             )));
         }
@@ -216,9 +216,7 @@ async fn check_may_continue_history(stack: &Stack) -> Result<(), CliError> {
     if let Ok(opened) = stack.open_existing().await
         && SnapshotRepository::has_unfinished_restore(&opened.store).await.unwrap_or(false)
     {
-        return Err(CliError::usage(
-            "a restore into the store has not ended; run `leasehold snapshot restore` again",
-        ));
+        return Err(CliError::usage("a restore into the store has not ended; run its command again"));
     }
     routes::checkpoint(stack).await
 }

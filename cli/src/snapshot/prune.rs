@@ -14,13 +14,13 @@ use leasehold::{
 use serde_json::{Value, json};
 
 use super::{
-    check_may_write, has_cloned_leader, has_original, open_repository, refuse_hidden_clone,
+    check_may_write, has_cloned_leader, has_original, has_predecessor, open_repository, refuse_hidden_clone,
     run_with_progress, select::find_id, warn_of_new_encoding,
 };
 use crate::{
     adopt::refuse_cloned_follower,
     exit::{CliError, EXIT_FAILED},
-    ids, output, store,
+    output, store,
 };
 
 const RULES: [&str; 7] =
@@ -36,7 +36,7 @@ Periods are in UTC, and weeks start on Monday. Except with --keep, N can be 0 or
 
 The rules count only complete snapshots whose data exists, and also keep the last one with values of a \
 store that is empty. Nothing is deleted if the catalog lacks a stored snapshot. If --store names a \
-store that was cloned or restored, as for staging, the rules delete only its own snapshots.
+store that was cloned, restored or migrated, as for staging, the rules delete only its own snapshots.
 
 Exits with 4 if a snapshot is found to be damaged.
 
@@ -254,7 +254,7 @@ async fn has_saved_ancestor(repository: &SnapshotRepository, stack: &Stack) -> R
     for prefix in prefixes {
         let store =
             prefix.strip_suffix('/').map_or_else(|| Ok(stored.clone()), |name| stored.namespace(name))?;
-        if Identity::is_clone(&store).await.unwrap_or(false) || ids::were_raised(&store).await {
+        if Identity::is_clone(&store).await.unwrap_or(false) || has_predecessor(&store).await {
             return Ok(true);
         }
     }

@@ -50,7 +50,7 @@ With a stack file, the command takes the cold store over, and the previous hot s
 afterwards. It deletes nothing. If it is interrupted, run it again.
 
 With two URLs or with --read-only, it only reads the cold store, and copies its values into an empty \
-store. Use that for a trial.
+store. Use that for a trial. After an interruption, it needs another empty store.
 
 Examples:
   leasehold tier recover stack.toml --dry-run

@@ -82,3 +82,72 @@ fn replaced_primary_overwrites_nothing_in_the_replica() {
     );
     assert_eq!(workspace.run("$LH --store trial log read jobs").stdout, "first\nnew\n");
 }
+
+#[test]
+fn recovered_primary_has_new_snapshots_also_by_its_url() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a 1; $LH put b 1
+        $LH --store data snapshot create backup; $LH maintain; rm -r data replica/b
+        $LH mirror restore --allow-incomplete; export LEASEHOLD_STORE=data
+        $LH snapshot create backup; $LH snapshot prune backup --keep 1"#,
+    );
+    assert_eq!(snapshots_with(&workspace, 2), 1);
+}
+
+#[test]
+fn unfinished_recovery_is_no_whole_store() {
+    for (store, recover) in [
+        ("{ home = 'data', copies = ['shared'] }", "mirror restore"),
+        ("{ hot = 'data', cold = 'shared', min-idle = '0s', min-bytes = '1KiB' }", "tier recover"),
+    ] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{store}"; seq 999 | $LH put a -; seq 99999 | $LH put b -
+            $LH --store data snapshot create backup || true; $LH maintain"#
+        ));
+        // The limit for the size of files stops the command at the second value.
+        let stopped = workspace.run(&format!("trap '' XFSZ; ulimit -f 100; $LH {recover} new shared"));
+        assert_ne!(stopped.code, 0);
+        let warnings = workspace.run("$LH --store new snapshot create backup").stderr;
+        assert!(warnings.contains("has not ended"), "{recover}: {warnings}");
+        workspace.run(&format!("$LH {recover} whole shared")).expect(0);
+        assert!(!workspace.run("$LH --store whole snapshot create backup").stderr.contains("has not ended"));
+    }
+}
+
+#[test]
+fn both_stores_of_a_released_migration_keep_their_snapshots() {
+    let workspace = workspace(
+        "$LH --store old put a 1; $LH --store old snapshot create backup
+        $LH migrate old new --offline; $LH migrate old --release --skip-ids 0; $LH --store old put b 1
+        for _ in 1 2; do $LH --store old snapshot create backup; done",
+    );
+    workspace.run("$LH --store new snapshot prune backup --keep 1").expect(0);
+    assert_eq!(snapshots_with(&workspace, 2), 2);
+    workspace.run("$LH --store old snapshot prune backup --keep 1").expect(0);
+    assert_eq!(snapshots_with(&workspace, 1), 1);
+}
+
+#[test]
+fn replaced_store_takes_no_blocks_back() {
+    for (store, replace, replaced) in [
+        ("'data'", "cp -a data new; $LH adopt new --force", "data"),
+        (
+            "'data'",
+            "$LH migrate data new --offline; $LH migrate data --release; $LH log repair jobs --adopt",
+            "new",
+        ),
+        (
+            "{ home = 'data', copies = ['replica'] }",
+            "sed s/data/new/ stack.toml > new.toml; $LH mirror restore new.toml --force",
+            "stack.toml",
+        ),
+    ] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{store}"; $LH log create jobs --block-store blocks
+            echo a | $LH log append jobs; $LH maintain; {replace}"#
+        ));
+        workspace
+            .run(&format!("$LH --store {replaced} log repair jobs --adopt"))
+            .expect_error(2, "still exists");
+    }
+}
