@@ -3,11 +3,11 @@
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
     Error, ListOptions, Result, Store,
-    safety::{Origin, Phase, Role, SNAPSHOT_HISTORY},
+    safety::{Identity, Origin, Phase, Role, SNAPSHOT_HISTORY},
 };
 
 use super::{Migration, records::Records, stores::Stores};
-use crate::phase_record::PhaseRecord;
+use crate::{agreement::has_keys, phase_record::PhaseRecord};
 
 /// The release of the old store of a migration, after which it accepts writes and locks again.
 ///
@@ -68,6 +68,10 @@ impl Release {
         if let Some(new) = &self.new {
             // With this role, an interrupted release can be retried without the new store.
             self.old.set_role(Role::OldOffline).await?;
+            // Its values name the ids and the blocks of the old store.
+            if has_keys(&new.store).await? {
+                Identity::derive(&new.store, Some(self.old.store.to_string())).await?;
+            }
             new.delete().await?;
         }
         self.old.delete().await

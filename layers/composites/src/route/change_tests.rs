@@ -82,7 +82,7 @@ async fn change_stopped_at_any_call_is_continued_or_undone() {
             }
             for (index, store) in stores.iter().enumerate() {
                 let is_used = index == to.0 || to.1.iter().any(|(_, used)| *used == index);
-                // A store that has never joined the route can have a role of the interrupted change.
+                // A store that never joined the route has a role of the interrupted change.
                 let has_joined = |it: &Membership| !matches!(it.role(), Role::Other(_));
                 let member = Membership::read(store).await.unwrap().filter(has_joined);
                 assert!(
