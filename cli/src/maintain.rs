@@ -58,6 +58,8 @@ pub(crate) struct MaintainArgs {
 
 pub(crate) async fn run(arguments: MaintainArgs, url: Option<String>) -> Result<u8, CliError> {
     let stack = store::shared(&arguments.file.or(url)?)?;
+    // The timer may be a leftover of a cancelled migration, or of a detached store.
+    Box::pin(destination::refuse_uncombined(&stack)).await?;
     let stack = if arguments.dry_run { stack.without_writes() } else { stack.without_caches() };
     let opened = opened_stores::add(stack.open_existing().await?);
     store::refuse_member(&stack).await?;

@@ -20,7 +20,7 @@ use crate::{
     progress::Progress,
     store::{
         check_job, directory_inside, is_clone, is_trace_of_job, open_existing, open_or_create,
-        refuse_partial_copy,
+        refuse_partial_copy, refuse_released,
     },
 };
 use report::Report;
@@ -123,6 +123,9 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
     let adds_layer = Encoding::of(&target).needs_more_than(Encoding::of(&old));
     let mut migration = describe(&arguments, &old, target.clone());
     let plan = migration.plan().await?;
+    if plan.has_ended && !arguments.verify && !arguments.offline {
+        refuse_released(&old).await?;
+    }
     check_foreign(&arguments, &plan)?;
     // A mistyped prefix of a bucket is an empty store, and its migration would succeed.
     let has_keys = old.list("").stream().try_any(|entry| ready(!is_trace_of_job(&entry.key)));

@@ -12,7 +12,10 @@ use leasehold::{
 use serde_json::json;
 
 pub(crate) use self::ages::{accept_ages, check_ages, checkpoint};
-use crate::{adopt::refuse_cloned_follower, exit::CliError, old_copy, output, progress::Progress};
+use crate::{
+    adopt::refuse_cloned_follower, exit::CliError, old_copy, output, progress::Progress,
+    store::refuse_released,
+};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -71,7 +74,7 @@ pub(crate) async fn run(arguments: RoutesArgs) -> Result<u8, CliError> {
     Box::pin(old_copy::refuse(&old)).await?;
     let change = Box::pin(old.plan_route_change(&new, dry_run)).await?;
     // The old stack does not open while an interrupted change is continued.
-    if let Ok(opened) = old.without_writes().open_existing().await
+    if let Ok(opened) = old.clone().without_writes().open_existing().await
         && let Ok(Some((key, layer))) = Frame::find(&opened.store, |_| true).await
     {
         output::print_error(&format!(
@@ -80,6 +83,9 @@ pub(crate) async fn run(arguments: RoutesArgs) -> Result<u8, CliError> {
         ));
     }
     let plan = change.planned();
+    if plan.is_done && old.members().is_empty() {
+        refuse_released(&old.open_as_member().await?.store).await?;
+    }
     if !json {
         print_plan(&plan, if dry_run { "would" } else { "will" })?;
     }

@@ -204,6 +204,17 @@ pub(crate) async fn refuse_member(stack: &Stack) -> Result<(), CliError> {
     Err(CliError::usage(format!("{store} is {problem}")))
 }
 
+/// Refuses to call a move of `old` complete, if programs may have used that store again.
+pub(crate) async fn refuse_released(old: &Store) -> Result<(), CliError> {
+    match Membership::read_outermost(old).await {
+        Ok(Some(member)) if *member.role() == Role::Released => Err(CliError::usage(format!(
+            "{old} was released after its move, so the new store can lack its later writes, and nothing was copied; \
+             to move it again, name a new, empty store"
+        ))),
+        _ => Ok(()),
+    }
+}
+
 /// Returns `true` if `stack`, which is open as `store`, has a store that still counts as a clone.
 pub(crate) async fn is_clone(stack: &Stack, store: &Store) -> leasehold::Result<bool> {
     match Box::pin(stack.has_copy()).await {

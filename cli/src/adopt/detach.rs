@@ -148,10 +148,12 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
     Ok(0)
 }
 
-/// Refuses an original that other stores know. A stack file for staging may name it by mistake.
+/// Refuses an original that other stores or snapshots know.
+///
+/// A stack file for staging may name it by mistake.
 async fn refuse_original(store: &Store) -> Result<(), CliError> {
     let identity = Identity::read(store).await?;
-    if identity.is_copy() || identity.id().is_none() && !is_member(store).await? {
+    if identity.is_copy() || identity.id().is_none() && !identity.is_original() && !is_member(store).await? {
         return Ok(());
     }
     Err(CliError::usage(format!(

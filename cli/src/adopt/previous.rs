@@ -37,7 +37,7 @@ pub(crate) async fn check_is_lost(name: &str, new: &[Store]) -> Result<(), CliEr
     )))
 }
 
-/// Refuses a store that another one has replaced or may use, if the owner of the blocks is not lost.
+/// Refuses a clone, or a replaced or released store, if the owner of the blocks is not lost.
 ///
 /// Only the block stores know an original that was renamed or migrated after it was cloned.
 pub(super) async fn check_owner_of_blocks(stack: &Stack, store: &Store, log: &Log) -> Result<(), CliError> {

@@ -37,7 +37,8 @@ impl Records {
             found.add(&key);
             if let Some((name, _)) = key.split_once("/_leasehold/").filter(|_| Origin::is_record(&key))
                 && InternalFolder::at_root(&key).is_none()
-                && Identity::is_clone(&store.namespace(name)?).await.unwrap_or(false)
+                && let Ok(namespace) = store.namespace(name)
+                && Identity::is_clone(&namespace).await.unwrap_or(false)
             {
                 records.cloned_namespaces.insert(name.to_owned());
             }

@@ -11,7 +11,7 @@ use std::{
 use clap::Args;
 use futures_util::{StreamExt, TryStreamExt};
 use leasehold::{
-    Capability, Error, Key, Object, OmittedNames, Stack, Store,
+    Capability, Error, ErrorKind, Key, Object, OmittedNames, Stack, Store,
     log::backup::LogKey,
     safety::{Frame, InternalFolder},
 };
@@ -59,7 +59,14 @@ impl ExportArgs {
         }
         let store = store::open_existing(url).await?;
         self.transfer.warn_of_missing_slash();
-        // Unlike a snapshot, an export must also work after the loss of a primary.
+        // Unlike a snapshot, an export must also work after the loss of other underlying stores.
+        if Box::pin(stack.check_is_whole()).await.is_err_and(|error| error.kind() == ErrorKind::InvalidInput)
+        {
+            output::print_error(
+                "warning: the store is only a part of a combined store, or was replaced, so it can lack values; for a \
+                 backup, use the stack file of the programs",
+            );
+        }
         if !stack.members().is_empty() && !store.capabilities().supports(Capability::Linearizable) {
             output::print_error(
                 "warning: this stack can read outdated replicas; for a backup, use `leasehold snapshot create`",
@@ -245,7 +252,7 @@ async fn write(path: &Path, object: Object, replaced: Option<&Metadata>) -> leas
 fn not_written(error: io::Error) -> Error {
     let message = format!("the file cannot be written: {error}");
     match error.kind() {
-        io::ErrorKind::StorageFull => Error::new(leasehold::ErrorKind::StorageFull, message),
+        io::ErrorKind::StorageFull => Error::new(ErrorKind::StorageFull, message),
         _ => Error::invalid_input(message),
     }
 }

@@ -35,7 +35,7 @@ pub(super) fn refuse_edit(key: &str, value: &[u8]) -> Result<(), Error> {
     )))
 }
 
-/// Refuses a new log or sequence in `folder`, if `store` lacks a layer that all programs there have.
+/// Refuses a new log or sequence in `folder`, if `store` lacks a layer of all its programs.
 ///
 /// They could never use that name, and all their snapshots would be incomplete.
 pub(crate) async fn refuse_new_plain_record(store: &Store, folder: &str) -> Result<(), CliError> {

@@ -114,8 +114,8 @@ impl CreateArgs {
         {
             return Err(CliError::usage(format!(
                 "{other} uses this repository with another key or other layers, and this store was cloned, \
-                 restored or migrated, so nothing was written; use another repository (if all its users have these, add \
-                 --change-encoding)"
+                 restored or migrated, so nothing was written; use another repository (if all its users have these, \
+                 add --change-encoding)"
             )));
         }
         // Unlike a missing directory, a mistyped prefix of a bucket opens as an empty store.

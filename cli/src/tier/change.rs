@@ -1,5 +1,7 @@
 //! The commands `tier repair`, `tier recover` and `tier move`.
 
+use std::time::Duration;
+
 use clap::Args;
 use indicatif::HumanBytes;
 use leasehold::{
@@ -261,7 +263,9 @@ impl<'a> Pair<'a> {
         let (Some(hot), Some(cold)) = (&self.hot.1, &self.cold.1) else { return Ok(false) };
         let (own, seen) =
             (last_checkpoint(&hot.store, "decides").await?, last_checkpoint(&cold.store, "gates").await?);
-        Ok(seen.is_some() && own > seen && Identity::is_clone(&hot.store).await?)
+        // A bucket counts whole seconds.
+        let latest = seen.map(|seen| seen + Duration::from_secs(1));
+        Ok(latest.is_some() && own > latest && Identity::is_clone(&hot.store).await?)
     }
 
     /// Prints the plan of a change, and applies it.

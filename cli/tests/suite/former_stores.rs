@@ -149,3 +149,41 @@ fn check_reports_a_migrated_prefix_until_its_release() {
     assert!(workspace.run("$LH check shared").expect(4).stderr.contains("was migrated"));
     workspace.run("$LH migrate shared.toml --release; $LH check shared").expect(0);
 }
+
+#[test]
+fn move_of_a_released_store_is_not_complete() {
+    for change in ["migrate old new", "routes change old route.toml"] {
+        let workspace = workspace(&format!(
+            r#"stack route.toml "[{{ keys = 'a', url = 'one' }}, {{ url = 'two' }}]"; $LH --store old put a 1
+            $LH {change} {}; $LH migrate old --release; $LH --store old put b 1"#,
+            if change.starts_with("migrate") { "--offline" } else { "" }
+        ));
+        workspace.run(&format!("$LH {change}")).expect_error(2, "was released");
+    }
+}
+
+#[test]
+fn cancelled_migration_leaves_a_clone_and_no_timer() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ old = 'old', new = 'new' }"; $LH --store old log create jobs --block-store blocks
+        $LH migrate old new; $LH migrate old new --release"#,
+    );
+    workspace.run("$LH --store new log repair jobs --adopt").expect_error(2, "still exists");
+    workspace.run("$LH --store old put a 1; rm -r new; $LH init new").expect(0);
+    workspace.run("$LH maintain").expect_error(2, "not combined");
+    workspace.run("$LH --store old put a 2").expect(0);
+}
+
+#[test]
+fn saved_original_is_not_detached_through_a_link() {
+    let workspace =
+        workspace("$LH --store data put a 1; $LH --store data snapshot create backup; ln -s data staging");
+    workspace.run("$LH detach staging").expect_error(2, "not known to be a clone");
+}
+
+#[test]
+fn export_of_a_partition_warns() {
+    let workspace = workspace(r#"stack stack.toml "{ partitions = ['a', 'b'] }"; $LH put key 1"#);
+    assert!(workspace.run("$LH --store a export part").expect(0).stderr.contains("can lack values"));
+    assert!(!workspace.run("$LH export whole").expect(0).stderr.contains("can lack values"));
+}

@@ -183,7 +183,7 @@ fn move_of_partitions_leaves_a_later_inner_store_whole() {
     workspace.run("$LH partitions move outer.toml --dry-run").expect(0);
     let mirror =
         r#"sed -i s/app/replica/ inner.toml; stack mirror.toml "{ home = 'data', copies = ['inner.toml'] }""#;
-    workspace.run(&format!("{STACKS}{mirror}; $LH maintain mirror.toml")).expect(0);
+    workspace.run(&format!("{STACKS}{mirror}; $LH init mirror.toml; $LH maintain mirror.toml")).expect(0);
     for flag in ["--dry-run", ""] {
         workspace
             .run(&format!("$LH partitions move outer.toml -q {flag}"))
