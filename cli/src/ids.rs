@@ -109,8 +109,8 @@ async fn with_ids<T>(
     name: String,
     change: impl AsyncFnOnce(&IdAllocator) -> leasehold::Result<T>,
 ) -> Result<T, CliError> {
-    let store = store::open_shared(url).await?;
-    if let Ok((_, Some(member))) = Box::pin(store::find_membership(&Stack::from_url(url)?)).await
+    let (store, stack) = (store::open_shared(url).await?, Stack::from_url(url)?);
+    if let Ok((_, Some(member))) = Box::pin(store::find_membership(&stack)).await
         && member.is_current()
         && matches!(member.role(), Role::Copy(_))
     {
@@ -119,7 +119,6 @@ async fn with_ids<T>(
         )));
     }
     Box::pin(refuse_new_plain_record(&store, &format!("_cluster/ids/{name}/"))).await?;
-    let stack = Stack::from_url(url)?;
     let is_clone = match stack.members().is_empty() {
         true => Box::pin(stack.has_copy()).await.unwrap_or(false),
         false => {

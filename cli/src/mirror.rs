@@ -127,8 +127,9 @@ impl ChangeArgs {
 
     /// Skips the ids that were allocated after the state of an accepted primary.
     async fn finish(&self, stack: &Stack, opened: &OpenStack) -> Result<(), CliError> {
-        let margin = if self.accept_older_home && !self.dry_run { self.skip_ids } else { Some(0) };
-        if self.accept_older_home && !self.dry_run {
+        let is_recovery = self.accept_older_home && !self.dry_run;
+        let margin = if is_recovery { self.skip_ids } else { Some(0) };
+        if is_recovery {
             Box::pin(adopt_recovered(&opened.store)).await?;
         }
         Box::pin(SkipIds { margin }.raise_above_kept(stack, opened)).await?;

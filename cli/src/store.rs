@@ -204,15 +204,20 @@ pub(crate) async fn refuse_member(stack: &Stack) -> Result<(), CliError> {
     Err(CliError::usage(format!("{store} is {problem}")))
 }
 
+/// Returns `true` for the old store of a migration or of a change of routes, after its release.
+pub(crate) async fn is_released(store: &Store) -> bool {
+    Membership::read_outermost(store).await.is_ok_and(|it| it.is_some_and(|it| *it.role() == Role::Released))
+}
+
 /// Refuses to call a move of `old` complete, if programs may have used that store again.
 pub(crate) async fn refuse_released(old: &Store) -> Result<(), CliError> {
-    match Membership::read_outermost(old).await {
-        Ok(Some(member)) if *member.role() == Role::Released => Err(CliError::usage(format!(
-            "{old} was released after its move, so the new store can lack its later writes, and nothing was copied; \
-             to move it again, name a new, empty store"
-        ))),
-        _ => Ok(()),
+    if !is_released(old).await {
+        return Ok(());
     }
+    Err(CliError::usage(format!(
+        "{old} was released after its move, so the new store can lack its later writes, and nothing was copied; \
+         to move it again, name a new, empty store"
+    )))
 }
 
 /// Returns `true` if `stack`, which is open as `store`, has a store that still counts as a clone.

@@ -6,13 +6,18 @@ use futures_util::TryStreamExt;
 use leasehold::{
     Error, ErrorKind, Result, Stack, Store,
     log::Log,
-    safety::{Identity, MEMBER_RECORD, Membership, Refusal, Role, find_record},
+    safety::{Identity, MEMBER_RECORD, Membership, Refusal, find_record},
     store_url::StoreUrl,
 };
 use tokio::time;
 
 use super::records::Records;
-use crate::{exit::CliError, log::check_address, old_copy::ages_of_leaders, store::is_clone};
+use crate::{
+    exit::CliError,
+    log::check_address,
+    old_copy::ages_of_leaders,
+    store::{is_clone, is_released},
+};
 
 /// The time after which a store that does not respond counts as lost.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -42,19 +47,6 @@ pub(crate) async fn check_is_lost(name: &str, new: &[Store]) -> Result<(), CliEr
 /// Only the block stores know an original that was renamed or migrated after it was cloned.
 pub(super) async fn check_owner_of_blocks(stack: &Stack, store: &Store, log: &Log) -> Result<(), CliError> {
     let Some(owner) = log.other_owner_of_blocks().await? else { return Ok(()) };
-    let is_released = async |store: &Store| {
-        Membership::read_outermost(store)
-            .await
-            .is_ok_and(|it| it.is_some_and(|it| *it.role() == Role::Released))
-    };
-    // After a rollback, the old store of a migration has adopted the blocks again.
-    let has_returned = async {
-        // Each process that can write to a block store can choose the name.
-        let is_safe = check_address(&owner).is_ok() && !Stack::is_stack_file(&owner);
-        let Some(Ok(old)) = is_safe.then(|| Stack::from_url(&owner)) else { return false };
-        matches!(old.open_as_member().await, Ok(old) if is_released(&old.store).await
-            && Records::find(&old.store).await.is_ok_and(|records| records.copied_origins.is_empty()))
-    };
     let is_refused = |age: &Result<()>| age.as_ref().is_err_and(|error| Refusal::of(error).is_some());
     let opened = stack.clone().without_writes().open_as_member().await?;
     let was_replaced =
@@ -62,7 +54,7 @@ pub(super) async fn check_owner_of_blocks(stack: &Stack, store: &Store, log: &Lo
     if (was_replaced
         || is_released(store).await
         || is_clone(stack, store).await?
-        || Box::pin(has_returned).await)
+        || time::timeout(RESPONSE_TIMEOUT, Box::pin(has_returned(&owner))).await == Ok(true))
         && !lacks_sign(&owner, Sign::RoleOrBlocks).await
     {
         return Err(CliError::usage(format!(
@@ -71,6 +63,17 @@ pub(super) async fn check_owner_of_blocks(stack: &Stack, store: &Store, log: &Lo
         )));
     }
     Ok(())
+}
+
+/// Returns `true` if `name` is a released store that has adopted its blocks again.
+async fn has_returned(name: &str) -> bool {
+    // Each process that can write to a block store can choose the name.
+    if check_address(name).is_err() || Stack::is_stack_file(name) {
+        return false;
+    }
+    let Ok(old) = async { Stack::from_url(name)?.open_as_member().await }.await else { return false };
+    is_released(&old.store).await
+        && Records::find(&old.store).await.is_ok_and(|records| records.copied_origins.is_empty())
 }
 
 /// Returns `true` if `name` is another URL of `store`, such as one with a second host name.

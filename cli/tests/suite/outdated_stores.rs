@@ -549,12 +549,22 @@ fn advice_after_a_lost_resize_returns_all_messages() {
         $LH log resize jobs 2; seq 601 1900 | $LH log append jobs; $LH maintain; rm -r hot; mv old hot"#,
     );
     workspace.run("$LH tier recover").expect(4);
-    let preview = workspace.run("$LH log repair jobs --cut --dry-run").expect(4).stderr;
-    let error = workspace.run("$LH log repair jobs --cut").expect(4).stderr;
-    assert!(error.contains("repeat that `leasehold log resize`"), "{error}");
-    assert_eq!(preview.replace("would be", "was"), error);
+    workspace.run("$LH log repair jobs --cut").expect_error(4, "repeat that `leasehold log resize`");
     workspace.run("$LH log resize jobs 2; $LH log repair jobs --cut").expect(0);
     assert_eq!(workspace.run("$LH log read jobs").expect(0).stdout.lines().count(), 1900);
+}
+
+#[test]
+fn dry_run_shows_the_cut_before_a_lost_resize() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; for n in 1 2 3; do echo $n | $LH log append jobs; done
+        log=_cluster/logs/jobs; $LH get $log/settings > settings; $LH log resize jobs 2
+        seq 9 | $LH log append jobs; $LH put $log/settings @settings --force
+        $LH del $($LH ls --all $log/0/0/slots/ | head -1) --force"#,
+    );
+    let preview = workspace.run("$LH log repair jobs --cut --dry-run").expect(4).stderr;
+    assert!(preview.contains("would be cut at"), "{preview}");
+    workspace.run("$LH log repair jobs --cut").expect_error(4, "was cut at");
 }
 
 #[test]

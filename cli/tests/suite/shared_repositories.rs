@@ -24,7 +24,8 @@ fn partial_clone_prunes_no_snapshot_of_its_original() {
             r#"stack stack.toml "{store}"; $LH put k 1; $LH maintain; for _ in 1 2; do $LH snapshot create backup; done
             cp -a b clone; sed "s/'b'/'clone'/" stack.toml > staging.toml"#
         ));
-        workspace.run("$LH --store staging.toml snapshot prune backup --keep 1");
+        let pruned = workspace.run("$LH --store staging.toml snapshot prune backup --keep 1");
+        assert!(pruned.stderr.contains("clone"), "{store}: {}", pruned.stderr);
         assert_eq!(workspace.run("$LH snapshot list backup --json").stdout.lines().count(), 2, "{store}");
     }
 }
