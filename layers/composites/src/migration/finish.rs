@@ -29,6 +29,7 @@ pub(super) struct EndSettings {
 impl Stores {
     pub(super) async fn finish(&self, settings: EndSettings, stats: &Mutex<CopyStats>) -> Result<()> {
         if !self.has_ended().await? {
+            self.await_later_time().await?;
             self.check_copied(settings).await?;
             self.phase.advance(Phase::Copied).await?;
             self.check_wait(settings.min_wait).await?;

@@ -1,12 +1,17 @@
 //! Compares the copied values with those of the old store, and finds writes to the old store.
 
-use std::{future::ready, time::SystemTime};
+use std::{
+    future::ready,
+    time::{Duration, SystemTime},
+};
 
 use futures_util::{future::try_join, stream::TryStreamExt};
 use leasehold_core::{Entry, Key, ListOptions, Prefix, Result, pair_lists};
 
 use super::stores::Stores;
-use crate::{overlay::EntryPair, pass::MAX_CONCURRENT_KEYS, same_value::has_same_content};
+use crate::{
+    overlay::EntryPair, pass::MAX_CONCURRENT_KEYS, phase_record::PhaseRecord, same_value::has_same_content,
+};
 
 /// The number of keys of each kind that are returned.
 const MAX_REPORTED_KEYS: usize = 100;
@@ -55,8 +60,14 @@ struct Comparison {
 
 impl Comparison {
     fn is_late(self, old: &Entry) -> bool {
-        self.since.is_some_and(|since| old.metadata.modified.is_some_and(|modified| modified > since))
+        let Some((since, modified)) = self.since.zip(old.metadata.modified) else { return false };
+        // The end waits for a second in which the old store has no other write.
+        modified > since || modified == since && self.has_ended && is_whole_second(since)
     }
+}
+
+fn is_whole_second(time: SystemTime) -> bool {
+    time.duration_since(SystemTime::UNIX_EPOCH).is_ok_and(|time| time.subsec_nanos() == 0)
 }
 
 impl Verification {
@@ -85,10 +96,7 @@ impl Stores {
     /// Compares both stores. Without `reads_copies`, it trusts copies of the current version.
     pub(super) async fn verify(&self, reads_copies: bool) -> Result<Verification> {
         let has_ended = self.has_ended().await?;
-        let since = match self.old_record().await? {
-            Some(record) => self.written(&record.key).await?,
-            None => None,
-        };
+        let since = self.last_write().await?;
         // After the end, programs can change a copy and keep its attribute.
         let comparison = Comparison { reads_copies: reads_copies && !has_ended, has_ended, since };
         let [old, new] =
@@ -98,13 +106,22 @@ impl Stores {
         findings.try_fold(Verification::default(), |sum, finding| ready(Ok(sum.add(finding)))).await
     }
 
-    /// Returns the time of a key in the old store, as exactly as lists have it.
+    /// Waits until a write to the old store gets a later time than all existing values.
+    pub(super) async fn await_later_time(&self) -> Result<()> {
+        if self.last_write().await?.is_some_and(is_whole_second) {
+            self.old.environment().clock.sleep(Duration::from_secs(1)).await;
+        }
+        Ok(())
+    }
+
+    /// Returns the time of the record in the old store, as exactly as lists have it.
     ///
     /// A read of a bucket returns whole seconds, so earlier writes in a list would seem to be
     /// later.
-    async fn written(&self, key: &Key) -> Result<Option<SystemTime>> {
+    async fn last_write(&self) -> Result<Option<SystemTime>> {
+        let Some(PhaseRecord { key, .. }) = self.old_record().await? else { return Ok(None) };
         let mut entries = self.old.adapter().list(ListOptions::prefix(Prefix::new(key.as_str())?));
-        let listed = entries.try_next().await?.filter(|entry| entry.key == *key).map(|entry| entry.metadata);
+        let listed = entries.try_next().await?.filter(|entry| entry.key == key).map(|entry| entry.metadata);
         let stored = if listed.is_some() { listed } else { self.old.head(key).await? };
         Ok(stored.and_then(|stored| stored.modified))
     }

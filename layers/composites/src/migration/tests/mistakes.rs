@@ -1,10 +1,14 @@
 //! Wrong stores, writes to the old store, and stores without conditional deletes.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
 
+use futures_util::TryStreamExt;
 use leasehold_core::{
-    Capabilities, Capability, DeleteOptions, ErrorKind, Key, Result, StorageAdapter, Store, Version,
-    async_trait,
+    BoxStream, Capabilities, Capability, DeleteOptions, Entry, ErrorKind, Key, ListOptions, Result,
+    StorageAdapter, Store, Version, async_trait,
 };
 use leasehold_layers::{FaultInjection, ReadOnly, Verify};
 use leasehold_memory::Memory;
@@ -225,4 +229,36 @@ impl Hooks for UnconditionalDeletes {
         assert_eq!(options.if_match, None);
         self.0.delete(key, options).await
     }
+}
+
+/// Lists times in whole seconds, as S3 does.
+#[derive(Debug)]
+struct WholeSeconds(Arc<dyn StorageAdapter>);
+
+#[async_trait]
+impl Hooks for WholeSeconds {
+    fn inner(&self) -> &dyn StorageAdapter {
+        &*self.0
+    }
+
+    fn list(&self, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
+        let round = |mut entry: Entry| {
+            let time = entry.metadata.modified.unwrap().duration_since(UNIX_EPOCH).unwrap();
+            entry.metadata.modified = Some(UNIX_EPOCH + Duration::from_secs(time.as_secs()));
+            entry
+        };
+        Box::pin(self.0.list(options).map_ok(round))
+    }
+}
+
+#[tokio::test]
+async fn write_in_the_second_of_the_end_is_found() {
+    let (old, new) = stores(&["deleted"]).await;
+    let old = Store::new(Hooked(WholeSeconds(old.adapter().clone())));
+    let running = open(&old, &new).await;
+    running.copy().await.unwrap();
+    running.finish().await.unwrap();
+    old.put("late", "1").await.unwrap();
+    new.delete("deleted").await.unwrap();
+    assert_eq!(running.verify().await.unwrap().changed_in_old_keys, [Key::new("late").unwrap()]);
 }
