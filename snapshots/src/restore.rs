@@ -12,6 +12,7 @@ use leasehold_core::{
     Body, BoxFuture, Bytes, Capability, Error, ErrorKind, Key, Precondition, Result, Store, pair_lists,
     safety::{InternalFolder, UNFINISHED_RESTORE},
 };
+use leasehold_log::backup::LogKey;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
@@ -229,7 +230,13 @@ impl Restore {
     }
 
     async fn restore_records(&self, is_opaque: bool) -> (RestoreStats, Result<()>) {
-        if !self.prefix.is_empty() && matches!(self.saved_values().try_next().await, Ok(None)) {
+        let is_restored = |value: SavedValue| match LogKey::parse(&value.key) {
+            Some((folder, _)) => ready(folder.starts_with(&self.prefix)),
+            None => ready(value.key.starts_with(&self.prefix) && KeyKind::of(&value.key) == KeyKind::Value),
+        };
+        if !self.prefix.is_empty()
+            && matches!(read_index(&self.repository, &self.snapshot).try_any(is_restored).await, Ok(false))
+        {
             // The prefix may be mistyped, and a raised counter cannot be lowered.
             return (RestoreStats::default(), Ok(()));
         }

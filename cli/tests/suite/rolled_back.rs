@@ -151,3 +151,12 @@ fn replaced_store_takes_no_blocks_back() {
             .expect_error(2, "still exists");
     }
 }
+
+#[test]
+fn restore_of_only_a_log_raises_ids() {
+    let workspace = workspace(
+        "stack stack.toml \"'data'\"; echo 1 | $LH log append jobs; $LH ids allocate a 10; $LH snapshot create backup
+        $LH --store new snapshot restore backup --prefix _cluster/logs/jobs/",
+    );
+    assert!(!workspace.run("$LH --store new ids allocate a 10").expect(0).stdout.starts_with("a:0-"));
+}
