@@ -10,7 +10,7 @@ use clap::Args;
 use futures_util::stream::TryStreamExt;
 use leasehold::{
     Entry, Error, ErrorKind, RekeyReport, Stack,
-    safety::{FOLDER, Frame, Gate},
+    safety::{FOLDER, Frame, Gate, InternalFolder},
     snapshots::{Snapshot, SnapshotRepository},
 };
 use serde_json::json;
@@ -108,6 +108,7 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
             Box::pin(refuse_shared(repository, &stacks[0])).await?;
             Box::pin(refuse_shared_blocks(repository)).await?;
             Box::pin(refuse_other_namespaces(repository)).await?;
+            Box::pin(refuse_inner_stores(repository)).await?;
             if let Some(id) = repository.find_differing_key(&stacks[0])? {
                 return Err(CliError::usage(format!(
                     "key {id:?} has other bytes in a repository than in the store, so nothing was written; check the \
@@ -221,6 +222,24 @@ async fn refuse_other_namespaces(stack: &Stack) -> Result<(), CliError> {
     Err(CliError::usage(format!(
         "an underlying store also encrypts the keys outside of {prefix:?}, such as {key:?}, so nothing was written; \
          give the new key to the programs of all namespaces, and then add --force"
+    )))
+}
+
+/// Refuses a store in which a namespace is a repository, or is saved by itself.
+///
+/// Such a namespace has a stack file of its own, which may lack the new key.
+async fn refuse_inner_stores(stack: &Stack) -> Result<(), CliError> {
+    let store = stack.open_existing().await?.store;
+    let namespace = |entry: Entry| {
+        let name = entry.key.split_once("/_snapshots/").map(|(name, _)| name.to_owned());
+        ready(Ok(name.filter(|_| InternalFolder::at_root(&entry.key).is_none())))
+    };
+    let Some(name) = store.list("").stream().try_filter_map(namespace).try_next().await? else {
+        return Ok(());
+    };
+    Err(CliError::usage(format!(
+        "the namespace {name:?} of {store} has its own backup job, so nothing was written; use the stack file of one \
+         namespace, or give the new key to the programs of all namespaces, and then add --force"
     )))
 }
 

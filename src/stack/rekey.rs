@@ -361,7 +361,8 @@ fn old_keys(stacks: &[Stack]) -> Vec<String> {
     let mut levels = Vec::new();
     stacks.iter().for_each(|stack| stack.find_encrypted(false, &mut levels));
     let keys = levels.iter().flat_map(|level| level.settings.keys.iter().skip(1));
-    Vec::from_iter(keys.map(|key| key.id.clone()).collect::<BTreeSet<_>>())
+    let ids = keys.map(|key| key.id.clone()).chain(key_files::renamed_old_keys(&levels));
+    Vec::from_iter(ids.collect::<BTreeSet<_>>())
 }
 
 fn kind_of(key: &str) -> &'static str {

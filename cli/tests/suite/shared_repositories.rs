@@ -98,3 +98,23 @@ fn restore_names_a_missing_layer_of_the_repository() {
     );
     workspace.run("$LH --store new snapshot restore backup").expect_error(2, "layer compress");
 }
+
+#[test]
+fn rekey_refuses_the_repositories_of_other_namespaces() {
+    let workspace = workspace(&format!(
+        r#"stack stack.toml "'data'"; stack repo.toml "'backup'" "$secret, $app"; stack all.toml "'backup'" "$secret"
+        {ROTATE}; rotate all.toml; $LH put a 1; $LH snapshot create repo.toml"#
+    ));
+    workspace.run("$LH --store all.toml rekey").expect_error(2, "the namespace \"app\"");
+    workspace.run("$LH snapshot create repo.toml; $LH --store all.toml rekey --force").expect(0);
+}
+
+#[test]
+fn rekey_finds_an_old_key_under_another_id() {
+    let workspace = workspace(&format!(
+        r#"stack stack.toml "'data'" "$secret"; sed 's/data/backup/; s/"1"/"same"/' stack.toml > repo.toml
+        $LH put a 1; $LH snapshot create repo.toml; {ROTATE}; rotate stack.toml"#
+    ));
+    assert!(workspace.run("$LH rekey repo.toml").expect(1).stdout.contains("key \"same\" is needed by"));
+    workspace.run(&format!("{ROTATE}; rotate repo.toml; $LH rekey repo.toml")).expect(0);
+}

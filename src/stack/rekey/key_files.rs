@@ -1,9 +1,10 @@
-//! Finds a key file that has other bytes than the other users of its id have.
+//! Compares the bytes of keys, because their ids can be wrong.
 
 use std::sync::atomic::AtomicU64;
 
 use leasehold_core::{Error, Result};
 
+use super::EncryptedLevel;
 use crate::stack::Stack;
 
 impl Stack {
@@ -43,4 +44,18 @@ impl Stack {
         }
         Ok(None)
     }
+}
+
+/// Returns the ids under which some of the `levels` still encrypt with an old key of another one.
+pub(super) fn renamed_old_keys(levels: &[EncryptedLevel<'_>]) -> Vec<String> {
+    let (mut current, mut old) = (Vec::new(), Vec::new());
+    // The caller reports a key that cannot be read.
+    for ring in levels.iter().filter_map(|level| level.settings.key_ring().ok()) {
+        let mut keys = ring.ids().map(|id| (id.to_owned(), ring.fingerprint(id)));
+        let Some((id, first)) = keys.next() else { continue };
+        // A key that has only received a new id is still in use.
+        old.extend(keys.map(|(_, key)| key).filter(|key| *key != first));
+        current.push((id, first));
+    }
+    current.into_iter().filter(|(_, key)| old.contains(key)).map(|(id, _)| id).collect()
 }
