@@ -72,6 +72,12 @@ pub(crate) async fn run(arguments: RoutesArgs) -> Result<u8, CliError> {
     }
     Box::pin(refuse_cloned_follower(&old)).await?;
     Box::pin(old_copy::refuse(&old)).await?;
+    if old.members().is_empty() && Box::pin(old.has_copy()).await.unwrap_or(false) {
+        return Err(CliError::usage(
+            "the old store is a clone, so nothing was moved; run `leasehold adopt` if its original is never used \
+             again, or `leasehold detach` to use both",
+        ));
+    }
     let change = Box::pin(old.plan_route_change(&new, dry_run)).await?;
     // The old stack does not open while an interrupted change is continued.
     if let Ok(opened) = old.clone().without_writes().open_existing().await

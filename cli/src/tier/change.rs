@@ -215,7 +215,7 @@ fn members(stack: &Stack) -> Result<[&Stack; 2], CliError> {
     match &*stack.members() {
         [(first, hot), (second, cold)] if first == "hot" && second == "cold" => Ok([*hot, *cold]),
         _ => Err(CliError::usage(format!(
-            "{} has no hot and cold store; name the stack file that has both",
+            "{} has no hot and cold store; name the stack file that has both, also if another one contains it",
             stack.stores().join(", ")
         ))),
     }

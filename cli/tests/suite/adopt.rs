@@ -490,7 +490,7 @@ fn derived_store_replaces_no_snapshot_of_the_original() {
         (mirrored, &["mirror restore fs:new fs:copy", "detach fs:new"], "'fs:new'"),
         (mirrored, &["mirror restore fs:new fs:copy", "adopt fs:new"], "'fs:new'"),
         ("'fs:prod'", &["migrate fs:clone fs:new --offline"], "'fs:new'"),
-        ("'fs:prod'", &["init fs:new", "init derived.toml"], "{ hot = 'fs:clone', cold = 'fs:new' }"),
+        ("'fs:prod'", &["detach fs:clone", "init derived.toml"], "{ hot = 'fs:clone', cold = 'fs:new' }"),
     ] {
         let machine = Machine(tempfile::tempdir().unwrap());
         machine.write("prod", &format!("store = {prod}"));

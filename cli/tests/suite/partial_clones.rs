@@ -118,8 +118,26 @@ fn clone_that_shares_no_store_accepts_writes() {
         cp -a data other-two; sed s/fs:/fs:other-/g stack.toml > combined.toml"#,
     );
     workspace.run("$LH --store whole.toml put a new; $LH --store whole.toml put b new").expect(0);
+    workspace.run("$LH detach other-two").expect(0);
     assert!(workspace.run("$LH init combined.toml").expect(0).stderr.contains("has values, and becomes"));
     workspace.run("$LH --store combined.toml put a new").expect(0);
+}
+
+#[test]
+fn clone_joins_no_new_combined_store() {
+    for (store, command) in [
+        ("{ home = 'clone', copies = ['new'] }", "init"),
+        ("{ hot = 'clone', cold = 'new' }", "init"),
+        ("[{ keys = 'b', url = 'new' }, { url = 'clone' }]", "init"),
+        ("[{ keys = 'a', url = 'new' }, { url = 'clone' }]", "routes change clone"),
+    ] {
+        let workspace = Workspace::new(&format!(
+            r#"echo "store = {store}" > stack.toml; $LH init backup; $LH init new
+            $LH --store data put a 1; $LH --store data snapshot create backup; cp -a data clone"#
+        ));
+        workspace.run(&format!("$LH {command} stack.toml")).expect_error(2, "is a clone");
+        workspace.run(&format!("$LH detach clone; $LH {command} stack.toml; $LH get a")).expect(0);
+    }
 }
 
 #[test]

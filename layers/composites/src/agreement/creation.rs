@@ -30,6 +30,7 @@ impl<'a> Creation<'a> {
         let first = match &found[0] {
             Some(record) => record.clone(),
             None => {
+                refuse_clones(members).await?;
                 let id = members[0].store.environment().random_id();
                 self.add(&members[0], Record::new(id, &members[0].role, settings, Phase::New)).await?
             }
@@ -106,6 +107,21 @@ impl<'a> Creation<'a> {
         }
         refusal
     }
+}
+
+/// Refuses to combine a clone. The combined store would pass for an original.
+///
+/// A migration passes that state on to its new store instead.
+async fn refuse_clones(members: &[Member<'_>]) -> Result<()> {
+    for Member { role, store, .. } in members {
+        if matches!(role, Role::Hot | Role::Home | Role::Store(_)) && Identity::is_clone(store).await? {
+            return Err(Error::invalid_input(format!(
+                "{store} is a clone of another store, so it was not combined; name it alone with its layers, and run \
+                 `leasehold adopt` if the original is never used again, or `leasehold detach` to use both"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Warns of the stores that programs can no longer use alone. A draft may name one by mistake.
