@@ -133,6 +133,7 @@ fn messages(count: u64) -> String {
 /// Opens the store for a command that creates the log `name` if it is missing.
 async fn store_for_new_log(url: &str, name: &str) -> Result<Store, CliError> {
     let store = store::open_or_create(url).await?;
+    store::refuse_unused_verify(&Stack::from_url(url)?).await?;
     Box::pin(refuse_new_plain_record(&store, &format!("_cluster/logs/{name}/"))).await?;
     Ok(store)
 }

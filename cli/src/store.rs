@@ -63,10 +63,20 @@ pub(crate) async fn open_to_serve(url: &str) -> Result<Store, CliError> {
 ///
 /// # Errors
 /// Exit code 2 for `mem:`, which only one process can see, and for the reasons of
-/// [`open_existing`].
+/// [`open_existing`] and [`refuse_unused_verify`].
 pub(crate) async fn open_shared(url: &str) -> Result<Store, CliError> {
     let stack = shared(url)?;
-    for_writes(&stack, Box::pin(stack.open_existing()).await?).await
+    let store = for_writes(&stack, Box::pin(stack.open_existing()).await?).await?;
+    refuse_unused_verify(&stack).await.map(|()| store)
+}
+
+/// Refuses to write records through a layer `verify` that no program has. They could not read them.
+pub(crate) async fn refuse_unused_verify(stack: &Stack) -> Result<(), CliError> {
+    match Box::pin(stack.check_verify_is_used()).await {
+        Err(error) if error.kind() == ErrorKind::InvalidInput => Err(error.into()),
+        // The command may not need the underlying store that has failed.
+        _ => Ok(()),
+    }
 }
 
 async fn for_writes(stack: &Stack, opened: OpenStack) -> Result<Store, CliError> {

@@ -25,6 +25,7 @@ use contexts::ContextPools;
 ///
 /// Values of up to 1,024 bytes are stored unchanged, and so are values that would shrink by less
 /// than 5 %. Counters therefore stay plain, and `increment` uses the native operation of the store.
+/// The records of locks and sequences stay plain at any size.
 ///
 /// The layer reads values of all codecs, whichever it writes with, and values that were stored
 /// without it. A compressed value is stored as a *frame*, which contains its codec, length and
@@ -105,7 +106,7 @@ impl Compress {
         Self {
             codec,
             level: codec.default_level(),
-            threshold: Threshold { min_size: 1024, min_savings_percent: 5 },
+            threshold: Threshold::DEFAULT,
             chunk_log2: CHUNK_LOG2_DEFAULT,
             pools: Arc::default(),
         }

@@ -6,7 +6,7 @@ use futures_util::stream::TryStreamExt;
 use leasehold_composites::check_layers;
 use leasehold_core::{
     Entry, Error, Result, Store,
-    safety::{FOLDER, Frame},
+    safety::{FOLDER, Frame, InternalFolder},
 };
 
 use super::{Stack, settings::LayerSettings};
@@ -60,15 +60,22 @@ impl Stack {
             |(_, layer): &&(usize, LayerSettings)| matches!(layer, LayerSettings::Namespace(_));
         below.layers.extend(self.layers[position..].iter().filter(is_namespace).cloned());
         let store = below.without_caches().open_over(stored).await?.store;
+        // These records change often, so they spare most callers a search in many older values.
+        let is_verified = |frame| frame == Frame::Verify;
+        for folder in [InternalFolder::Locks, InternalFolder::Cluster] {
+            if Frame::find(&store.namespace(folder.name())?, is_verified).await?.is_some() {
+                return Ok(());
+            }
+        }
         // A crash can empty a file that had checksums.
         let is_no_evidence = |entry: Entry| ready(entry.key.starts_with(FOLDER) || entry.metadata.size == 0);
-        if Frame::find_in_first(usize::MAX, &store, |frame| frame == Frame::Verify).await?.is_some()
+        if Frame::find_in_first(usize::MAX, &store, is_verified).await?.is_some()
             || store.list("").stream().try_all(is_no_evidence).await?
         {
             return Ok(());
         }
         let message = "no program has written through the layer verify, so they may be unable to read it; use a \
-                       stack file without that layer, or retry after the programs have written with it";
+                       stack file without that layer, or if all of them have it, write any key with `leasehold put`, and retry";
         Err(Error::invalid_input(message).with_store(&store))
     }
 

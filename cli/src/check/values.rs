@@ -26,7 +26,7 @@ pub(super) async fn check(
 ) -> Result<(), CliError> {
     let (omitted, listed, reads) = (OmittedNames::default(), Cell::new(0), Cell::new(reads_all));
     let (mut values, mut bytes, mut unreadable, mut first_error) = (0, 0, Vec::new(), None);
-    let (mut is_empty, mut encoded, mut members) = (true, None, Vec::new());
+    let (mut is_empty, mut encoded, mut encoded_record, mut members) = (true, None, None, Vec::new());
     let walk = async {
         let entries = store.list("").count_omitted(&omitted).stream();
         let entries = entries.try_filter(|entry| ready(!is_below_layers(&entry.key))).map_ok(|entry| {
@@ -46,9 +46,12 @@ pub(super) async fn check(
                 Ok(None) => {}
                 Ok(Some((size, frame))) => {
                     (values, bytes) = (values + 1, bytes + size);
-                    if let Some(frame) = frame.filter(|_| InternalFolder::of(&key).is_none()) {
-                        encoded.get_or_insert((key, frame));
-                    }
+                    let first = match InternalFolder::at_root(&key) {
+                        Some(InternalFolder::Cluster | InternalFolder::Locks) => &mut encoded_record,
+                        _ if InternalFolder::of(&key).is_none() => &mut encoded,
+                        _ => continue,
+                    };
+                    *first = first.take().or(frame.map(|frame| (key, frame)));
                 }
                 Err(error) => {
                     first_error.get_or_insert(error);
@@ -79,7 +82,14 @@ pub(super) async fn check(
             );
         }
     }
-    if let Some((key, layer)) = encoded {
+    if let Some((key, layer)) = encoded_record {
+        part.problem(
+            format!(
+                "The record {key:?} was written through the layer {layer}, and cannot be used without it"
+            ),
+            "add this layer to the stack file",
+        );
+    } else if let Some((key, layer)) = encoded {
         part.warning(
             format!("Values such as {key:?} were written through the layer {layer}"),
             "add this layer to the stack file",

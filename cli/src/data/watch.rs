@@ -54,7 +54,10 @@ impl WatchArgs {
     pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
         let key = Key::new(&self.key)?;
         let mut signals = Signals::receive()?;
-        let open = Deadline::NEVER.retry(async || store::open_shared(url).await);
+        let open = Deadline::NEVER.retry(async || {
+            store::shared(url)?;
+            store::open_existing(url).await
+        });
         let store = signals.run_until_terminated(open).await?;
         let mut watch = start(&store, &key)?;
         let mut existed = false;

@@ -152,7 +152,7 @@ fn compaction_with_a_new_layer_waits_for_an_append() {
         let refused = workspace.run("$LH maintain timer.toml");
         assert!(refused.code != 0 && refused.stderr.contains(&format!("layer {name}")), "{refused:?}");
         workspace.run("$LH --store new.toml log compact jobs").expect_error(2, "not compacted");
-        workspace.run("$LH log read jobs | cmp - messages; cp new.toml stack.toml").expect(0);
+        workspace.run("$LH log read jobs | cmp - messages; cp new.toml stack.toml; $LH put a 1").expect(0);
         workspace.run("echo a | tee -a messages | $LH log append jobs; $LH maintain timer.toml").expect(0);
         workspace.run("$LH log read jobs | cmp - messages").expect(0);
     }
@@ -261,7 +261,7 @@ fn encrypted_store_becomes_no_repository_by_its_url() {
 
 #[test]
 fn log_commands_write_through_no_further_layer() {
-    for layer in ["$lz4", "{ verify = {} }"] {
+    for (layer, append) in [("$lz4", "further layer"), ("{ verify = {} }", "0 messages were stored")] {
         let workspace = workspace(&format!(
             r#"stack stack.toml "'data'"; stack wrong.toml "'data'" "{layer}"; seq 3000 | $LH log append jobs"#
         ));
@@ -273,9 +273,7 @@ fn log_commands_write_through_no_further_layer() {
                 .expect_error(2, "through the layer");
         }
         assert_eq!(workspace.run("$LH log read jobs | wc -l").stdout, "3000\n");
-        assert!(
-            workspace.run("echo 1 | $LH --store wrong.toml log append jobs").stderr.contains("further layer")
-        );
+        assert!(workspace.run("echo 1 | $LH --store wrong.toml log append jobs").stderr.contains(append));
     }
 }
 
@@ -301,4 +299,33 @@ fn url_of_an_encrypted_store_starts_no_log_or_sequence() {
         workspace.run(&format!("$LH {command}; $LH --store shared {command}")).expect(0);
     }
     assert!(workspace.run("$LH --store data lock other -- true").expect(0).stderr.contains("other layers"));
+}
+
+#[test]
+fn further_verify_changes_no_record() {
+    let commands = ["ids allocate a 1", "lock a -- true", "elect a -- true", "log create new"];
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; stack new.toml "'data'" "{ verify = {} }"
+        $LH put a 1; $LH ids allocate a 1; $LH lock a -- true"#,
+    );
+    let before = workspace.files();
+    for command in commands {
+        workspace.run(&format!("$LH --store new.toml {command}")).expect_error(2, "the layer verify");
+    }
+    workspace.assert_unchanged(&before);
+    workspace.run("$LH --store new.toml put b 1").expect(0);
+    for command in commands {
+        workspace.run(&format!("$LH --store new.toml {command}")).expect(0);
+    }
+    assert!(workspace.run("$LH check --read").expect(4).stderr.contains("cannot be used without it"));
+}
+
+#[test]
+fn further_compress_changes_no_small_record() {
+    let commands = "$LH maintain; $LH ids allocate a 1; $LH lock a -- true; $LH log move-group a g --to end";
+    let workspace = workspace(&format!(
+        r#"stack stack.toml "'data'"; stack job.toml "'data'" "{{ compress = {{ codec = 'zstd', min-size = '64B' }} }}"
+        echo 1 | $LH log append a; {commands}; export LEASEHOLD_STORE=job.toml; {commands}"#
+    ));
+    workspace.run(&format!("{commands}; $LH check --read")).expect(0);
 }

@@ -2,7 +2,10 @@
 
 use std::fmt;
 
-use leasehold_core::{Attributes, Key, Result, safety::Frame};
+use leasehold_core::{
+    Attributes, Key, Result,
+    safety::{Frame, InternalFolder},
+};
 
 use super::{
     NO_CODEC_HEADER,
@@ -103,6 +106,21 @@ pub(crate) struct Threshold {
 }
 
 impl Threshold {
+    pub(crate) const DEFAULT: Self = Self { min_size: 1024, min_savings_percent: 5 };
+
+    /// Returns the size up to which the value of `key` is stored unchanged.
+    ///
+    /// Processes without the layer must be able to use the same locks, sequences and offsets.
+    pub(crate) fn min_size_of(self, key: &Key) -> usize {
+        if !InternalFolder::is_coordination(key) {
+            self.min_size
+        } else if InternalFolder::Locks.contains(key) || key.contains("_cluster/ids/") {
+            usize::MAX
+        } else {
+            self.min_size.max(Self::DEFAULT.min_size)
+        }
+    }
+
     pub(crate) fn is_met_by(self, raw: usize, framed: usize) -> bool {
         framed as u64 * 100 <= raw as u64 * u64::from(100 - self.min_savings_percent.min(100)) && framed < raw
     }

@@ -63,7 +63,7 @@ impl<C: FrameCodec> FramedAdapter<C> {
 
     /// Encodes a small value on the current thread.
     fn encode_inline(&self, frame: NewFrame, raw: Bytes) -> Result<Body> {
-        let store_as = self.store_as(&raw);
+        let store_as = self.store_as(&frame.key, &raw);
         if store_as == StoreAs::Unframed {
             return Ok(Body::from_bytes(raw));
         }
@@ -76,7 +76,7 @@ impl<C: FrameCodec> FramedAdapter<C> {
         if raw.len() <= MAX_INLINE_BYTES {
             return self.encode_inline(frame, raw);
         }
-        let store_as = self.store_as(&raw);
+        let store_as = self.store_as(&frame.key, &raw);
         if store_as == StoreAs::Unframed {
             return Ok(Body::from_bytes(raw));
         }
@@ -105,10 +105,10 @@ impl<C: FrameCodec> FramedAdapter<C> {
     }
 
     /// Returns how to store a value that is in memory.
-    fn store_as(&self, raw: &[u8]) -> StoreAs {
+    fn store_as(&self, key: &Key, raw: &[u8]) -> StoreAs {
         match self.frame_codec.threshold() {
             None => StoreAs::Frame,
-            Some(threshold) => match (C::KIND.looks_like(raw), raw.len() > threshold.min_size) {
+            Some(threshold) => match (C::KIND.looks_like(raw), raw.len() > threshold.min_size_of(key)) {
                 (false, false) => StoreAs::Unframed,
                 (false, true) => StoreAs::FrameIfSmaller,
                 (true, false) => StoreAs::UnencodedFrame,
