@@ -274,7 +274,13 @@ impl CreateSnapshot {
         }
         let seen = |id: &str| catalog.last_origin(id);
         // A store that is read-only, full or partly down needs its snapshot most.
-        let origin = Box::pin(Origin::advance(&self.source, seen)).await.unwrap_or_default();
+        let origin = match Box::pin(Origin::advance(&self.source, seen)).await {
+            Ok(origin) => origin,
+            Err(_) => Origin {
+                is_copy: Identity::is_clone(&self.source).await.unwrap_or(false),
+                ..Origin::default()
+            },
+        };
         let encodings =
             Encodings { source: Encoding::of(&self.source), repository: Encoding::of(repository) };
         new.origin = Some(Origin {

@@ -213,7 +213,7 @@ impl Origin {
     }
 }
 
-/// Deletes the record of a snapshot that lacked `Encrypt` or `Verify`, if `source` has that layer.
+/// Deletes the record of a snapshot that lacked a layer of `source`, such as `Encrypt`.
 ///
 /// `source` could never use it. A value that it can read shows that the layer and its key are
 /// right.
@@ -225,14 +225,8 @@ async fn delete_if_written_below_layers(source: &Store) -> Result<()> {
         Some(object) => object.bytes().await.map(Some),
         None => Ok(None),
     };
-    let is_from_below = match read(SOURCE, MAX_RECORD_BYTES).await {
-        // `Verify` accepts values without checksums.
-        Ok(stored) => stored
-            .and_then(|stored| Json::<SourceRecord>::from_bytes(&stored).ok())
-            .is_some_and(|record| record.format == FORMAT && !record.is_framed),
-        Err(error) => error.kind() == ErrorKind::Corrupt,
-    };
-    if !is_from_below {
+    // `Verify` accepts values without checksums, so the history continues through it.
+    if !read(SOURCE, MAX_RECORD_BYTES).await.is_err_and(|error| error.kind() == ErrorKind::Corrupt) {
         return Ok(());
     }
     let mut entries = source.list("").stream();

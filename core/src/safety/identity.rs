@@ -196,6 +196,12 @@ impl Records {
     pub(super) async fn descent(&self) -> Result<Descent> {
         Ok(match self.origin().read().await? {
             Descent::Unrecorded if self.is_encoded() && self.origin_at("").is_derived().await? => DERIVED,
+            // `Verify` reads the records from before it was added.
+            Descent::Unrecorded
+                if self.is_encoded() && matches!(self.origin_at("").read().await, Ok(COPIED)) =>
+            {
+                COPIED
+            }
             Descent::Unrecorded if !self.is_encoded() && self.origin_at(ENCODED).is_copy().await? => COPIED,
             own => own,
         })
