@@ -170,7 +170,7 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
         // Writes after the last sync or run leave no trace, so only the operator can rule them out.
         let raised = match (is_older || lacks_writes) && !opened.mirrors.is_empty() {
             true => Box::pin(sync_older(&stack, skip_ids)).await,
-            false => skip_ids.raise_in(&stack).await,
+            false => Box::pin(skip_ids.raise_in_clone(&stack)).await,
         };
         for tiered in opened.tiered.iter().filter(|_| accept_older) {
             Box::pin(check_cold_values(tiered)).await?;

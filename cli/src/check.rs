@@ -74,6 +74,9 @@ pub(crate) async fn run(arguments: CheckArgs, url: Option<String>) -> Result<u8,
         }
         Ok(opened) => opened,
     };
+    if Box::pin(crate::snapshot::has_unfinished_restore(&stack)).await {
+        stores.problem("A restore into the store has not ended".to_owned(), "run its command again");
+    }
     let result = Box::pin(composites::divided(&mut stores, &stack)).await;
     report.add(stores, result);
     Box::pin(arguments.check(&opened, repository.as_ref(), &mut report)).await;

@@ -80,7 +80,11 @@ pub(crate) async fn run(arguments: MaintainArgs, url: Option<String>) -> Result<
         }
     }
     // The parts report a store that fails, and a dry run refuses the write.
-    _ = Identity::follow_rename(&opened.store).await;
+    _ = match stack.members().is_empty() {
+        // A backup job that only reads cannot make later clones recognisable.
+        true => Identity::record(&opened.store).await.map(drop),
+        false => Identity::follow_rename(&opened.store).await,
+    };
     let mut printer = Printer::new(arguments.json, arguments.dry_run);
     // In a dry run, the stores refuse the writes.
     if let Err(error) = Box::pin(routes::checkpoint(&stack)).await {

@@ -129,6 +129,19 @@ pub(crate) async fn has_predecessor(store: &Store) -> bool {
         || Membership::read(store).await.is_ok_and(|it| it.is_some_and(|it| *it.role() == Role::New))
 }
 
+/// Returns `true` if a restore into `stack`, or into the store around its namespace, has not ended.
+pub(crate) async fn has_unfinished_restore(stack: &Stack) -> bool {
+    let whole = (!stack.key_prefix().is_empty()).then(|| stack.below_all_layers());
+    for stack in whole.into_iter().chain([stack.clone()]) {
+        if let Ok(opened) = stack.without_writes().open_as_member().await
+            && SnapshotRepository::has_unfinished_restore(&opened.store).await.unwrap_or(false)
+        {
+            return true;
+        }
+    }
+    false
+}
+
 /// Returns `true` if a store of `stack` was cloned from one that is still in use, as for staging.
 async fn has_original(stack: &Stack) -> bool {
     stack.check_originals_are_gone("", true).await.is_err_and(|error| error.kind() == ErrorKind::InvalidInput)

@@ -142,7 +142,7 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
         // The store may be a backup that replaces its original.
         let rest =
             if std::ptr::eq(detached, &stack) { stack.clone() } else { stack.with_member_alone(detached) };
-        Box::pin(arguments.skip_ids.raise_in(&rest)).await?;
+        Box::pin(arguments.skip_ids.raise_in_clone(&rest)).await?;
         Box::pin(arguments.skip_ids.check_other_namespaces_in(&rest)).await?;
     }
     Ok(0)
@@ -169,8 +169,8 @@ async fn members_of_full_copy(stack: &Stack) -> Result<Vec<Store>, CliError> {
         let store = open(member).await?;
         if stack.has_regions() || !member.members().is_empty() || !Identity::is_clone(&store).await? {
             return Err(CliError::usage(format!(
-                "the original may use {store}, too, so nothing was changed; copy the values with `leasehold \
-                 export` and `import`"
+                "{store} is combined or is no clone, so the original may use it, and nothing was changed; for \
+                 staging, name clones of all stores and run `leasehold adopt`, or restore a snapshot"
             )));
         }
         copies.push(store);

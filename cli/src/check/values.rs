@@ -7,7 +7,6 @@ use indicatif::HumanBytes;
 use leasehold::{
     Entry, Key, OmittedNames, Result, Store,
     safety::{Frame, InternalFolder, Membership, SNAPSHOT_HISTORY},
-    snapshots::SnapshotRepository,
 };
 
 use super::Part;
@@ -67,9 +66,6 @@ pub(super) async fn check(
     // A mistyped prefix of a bucket is an empty store.
     if result.is_ok() && is_empty {
         part.warning("The store has no keys".to_owned(), "check its URL");
-    }
-    if result.is_ok() && SnapshotRepository::has_unfinished_restore(store).await? {
-        part.problem("A restore into the store has not ended".to_owned(), "run its command again");
     }
     for name in members {
         if Membership::read(&store.namespace(&name)?)

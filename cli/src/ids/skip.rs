@@ -99,6 +99,17 @@ impl SkipIds {
         self.raise(&stack.open_as_member().await.map_err(failed)?.store).await
     }
 
+    /// Works like [`raise_in`](Self::raise_in), for a store whose original may stay in use.
+    ///
+    /// Even if no id is skipped, it leaves the record by which a prune recognises such a store.
+    pub(crate) async fn raise_in_clone(self, stack: &Stack) -> Result<(), CliError> {
+        let store = stack.open_as_member().await.map_err(failed)?.store;
+        if !self.skips() && matches!(Frame::find(&store, Frame::changes_records).await, Ok(None)) {
+            SequenceRecord::unknown_in("").raise(&store, None, 0).await.map_err(failed)?;
+        }
+        self.raise(&store).await
+    }
+
     /// Works like [`raise`](Self::raise), but starts from the states that the replicas keep.
     ///
     /// An older primary may not know a namespace at all.

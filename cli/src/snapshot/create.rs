@@ -7,14 +7,15 @@ use indicatif::HumanBytes;
 use leasehold::{
     OmittedNames, OpenStack, Stack, Store,
     adapter::is_loopback,
-    safety::{Frame, Membership, SNAPSHOT_HISTORY, check_outlasts},
+    safety::{Frame, Identity, Membership, SNAPSHOT_HISTORY, check_outlasts},
     snapshots::{SnapshotProgress, SnapshotRepository},
     store_url::StoreUrl,
 };
 
 use super::{
-    check_may_write, has_cloned_leader, has_original, has_predecessor, list::snapshot_json,
-    may_lack_cold_data, refuse_hidden_clone, require_complete, run_with_progress, warn_of_new_encoding,
+    check_may_write, has_cloned_leader, has_original, has_predecessor, has_unfinished_restore,
+    list::snapshot_json, may_lack_cold_data, refuse_hidden_clone, require_complete, run_with_progress,
+    warn_of_new_encoding,
 };
 use crate::{
     adopt::refuse_cloned_follower,
@@ -177,6 +178,16 @@ impl CreateArgs {
                  has replaced the original, run `leasehold adopt`",
             );
         }
+        if snapshot.source_id().is_none()
+            && doubt.is_none()
+            && stack.members().is_empty()
+            && Identity::read(&source).await.is_ok_and(|it| !it.is_original() && !it.is_copy())
+        {
+            output::print_note(
+                "the store is read-only, so the snapshots of an old clone would replace later ones; to recognise \
+                 clones, run `leasehold maintain` once with write access",
+            );
+        }
         for layer in snapshot.undecoded_layers() {
             output::print_error(&format!(
                 "warning: values were saved as the layer {layer} has stored them, so they must be restored without \
@@ -213,9 +224,7 @@ async fn check_may_continue_history(stack: &Stack) -> Result<(), CliError> {
     }
     stack.check_verify_is_used().await?;
     Box::pin(old_copy::refuse(stack)).await?;
-    if let Ok(opened) = stack.open_existing().await
-        && SnapshotRepository::has_unfinished_restore(&opened.store).await.unwrap_or(false)
-    {
+    if Box::pin(has_unfinished_restore(stack)).await {
         return Err(CliError::usage("a restore into the store has not ended; run its command again"));
     }
     routes::checkpoint(stack).await

@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, time::SystemTime};
 
 use clap::{ArgGroup, Args};
+use futures_util::StreamExt;
 use indicatif::HumanBytes;
 use leasehold::{
     Stack, Store,
@@ -102,7 +103,7 @@ impl PruneArgs {
         }
         // A deletion by name also writes the catalog, which the other stores must be able to read.
         if (!rules.is_empty() || repository.user_of_another_encoding(None).await?.is_some())
-            && let Some(store) = Box::pin(find_descendant(&repository, url.as_deref())).await?
+            && let Some(store) = Box::pin(find_descendant(&repository, url.as_deref(), &rules)).await?
         {
             prune = prune.only_of(&store);
         }
@@ -211,22 +212,31 @@ impl<'a> Kept<'a> {
 async fn find_descendant(
     repository: &SnapshotRepository,
     url: Option<&str>,
+    rules: &[(KeepRule, usize)],
 ) -> Result<Option<Store>, CliError> {
-    // The store is optional here, and may be the one that was lost.
-    let opened = async { Some((store::open_existing(url?).await.ok()?, Stack::from_url(url?).ok()?)) };
+    let Some(url) = url else {
+        return Box::pin(check_may_change_encoding(repository, None)).await.map(|()| None);
+    };
+    // A mistyped prefix of a bucket opens as an empty store.
+    let opened = async {
+        let store = store::open_existing(url).await.ok()?;
+        let is_empty = store.list("").stream().next().await.is_none();
+        Some(store).filter(|_| !is_empty).zip(Stack::from_url(url).ok())
+    };
     let Some((store, stack)) = Box::pin(opened).await else {
-        if url.is_some() && repository.by_source().await?.len() > 1 {
+        let would_delete = Box::pin(repository.pruning().dry_run().keep_by(rules));
+        if !rules.is_empty() && !would_delete.await?.deleted.is_empty() {
             return Err(CliError::usage(
-                "the store cannot be opened, and the repository has snapshots of several stores, so nothing was \
-                 deleted; check the store with `leasehold check` (without --store, the rules apply to all of them)",
+                "the store is empty or cannot be opened, so its snapshots are unknown, and nothing was deleted; check \
+                 it with `leasehold check` (without --store and LEASEHOLD_STORE, the rules apply to all stores)",
             ));
         }
         return Box::pin(check_may_change_encoding(repository, None)).await.map(|()| None);
     };
+    Box::pin(refuse_hidden_clone(&stack)).await?;
     if Identity::is_clone(&store).await.unwrap_or(false) {
         return Ok(Some(store));
     }
-    Box::pin(refuse_hidden_clone(&stack)).await?;
     if Box::pin(has_cloned_leader(&stack)).await {
         return Err(CliError::usage(
             "the first store is a clone, so nothing was deleted; run `leasehold adopt` or `leasehold detach`",

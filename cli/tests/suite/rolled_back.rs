@@ -160,3 +160,36 @@ fn restore_of_only_a_log_raises_ids() {
     );
     assert!(!workspace.run("$LH --store new ids allocate a 10").expect(0).stdout.starts_with("a:0-"));
 }
+
+#[test]
+fn image_from_before_the_layer_verify_is_outdated() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; stack new.toml "'data'" "{ verify = {} }"
+        $LH put a 1; $LH snapshot create backup; cp -al data image
+        $LH --store new.toml put b 1; $LH --store new.toml snapshot create backup; rm -r data/*; cp -al image/* data"#,
+    );
+    assert!(workspace.run("$LH check --repository backup").expect(4).stderr.contains("ids can repeat"));
+}
+
+#[test]
+fn read_only_job_keeps_the_snapshots_of_an_old_clone_apart() {
+    let workspace =
+        workspace(r#"stack stack.toml "'data'"; stack job.toml "'data'" "{ read-only = {} }"; $LH put a 1"#);
+    let save = "$LH --store job.toml snapshot create backup";
+    assert!(workspace.run(save).expect(0).stderr.contains("run `leasehold maintain` once"));
+    let restored = workspace.run(&format!(
+        "$LH maintain; cp -a data monday; $LH put b 1; {save}; rm -r data; mv monday data
+        {save}; $LH --store job.toml snapshot prune backup --keep 1"
+    ));
+    assert!(restored.expect(0).stderr.contains("is a clone"));
+    assert_eq!(snapshots_with(&workspace, 2), 1);
+}
+
+#[test]
+fn unfinished_restore_is_found_from_a_namespace() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'" "$app"; $LH put a 1; $LH --store data put _snapshots/restoring '' --force"#,
+    );
+    assert!(workspace.run("$LH check").expect(4).stderr.contains("has not ended"));
+    assert!(workspace.run("$LH snapshot create backup").stderr.contains("has not ended"));
+}

@@ -71,7 +71,8 @@ fn clone_prunes_no_snapshot_of_another_namespace() {
                 stack staging.toml "'clone'" "{staging}"
                 $LH put a 1; for _ in 1 2; do $LH snapshot create backup; done; {copy}"#
             ));
-            workspace.run("$LH --store staging.toml snapshot prune backup --keep 1").expect(0);
+            let prune = "$LH --store staging.toml snapshot prune backup --keep 1";
+            workspace.run(&format!("$LH --store staging.toml put b 1; {prune}")).expect(0);
             assert_eq!(
                 workspace.run("$LH snapshot list backup --json").stdout.lines().count(),
                 2,
@@ -117,4 +118,24 @@ fn rekey_finds_an_old_key_under_another_id() {
     ));
     assert!(workspace.run("$LH rekey repo.toml").expect(1).stdout.contains("key \"same\" is needed by"));
     workspace.run(&format!("{ROTATE}; rotate repo.toml; $LH rekey repo.toml")).expect(0);
+}
+
+#[test]
+fn staging_in_any_state_prunes_no_snapshot_of_production() {
+    for (store, staging) in [
+        ("'data'", r#"stack staging.toml "'clone'" "{ verify = {} }"; $LH put b 1"#),
+        ("'data'", r#"stack staging.toml "'missing'""#),
+        ("'data'", r#"$LH init empty; stack staging.toml "'empty'""#),
+        (
+            "{ home = 'data', copies = ['replica'] }",
+            r#"sed s/data/clone/ stack.toml > staging.toml; $LH detach --skip-ids 0; stack staging.toml "'clone'""#,
+        ),
+    ] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{store}"; $LH put a 1; for _ in 1 2; do $LH snapshot create backup; done
+            cp -a data clone; export LEASEHOLD_STORE=staging.toml; {staging}"#
+        ));
+        workspace.run("$LH --store staging.toml snapshot prune backup --keep 1");
+        assert_eq!(workspace.run("$LH snapshot list backup --json").stdout.lines().count(), 2, "{staging}");
+    }
 }
