@@ -29,7 +29,7 @@ pub(crate) use repair::{adopt_restored_blocks, check_recovered_logs, cut_restore
 pub(crate) use show::describe_retention;
 
 use self::place::Place;
-use crate::{data::stored_form::refuse_new_plain_record, exit::CliError, output, store};
+use crate::{data::stored_form::refuse_new_record, exit::CliError, output, store};
 
 /// The time between two reads of a log that does not exist yet.
 const CREATION_INTERVAL: Duration = Duration::from_secs(1);
@@ -134,6 +134,6 @@ fn messages(count: u64) -> String {
 async fn store_for_new_log(url: &str, name: &str) -> Result<Store, CliError> {
     let store = store::open_or_create(url).await?;
     store::refuse_unused_verify(&Stack::from_url(url)?).await?;
-    Box::pin(refuse_new_plain_record(&store, &format!("_cluster/logs/{name}/"))).await?;
+    Box::pin(refuse_new_record(&store, &format!("_cluster/logs/{name}/"))).await?;
     Ok(store)
 }

@@ -135,7 +135,7 @@ enum Command {
     Check(check::CheckArgs),
     /// Back up the store and restore it
     Snapshot(snapshot::SnapshotArgs),
-    /// Encrypt all values with the current key, and list what still needs an old one
+    /// Replace old encryption keys with the current one, and list what still needs them
     Rekey(rekey::RekeyArgs),
     /// Make a clone of a store the original, as after a move to another disk
     Adopt(adopt::AdoptArgs),

@@ -37,7 +37,8 @@ continue while this command runs. If it is interrupted, run it again.
 It also encrypts locks, ids, logs and Leasehold's other records again. Each value receives a new version, \
 and cold values return to the hot store. Then it searches all underlying stores and block stores, and lists \
 what still needs an old key. Values in the trash and unused cold values stay until a sync or a tier run \
-deletes them after their grace period.
+deletes them after their grace period. Values that are not encrypted stay so; `leasehold \
+migrate` encrypts a store.
 
 A key that the command replaces is retired. A process that starts later cannot write with it, for \
 example a timer with an outdated stack file.

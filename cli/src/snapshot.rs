@@ -180,7 +180,7 @@ fn require_complete(snapshot: &Snapshot) -> Result<(), CliError> {
         Some(key) if let Some(prefix) = Membership::namespace_of(key) => {
             format!("the prefix {prefix:?} is only a part of a combined store, so save that store and each other prefix separately")
         }
-        Some(key) => format!("use the stack file of the programs, and check its encryption keys and layers with `leasehold get {key:?}`"),
+        Some(key) => format!("use the stack file of the programs, and check its encryption keys and layers with `leasehold get {key:?}` (if that key is of another store, move that store out of this one)"),
         None if missing.encryption_key.is_some() => {
             "add this key at the end of `keys` in the stack file of the repository".to_owned()
         }

@@ -12,6 +12,7 @@ use serde_json::Value;
 use crate::{
     adopt::refuse_cloned_follower,
     atomic,
+    data::stored_form::refuse_foreign,
     exit::{CliError, EXIT_FAILED},
     maintain, opened_stores, output,
 };
@@ -63,10 +64,13 @@ pub(crate) async fn open_to_serve(url: &str) -> Result<Store, CliError> {
 ///
 /// # Errors
 /// Exit code 2 for `mem:`, which only one process can see, and for the reasons of
-/// [`open_existing`] and [`refuse_unused_verify`].
+/// [`open_existing`], [`refuse_foreign`] and [`refuse_unused_verify`].
 pub(crate) async fn open_shared(url: &str) -> Result<Store, CliError> {
     let stack = shared(url)?;
     let store = for_writes(&stack, Box::pin(stack.open_existing()).await?).await?;
+    if stack.encrypts() {
+        Box::pin(refuse_foreign(&store)).await?;
+    }
     refuse_unused_verify(&stack).await.map(|()| store)
 }
 

@@ -7,8 +7,8 @@ use std::{future::ready, pin::pin};
 
 use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
 use leasehold_core::{
-    Error, Result, Store,
-    safety::{Encoding, Frame},
+    Error, Key, Result, Store,
+    safety::{Encoding, Frame, InternalFolder},
 };
 
 use crate::{
@@ -70,7 +70,14 @@ pub(crate) async fn check_destination(
     if missing.is_none() && saved.is_some() && snapshot.frames.is_empty() {
         // If the programs have these layers in another order, a value keeps one of their frames.
         let found = Frame::find(destination, |frame| frame.changes_records() || current.has(frame)).await?;
-        missing = found.filter(|(key, _)| KeyKind::of(key) != KeyKind::Excluded).map(|(_, frame)| frame);
+        let is_of_programs = |key: &Key| {
+            KeyKind::of(key) != KeyKind::Excluded
+                || matches!(
+                    InternalFolder::at_root(key),
+                    Some(InternalFolder::Cluster | InternalFolder::Locks)
+                )
+        };
+        missing = found.filter(|(key, _)| is_of_programs(key)).map(|(_, frame)| frame);
     }
     if let Some(frame) = missing {
         let message = format!(

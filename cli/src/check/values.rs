@@ -83,7 +83,7 @@ pub(super) async fn check(
             format!(
                 "The record {key:?} was written through the layer {layer}, and cannot be used without it"
             ),
-            "add this layer to the stack file",
+            "use the stack file of the programs; if this is theirs, see \"A job has other layers\" in the runbook",
         );
     } else if let Some((key, layer)) = encoded {
         part.warning(

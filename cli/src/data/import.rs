@@ -13,6 +13,7 @@ use super::{
     destination,
     internal_keys::ForceArg,
     partial_file,
+    stored_form::{frame_of, refuse_foreign},
     transfer::{EXCLUDE_HELP, TransferArgs, Transferred, is_equal, resolve},
 };
 use crate::{exit::CliError, output, store::is_store};
@@ -56,6 +57,9 @@ impl ImportArgs {
         self.transfer.warn_of_missing_slash();
         // This can create a store, so everything else is checked first.
         let store = destination::open(url, *dry_run).await?;
+        if !self.force.is_set() {
+            Box::pin(refuse_foreign(&store)).await?;
+        }
         let files = self.files_and_stores();
         let copied = self.transfer.copy_all(stream::iter(files).map(|file| self.import(&store, file))).await;
         // A layer can delay the writes before an error.
@@ -119,6 +123,15 @@ impl ImportArgs {
         let is_replaced = match compared.await {
             Ok(None) => false,
             Ok(Some(true)) => return Ok(Transferred::Unchanged),
+            Ok(Some(false))
+                if let Some(layer) = frame_of(store, key).await?
+                    && !self.force.is_set() =>
+            {
+                let reason = format!(
+                    "its value was written through the layer {layer}; use the stack file that has it"
+                );
+                return Ok(Transferred::skipped(key, reason));
+            }
             Ok(Some(false)) if self.transfer.replace => true,
             Ok(Some(false)) => {
                 return Ok(Transferred::skipped(key, "the key has another value; see --replace"));

@@ -2,12 +2,10 @@
 //!
 //! A program can store such bytes on purpose, so only commands that do harm refuse them.
 
-use std::future::ready;
-
 use futures_util::stream::StreamExt;
 use leasehold::{
     Body, Entry, Error, ErrorKind, Key, Store,
-    safety::{Encoding, FOLDER, Frame, InternalFolder},
+    safety::{Encoding, FOLDER, Frame, InternalFolder, SNAPSHOT_HISTORY},
 };
 
 use crate::{exit::CliError, output};
@@ -35,29 +33,44 @@ pub(super) fn refuse_edit(key: &str, value: &[u8]) -> Result<(), Error> {
     )))
 }
 
-/// Refuses a new log or sequence in `folder`, if `store` lacks a layer of all its programs.
-///
-/// They could never use that name, and all their snapshots would be incomplete.
-pub(crate) async fn refuse_new_plain_record(store: &Store, folder: &str) -> Result<(), CliError> {
-    if Encoding::of(store).changes_records() || store.list(folder).stream().next().await.is_some() {
-        return Ok(());
+/// Works like [`refuse_foreign`] for a log or a sequence, unless its `folder` exists.
+pub(crate) async fn refuse_new_record(store: &Store, folder: &str) -> Result<(), CliError> {
+    match store.list(folder).stream().next().await {
+        Some(_) => Ok(()),
+        None => refuse_foreign(store).await,
     }
+}
+
+/// Refuses a store whose first keys were all written with other layers or keys than `store` has.
+///
+/// Its programs could not read what `store` writes, and all their snapshots would be incomplete.
+pub(crate) async fn refuse_foreign(store: &Store) -> Result<(), CliError> {
+    let (mut entries, mut evidence) = (store.list("").stream().take(MAX_SAMPLES), None);
     // The command itself reports an underlying store that has failed.
-    let entries: Vec<_> =
-        store.list("").stream().take(MAX_SAMPLES).filter_map(|it| ready(it.ok())).collect().await;
-    let mut record = None;
-    for Entry { key, .. } in entries.into_iter().filter(|entry| !entry.key.starts_with(FOLDER)) {
+    while let Some(Ok(Entry { key, .. })) = entries.next().await {
+        // A repository has its own layers, and a job without the key writes a plain identity.
+        let is_of_job = key.as_str() != SNAPSHOT_HISTORY || Encoding::of(store).encrypts();
+        if key.starts_with(FOLDER) || InternalFolder::Snapshots.contains(&key) && is_of_job {
+            continue;
+        }
         if !Frame::is_foreign(store, &key).await.unwrap_or(false) {
             return Ok(());
         }
-        // Any other key can be in a namespace, whose programs do not use these records.
-        record = record.or(Some(key).filter(|key| InternalFolder::at_root(key).is_some()));
+        // Any other key can be in a namespace, whose programs have their own layers.
+        evidence =
+            evidence.or(Some(key).filter(|key| !key.contains('/') || InternalFolder::at_root(key).is_some()));
     }
-    let Some(key) = record else { return Ok(()) };
+    let Some(key) = evidence else { return Ok(()) };
     Err(CliError::usage(format!(
-        "the programs use this store through the layer encrypt or verify, as in {key:?}, so nothing was written; use \
-         their stack file, or a namespace"
+        "the programs use this store with other layers or keys, as in {key:?}, so nothing was written; use their \
+         stack file, or a namespace"
     )))
+}
+
+/// Returns the frame of the value of `key`, if it is in the stored form of a layer.
+pub(super) async fn frame_of(store: &Store, key: &Key) -> Result<Option<Frame>, Error> {
+    let Some(start) = store.get(key).range(0..Frame::START_BYTES).await? else { return Ok(None) };
+    Ok(Frame::of(&start.bytes().await?))
 }
 
 /// Refuses to replace an unreadable value with a stored form, which `store` would encode again.

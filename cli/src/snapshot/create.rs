@@ -7,7 +7,7 @@ use indicatif::HumanBytes;
 use leasehold::{
     OmittedNames, OpenStack, Stack, Store,
     adapter::is_loopback,
-    safety::{Frame, Identity, Membership, SNAPSHOT_HISTORY, check_outlasts},
+    safety::{Frame, Identity, Membership, MissingKey, SNAPSHOT_HISTORY, check_outlasts},
     snapshots::{SnapshotProgress, SnapshotRepository},
     store_url::StoreUrl,
 };
@@ -123,12 +123,7 @@ impl CreateArgs {
         if repository_stack.directories().is_empty() && repository.finished().await?.is_empty() {
             output::print_note("the repository has no snapshots yet; if it should have some, check its URL");
         }
-        if Box::pin(repository.is_ahead_of(&source)).await.unwrap_or(false) {
-            output::print_error(
-                "warning: the store is older than its last snapshot, or than an earlier one, so its ids can repeat, \
-                 and it has a new history; run `leasehold adopt`",
-            );
-        }
+        let is_behind = Box::pin(repository.is_ahead_of(&source)).await.unwrap_or(false);
         let mut create = repository
             .create(&source)
             .default_name(name)
@@ -162,6 +157,12 @@ impl CreateArgs {
             output::print_note("the snapshot is not complete; continue it with --resume");
         }
         let snapshot = created?;
+        if is_behind {
+            output::print_error(
+                "warning: the store is older than its last snapshot, or than an earlier one, so its ids can repeat, \
+                 and it has a new history; run `leasehold adopt`",
+            );
+        }
         if snapshot.omitted > 0 {
             output::print_note(&format!(
                 "skipped {} without a valid key",
@@ -224,6 +225,19 @@ async fn check_may_continue_history(stack: &Stack) -> Result<(), CliError> {
     }
     stack.check_verify_is_used().await?;
     Box::pin(old_copy::refuse(stack)).await?;
+    if stack.encrypts()
+        && let Ok(OpenStack { store, .. }) = stack.open_existing().await
+    {
+        // The right key could never read an identity that a wrong one has written.
+        if Box::pin(destination::check_key(&store)).await.is_err() {
+            return Err(CliError::usage("no value can be decrypted; check the encryption keys"));
+        }
+        if let Err(error) = store.head(SNAPSHOT_HISTORY).await
+            && MissingKey::of(&error).is_some()
+        {
+            return Err(error.into());
+        }
+    }
     if Box::pin(has_unfinished_restore(stack)).await {
         return Err(CliError::usage("a restore into the store has not ended; run its command again"));
     }

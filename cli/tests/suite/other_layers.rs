@@ -153,7 +153,9 @@ fn compaction_with_a_new_layer_waits_for_an_append() {
         assert!(refused.code != 0 && refused.stderr.contains(&format!("layer {name}")), "{refused:?}");
         workspace.run("$LH --store new.toml log compact jobs").expect_error(2, "not compacted");
         workspace.run("$LH log read jobs | cmp - messages; cp new.toml stack.toml; $LH put a 1").expect(0);
-        workspace.run("echo a | tee -a messages | $LH log append jobs; $LH maintain timer.toml").expect(0);
+        workspace
+            .run("echo a | tee -a messages | $LH log append jobs --add-layer; $LH maintain timer.toml")
+            .expect(0);
         workspace.run("$LH log read jobs | cmp - messages").expect(0);
     }
 }
@@ -261,7 +263,7 @@ fn encrypted_store_becomes_no_repository_by_its_url() {
 
 #[test]
 fn log_commands_write_through_no_further_layer() {
-    for (layer, append) in [("$lz4", "further layer"), ("{ verify = {} }", "0 messages were stored")] {
+    for layer in ["$lz4", "{ verify = {} }"] {
         let workspace = workspace(&format!(
             r#"stack stack.toml "'data'"; stack wrong.toml "'data'" "{layer}"; seq 3000 | $LH log append jobs"#
         ));
@@ -272,8 +274,8 @@ fn log_commands_write_through_no_further_layer() {
                 .run(&format!("$LH --store wrong.toml log {command}"))
                 .expect_error(2, "through the layer");
         }
+        workspace.run("echo 1 | $LH --store wrong.toml log append jobs").expect_error(2, "no program has");
         assert_eq!(workspace.run("$LH log read jobs | wc -l").stdout, "3000\n");
-        assert!(workspace.run("echo 1 | $LH --store wrong.toml log append jobs").stderr.contains(append));
     }
 }
 
@@ -295,7 +297,7 @@ fn url_of_an_encrypted_store_starts_no_log_or_sequence() {
         for file in stack tenant; do $LH --store $file.toml put a 1; $LH --store $file.toml lock job -- true; done"#,
     );
     for command in ["log create a", "log append b < /dev/null", "ids allocate c 1"] {
-        workspace.run(&format!("$LH --store data {command}")).expect_error(2, "layer encrypt or verify");
+        workspace.run(&format!("$LH --store data {command}")).expect_error(2, "other layers or keys");
         workspace.run(&format!("$LH {command}; $LH --store shared {command}")).expect(0);
     }
     assert!(workspace.run("$LH --store data lock other -- true").expect(0).stderr.contains("other layers"));
@@ -328,4 +330,38 @@ fn further_compress_changes_no_small_record() {
         echo 1 | $LH log append a; {commands}; export LEASEHOLD_STORE=job.toml; {commands}"#
     ));
     workspace.run(&format!("{commands}; $LH check --read")).expect(0);
+}
+
+#[test]
+fn further_encrypt_writes_no_record() {
+    let workspace = workspace(r#"stack stack.toml "'data'" "$secret"; $LH --store data put a 1"#);
+    let before = workspace.files();
+    for command in ["ids allocate a 1", "lock a -- true", "log create a"] {
+        workspace.run(&format!("$LH {command}")).expect_error(2, "other layers or keys");
+    }
+    workspace.assert_unchanged(&before);
+}
+
+#[test]
+fn import_and_restore_by_url_leave_encoded_values() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'" "$secret"; stack small.toml "'small'" "$lz4"; mkdir files; yes | head -n 9999 > files/a
+        $LH --store other import files; $LH --store other snapshot create backup
+        $LH import files; $LH maintain; $LH --store small.toml import files"#,
+    );
+    let before = workspace.files();
+    workspace.run("$LH --store data import files --replace").expect_error(2, "other layers or keys");
+    workspace.run("$LH --store data snapshot restore backup --replace").expect_error(2, "layer encrypt");
+    assert!(workspace.run("$LH --store small import files").expect(1).stderr.contains("layer compress"));
+    workspace.assert_unchanged(&before);
+}
+
+#[test]
+fn job_with_another_key_leaves_no_identity() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'" "$secret"; sed 's/"1"/"old"/' stack.toml > job.toml
+        $LH put a 1; $LH ids allocate a 1"#,
+    );
+    workspace.run("$LH --store job.toml snapshot create backup").expect(4);
+    workspace.run("$LH snapshot create backup; $LH check --repository backup").expect(0);
 }

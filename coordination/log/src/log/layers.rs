@@ -33,6 +33,15 @@ impl Log {
         Ok(())
     }
 
+    /// Returns a layer of the store that no writer of the log has used.
+    ///
+    /// # Errors
+    /// The error of the store.
+    #[doc(hidden)]
+    pub async fn further_layer(&self) -> Result<Option<Frame>> {
+        Ok(self.settings().await?.layers.and_then(|layers| self.added_layer(layers)))
+    }
+
     /// Returns settings without an unfinished resize, and records the layers of the caller.
     pub(crate) async fn settings_for_writer(&self) -> Result<Settings> {
         let settings = self.finish_resize().await?;
