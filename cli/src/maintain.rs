@@ -71,6 +71,7 @@ pub(crate) async fn run(arguments: MaintainArgs, url: Option<String>) -> Result<
     // A compaction writes the messages of the programs with the key of this process. If its only
     // key is wrong, it reads none.
     Box::pin(stack.sample_current_keys(store::KEY_SAMPLE_OF_JOBS, 2)).await.pop().map_or(Ok(()), Err)?;
+    Box::pin(stack.check_new_key_is_used()).await?;
     if stack.divides_keys() && stack.has_peers() && !arguments.dry_run {
         // The underlying stores of an earlier release have no origin yet. The parts report a failed
         // underlying store.

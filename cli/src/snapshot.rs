@@ -18,7 +18,7 @@ use leasehold::{
 
 use crate::{
     exit::{CliError, EXIT_FAILED},
-    output,
+    old_copy, output,
     progress::Progress,
     signals::Signals,
     store::{self, require_url},
@@ -74,6 +74,9 @@ async fn open_repository(url: &str) -> Result<SnapshotRepository, CliError> {
         output::print_error(
             "warning: the repository was migrated, so it lacks later snapshots; use the new store if it exists",
         );
+    }
+    if let Err(old) = Box::pin(old_copy::refuse(&Stack::from_url(url)?)).await {
+        output::print_error(&format!("warning: the repository can lack later snapshots: {}", old.message));
     }
     Ok(repository)
 }

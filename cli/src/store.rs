@@ -19,7 +19,7 @@ use crate::{
 
 /// The number of values with which a job checks its encryption key.
 pub(crate) const KEY_SAMPLE_OF_JOBS: usize = 1_000;
-/// The same for a single write. Locks and sequences are listed early, and often have the new key.
+/// The same for a single write.
 const KEY_SAMPLE_OF_WRITES: usize = 16;
 
 #[derive(Args, Debug)]

@@ -119,6 +119,15 @@ impl CreateArgs {
                  add --change-encoding)"
             )));
         }
+        if !self.change_encoding
+            && let Ok(Some(id)) = repository_stack.find_differing_key(&stack)
+            && repository.user_of_another_encoding(None).await?.is_some()
+        {
+            return Err(CliError::usage(format!(
+                "key {id:?} has other bytes in the repository than in the store, so nothing was written; check the \
+                 names of its files, and add --change-encoding only if the repository shall have a key of its own"
+            )));
+        }
         // Unlike a missing directory, a mistyped prefix of a bucket opens as an empty store.
         if repository_stack.directories().is_empty() && repository.finished().await?.is_empty() {
             output::print_note("the repository has no snapshots yet; if it should have some, check its URL");

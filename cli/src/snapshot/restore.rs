@@ -13,7 +13,7 @@ use crate::{
     data::destination,
     exit::{CliError, EXIT_NEGATIVE},
     log::{FoundLogs, check_recovered_logs},
-    output, store,
+    old_copy, output, store,
 };
 
 #[derive(Args, Debug)]
@@ -57,6 +57,13 @@ pub(super) struct RestoreArgs {
 impl RestoreArgs {
     pub(super) async fn run(self, url: &str) -> Result<u8, CliError> {
         let repository = open_repository(&self.repository).await?;
+        if self.snapshot.is_none()
+            && Box::pin(old_copy::refuse(&Stack::from_url(&self.repository)?)).await.is_err()
+        {
+            return Err(CliError::usage(
+                "the newest snapshot is unknown, so nothing was written; recover the repository first, or name a snapshot",
+            ));
+        }
         let snapshot = find(&repository, self.snapshot.as_deref(), self.replace).await?;
         let stack = Stack::from_url(url)?.without_writes();
         if let Some(layer) = snapshot.undecoded_layers().into_iter().next().filter(|_| stack.has_atomic()) {

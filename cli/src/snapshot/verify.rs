@@ -51,6 +51,9 @@ impl VerifyArgs {
         {
             snapshot.missing.damaged = damaged.count();
             let stored = match check_may_write(&self.repository).await {
+                Ok(()) if let Ok(Some(other)) = repository.user_of_another_encoding(None).await => Err(
+                    CliError::usage(format!("{other} uses this repository with another key or other layers")),
+                ),
                 Ok(()) => repository.set_damaged(&snapshot, damaged.count()).await.map_err(CliError::from),
                 refused => refused,
             };

@@ -139,3 +139,50 @@ fn staging_in_any_state_prunes_no_snapshot_of_production() {
         assert_eq!(workspace.run("$LH snapshot list backup --json").stdout.lines().count(), 2, "{staging}");
     }
 }
+
+#[test]
+fn wrong_new_key_is_found_behind_many_old_values() {
+    let workspace = workspace(&format!(
+        r#"stack stack.toml "'data'" "$secret"; stack repo.toml "'backup'" "$secret"; {ROTATE}
+        mkdir files; (cd files; touch $(seq 40)); $LH import files; $LH snapshot create repo.toml
+        rotate stack.toml; rotate repo.toml; cp -p next other; printf %064d 3 > other
+        sed s/next/other/ stack.toml > host.toml; sed s/next/other/ repo.toml > job.toml"#
+    ));
+    workspace.run("$LH maintain").expect_error(2, "no program has written with the key");
+    workspace.run("$LH put y 1; $LH put z 1; $LH maintain").expect(0);
+    workspace.run("$LH --store host.toml put z 2").expect_error(2, "does not decrypt");
+    workspace.run("$LH snapshot create job.toml").expect_error(2, "other bytes");
+    workspace.run("$LH snapshot create repo.toml").expect(0);
+}
+
+#[test]
+fn rekey_that_reads_no_value_retires_no_key() {
+    let workspace = workspace(&format!(
+        r#"stack stack.toml "'data'" "$app, $secret"; stack swapped.toml "'data'" "$secret, $app"
+        {ROTATE}; rotate swapped.toml; $LH put a 1"#
+    ));
+    workspace.run("$LH --store swapped.toml rekey").expect(4);
+    workspace.run("$LH put a 2").expect(0);
+}
+
+#[test]
+fn verify_with_another_key_leaves_the_catalog() {
+    let workspace = encrypted_repository("cp repo.toml other.toml; rotate other.toml");
+    workspace
+        .run("$LH --store backup del -r _snapshots/data/ --force; $LH snapshot verify other.toml")
+        .expect(4);
+    assert!(!workspace.run("$LH snapshot list repo.toml").stderr.contains("missing"));
+}
+
+#[test]
+fn outdated_repository_chooses_no_snapshot() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; stack repo.toml "{ home = 'backup', copies = ['offsite'] }"; $LH init repo.toml
+        save() { $LH put $1 1; $LH snapshot create repo.toml; $LH maintain repo.toml; }
+        save a; cp -a backup monday; save b; rm -r backup; mv monday backup"#,
+    );
+    assert!(
+        workspace.run("$LH snapshot list repo.toml").expect(0).stderr.contains("can lack later snapshots")
+    );
+    workspace.run("$LH --store new snapshot restore repo.toml").expect(2);
+}

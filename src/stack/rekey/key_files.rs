@@ -1,6 +1,6 @@
 //! Compares the bytes of keys, because their ids can be wrong.
 
-use std::sync::atomic::AtomicU64;
+use std::{ptr, sync::atomic::AtomicU64};
 
 use leasehold_core::{Error, Result};
 
@@ -23,6 +23,33 @@ impl Stack {
             }
         }
         errors
+    }
+
+    /// Refuses a job whose new key no program has used. They may be unable to read its writes.
+    ///
+    /// An underlying store is left out, because only jobs may write to it.
+    ///
+    /// # Errors
+    /// Returns [`InvalidInput`](crate::ErrorKind::InvalidInput) for such a key.
+    #[doc(hidden)]
+    pub async fn check_new_key_is_used(&self) -> Result<()> {
+        let (stack, checked, mut levels) = (self.clone().without_writes(), AtomicU64::default(), Vec::new());
+        stack.find_encrypted(false, &mut levels);
+        for level in
+            levels.iter().filter(|it| ptr::eq(it.stack, &raw const stack) && it.settings.keys.len() > 1)
+        {
+            // The job itself reports a store that has failed.
+            if let Ok(rewriter) = level.rewriter(true, &checked).await
+                && rewriter.is_current_key_unused().await.unwrap_or(false)
+            {
+                return Err(Error::invalid_input(format!(
+                    "no program has written with the key {:?}, so nothing was changed; use their stack file, or if all \
+                     of them have that key, retry after their next write or after `leasehold rekey`",
+                    rewriter.current
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// Returns the id of a first key that has other bytes in `other`, although both share a key.

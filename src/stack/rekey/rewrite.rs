@@ -4,13 +4,14 @@
 //! in a transaction, byte for byte.
 
 use std::{
+    cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
     sync::atomic::AtomicU64,
 };
 
 use futures_util::{
     future::{join_all, ready},
-    stream::{StreamExt, TryStreamExt},
+    stream::{self, StreamExt, TryStreamExt},
 };
 use leasehold_core::{
     BoxStream, Capability, Entry, Error, ErrorKind, Key, Result, Store,
@@ -26,6 +27,8 @@ use crate::stack::retired_keys::Retirement;
 
 /// The number of attempts for a value that other programs write at the same time.
 const MAX_ATTEMPTS: usize = 4;
+/// The number of keys that are listed for each one in a sample of recent values.
+const LISTED_PER_SAMPLE: usize = 60;
 /// The folders in which the layer `atomic` has its records.
 const ATOMIC_FOLDERS: [&str; 2] = ["_cluster/atomic/", "_cluster/commits/"];
 
@@ -54,10 +57,13 @@ impl Rewriter<'_> {
             for value in group {
                 let (key, id) = value?;
                 // A key without values may be the next one, so only those with values are retired.
-                if seen.insert(id)
+                // With misplaced layers, no value can be read, and the programs still need the key.
+                if !seen.contains(&id)
                     && !self.is_dry_run
                     && let Some(retirement) = Retirement::of(&self.keys, id.as_str())
+                    && (is_in_trash(&key) || if_readable(self.encrypted.head(&key).await)?.is_some())
                 {
+                    seen.insert(id);
                     retirement.write(&self.namespace()?).await?;
                 }
                 match Origin::folder_of(&key) {
@@ -148,6 +154,10 @@ impl Rewriter<'_> {
     }
 
     async fn entries(&self) -> Result<BoxStream<'_, Result<(Entry, KeyId)>>> {
+        Ok(encrypted_values(&self.below, self.list().await?, self.checked))
+    }
+
+    async fn list(&self) -> Result<BoxStream<'_, Result<Entry>>> {
         let mut entries = self.below.list(&self.prefix).stream();
         if let Some(prefix) = &self.atomic_prefix {
             for folder in ATOMIC_FOLDERS {
@@ -160,7 +170,14 @@ impl Rewriter<'_> {
         if self.prefix.is_empty() && folder != FOLDER {
             entries = entries.chain(self.below.list(folder).stream()).boxed();
         }
-        Ok(encrypted_values(&self.below, entries, self.checked))
+        Ok(entries)
+    }
+
+    /// Returns `true` if the store has encrypted values, and none of them has the current key.
+    pub(super) async fn is_current_key_unused(&self) -> Result<bool> {
+        let mut ids = self.values().await?.map_ok(|(_, id)| id);
+        let Some(first) = ids.try_next().await? else { return Ok(false) };
+        Ok(first != self.current && ids.try_all(|id| ready(id != self.current)).await?)
     }
 
     /// Refuses a retired key or a wrong key file, which the programs do not have.
@@ -195,10 +212,18 @@ impl Rewriter<'_> {
     /// Returns one error if all sampled values have unknown keys.
     pub(super) async fn sample_current_key(&self, max_values: usize) -> Vec<Error> {
         // The work itself reports a store that has failed.
-        let Ok(values) = self.values().await else { return Vec::new() };
-        let (mut values, mut errors) = (values.take(max_values), Vec::new());
+        let Ok(mut entries) = self.list().await else { return Vec::new() };
+        // During a rotation, only recent values have the current key.
+        if self.keys.ids().nth(1).is_some() {
+            let listed = entries.take(max_values * LISTED_PER_SAMPLE).try_collect::<Vec<_>>().await;
+            let mut listed = listed.unwrap_or_default();
+            listed.sort_by_key(|entry| Reverse(entry.metadata.modified));
+            entries = stream::iter(listed).map(Ok).boxed();
+        }
+        let (mut values, mut errors) =
+            (encrypted_values(&self.below, entries, self.checked).take(max_values), Vec::new());
         let (mut last, mut has_known_key) = (None, false);
-        while let Some(Ok((key, id))) = values.next().await {
+        while let Some(Ok((Entry { key, .. }, id))) = values.next().await {
             last = Some(id);
             has_known_key |= self.keys.fingerprint(id.as_str()).is_some();
             if id == self.current && !is_in_trash(&key) {
