@@ -21,6 +21,7 @@ use crate::{
     health::{self, Survey},
     log::FoundLogs,
     output,
+    snapshot::has_unfinished_restore,
     store::{self, StackArg},
 };
 
@@ -74,7 +75,7 @@ pub(crate) async fn run(arguments: CheckArgs, url: Option<String>) -> Result<u8,
         }
         Ok(opened) => opened,
     };
-    if Box::pin(crate::snapshot::has_unfinished_restore(&stack)).await {
+    if Box::pin(has_unfinished_restore(&stack)).await {
         stores.problem("A restore into the store has not ended".to_owned(), "run its command again");
     }
     let result = Box::pin(composites::divided(&mut stores, &stack)).await;

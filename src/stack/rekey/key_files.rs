@@ -1,4 +1,4 @@
-//! Compares the bytes of keys, because their ids can be wrong.
+//! Finds a key that the other users of a store lack, or have under another id.
 
 use std::{ptr, sync::atomic::AtomicU64};
 
