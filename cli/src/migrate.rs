@@ -6,14 +6,14 @@ mod report;
 use clap::Args;
 use futures_util::{StreamExt, TryStreamExt, future::ready};
 use leasehold::{
-    ErrorKind, Stack, Store,
+    ErrorKind, Key, Stack, Store,
     layers::{MigratingStore, Migration, MigrationPlan, check_layers},
     memory::Memory,
     safety::{Encoding, Frame},
 };
 
 use crate::{
-    data::destination,
+    data::{destination, stored_form::frame_of},
     exit::{CliError, EXIT_FAILED, EXIT_NEGATIVE},
     ids::SkipIds,
     old_copy, opened_stores, output,
@@ -135,6 +135,9 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
              is mounted",
         ));
     }
+    if !plan.has_started {
+        Box::pin(refuse_some_layers(&old_stack, &old)).await?;
+    }
     destination::warn_of_other_namespace(&old_stack.key_prefix(), &new_stack.key_prefix());
     if adds_layer && let Ok(Some((key, layer))) = Frame::find(&old, |_| true).await {
         output::print_error(&format!(
@@ -202,6 +205,25 @@ async fn open_old(arguments: &MigrateArgs, old_stack: &Stack, new_stack: &Stack)
     check_job(old_stack).await?;
     Box::pin(old_copy::refuse(old_stack)).await?;
     refuse_partial_copy(old_stack).await.map(|()| old)
+}
+
+/// Refuses an old stack that has only some of the layers of its programs.
+///
+/// The programs could not read the record that stops their writes, or the copied values.
+async fn refuse_some_layers(stack: &Stack, old: &Store) -> Result<(), CliError> {
+    let Ok(Some((key, layer))) = Frame::find(old, |_| true).await else { return Ok(()) };
+    let (prefix, below) =
+        (stack.key_prefix(), stack.below_all_layers().without_writes().open_as_member().await?.store);
+    // Such a value has passed all layers of the stack unchanged, so the missing one is below them.
+    let is_below = Encoding::of(old) != Encoding::of(&below)
+        && frame_of(&below, &Key::new(format!("{prefix}{key}"))?).await? == Some(layer);
+    if !is_below && (prefix.is_empty() || !layer.changes_records()) {
+        return Ok(());
+    }
+    Err(CliError::usage(format!(
+        "{key:?} was written through the layer {layer}, so nothing was copied; name both stores with all layers of \
+         the programs, or both by their URLs"
+    )))
 }
 
 fn describe(arguments: &MigrateArgs, old: &Store, new: Store) -> Migration {

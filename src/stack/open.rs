@@ -1,5 +1,7 @@
 //! Opens the stores of a stack and adds the layers.
 
+use std::mem;
+
 use leasehold_composites::{Migration, Partitioned, Route, Tiered};
 use leasehold_core::{
     BoxFuture, Capabilities, Capability, Error, ErrorKind, Result, Store, safety::Encoding,
@@ -34,6 +36,23 @@ struct BuiltLayers {
     named: Vec<(&'static str, AddLayer)>,
     /// The records that would forbid the keys with which they encrypt.
     retirements: Vec<Retirement>,
+}
+
+impl BuiltLayers {
+    /// Lets a namespace follow a role that was recorded through the layers below it.
+    fn with_checks_below_namespaces(mut self, checks: &RoleChecks) -> Self {
+        let mut hides_role = false;
+        let add_checks = |(name, add_layer): (&'static str, AddLayer)| -> (_, AddLayer) {
+            hides_role |= matches!(name, "encrypt" | "verify");
+            if name != "namespace" || !mem::take(&mut hides_role) {
+                return (name, add_layer);
+            }
+            let checks = checks.clone();
+            (name, Box::new(move |store| add_layer(checks.add_above_layers(store))))
+        };
+        self.named = self.named.into_iter().map(add_checks).collect();
+        self
+    }
 }
 
 impl Stack {
@@ -73,7 +92,7 @@ impl<'a> BuiltStack<'a> {
         let changes_records = self.layers.named.iter().any(|(name, _)| CHANGING_LAYERS.contains(name));
         let mut stack = open_source(self.stack, self.members, if_missing).await?;
         stack.store = checks.add_to(stack.store);
-        let mut stack = stack.add_layers(self.layers);
+        let mut stack = stack.add_layers(self.layers.with_checks_below_namespaces(&checks));
         if changes_records {
             stack.store = checks.add_above_layers(stack.store);
         }

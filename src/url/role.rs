@@ -60,7 +60,7 @@ impl Effect {
 ///
 /// A combined store needs its underlying stores as they are stored. Its [`Announcement`] ends all
 /// checks for this handle.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct RoleChecks {
     is_ended: Arc<AtomicBool>,
     /// The store combines others. If one of them fails, the keys of the others must stay writable.

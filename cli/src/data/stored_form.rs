@@ -68,7 +68,7 @@ pub(crate) async fn refuse_foreign(store: &Store) -> Result<(), CliError> {
 }
 
 /// Returns the frame of the value of `key`, if it is in the stored form of a layer.
-pub(super) async fn frame_of(store: &Store, key: &Key) -> Result<Option<Frame>, Error> {
+pub(crate) async fn frame_of(store: &Store, key: &Key) -> Result<Option<Frame>, Error> {
     let Some(start) = store.get(key).range(0..Frame::START_BYTES).await? else { return Ok(None) };
     Ok(Frame::of(&start.bytes().await?))
 }

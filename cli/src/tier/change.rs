@@ -1,14 +1,15 @@
 //! The commands `tier repair`, `tier recover` and `tier move`.
 
-use std::time::Duration;
+use std::{future::ready, time::Duration};
 
 use clap::Args;
+use futures_util::TryStreamExt;
 use indicatif::HumanBytes;
 use leasehold::{
     ErrorKind, OpenStack, Stack, Store,
     layers::{TierChange, TierChangeReport, Tiered, check_clone_ids, is_member},
     memory::Memory,
-    safety::{Identity, Refusal},
+    safety::{FOLDER, Identity, Refusal},
 };
 use serde_json::json;
 
@@ -125,8 +126,11 @@ pub(super) async fn recover(arguments: RecoverArgs, url: Option<String>) -> Resu
     };
     let pair = Pair::open(members, [true, cold_is_lost]).await?;
     if !read_only && !force {
-        if let Some(name) = recover(pair.tiered()).previous_hot().await? {
-            check_is_lost(&name, pair.hot.1.as_ref().map(|hot| hot.store.clone()).as_slice()).await?;
+        match recover(pair.tiered()).previous_hot().await? {
+            Some(name) => {
+                check_is_lost(&name, pair.hot.1.as_ref().map(|hot| hot.store.clone()).as_slice()).await?
+            }
+            None => pair.refuse_unused_cold().await?,
         }
         Box::pin(refuse_cloned_follower(&stack)).await?;
         pair.refuse_hot_of_another_clone().await?;
@@ -236,6 +240,26 @@ impl<'a> Pair<'a> {
             opened.as_ref().map_or_else(|| Store::new(Memory::stand_in()), |opened| opened.store.clone())
         });
         Tiered::new(hot, cold).hot_parts(self.hot.1.iter().flat_map(|hot| hot.parts.clone()))
+    }
+
+    /// Refuses to take over a cold store before the first run, which records its hot store.
+    async fn refuse_unused_cold(&self) -> Result<(), CliError> {
+        let Some(OpenStack { store: cold, .. }) = &self.cold.1 else { return Ok(()) };
+        let has_keys = async |store: &Store| {
+            store.list("").stream().try_any(|entry| ready(!entry.key.starts_with(FOLDER))).await
+        };
+        if let Some(hot) = &self.hot.1
+            && (is_member(&hot.store).await? || has_keys(&hot.store).await?)
+        {
+            return Ok(());
+        }
+        if !is_member(cold).await? || has_keys(cold).await? {
+            return Ok(());
+        }
+        Err(CliError::usage(format!(
+            "{cold} has no values to recover, and its hot store may still be in use, so nothing was changed; use \
+             --force only if that store is lost"
+        )))
     }
 
     /// Refuses a hot store that is no backup, and belongs with another clone of the cold store.

@@ -187,3 +187,43 @@ fn export_of_a_partition_warns() {
     assert!(workspace.run("$LH --store a export part").expect(0).stderr.contains("can lack values"));
     assert!(!workspace.run("$LH export whole").expect(0).stderr.contains("can lack values"));
 }
+
+#[test]
+fn namespace_of_a_migrated_store_refuses_writes() {
+    for layer in ["$secret", "{ verify = {} }"] {
+        let workspace = workspace(&format!(
+            r#"for name in old new; do stack $name.toml "'$name'" "{layer}"; done
+            stack stack.toml "'old'" "{layer}, $app"; $LH put a 1; $LH migrate old.toml new.toml --offline"#
+        ));
+        for command in ["put a 2", "ids allocate a 1"] {
+            workspace.run(&format!("$LH {command}")).expect_error(2, "old store of a migration");
+        }
+        workspace.run("$LH get a; $LH migrate old.toml --release; $LH put a 2").expect(0);
+    }
+}
+
+#[test]
+fn migration_with_only_some_layers_is_refused() {
+    let verify = "{ verify = {} }";
+    for (all, some) in [
+        ("$secret, $app".to_owned(), "$app"),
+        (format!("$lz4, {verify}"), verify),
+        (format!("{verify}, $lz4"), "$lz4"),
+    ] {
+        let workspace = workspace(&format!(
+            r#"for name in old new; do stack $name.toml "'$name'" "{some}"; done
+            stack stack.toml "'old'" "{all}"; yes | head -n 5000 | $LH put a -; $LH put small 1"#
+        ));
+        workspace.run("$LH migrate old.toml new.toml --offline").expect_error(2, "with all layers");
+        workspace.run("$LH put b 1; $LH migrate old new --offline").expect(0);
+    }
+}
+
+#[test]
+fn recovery_before_the_first_tier_run_needs_force() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ hot = 'data', cold = 'cold' }"; sed s/data/trial/ stack.toml > trial.toml; $LH put a 1"#,
+    );
+    workspace.run("$LH tier recover trial.toml").expect_error(2, "no values to recover");
+    workspace.run("$LH get a; $LH tier recover trial.toml --force").expect(0);
+}
