@@ -75,7 +75,8 @@ impl Stack {
             return Ok(());
         }
         let message = "no program has written through the layer verify, so they may be unable to read it; use a \
-                       stack file without that layer, or if all of them have it, write any key with `leasehold put`, and retry";
+                       stack file without that layer, or if all of them have it, create a new key with \
+                       `leasehold put`, and retry";
         Err(Error::invalid_input(message).with_store(&store))
     }
 

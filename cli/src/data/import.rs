@@ -124,8 +124,8 @@ impl ImportArgs {
             Ok(None) => false,
             Ok(Some(true)) => return Ok(Transferred::Unchanged),
             Ok(Some(false))
-                if let Some(layer) = frame_of(store, key).await?
-                    && !self.force.is_set() =>
+                if !self.force.is_set()
+                    && let Some(layer) = frame_of(store, key).await? =>
             {
                 let reason = format!(
                     "its value was written through the layer {layer}; use the stack file that has it"

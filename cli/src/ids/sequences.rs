@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::stream::TryStreamExt;
 use leasehold::{
-    Bytes, Entry, Key, Result, Store,
+    Entry, Key, Result, Store,
     coordination::{IdSkip, SequenceRecord},
     safety::{Encoding, Frame, InternalFolder},
 };
+
+use crate::data::stored_form::frame_of;
 
 /// The records of the sequences and counters in each namespace that has a trace of programs.
 pub(super) struct Sequences {
@@ -30,7 +32,7 @@ impl Sequences {
         let mut sample = (!Encoding::of(store).encrypts()).then_some(Ok(()));
         while let Some(Entry { key, .. }) = entries.try_next().await? {
             if !matches!(sample, Some(Ok(()))) && InternalFolder::of(&key).is_none() {
-                sample = Some(read_start(store, &key).await.map(drop));
+                sample = Some(frame_of(store, &key).await.map(drop));
             }
             let Some(namespace) = SequenceRecord::namespace_shown_by(&key) else { continue };
             let record = SequenceRecord::at(&key);
@@ -70,12 +72,5 @@ impl Sequences {
             }
         }
         store.flush().await
-    }
-}
-
-async fn read_start(store: &Store, key: &str) -> Result<Bytes> {
-    match store.get(key).range(0..Frame::START_BYTES).await? {
-        Some(object) => object.bytes().await,
-        None => Ok(Bytes::new()),
     }
 }

@@ -45,6 +45,21 @@ async fn min_size_and_min_savings_are_applied() {
 }
 
 #[tokio::test]
+async fn records_of_locks_and_sequences_stay_plain() {
+    let test = test_store(Compress::default().min_size(64));
+    for (key, size, is_plain) in [
+        ("_locks/a", 5000, true),
+        ("app/_cluster/ids/a/pool", 5000, true),
+        ("_cluster/logs/a/b", 1000, true),
+        ("_cluster/logs/a/b", 5000, false),
+    ] {
+        let value = Bytes::from(vec![b'a'; size]);
+        test.store.put(key, value.clone()).await.unwrap();
+        assert_eq!(test.stored(key).await == value, is_plain, "{key}: {size} bytes");
+    }
+}
+
+#[tokio::test]
 async fn counter_is_not_compressed() {
     let test = test_store(Compress::default().min_size(0));
     test.store.put("n", format!("{:064}", 41)).await.unwrap();
