@@ -31,9 +31,10 @@ use crate::{
     data::destination::refuse_uncombined,
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
+    layer_check,
     mirror::copy_keys,
     old_copy, opened_stores, output, routes,
-    store::{is_clone, is_trial, refuse_wrong_key, require_url},
+    store::{is_clone, is_trial, require_url},
 };
 
 #[derive(Args, Debug)]
@@ -95,7 +96,7 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
     let stack = Stack::from_url(&require_url(own_url.or(url))?)?;
     Box::pin(refuse_empty(&stack)).await?;
     Box::pin(refuse_uncombined(&stack)).await?;
-    refuse_wrong_key(&stack).await?;
+    layer_check::for_key(&stack).await?;
     // Accepting stores of different clones already locks the original out.
     let shared = if accept_older { Box::pin(check_shared(&stack, force)).await? } else { Vec::new() };
     if accept_older && Box::pin(accept_mixed_clones(&stack, dry_run)).await? && dry_run {

@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 
 pub(crate) use self::skip::SkipIds;
 use crate::{
-    data::stored_form::refuse_new_record,
     exit::CliError,
+    layer_check,
     output::{self, require_printed},
     snapshot::has_cloned_leader,
     store,
@@ -118,7 +118,7 @@ async fn with_ids<T>(
             "{store} is a replica, whose primary allocates the same ids; use the stack file of the mirror"
         )));
     }
-    Box::pin(refuse_new_record(&store, &format!("_cluster/ids/{name}/"))).await?;
+    layer_check::for_new_record(&store, &format!("_cluster/ids/{name}/")).await?;
     let is_clone = match stack.members().is_empty() {
         true => Box::pin(stack.has_copy()).await.unwrap_or(false),
         false => {

@@ -29,7 +29,7 @@ pub(crate) use repair::{adopt_restored_blocks, check_recovered_logs, cut_restore
 pub(crate) use show::describe_retention;
 
 use self::place::Place;
-use crate::{data::stored_form::refuse_new_record, exit::CliError, output, store};
+use crate::{exit::CliError, layer_check, output, store};
 
 /// The time between two reads of a log that does not exist yet.
 const CREATION_INTERVAL: Duration = Duration::from_secs(1);
@@ -105,6 +105,7 @@ async fn open_to_change(url: &str, name: &str) -> Result<Log, CliError> {
     Box::pin(stack.check_is_whole()).await?;
     log.check_layers().await?;
     Box::pin(stack.check_verify_is_used()).await?;
+    layer_check::for_key(&stack).await?;
     Ok(log)
 }
 
@@ -133,7 +134,7 @@ fn messages(count: u64) -> String {
 /// Opens the store for a command that creates the log `name` if it is missing.
 async fn store_for_new_log(url: &str, name: &str) -> Result<Store, CliError> {
     let store = store::open_or_create(url).await?;
-    store::refuse_unused_verify(&Stack::from_url(url)?).await?;
-    Box::pin(refuse_new_record(&store, &format!("_cluster/logs/{name}/"))).await?;
+    layer_check::for_records(&Stack::from_url(url)?, &store).await?;
+    layer_check::for_new_record(&store, &format!("_cluster/logs/{name}/")).await?;
     Ok(store)
 }

@@ -20,6 +20,7 @@ mod http_server;
 mod ids;
 mod init;
 mod input;
+mod layer_check;
 mod lock;
 mod log;
 mod maintain;

@@ -19,7 +19,7 @@ use crate::{
     data::destination,
     duration,
     exit::{CliError, EXIT_LOST, EXIT_NOT_ACQUIRED, shutdown_with_timeout},
-    mirror, old_copy, opened_stores, output, partitions, routes,
+    layer_check, mirror, old_copy, opened_stores, output, partitions, routes,
     signals::Signals,
     store::{self, StackArg},
     tier,
@@ -64,14 +64,11 @@ pub(crate) async fn run(arguments: MaintainArgs, url: Option<String>) -> Result<
     let opened = opened_stores::add(stack.open_existing().await?);
     store::refuse_member(&stack).await?;
     store::check_job(&stack).await?;
-    if stack.encrypts() && stack.members().is_empty() {
+    if stack.members().is_empty() {
         // With a wrong key, the right one could never read the lease.
-        Box::pin(destination::check_key(&opened.store)).await?;
+        layer_check::for_job(&opened.store).await?;
     }
-    // A compaction writes the messages of the programs with the key of this process. If its only
-    // key is wrong, it reads none.
-    Box::pin(stack.sample_current_keys(store::KEY_SAMPLE_OF_JOBS, 2)).await.pop().map_or(Ok(()), Err)?;
-    Box::pin(stack.check_new_key_is_used()).await?;
+    Box::pin(stack.check_keys_of_job()).await?;
     if stack.divides_keys() && stack.has_peers() && !arguments.dry_run {
         // The underlying stores of an earlier release have no origin yet. The parts report a failed
         // underlying store.

@@ -17,7 +17,7 @@ use serde_json::json;
 
 use crate::{
     exit::{CliError, EXIT_FAILED, EXIT_NEGATIVE},
-    log, old_copy, output,
+    layer_check, log, old_copy, output,
     progress::Progress,
     store,
 };
@@ -133,6 +133,10 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
     Box::pin(findings.add_block_stores(&stacks)).await?;
     for url in &repositories {
         findings.add_snapshots(url).await?;
+    }
+    if findings.rewritten + findings.failed == 0 && findings.needed.is_empty() {
+        // Plain values need no old key either, but the caller expects an encrypted store.
+        layer_check::for_job(&stacks[0].open_existing().await?.store).await?;
     }
     findings.not_checked.extend(ALWAYS_UNCHECKED.map(str::to_owned));
     match json {

@@ -18,7 +18,7 @@ use leasehold::{
 
 use crate::{
     exit::{CliError, EXIT_FAILED},
-    old_copy, output,
+    layer_check, old_copy, output,
     progress::Progress,
     signals::Signals,
     store::{self, require_url},
@@ -93,7 +93,7 @@ pub(crate) async fn is_replaced(repository: &Stack) -> bool {
 async fn check_may_write(url: &str) -> Result<(), CliError> {
     let repository = Stack::from_url(url)?;
     Box::pin(repository.check_is_whole()).await?;
-    store::refuse_wrong_key(&repository).await?;
+    layer_check::for_key(&repository).await?;
     Box::pin(store::refuse_partial_copy(&repository)).await
 }
 

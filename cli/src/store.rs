@@ -12,15 +12,9 @@ use serde_json::Value;
 use crate::{
     adopt::refuse_cloned_follower,
     atomic,
-    data::stored_form::refuse_foreign,
     exit::{CliError, EXIT_FAILED},
-    maintain, opened_stores, output,
+    layer_check, maintain, opened_stores, output,
 };
-
-/// The number of values with which a job checks its encryption key.
-pub(crate) const KEY_SAMPLE_OF_JOBS: usize = 1_000;
-/// The same for a single write.
-const KEY_SAMPLE_OF_WRITES: usize = 16;
 
 #[derive(Args, Debug)]
 pub(crate) struct StackArg {
@@ -64,45 +58,23 @@ pub(crate) async fn open_to_serve(url: &str) -> Result<Store, CliError> {
 ///
 /// # Errors
 /// Exit code 2 for `mem:`, which only one process can see, and for the reasons of
-/// [`open_existing`], [`refuse_foreign`] and [`refuse_unused_verify`].
+/// [`open_existing`] and [`layer_check::for_records`].
 pub(crate) async fn open_shared(url: &str) -> Result<Store, CliError> {
     let stack = shared(url)?;
     let store = for_writes(&stack, Box::pin(stack.open_existing()).await?).await?;
-    if stack.encrypts() {
-        Box::pin(refuse_foreign(&store)).await?;
-    }
-    refuse_unused_verify(&stack).await.map(|()| store)
+    layer_check::for_records(&stack, &store).await.map(|()| store)
 }
 
-/// Refuses to write records through a layer `verify` that no program has. They could not read them.
-pub(crate) async fn refuse_unused_verify(stack: &Stack) -> Result<(), CliError> {
-    match Box::pin(stack.check_verify_is_used()).await {
-        Err(error) if error.kind() == ErrorKind::InvalidInput => Err(error.into()),
-        // The command may not need the underlying store that has failed.
-        _ => Ok(()),
-    }
+/// Opens an existing store for a command that changes values.
+pub(crate) async fn open_to_change(url: &str) -> Result<Store, CliError> {
+    let stack = Stack::from_url(url)?;
+    for_writes(&stack, Box::pin(stack.open_existing()).await?).await
 }
 
 async fn for_writes(stack: &Stack, opened: OpenStack) -> Result<Store, CliError> {
-    refuse_wrong_key(stack).await?;
+    layer_check::for_key(stack).await?;
     Box::pin(stack.follow_renames()).await;
     Ok(opened_stores::add(opened).store)
-}
-
-/// Refuses a wrong key file, with which this host writes values that no other one can read.
-pub(crate) async fn refuse_wrong_key(stack: &Stack) -> Result<(), CliError> {
-    match &Box::pin(stack.sample_current_keys(KEY_SAMPLE_OF_WRITES, 1)).await[..] {
-        [] => {}
-        // The value may be damaged, or the only write of a host with a wrong key file.
-        [error] => output::print_error(&format!("warning: {error}")),
-        _ => {
-            return Err(CliError::usage(
-                "the first key does not decrypt the values that have its id, so nothing was written; check the \
-                 encryption keys and the layers, and give this one a new id if those values were written with a wrong file",
-            ));
-        }
-    }
-    Ok(())
 }
 
 /// Works like [`open_shared`], for a command that only shows locks, leaders or members.

@@ -105,8 +105,10 @@ impl KeyCheck {
         match self.retirement.exists_in(store).await {
             // The caller may only write, or only use certain keys.
             Err(error) if matches!(error.kind(), PermissionDenied | InvalidInput) => Ok(false),
-            // The record was written through other layers.
-            Err(error) if error.kind() == Corrupt => Ok(true),
+            // The record was written through other layers, unless a layer has read one of its own.
+            Err(error) if error.kind() == Corrupt => {
+                Ok(error.key().is_none_or(|key| key.ends_with(&self.retirement.name)))
+            }
             Err(_) if self.is_combined => Ok(false),
             exists => exists,
         }

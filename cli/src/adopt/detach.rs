@@ -20,9 +20,9 @@ use crate::{
     data::destination::refuse_uncombined,
     exit::CliError,
     ids::SkipIds,
-    output,
+    layer_check, output,
     progress::with_progress,
-    store::{find_membership, hidden_member, refuse_wrong_key, require_url},
+    store::{find_membership, hidden_member, require_url},
 };
 
 #[derive(Args, Debug)]
@@ -51,7 +51,7 @@ pub(crate) struct DetachArgs {
 pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Result<u8, CliError> {
     let CopyArgs { url: own_url, dry_run, json } = arguments.copy;
     let stack = Stack::from_url(&require_url(own_url.or(url))?)?;
-    refuse_wrong_key(&stack).await?;
+    layer_check::for_key(&stack).await?;
     Box::pin(refuse_empty(&stack)).await?;
     Box::pin(refuse_uncombined(&stack)).await?;
     // The first write through that layer locks out all programs without it.

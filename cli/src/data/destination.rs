@@ -2,7 +2,7 @@
 
 use std::future::ready;
 
-use futures_util::stream::{StreamExt, TryStreamExt};
+use futures_util::stream::TryStreamExt;
 use leasehold::{
     Error, ErrorKind, Limits, OpenStack, Stack, Store,
     layers::is_member,
@@ -10,20 +10,14 @@ use leasehold::{
     safety::{Encoding, Frame, InternalFolder},
 };
 
-use crate::{adopt::inner_first, exit::CliError, geo, output, store};
-
-/// The number of values of which one must be readable in an encrypted store.
-const MAX_SAMPLES: usize = 100;
+use crate::{adopt::inner_first, exit::CliError, geo, layer_check, output, store};
 
 /// Opens a store, and creates it if it is missing. A dry run receives an empty store instead.
 ///
 /// Refuses an encrypted store whose key seems to be wrong.
 pub(crate) async fn open(url: &str, is_dry_run: bool) -> Result<Store, CliError> {
     let store = open_or_create(url, is_dry_run).await?;
-    if Stack::from_url(url)?.encrypts() {
-        check_key(&store).await?;
-    }
-    Ok(store)
+    layer_check::for_job(&store).await.map(|()| store)
 }
 
 /// Refuses a stack that is not combined yet, if one of its stores has values. Writes nothing.
@@ -84,34 +78,6 @@ pub(crate) async fn refuse_repeated_layer(source: &Store, new: &Stack) -> Result
     Err(CliError::usage(format!(
         "the values in {source} were written through the layer {layer}, which the new store would apply again, so \
          nothing was written; give the URL of the new store, and then use it with that layer"
-    )))
-}
-
-/// Checks that the store has a readable value, or no unreadable one.
-///
-/// With a wrong key, all values seem to be damaged, so `--replace` would overwrite them. The right
-/// key could not read what the command writes, such as the records of ids.
-pub(crate) async fn check_key(store: &Store) -> Result<(), CliError> {
-    let (mut entries, mut unreadable) = (store.list("").stream().take(MAX_SAMPLES), None);
-    // The command itself reports an underlying store that has failed.
-    while let Some(Ok(entry)) = entries.next().await {
-        let first_part = match store.get(&entry.key).await {
-            Ok(Some(object)) => object.body.into_stream().next().await.transpose(),
-            Ok(None) => continue,
-            Err(error) => Err(error),
-        };
-        match first_part {
-            Ok(_) => return Ok(()),
-            // A snapshot without the layers of the store writes its identity as plain text.
-            Err(_) if entry.key.starts_with("_snapshots/") => {}
-            Err(error) if error.is_retryable() => {}
-            Err(_) => unreadable = Some(entry.key),
-        }
-    }
-    let Some(key) = unreadable else { return Ok(()) };
-    Err(CliError::usage(format!(
-        "the values of the store cannot be decrypted, such as {key:?}, so nothing was written; check the \
-         encryption keys, or use a new, empty store"
     )))
 }
 

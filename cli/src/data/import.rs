@@ -13,10 +13,10 @@ use super::{
     destination,
     internal_keys::ForceArg,
     partial_file,
-    stored_form::{frame_of, refuse_foreign},
+    stored_form::frame_of,
     transfer::{EXCLUDE_HELP, TransferArgs, Transferred, is_equal, resolve},
 };
-use crate::{exit::CliError, output, store::is_store};
+use crate::{exit::CliError, layer_check, output, store::is_store};
 
 /// The reason why the files of a store are not its values: they can be stubs, frames and locks.
 const IS_STORE: &str = "is a store; copy its values with leasehold export or leasehold snapshot";
@@ -58,7 +58,7 @@ impl ImportArgs {
         // This can create a store, so everything else is checked first.
         let store = destination::open(url, *dry_run).await?;
         if !self.force.is_set() {
-            Box::pin(refuse_foreign(&store)).await?;
+            layer_check::for_files(&store).await?;
         }
         let files = self.files_and_stores();
         let copied = self.transfer.copy_all(stream::iter(files).map(|file| self.import(&store, file))).await;

@@ -8,6 +8,7 @@ use super::{internal_keys::ForceArg, stored_form};
 use crate::{
     exit::CliError,
     input::Input,
+    layer_check,
     output::{self, require_printed},
     store,
 };
@@ -58,7 +59,8 @@ impl PutArgs {
         // This can create a store, so everything else is checked first.
         let store = store::open_or_create(url).await?;
         let body = stored_form::check_put(&store, &key, body).await?;
-        let version = store.put(key, body).precondition(precondition).attributes(attributes).await?;
+        let put = store.put(&key, body).precondition(precondition).attributes(attributes);
+        let version = layer_check::with_value(&store, &key, put).await?;
         store.flush().await?;
         require_printed(match self.json {
             true => output::print_json(&json!({"key": self.key, "version": version.as_str()})),

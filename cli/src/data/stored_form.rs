@@ -2,16 +2,12 @@
 //!
 //! A program can store such bytes on purpose, so only commands that do harm refuse them.
 
-use futures_util::stream::StreamExt;
 use leasehold::{
-    Body, Entry, Error, ErrorKind, Key, Store,
-    safety::{Encoding, FOLDER, Frame, InternalFolder, SNAPSHOT_HISTORY},
+    Body, Error, ErrorKind, Key, Store,
+    safety::{Encoding, Frame},
 };
 
 use crate::{exit::CliError, output};
-
-/// The number of values that show the layers of the programs.
-const MAX_SAMPLES: usize = 100;
 
 /// Warns if the value of `key` is in the stored form of a layer. Returns the unchanged `body`.
 pub(super) async fn warn_of_read(key: &str, body: Body) -> Result<Body, CliError> {
@@ -33,42 +29,8 @@ pub(super) fn refuse_edit(key: &str, value: &[u8]) -> Result<(), Error> {
     )))
 }
 
-/// Works like [`refuse_foreign`] for a log or a sequence, unless its `folder` exists.
-pub(crate) async fn refuse_new_record(store: &Store, folder: &str) -> Result<(), CliError> {
-    match store.list(folder).stream().next().await {
-        Some(_) => Ok(()),
-        None => refuse_foreign(store).await,
-    }
-}
-
-/// Refuses a store whose first keys were all written with other layers or keys than `store` has.
-///
-/// Its programs could not read what `store` writes, and all their snapshots would be incomplete.
-pub(crate) async fn refuse_foreign(store: &Store) -> Result<(), CliError> {
-    let (mut entries, mut evidence) = (store.list("").stream().take(MAX_SAMPLES), None);
-    // The command itself reports an underlying store that has failed.
-    while let Some(Ok(Entry { key, .. })) = entries.next().await {
-        // A repository has its own layers, and a job without the key writes a plain identity.
-        let is_of_job = key.as_str() != SNAPSHOT_HISTORY || Encoding::of(store).encrypts();
-        if key.starts_with(FOLDER) || InternalFolder::Snapshots.contains(&key) && is_of_job {
-            continue;
-        }
-        if !Frame::is_foreign(store, &key).await.unwrap_or(false) {
-            return Ok(());
-        }
-        // Any other key can be in a namespace, whose programs have their own layers.
-        evidence =
-            evidence.or(Some(key).filter(|key| !key.contains('/') || InternalFolder::at_root(key).is_some()));
-    }
-    let Some(key) = evidence else { return Ok(()) };
-    Err(CliError::usage(format!(
-        "the programs use this store with other layers or keys, as in {key:?}, so nothing was written; use their \
-         stack file, or a namespace"
-    )))
-}
-
 /// Returns the frame of the value of `key`, if it is in the stored form of a layer.
-pub(crate) async fn frame_of(store: &Store, key: &Key) -> Result<Option<Frame>, Error> {
+pub(crate) async fn frame_of(store: &Store, key: &str) -> Result<Option<Frame>, Error> {
     let Some(start) = store.get(key).range(0..Frame::START_BYTES).await? else { return Ok(None) };
     Ok(Frame::of(&start.bytes().await?))
 }

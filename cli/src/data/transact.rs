@@ -13,6 +13,7 @@ use crate::{
     Cli, atomic,
     exit::{CliError, EXIT_NEGATIVE},
     input::Input,
+    layer_check,
     output::{self, require_printed},
     store,
 };
@@ -85,7 +86,12 @@ impl TransactArgs {
         let reads = self.get.iter().map(Key::new).collect::<Result<Vec<_>, _>>()?;
         let (conditions, writes) = (self.conditions().await?, self.writes().await?);
         let store = open(url, &conditions, &writes).await?;
-        let failed = match store.transaction(|tx| apply(&store, tx, &conditions, &reads, &writes)).await? {
+        let transaction = store.transaction(|tx| apply(&store, tx, &conditions, &reads, &writes));
+        let result = match writes.iter().find(|(_, value)| value.is_some()) {
+            Some((key, _)) => layer_check::with_value(&store, key, transaction).await,
+            None => transaction.await,
+        };
+        let failed = match result? {
             Ok(values) if writes.is_empty() => return self.print(&values).map(drop),
             // The commit is stored. The flush at the end of the command only tidies up.
             Ok(values) => return require_printed(self.print(&values)),
@@ -181,8 +187,9 @@ async fn open(url: &str, conditions: &[Condition], writes: &Writes) -> Result<St
     let stack = Stack::from_url(url)?;
     let needs_values = conditions.iter().any(|condition| !matches!(condition.expected, Expected::Absent));
     let lacks_layer = !stack.has_atomic() && !stack.directories().is_empty();
-    let store = match needs_values || lacks_layer || writes.is_empty() {
-        true => store::open_existing(url).await?,
+    let store = match needs_values || lacks_layer {
+        _ if writes.is_empty() => store::open_existing(url).await?,
+        true => store::open_to_change(url).await?,
         false => store::open_or_create(url).await?,
     };
     if store.capabilities().supports(Capability::AtomicBatch) || stack.has_atomic() {

@@ -9,6 +9,7 @@ use serde_json::json;
 use super::{command, internal_keys::ForceArg, stored_form};
 use crate::{
     exit::{CliError, EXIT_NEGATIVE},
+    layer_check,
     output::{self, require_printed},
     store,
 };
@@ -57,8 +58,8 @@ struct Current {
 impl UpdateArgs {
     pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
         let key = self.force.parse(&self.key)?;
-        let store = store::open_existing(url).await?;
-        let version = self.update(&store, &key).await?;
+        let store = store::open_to_change(url).await?;
+        let version = layer_check::with_value(&store, &key, self.update(&store, &key)).await?;
         store.flush().await?;
         if self.json {
             let updated = version.is_some();

@@ -23,7 +23,7 @@ use crate::{
     data::destination,
     exit::{CliError, EXIT_USAGE},
     geo::{merge_regions, warn_of_conflicts},
-    log, node_name, old_copy, opened_stores, output, routes, store,
+    layer_check, log, node_name, old_copy, opened_stores, output, routes, store,
 };
 
 #[derive(Args, Debug)]
@@ -238,7 +238,7 @@ async fn check_may_continue_history(stack: &Stack) -> Result<(), CliError> {
         && let Ok(OpenStack { store, .. }) = stack.open_existing().await
     {
         // The right key could never read an identity that a wrong one has written.
-        if Box::pin(destination::check_key(&store)).await.is_err() {
+        if layer_check::for_job(&store).await.is_err() {
             return Err(CliError::usage("no value can be decrypted; check the encryption keys"));
         }
         if let Err(error) = store.head(SNAPSHOT_HISTORY).await

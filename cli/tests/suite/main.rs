@@ -30,6 +30,7 @@ mod geo;
 #[cfg(feature = "gossip")]
 mod gossip;
 mod ids;
+mod layer_matrix;
 mod lock;
 mod locks;
 mod log;

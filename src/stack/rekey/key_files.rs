@@ -1,53 +1,105 @@
 //! Finds a key that the other users of a store lack, or have under another id.
 
-use std::{ptr, sync::atomic::AtomicU64};
+use std::{fmt, ptr, sync::atomic::AtomicU64};
 
-use leasehold_core::{Error, Result};
+use leasehold_core::{Error, Result, safety::KeyId};
 
 use super::EncryptedLevel;
 use crate::stack::Stack;
 
+/// The number of values with which a job checks its key.
+const SAMPLE_OF_JOBS: usize = 1_000;
+/// The same for a single write.
+const SAMPLE_OF_WRITES: usize = 16;
+
+/// The reason why the programs may lack the key with which a stack encrypts.
+pub(super) enum KeyMisfit {
+    /// The key decrypts no value that has its id. If there is only one, it may be damaged.
+    OtherBytes { error: Error, is_repeated: bool },
+    /// The stack has no key of the values.
+    Unrelated { current: KeyId, stored: KeyId },
+    /// The values have older keys of the stack, as at the start of a rotation.
+    New(KeyId),
+}
+
+impl fmt::Display for KeyMisfit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::OtherBytes { error, .. } => error.fmt(f),
+            Self::Unrelated { current, stored } => write!(
+                f,
+                "the stored values need the key {stored:?}, so their programs may be unable to read those of key \
+                 {current:?}; use their current stack file"
+            ),
+            Self::New(key) => write!(
+                f,
+                "no sampled value has the key {key:?} yet; check that all programs have it, or they cannot read this \
+                 write"
+            ),
+        }
+    }
+}
+
 impl Stack {
-    /// Checks with a sample that the programs have the first key of each layer `encrypt`, too.
+    /// Checks with a small sample that the programs have the first key of each layer `encrypt`.
     ///
-    /// Returns an error for each sampled value that has the id of such a key, if it decrypts none.
-    /// Only layers with at least `min_keys` keys are checked.
+    /// Returns warnings for the doubts that a correct command can cause, too.
+    ///
+    /// # Errors
+    /// Returns [`InvalidInput`](crate::ErrorKind::InvalidInput) for a wrong key file.
     #[doc(hidden)]
-    pub async fn sample_current_keys(&self, max_values: usize, min_keys: usize) -> Vec<Error> {
+    pub async fn check_keys_of_write(&self) -> Result<Vec<String>> {
         let (stack, checked, mut levels) = (self.clone().without_writes(), AtomicU64::default(), Vec::new());
         stack.find_encrypted(false, &mut levels);
-        let mut errors = Vec::new();
-        for level in levels.iter().filter(|level| level.settings.keys.len() >= min_keys) {
-            if let Ok(rewriter) = level.rewriter(true, &checked).await {
-                errors.extend(rewriter.sample_current_key(max_values).await);
+        let mut warnings = Vec::new();
+        for level in &levels {
+            let Ok(rewriter) = level.rewriter(true, &checked).await else { continue };
+            match rewriter.sample_current_key(SAMPLE_OF_WRITES).await {
+                Some(KeyMisfit::OtherBytes { is_repeated: true, .. }) => {
+                    return Err(Error::invalid_input(
+                        "the first key does not decrypt the values that have its id, so nothing was written; check the \
+                         encryption keys and the layers, and give this one a new id if those values were written with a \
+                         wrong file",
+                    ));
+                }
+                // Only jobs may write to an underlying store.
+                Some(KeyMisfit::New(_))
+                    if !ptr::eq(level.stack, &raw const stack) || rewriter.has_own_check_of_key().await => {}
+                misfit => warnings.extend(misfit.as_ref().map(KeyMisfit::to_string)),
             }
         }
-        errors
+        Ok(warnings)
     }
 
-    /// Refuses a job whose new key no program has used. They may be unable to read its writes.
+    /// Refuses a job whose first key the programs may lack. They could not read what it rewrites.
     ///
-    /// An underlying store is left out, because only jobs may write to it.
+    /// A job with a single, wrong key rewrites nothing, because it can read nothing.
     ///
     /// # Errors
     /// Returns [`InvalidInput`](crate::ErrorKind::InvalidInput) for such a key.
     #[doc(hidden)]
-    pub async fn check_new_key_is_used(&self) -> Result<()> {
+    pub async fn check_keys_of_job(&self) -> Result<()> {
         let (stack, checked, mut levels) = (self.clone().without_writes(), AtomicU64::default(), Vec::new());
         stack.find_encrypted(false, &mut levels);
-        for level in
-            levels.iter().filter(|it| ptr::eq(it.stack, &raw const stack) && it.settings.keys.len() > 1)
-        {
+        for level in levels.iter().filter(|level| level.settings.keys.len() > 1) {
             // The job itself reports a store that has failed.
-            if let Ok(rewriter) = level.rewriter(true, &checked).await
-                && rewriter.is_current_key_unused().await.unwrap_or(false)
-            {
-                return Err(Error::invalid_input(format!(
-                    "no program has written with the key {:?}, so nothing was changed; use their stack file, or if all \
-                     of them have that key, retry after their next write or after `leasehold rekey`",
-                    rewriter.current
-                )));
-            }
+            let Ok(rewriter) = level.rewriter(true, &checked).await else { continue };
+            let message = match rewriter.sample_current_key(SAMPLE_OF_JOBS).await {
+                None => continue,
+                Some(KeyMisfit::OtherBytes { error, .. }) => return Err(error),
+                Some(unrelated @ KeyMisfit::Unrelated { .. }) => unrelated.to_string(),
+                Some(KeyMisfit::New(key))
+                    if ptr::eq(level.stack, &raw const stack)
+                        && rewriter.is_current_key_unused().await.unwrap_or(false) =>
+                {
+                    format!(
+                        "no program has written with the key {key:?}, so nothing was changed; use their stack file, or \
+                         if all of them have that key, retry after their next write or after `leasehold rekey`"
+                    )
+                }
+                Some(KeyMisfit::New(_)) => continue,
+            };
+            return Err(Error::invalid_input(message));
         }
         Ok(())
     }

@@ -21,6 +21,7 @@ use leasehold_layers::{KeyRing, Verify};
 
 use super::{
     RekeyReport, if_readable, is_in_trash,
+    key_files::KeyMisfit,
     scan::{MAX_CONCURRENT_VALUES, encrypted_values, frame, is_unreadable, key_id},
 };
 use crate::stack::retired_keys::Retirement;
@@ -180,6 +181,13 @@ impl Rewriter<'_> {
         Ok(first != self.current && ids.try_all(|id| ready(id != self.current)).await?)
     }
 
+    /// Returns `true` for a retired key and for a repository, which refuse a write by themselves.
+    pub(super) async fn has_own_check_of_key(&self) -> bool {
+        let Ok(store) = self.namespace() else { return false };
+        Retirement::of_first(&self.keys).exists_in(&store).await.unwrap_or(false)
+            || store.list("_snapshots/catalog").await.is_ok_and(|catalog| !catalog.is_empty())
+    }
+
     /// Refuses a retired key or a wrong key file, which the programs do not have.
     ///
     /// A readable value proves nothing, because the wrong key may have written it.
@@ -207,40 +215,35 @@ impl Rewriter<'_> {
         Ok(())
     }
 
-    /// Returns an error for each sampled value with the id of the current key, if it decrypts none.
-    ///
-    /// Returns one error if all sampled values have unknown keys.
-    pub(super) async fn sample_current_key(&self, max_values: usize) -> Vec<Error> {
+    /// Checks the current key with up to `max_values` values. Returns `None` if it fits them.
+    pub(super) async fn sample_current_key(&self, max_values: usize) -> Option<KeyMisfit> {
         // The work itself reports a store that has failed.
-        let Ok(mut entries) = self.list().await else { return Vec::new() };
+        let mut entries = self.list().await.ok()?.take(max_values * LISTED_PER_SAMPLE).boxed();
         // During a rotation, only recent values have the current key.
         if self.keys.ids().nth(1).is_some() {
-            let listed = entries.take(max_values * LISTED_PER_SAMPLE).try_collect::<Vec<_>>().await;
-            let mut listed = listed.unwrap_or_default();
+            let mut listed: Vec<_> = entries.try_collect().await.ok()?;
             listed.sort_by_key(|entry| Reverse(entry.metadata.modified));
             entries = stream::iter(listed).map(Ok).boxed();
         }
-        let (mut values, mut errors) =
-            (encrypted_values(&self.below, entries, self.checked).take(max_values), Vec::new());
-        let (mut last, mut has_known_key) = (None, false);
+        let mut values = encrypted_values(&self.below, entries, self.checked).take(max_values);
+        let (mut misfit, mut has_known_key) = (None, false);
         while let Some(Ok((Entry { key, .. }, id))) = values.next().await {
-            last = Some(id);
             has_known_key |= self.keys.fingerprint(id.as_str()).is_some();
             if id == self.current && !is_in_trash(&key) {
-                match self.check_decrypts(key).await {
-                    Err(error) if error.kind() == ErrorKind::InvalidInput => errors.push(error),
-                    _ => return Vec::new(),
-                }
+                let error =
+                    self.check_decrypts(key).await.err().filter(|it| it.kind() == ErrorKind::InvalidInput)?;
+                let is_repeated = matches!(misfit, Some(KeyMisfit::OtherBytes { .. }));
+                misfit = Some(KeyMisfit::OtherBytes { error, is_repeated });
+            } else if !matches!(misfit, Some(KeyMisfit::OtherBytes { .. })) {
+                let (current, stored) = (self.current, id);
+                misfit = Some(if has_known_key {
+                    KeyMisfit::New(current)
+                } else {
+                    KeyMisfit::Unrelated { current, stored }
+                });
             }
         }
-        errors.extend(last.filter(|_| !has_known_key).map(|id| {
-            Error::invalid_input(format!(
-                "the stored values need the key {id:?}, so their programs may be unable to read those of key {:?}; \
-                 use their current stack file",
-                self.current
-            ))
-        }));
-        errors
+        misfit
     }
 
     async fn check_decrypts(&self, key: Key) -> Result<()> {
