@@ -113,6 +113,12 @@ pub(crate) async fn run(arguments: PartitionsArgs, url: Option<String>) -> Resul
         PartitionsCommand::Plan(options) => print_plan(partitioned, &stores, options.json).await?,
         PartitionsCommand::Move(arguments) => {
             check_job(&stack).await?;
+            // Until the first move, programs can still use the first store alone.
+            if !stack.key_prefix().is_empty()
+                && partitioned.partitions().await?.iter().all(|range| range.store == 0)
+            {
+                Box::pin(stack.check_has_all_keys()).await?;
+            }
             if arguments.accept_table {
                 Box::pin(refuse_takeover(&stack, partitioned)).await?;
             }

@@ -10,7 +10,7 @@ use clap::Args;
 use futures_util::stream::TryStreamExt;
 use leasehold::{
     Entry, Error, ErrorKind, RekeyReport, Stack,
-    safety::{FOLDER, Frame, Gate, InternalFolder},
+    safety::{FOLDER, Frame, Gate, InternalFolder, KeyId},
     snapshots::{Snapshot, SnapshotRepository},
 };
 use serde_json::json;
@@ -303,24 +303,31 @@ impl Findings {
     }
 
     /// Adds the snapshots that have values as `encrypt` had stored them. These never change.
+    ///
+    /// Also adds the unfinished ones with an old key, whose job may still write the catalog.
     async fn add_snapshots(&mut self, url: &str) -> Result<(), CliError> {
         let repository = store::open_existing(url).await?;
-        let snapshots = SnapshotRepository::new(repository.clone())?.finished().await?;
+        let catalog = SnapshotRepository::new(repository.clone())?;
+        let (unfinished, snapshots) = (catalog.unfinished().await?, catalog.finished().await?);
         for key_id in &self.old_keys {
-            let mut users = snapshots.iter().filter(|snapshot| {
+            let saved = snapshots.iter().filter(|snapshot| {
                 // The stored form of `verify` hides which key a value has.
                 snapshot.undecoded_layers().contains(&Frame::Verify.to_string())
                     || snapshot.encryption_keys().is_some_and(|ids| ids.contains(key_id))
             });
-            if let Some(first) = users.next() {
-                let (store, count) = (repository.to_string(), 1 + users.count() as u64);
-                self.needed.push(Needed {
+            let running =
+                unfinished.iter().filter(|it| KeyId::new(key_id).is_some_and(|key| it.is_written_with(key)));
+            for (kind, ids) in [
+                ("snapshots", Vec::from_iter(saved.map(|snapshot| &snapshot.id))),
+                ("unfinished snapshots", Vec::from_iter(running.map(|snapshot| &snapshot.id))),
+            ] {
+                self.needed.extend(ids.first().map(|first| Needed {
                     key_id: key_id.clone(),
-                    store,
-                    kind: "snapshots",
-                    count,
-                    first: first.id.clone(),
-                });
+                    store: repository.to_string(),
+                    kind,
+                    count: ids.len() as u64,
+                    first: (*first).clone(),
+                }));
             }
         }
         let used: BTreeSet<_> = snapshots.iter().filter_map(Snapshot::encryption_keys).flatten().collect();

@@ -1,6 +1,6 @@
 //! [`CreateSnapshot`]: starts or continues a snapshot, and stores how it has ended.
 
-use std::future::IntoFuture;
+use std::{future::IntoFuture, sync::Arc};
 
 use leasehold_core::{
     BoxFuture, Error, ErrorKind, OmittedNames, Result, Store,
@@ -16,9 +16,9 @@ use crate::{
     data::StoredData,
     groups::MAX_CONCURRENT_VALUES,
     index::INDEXES,
-    origin::{Encodings, Origin, RecordedLayers},
+    origin::{Encodings, Origin, RecordedLayers, read_id},
     sharing::check_may_create,
-    source::check_source,
+    source::{Reopen, check_source, has_changed},
     verify::{count_damaged_in_sample, find_damaged, find_missing},
     writer::SnapshotWriter,
 };
@@ -47,8 +47,8 @@ const ID_DIGITS: usize = 16;
 /// - [`Conflict`](leasehold_core::ErrorKind::Conflict) if the snapshot is deleted in the meantime,
 ///   or if another process continues it.
 /// - [`Corrupt`](leasehold_core::ErrorKind::Corrupt) if values cannot be read, or the source has
-///   names that are not valid keys. The snapshot is stored as [incomplete](Snapshot::missing), and
-///   the message contains its name.
+///   names that are not valid keys. Also if it was emptied, migrated or combined meanwhile. The
+///   snapshot is stored as [incomplete](Snapshot::missing), and the message contains its name.
 /// - The error of a value that cannot be read or stored.
 ///
 /// After any other error than `Corrupt`, the snapshot can be continued with
@@ -81,6 +81,7 @@ pub struct CreateSnapshot {
     omitted: Option<OmittedNames>,
     progress: SnapshotProgress,
     opener: Opener,
+    reopen: Option<Reopen>,
 }
 
 impl CreateSnapshot {
@@ -99,6 +100,7 @@ impl CreateSnapshot {
             omitted: None,
             progress: SnapshotProgress::default(),
             opener: Opener::default(),
+            reopen: None,
         }
     }
 
@@ -182,8 +184,23 @@ impl CreateSnapshot {
         self
     }
 
+    /// Sets a function that fails if the underlying stores of the source have changed.
+    ///
+    /// It runs after the last value was read. The snapshot is incomplete if it fails.
+    #[doc(hidden)]
+    pub fn reopen(
+        mut self,
+        reopen: impl Fn() -> BoxFuture<'static, Result<()>> + Send + Sync + 'static,
+    ) -> Self {
+        self.reopen = Some(Reopen(Arc::new(reopen)));
+        self
+    }
+
     async fn run(self) -> Result<Snapshot> {
         let (catalog, unfinished) = self.start().await?;
+        // A source that is read-only has no identity in the snapshot, but may have the record.
+        let id = read_id(&self.source).await.unwrap_or_default();
+        let id = id.or_else(|| unfinished.source_id().map(str::to_owned));
         let base = unfinished.base.as_ref().and_then(|base| catalog.find(base));
         let base = Box::pin(self.if_intact(base)).await?;
         let writer = SnapshotWriter {
@@ -200,6 +217,7 @@ impl CreateSnapshot {
         };
         let index = writer.write(base).await?;
         let mut snapshot = unfinished.to_snapshot();
+        snapshot.missing.is_truncated = Box::pin(has_changed(&self.source, id, self.reopen.as_ref())).await?;
         match &self.omitted {
             Some(omitted) => {
                 snapshot.omitted = writer.omitted.count();

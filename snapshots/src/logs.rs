@@ -9,7 +9,7 @@ use futures_util::stream::{StreamExt, TryStreamExt};
 use leasehold_core::{Attributes, Body, BoxStream, Bytes, Key, Result, Store, Version};
 use leasehold_log::{
     Opener,
-    backup::{Import, ImportStart, LogKey, SegmentName, export},
+    backup::{EarlyOffsets, Import, ImportStart, LogKey, SegmentName, export},
 };
 
 use crate::{
@@ -45,6 +45,7 @@ pub(crate) struct LogArchiver<'a> {
     pub(crate) opener: &'a Opener,
     /// The saved segments since the last archive, with the start of the keys of their log.
     pub(crate) segments: Vec<(String, SegmentName)>,
+    pub(crate) offsets: EarlyOffsets,
 }
 
 impl LogArchiver<'_> {
@@ -70,9 +71,11 @@ impl LogArchiver<'_> {
         let copied = self.segments.drain(..).filter(|(log, _)| log == folder).map(|(_, name)| name).collect();
         let size = Arc::new(AtomicU64::new(0));
         let counter = Arc::clone(&size);
-        let chunks = export(self.source, folder, copied, self.opener).await?.inspect_ok(move |chunk| {
-            counter.fetch_add(chunk.len() as u64, Ordering::Relaxed);
-        });
+        self.offsets.read_beside(self.source, folder).await?;
+        let chunks =
+            export(self.source, folder, copied, &self.offsets, self.opener).await?.inspect_ok(move |chunk| {
+                counter.fetch_add(chunk.len() as u64, Ordering::Relaxed);
+            });
         let (body, checksum) = ChecksumReader::read(Body::from_stream(chunks.boxed(), None), self.progress);
         let data = format!("{}/{}", self.snapshot, self.repository.environment().random_id());
         self.repository.put(data_key(&data), body).await?;

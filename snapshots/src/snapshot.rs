@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, fmt, time::SystemTime};
 
 use leasehold_core::{
     Result, Store,
-    safety::{Encoding, Frame},
+    safety::{Encoding, Frame, KeyId},
 };
 use serde::{Deserialize, Serialize};
 
@@ -150,7 +150,9 @@ pub struct Missing {
     pub foreign: u64,
     /// The number of values whose data in the repository was found to be lost or damaged.
     pub damaged: u64,
-    /// Whether the index may lack parts, for example because it was found without its end.
+    /// Whether an unknown number of values may be missing.
+    ///
+    /// The index was found without its end, or keys have left the store while it was saved.
     pub is_truncated: bool,
     /// The id of the key that encrypts the snapshot, if this handle of the repository lacks it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -192,6 +194,12 @@ pub struct UnfinishedSnapshot {
 }
 
 impl UnfinishedSnapshot {
+    /// Returns `true` if the process that creates this snapshot encrypts it with `key`.
+    #[doc(hidden)]
+    pub fn is_written_with(&self, key: KeyId) -> bool {
+        self.encodings().is_some_and(|it| it.repository.encrypts_with(key))
+    }
+
     pub(crate) fn source_id(&self) -> Option<&str> {
         self.origin.as_ref()?.id.as_deref()
     }

@@ -1,14 +1,42 @@
 //! Refuses the stores of which a snapshot would look complete, and not be.
 
-use std::future::ready;
+use std::{fmt, future::ready, sync::Arc};
 
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
-    Entry, Error, ErrorKind, Result, Store,
+    BoxFuture, Entry, Error, ErrorKind, Result, Store,
     safety::{Membership, Role},
 };
 
-use crate::{catalog::CATALOG, key_kind::KeyKind};
+use crate::{catalog::CATALOG, key_kind::KeyKind, origin::read_id};
+
+/// Opens a source again, and fails if its underlying stores have changed.
+#[derive(Clone)]
+pub(crate) struct Reopen(pub(crate) Arc<dyn Fn() -> BoxFuture<'static, Result<()>> + Send + Sync>);
+
+impl fmt::Debug for Reopen {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Reopen").finish_non_exhaustive()
+    }
+}
+
+/// Returns `true` if keys may have left `source` since it was checked, and had the identity `id`.
+///
+/// A list and a read do not distinguish these from keys that a program has deleted.
+pub(crate) async fn has_changed(source: &Store, id: Option<String>, reopen: Option<&Reopen>) -> Result<bool> {
+    use ErrorKind::{Corrupt, InvalidInput, StoreNotFound};
+    let check = async {
+        check_source(source).await?;
+        if let Some(Reopen(reopen)) = reopen {
+            reopen().await?;
+        }
+        Ok::<_, Error>(id.is_some() && read_id(source).await? != id)
+    };
+    match check.await {
+        Err(error) if matches!(error.kind(), Corrupt | InvalidInput | StoreNotFound) => Ok(true),
+        has_changed => has_changed,
+    }
+}
 
 /// Checks that `source` is not only a part of a store, or only a repository.
 pub(crate) async fn check_source(source: &Store) -> Result<()> {

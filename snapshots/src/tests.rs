@@ -6,6 +6,7 @@ mod faults;
 mod keep_rules;
 mod logs;
 mod model;
+mod overlaps;
 mod races;
 mod records;
 mod restore;

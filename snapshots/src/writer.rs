@@ -75,7 +75,8 @@ impl SnapshotWriter {
             .buffered(MAX_CONCURRENT_GROUPS);
         let (mut saved, mut waiting) = (pin!(saved), Vec::new());
         let Self { source, repository, id: snapshot, progress, opener, .. } = self;
-        let mut logs = LogArchiver { source, repository, snapshot, progress, opener, segments: Vec::new() };
+        let (segments, offsets) = Default::default();
+        let mut logs = LogArchiver { source, repository, snapshot, progress, opener, segments, offsets };
         while let Some(values) = saved.try_next().await? {
             waiting.extend(values);
             let mut values = mem::take(&mut waiting);

@@ -165,9 +165,15 @@ fn deferred(member: &Stack, stack: &Stack, role: &str) -> Store {
         Source::Copied(_) => "mirror",
         Source::Partitioned(_) => "partitions",
     };
+    let if_extended = match member.source {
+        Source::Partitioned(_) => {
+            "if you have added a store to it, run `leasehold init` with its own stack file; "
+        }
+        _ => "",
+    };
     let missing = format!(
         "this underlying store ({role}) is missing; check its URL, and that its file system is \
-         mounted (if it is lost, see `leasehold {command} --help`)"
+         mounted ({if_extended}if it is lost, see `leasehold {command} --help`)"
     );
     let urls = member.stores().into_iter().map(StoreUrl);
     let (names, expected): (Vec<_>, Vec<_>) =

@@ -64,8 +64,12 @@ impl Stack {
         RouteChange::plan(old, new.route(self, open_or_create).await?).await
     }
 
-    /// Refuses a store with keys outside of the namespace, whose programs a change would stop.
-    async fn check_has_all_keys(&self) -> Result<()> {
+    /// Refuses a store with keys outside of the namespace, whose programs a move would stop.
+    ///
+    /// # Errors
+    /// Also the error of the list.
+    #[doc(hidden)]
+    pub async fn check_has_all_keys(&self) -> Result<()> {
         // The route of an interrupted change does not open. The plan reports all other causes.
         let Ok(below) = self.below_all_layers().without_writes().open_as_member().await else {
             return Ok(());
@@ -74,8 +78,8 @@ impl Stack {
         while let Some(Entry { key, .. }) = entries.try_next().await? {
             if !key.starts_with(&prefix) && InternalFolder::at_root(&key).is_none() {
                 return Err(Error::invalid_input(format!(
-                    "a route applies to all namespaces of a store, and {key:?} is in another one; to change the route \
-                     of all, stop their programs, and use stack files without the layer namespace"
+                    "keys move in all namespaces of a store, and {key:?} is in another one; prepare the programs of \
+                     all namespaces, and then use stack files without the layer namespace for this command"
                 )));
             }
         }

@@ -59,14 +59,6 @@ impl ExportArgs {
         }
         let store = store::open_existing(url).await?;
         self.transfer.warn_of_missing_slash();
-        // Unlike a snapshot, an export must also work after the loss of other underlying stores.
-        if Box::pin(stack.check_is_whole()).await.is_err_and(|error| error.kind() == ErrorKind::InvalidInput)
-        {
-            output::print_error(
-                "warning: the store is only a part of a combined store, or was replaced, so it can lack values; for a \
-                 backup, use the stack file of the programs",
-            );
-        }
         if !stack.members().is_empty() && !store.capabilities().supports(Capability::Linearizable) {
             output::print_error(
                 "warning: this stack can read outdated replicas; for a backup, use `leasehold snapshot create`",
@@ -109,6 +101,15 @@ impl ExportArgs {
                 .or_else(|error| Transferred::skipped_by(&key, error)),
         });
         let mut totals = self.transfer.copy_all(copies).await?;
+        // Unlike a snapshot, an export must also work after the loss of other underlying stores. The
+        // check comes last, because keys may have moved meanwhile.
+        if Box::pin(stack.check_is_whole()).await.is_err_and(|error| error.kind() == ErrorKind::InvalidInput)
+        {
+            output::print_error(
+                "warning: the store is only a part of a combined store, or was replaced, so it can lack values; for a \
+                 backup, use the stack file of the programs",
+            );
+        }
         if let Some((key, layer)) = encoded.get() {
             output::print_error(&format!(
                 "warning: values such as {key:?} are copied as the layer {layer} has stored them; to decode them, use \

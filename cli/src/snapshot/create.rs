@@ -96,8 +96,7 @@ impl CreateArgs {
         if levels.len() > 1 {
             // An interrupted command or a preview can leave an outdated marker.
             _ = Box::pin(Membership::update_marker(&source)).await;
-            let below = stack.below_all_layers().open_as_member().await?.store;
-            Box::pin(SnapshotRepository::check_source(&below)).await?;
+            Box::pin(check_below_layers(&stack)).await?;
         }
         if stack.encrypts() && !repository_stack.encrypts() {
             destination::warn_of_plain_text(&repository.to_string());
@@ -133,13 +132,18 @@ impl CreateArgs {
             output::print_note("the repository has no snapshots yet; if it should have some, check its URL");
         }
         let is_behind = Box::pin(repository.is_ahead_of(&source)).await.unwrap_or(false);
+        let read_only = stack.clone().without_writes();
         let mut create = repository
             .create(&source)
             .default_name(name)
             .key_prefix(stack.key_prefix())
             .allow_incomplete()
             .progress(&progress)
-            .log_opener(&log::opener());
+            .log_opener(&log::opener())
+            .reopen(move || {
+                let stack = read_only.clone();
+                Box::pin(async move { check_below_layers(&stack).await })
+            });
         if let Some(name) = self.name {
             create = create.source_name(name);
         }
@@ -222,6 +226,11 @@ impl CreateArgs {
         repository.check_catalog().await?;
         Ok(0)
     }
+}
+
+/// Opens the store below the layers, which can hide its role, and checks that it has all values.
+async fn check_below_layers(stack: &Stack) -> leasehold::Result<()> {
+    SnapshotRepository::check_source(&stack.below_all_layers().open_as_member().await?.store).await
 }
 
 /// Refuses a stack that must not write its identity, and whose snapshots must replace no others.

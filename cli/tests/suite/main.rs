@@ -64,6 +64,7 @@ mod outage_table;
 #[cfg(all(feature = "etcd", feature = "postgres", target_os = "linux"))]
 mod outages;
 mod outdated_stores;
+mod overlapping_backups;
 mod partial_clones;
 mod partitions;
 #[cfg(all(feature = "raft", target_os = "linux"))]

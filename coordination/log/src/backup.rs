@@ -9,6 +9,7 @@
 //! content. That is a slot (kind 0), or a `Frame` as a JSON record (kind 1).
 
 mod export;
+mod groups;
 mod import;
 
 use std::ops::Range;
@@ -17,6 +18,7 @@ use leasehold_core::{Bytes, Error, Object, Result, Store};
 use serde::{Deserialize, Serialize};
 
 pub use export::export;
+pub use groups::EarlyOffsets;
 pub use import::{Import, ImportStart};
 
 use crate::{
@@ -41,6 +43,7 @@ enum Frame {
     Start {
         settings: Option<Settings>,
     },
+    /// The offset of a group. It can be anywhere outside of a partition.
     Progress {
         generation: u32,
         partition: u32,

@@ -136,6 +136,11 @@ impl Encoding {
         self.encrypt > 0
     }
 
+    /// Returns `true` if new values are encrypted with `key`. Only one of several keys is known.
+    pub fn encrypts_with(self, key: KeyId) -> bool {
+        self.key == Some(key)
+    }
+
     /// Returns `true` if a layer changes every value, so also the small records of Leasehold.
     pub fn changes_records(self) -> bool {
         self.encrypt > 0 || self.verify > 0

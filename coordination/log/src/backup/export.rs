@@ -1,16 +1,15 @@
 //! Writes the archive of a log that is in use.
 
-use std::{collections::BTreeMap, future::ready};
+use std::{future::ready, sync::Arc};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use leasehold_core::{BoxStream, Bytes, Error, Result, Store};
 
-use super::{Frame, RECORD_FRAME, SLOT_FRAME, SegmentName};
+use super::{EarlyOffsets, Frame, RECORD_FRAME, SLOT_FRAME, SegmentName, groups::SavedGroups};
 use crate::{
-    Log, Opener,
+    Log, Opener, Position,
     cursor::Cursor,
     partition::Partition,
-    progress::{Offsets, read_groups},
     record::Record,
     root::Root,
     scan::Scan,
@@ -30,6 +29,7 @@ pub async fn export(
     store: &Store,
     folder: &str,
     copied: Vec<SegmentName>,
+    early: &EarlyOffsets,
     opener: &Opener,
 ) -> Result<BoxStream<'static, Result<Bytes>>> {
     let found = Log::find(store, folder).await?.map(|(log, settings)| (log.with_opener(opener), settings));
@@ -37,8 +37,7 @@ pub async fn export(
     else {
         return Ok(stream::iter([Ok(record(&Frame::Start { settings: None }))]).boxed());
     };
-    // The groups come first, so that none is ahead of the end of a partition.
-    let groups = progress_frames(read_groups(&log, &settings).await?);
+    let groups = Arc::new(SavedGroups::read(&log, &settings, early).await?);
     let (partitions, current) = (log.all_partitions(&settings), settings.current().number);
     // These segments were listed before the settings were read, so no resize explains them.
     if copied.iter().any(|name| name.generation > current) {
@@ -56,26 +55,18 @@ pub async fn export(
             partition,
             copied.iter().filter(is_here).cloned().collect(),
             start.generation != current,
+            Arc::clone(&groups),
         )
     });
-    let first = stream::iter([start].into_iter().chain(groups)).map(|frame| Ok(record(&frame)));
+    let first = stream::once(ready(Ok(record(&start))));
     Ok(first.chain(partitions.try_flatten()).chain(stream::once(ready(Ok(record(&Frame::End))))).boxed())
-}
-
-fn progress_frames(groups: BTreeMap<String, Offsets>) -> Vec<Frame> {
-    let mut frames = Vec::new();
-    for (group, offsets) in groups {
-        for ((generation, partition), stored) in offsets {
-            frames.push(Frame::Progress { generation, partition, group: group.clone(), stored });
-        }
-    }
-    frames
 }
 
 async fn export_partition(
     partition: Partition,
     mut copied: Vec<SegmentName>,
     is_closed: bool,
+    groups: Arc<SavedGroups>,
 ) -> Result<BoxStream<'static, Result<Bytes>>> {
     let tail = Tail::at_end(&partition).await?;
     let (end, first) = (Cursor { closed: is_closed, ..tail.cursor }, tail.root.first);
@@ -85,18 +76,20 @@ async fn export_partition(
     };
     let mut scan = Scan::from_tail(tail, copied.iter().fold(first, extend).min(end.offset));
     scan.skips_removed = true;
-    let slots = stream::try_unfold(Some(scan), move |scan| async move {
-        let Some(mut scan) = scan else { return Ok::<_, Error>(None) };
+    let position = partition.position(0);
+    let slots = stream::try_unfold(Some((scan, groups)), move |state| async move {
+        let Some((mut scan, groups)) = state else { return Ok::<_, Error>(None) };
         if scan.offset >= end.offset {
             let root = Root::at(end, scan.tail.root.first.min(end.offset));
-            return Ok(Some((record(&Frame::Root { root }), None)));
+            let offsets = groups.frames(Position { offset: root.first, ..position }).await?;
+            let frames: Vec<_> = [Frame::Root { root }].iter().chain(&offsets).map(record).collect();
+            return Ok(Some((Bytes::from(frames.concat()), None)));
         }
         let (slots, _) = scan.next().await?;
         let slots = slots.iter().filter(|slot| slot.offset < end.offset);
         let frames: Vec<_> = slots.map(|slot| frame(SLOT_FRAME, &slot.bytes)).collect();
-        Ok(Some((Bytes::from(frames.concat()), Some(scan))))
+        Ok(Some((Bytes::from(frames.concat()), Some((scan, groups)))))
     });
-    let position = partition.position(0);
     let start = record(&Frame::Partition { generation: position.generation, partition: position.partition });
     Ok(stream::once(ready(Ok(start))).chain(slots.try_filter(|bytes| ready(!bytes.is_empty()))).boxed())
 }

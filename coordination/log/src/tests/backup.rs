@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     Log, Opener, Position,
-    backup::{Import, ImportStart, LogKey, SegmentName, export},
+    backup::{EarlyOffsets, Import, ImportStart, LogKey, SegmentName, export},
 };
 
 pub(super) struct Backup {
@@ -34,8 +34,15 @@ pub(super) async fn save_with(store: &Store, opener: &Opener) -> Backup {
             segments.push((name, object.bytes().await.unwrap()));
         }
     }
-    let archive =
-        export(store, FOLDER, segments.iter().map(|(name, _)| name.clone()).collect(), opener).await.unwrap();
+    let archive = export(
+        store,
+        FOLDER,
+        segments.iter().map(|(name, _)| name.clone()).collect(),
+        &EarlyOffsets::default(),
+        opener,
+    )
+    .await
+    .unwrap();
     Backup { segments, archive: archive.try_collect::<Vec<_>>().await.unwrap().concat().into() }
 }
 
