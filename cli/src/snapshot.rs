@@ -70,7 +70,7 @@ pub(crate) async fn run(arguments: SnapshotArgs, url: Option<String>) -> Result<
 async fn open_repository(url: &str) -> Result<SnapshotRepository, CliError> {
     let repository = SnapshotRepository::new(store::open_existing(url).await?)?;
     // After the loss of the new store, the old one is the only backup, so it stays readable.
-    if is_replaced(&Stack::from_url(url)?).await {
+    if store::is_replaced(&Stack::from_url(url)?).await {
         output::print_error(
             "warning: the repository was migrated, so it lacks later snapshots; use the new store if it exists",
         );
@@ -79,12 +79,6 @@ async fn open_repository(url: &str) -> Result<SnapshotRepository, CliError> {
         output::print_error(&format!("warning: the repository can lack later snapshots: {}", old.message));
     }
     Ok(repository)
-}
-
-/// Returns `true` for the old store of a migration or of a change of routes.
-pub(crate) async fn is_replaced(repository: &Stack) -> bool {
-    let found = Box::pin(store::find_membership(repository)).await;
-    matches!(found, Ok((_, Some(member))) if member.is_replaced())
 }
 
 /// Refuses an underlying store of a combined repository, in which intact snapshots look damaged.

@@ -230,6 +230,21 @@ pub(crate) async fn is_trial(store: &Store) -> bool {
         })
 }
 
+/// Returns `true` for the old store of a migration or of a change of routes.
+pub(crate) async fn is_replaced(stack: &Stack) -> bool {
+    matches!(Box::pin(find_membership(stack)).await, Ok((_, Some(member))) if member.is_replaced())
+}
+
+/// Fails after many writes, if the store was replaced meanwhile. A handle reads its role only once.
+pub(crate) async fn check_still_in_use(url: &str) -> Result<(), CliError> {
+    if !is_replaced(&Stack::from_url(url)?).await {
+        return Ok(());
+    }
+    let message = "the store was migrated, so the new one may lack these writes; run the command again with the \
+                   new store";
+    Err(CliError::new(EXIT_FAILED, message))
+}
+
 /// Returns the membership of a stack, or of its store below the layers, with the store that has it.
 pub(crate) async fn find_membership(stack: &Stack) -> Result<(Store, Option<Membership>), CliError> {
     let open = async |stack: Stack| stack.without_writes().open_as_member().await.map(|opened| opened.store);

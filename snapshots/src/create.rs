@@ -198,9 +198,7 @@ impl CreateSnapshot {
 
     async fn run(self) -> Result<Snapshot> {
         let (catalog, unfinished) = self.start().await?;
-        // A source that is read-only has no identity in the snapshot, but may have the record.
         let id = read_id(&self.source).await.unwrap_or_default();
-        let id = id.or_else(|| unfinished.source_id().map(str::to_owned));
         let base = unfinished.base.as_ref().and_then(|base| catalog.find(base));
         let base = Box::pin(self.if_intact(base)).await?;
         let writer = SnapshotWriter {
@@ -217,7 +215,8 @@ impl CreateSnapshot {
         };
         let index = writer.write(base).await?;
         let mut snapshot = unfinished.to_snapshot();
-        snapshot.missing.is_truncated = Box::pin(has_changed(&self.source, id, self.reopen.as_ref())).await?;
+        snapshot.missing.is_truncated =
+            Box::pin(has_changed(&self.source, unfinished.origin.as_ref(), id, self.reopen.as_ref())).await?;
         match &self.omitted {
             Some(omitted) => {
                 snapshot.omitted = writer.omitted.count();

@@ -8,7 +8,11 @@ use leasehold_core::{
     safety::{Membership, Role},
 };
 
-use crate::{catalog::CATALOG, key_kind::KeyKind, origin::read_id};
+use crate::{
+    catalog::CATALOG,
+    key_kind::KeyKind,
+    origin::{Origin, has_created, read_id},
+};
 
 /// Opens a source again, and fails if its underlying stores have changed.
 #[derive(Clone)]
@@ -20,17 +24,26 @@ impl fmt::Debug for Reopen {
     }
 }
 
-/// Returns `true` if keys may have left `source` since it was checked, and had the identity `id`.
+/// Returns `true` if keys may have left `source` since it had `origin`, and the record with `id`.
 ///
-/// A list and a read do not distinguish these from keys that a program has deleted.
-pub(crate) async fn has_changed(source: &Store, id: Option<String>, reopen: Option<&Reopen>) -> Result<bool> {
+/// A list and a read do not distinguish these from keys that a program has deleted. A read-only
+/// source has no identity in its origin, but can have that record.
+pub(crate) async fn has_changed(
+    source: &Store,
+    origin: Option<&Origin>,
+    id: Option<String>,
+    reopen: Option<&Reopen>,
+) -> Result<bool> {
     use ErrorKind::{Corrupt, InvalidInput, StoreNotFound};
     let check = async {
         check_source(source).await?;
         if let Some(Reopen(reopen)) = reopen {
             reopen().await?;
         }
-        Ok::<_, Error>(id.is_some() && read_id(source).await? != id)
+        Ok::<_, Error>(match origin.filter(|origin| origin.id.is_some()) {
+            Some(origin) => !has_created(source, origin).await?,
+            None => id.is_some() && read_id(source).await? != id,
+        })
     };
     match check.await {
         Err(error) if matches!(error.kind(), Corrupt | InvalidInput | StoreNotFound) => Ok(true),

@@ -16,7 +16,8 @@ use crate::{
     health::{self, snapshots::MAX_CLOCK_DIFFERENCE},
     output,
     progress::Progress,
-    snapshot::{has_predecessor, is_replaced, may_lack_cold_data},
+    snapshot::{has_predecessor, may_lack_cold_data},
+    store::is_replaced,
 };
 
 const MAX_CONCURRENT_READS: usize = 16;

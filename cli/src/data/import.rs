@@ -16,7 +16,11 @@ use super::{
     stored_form::frame_of,
     transfer::{EXCLUDE_HELP, TransferArgs, Transferred, is_equal, resolve},
 };
-use crate::{exit::CliError, layer_check, output, store::is_store};
+use crate::{
+    exit::CliError,
+    layer_check, output,
+    store::{self, is_store},
+};
 
 /// The reason why the files of a store are not its values: they can be stubs, frames and locks.
 const IS_STORE: &str = "is a store; copy its values with leasehold export or leasehold snapshot";
@@ -66,6 +70,9 @@ impl ImportArgs {
         let flushed = store.flush().await;
         let totals = copied?;
         flushed?;
+        if !dry_run {
+            store::check_still_in_use(url).await?;
+        }
         self.transfer.report(&totals)
     }
 

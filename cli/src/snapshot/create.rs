@@ -224,6 +224,7 @@ impl CreateArgs {
         warn_of_conflicts(&mirrors).await;
         require_complete(&snapshot)?;
         repository.check_catalog().await?;
+        store::check_still_in_use(&self.repository).await?;
         Ok(0)
     }
 }

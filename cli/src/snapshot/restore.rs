@@ -139,6 +139,9 @@ impl RestoreArgs {
             );
         }
         require_complete(&snapshot)?;
+        if !self.dry_run {
+            store::check_still_in_use(url).await?;
+        }
         Box::pin(check_recovered_logs(&destination, &mixed_logs)).await?;
         if stats.foreign_clusters.count() > 0 {
             return Err(CliError::new(

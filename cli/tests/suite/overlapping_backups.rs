@@ -26,6 +26,8 @@ fn snapshot_during_a_move_replaces_no_whole_one() {
         ("'data'".to_owned(), "$secret", "$LH routes change stack.toml new.toml"),
         (route("first"), "", "$LH routes change stack.toml new.toml"),
         ("'data'".to_owned(), "", "mkdir gone; mv data/* gone"),
+        // An older image is copied over the store.
+        ("'data'".to_owned(), "", "cp before data/_snapshots%/source; mv data/z% gone"),
     ] {
         let workspace = saved_store(&store, layers);
         let script = format!(
@@ -59,4 +61,15 @@ fn first_move_of_partitions_needs_all_namespaces() {
         $LH init; $LH put a 1"#,
     );
     workspace.run("$LH partitions move").expect_error(2, r#""other/a" is in another one"#);
+}
+
+#[test]
+fn snapshot_in_a_repository_that_migrates_is_no_success() {
+    let workspace = saved_store("'data'", "");
+    // The snapshot can also end before the migration starts.
+    let script = format!(
+        "{START}; start 30; $LH migrate backup new --offline || true; wait $job || exit 0
+        test $($LH snapshot list new | grep -c ' complete') = 2"
+    );
+    workspace.run(&script).expect(0);
 }
