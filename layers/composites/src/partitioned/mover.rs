@@ -26,9 +26,11 @@ impl PartitionedStore {
             self.check_target(partitions, *to).await?;
         }
         self.check_has_no_inner_store().await?;
-        // Processes read the table more often during a move, so that each phase is short.
-        self.change_table(|table, _| table.with_lease(true)).await?;
-        self.change_table(|table, now| {
+        let next_step = |table: &Table, now| {
+            // Processes read the table more often during a move, so that each phase is short.
+            if table.with_lease(true).validity() != table.validity() {
+                return table.with_lease(true);
+            }
             moves.iter().fold(table.clone(), |table, (partitions, to)| {
                 table.with_changes(partitions, |current| {
                     let moved = Some(Move { source: current.store, phase: MovePhase::Closing, since: now });
@@ -36,8 +38,10 @@ impl PartitionedStore {
                     can_start.then(|| Assignment { store: *to, moved, ..current.clone() })
                 })
             })
-        })
-        .await
+        };
+        // Another run can restore the long lease meanwhile. Writes would then wait for that long.
+        while self.change_table(next_step).await? {}
+        Ok(())
     }
 
     /// Checks that the target has no values for partitions that belong to other stores.
@@ -102,9 +106,22 @@ impl PartitionedStore {
         Ok(())
     }
 
-    /// Gives the table its normal lease, unless the phase of a move ends soon.
+    /// Gives the table its normal lease, unless the phase of a move ends soon, or a move starts.
     pub(super) async fn restore_lease(&self) -> Result<()> {
-        self.change_table(|table, _| table.with_lease(table.ranges.iter().any(is_moving))).await
+        let table = &self.tables.read().await?.table;
+        if table.was_shortened_last() {
+            let store = &self.tables.stores[0];
+            let age = store.get(&self.tables.key).await?.and_then(|stored| {
+                let local_age =
+                    || store.environment().clock.wall().duration_since(stored.metadata.modified?).ok();
+                stored.metadata.age.or_else(local_age)
+            });
+            // The run that has shortened the lease still waits, unless it was interrupted.
+            if age.is_none_or(|age| age < 2 * table.change_delay()) {
+                return Ok(());
+            }
+        }
+        self.change_table(|table, _| table.with_lease(table.ranges.iter().any(is_moving))).await.map(drop)
     }
 
     /// Advances the moves that `processed` has in phase `from`. `None` ends them.
@@ -133,20 +150,21 @@ impl PartitionedStore {
             next
         })
         .await
+        .map(drop)
     }
 
     /// Replaces the table by the result of `change`, which receives the time of the store in
-    /// seconds since 1970.
+    /// seconds since 1970. Returns `false` if that result changes nothing.
     ///
     /// Waits first until no process uses an older table than the current one. So at most two
     /// neighbouring tables are in use at any moment.
-    pub(super) async fn change_table(&self, change: impl Fn(&Table, u64) -> Table) -> Result<()> {
+    pub(super) async fn change_table(&self, change: impl Fn(&Table, u64) -> Table) -> Result<bool> {
         loop {
             let current = self.tables.read().await?;
             let has_same_ranges = |next: &Table| next.ranges == current.table.ranges;
             let next = change(&current.table, self.store_time().await?);
             if next.validity() == current.table.validity() && has_same_ranges(&next) {
-                return Ok(());
+                return Ok(false);
             }
             if !has_same_ranges(&next) {
                 self.wait_for(&current).await;
@@ -160,7 +178,7 @@ impl PartitionedStore {
                 // Another process has changed the table, so the change starts over.
                 Err(error) if error.is_conflict() && !error.is_indeterminate() => {}
                 Err(error) => return Err(error),
-                Ok(_) => return self.tables.read().await.map(drop),
+                Ok(_) => return self.tables.read().await.map(|_| true),
             }
         }
     }

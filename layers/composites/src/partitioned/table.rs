@@ -106,6 +106,11 @@ impl Table {
         Self { lease_ms, previous_lease_ms, ..self.clone() }
     }
 
+    /// Returns `true` if the lease is that of a move, and no range has changed since it became so.
+    pub(super) fn was_shortened_last(&self) -> bool {
+        self.previous_lease_ms > self.lease_ms
+    }
+
     /// Returns the table as it is stored after `last`.
     pub(super) fn following(self, last: &Self) -> Self {
         // Several ranges can change at once.

@@ -10,6 +10,7 @@ use futures_util::{
 };
 use leasehold_core::{Body, Bytes, Capability, ErrorKind, Key, Store};
 use leasehold_memory::Memory;
+use leasehold_testkit::{FixedAge, Hooked, TestClock};
 
 use super::{
     Partitioned, PartitionedStore,
@@ -89,6 +90,31 @@ async fn moved_values_keep_content_and_conditions() {
     assert!(store.put("a", "x").if_absent().await.unwrap_err().is_conflict());
     assert_eq!(partitioned.move_partitions(0..PARTITIONS, 0).await.unwrap(), 4);
     assert_eq!((text(store, "a").await.as_deref(), keys(&stores[1]).await.len()), (Some("newer"), 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn second_run_does_not_prolong_the_pause_of_writes() {
+    // A run leaves a young table alone, however often it starts. It resets one that looks old.
+    for (age, runs) in [(Duration::ZERO, 0..300), (Duration::from_hours(1), 20..21)] {
+        let environment = TestClock::paused().environment();
+        let [first, second] = [Memory::new(), Memory::new()]
+            .map(|store| Store::new(Hooked(FixedAge(store, age))).with_environment(environment.clone()));
+        first.put("a", "1").await.unwrap();
+        let open = || Partitioned::new(first.clone()).store(second.clone()).open();
+        let (mover, timer, program) = (open().await.unwrap(), open().await.unwrap(), open().await.unwrap());
+        let writes = async {
+            for round in 0..300 {
+                // The run fails if the other one advances the move first.
+                _ = if runs.contains(&round) { timer.continue_moves().await.ok() } else { None };
+                let put = program.store().put("a", "2").into_future();
+                tokio::time::timeout(Duration::from_secs(10), put).await.unwrap().unwrap();
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
+            assert_eq!(text(&second, "a").await.as_deref(), Some("2"));
+        };
+        let (moved, ()) = tokio::join!(mover.move_partitions(0..PARTITIONS, 1), writes);
+        moved.unwrap();
+    }
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use leasehold_core::{
     Error, GetOptions, GetResult, PutOptions, Result, StorageAdapter, Version, async_trait,
 };
-use leasehold_testkit::{Hooked, Hooks};
+use leasehold_testkit::Hooks;
 
 use super::*;
 
