@@ -80,6 +80,9 @@ pub(crate) async fn run(arguments: CheckArgs, url: Option<String>) -> Result<u8,
     }
     let result = Box::pin(composites::divided(&mut stores, &stack)).await;
     report.add(stores, result);
+    if repository.iter().chain([&stack]).any(store::has_server) {
+        report.skip(store::BEHIND_SERVER);
+    }
     Box::pin(arguments.check(&opened, repository.as_ref(), &mut report)).await;
     report.print(arguments.json)
 }

@@ -92,6 +92,9 @@ pub(crate) async fn run(arguments: MaintainArgs, url: Option<String>) -> Result<
         true => Box::pin(arguments.run_parts(&opened, &mut printer)).await?,
         false => Box::pin(arguments.run_alone(&stack, &opened, &mut printer)).await?,
     }
+    if store::has_server(&stack) {
+        output::print_note(&format!("not maintained: {}", store::BEHIND_SERVER));
+    }
     printer.finish()
 }
 

@@ -138,6 +138,9 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
         // Plain values need no old key either, but the caller expects an encrypted store.
         layer_check::for_job(&stacks[0].open_existing().await?.store).await?;
     }
+    if stacks.iter().any(store::has_server) {
+        findings.not_checked.push(store::BEHIND_SERVER.to_owned());
+    }
     findings.not_checked.extend(ALWAYS_UNCHECKED.map(str::to_owned));
     match json {
         true => {

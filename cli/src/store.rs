@@ -6,6 +6,7 @@ use clap::Args;
 use leasehold::{
     ErrorKind, Key, OpenStack, Stack, Store,
     safety::{Encoding, FOLDER, Identity, Membership, Role, SNAPSHOT_HISTORY, find_record},
+    store_url::StoreUrl,
 };
 use serde_json::Value;
 
@@ -15,6 +16,10 @@ use crate::{
     exit::{CliError, EXIT_FAILED},
     layer_check, maintain, opened_stores, output,
 };
+
+/// The part of a stack that a command cannot see if it [has a server](has_server).
+pub(crate) const BEHIND_SERVER: &str =
+    "the replicas and tiers behind a server; if it has any, also run this command with its stack file";
 
 #[derive(Args, Debug)]
 pub(crate) struct StackArg {
@@ -142,6 +147,11 @@ pub(crate) fn directory_inside(outer: &Stack, inner: &Stack) -> Option<PathBuf> 
     let outer = Vec::from_iter(outer.directories().into_iter().filter_map(canonical));
     let mut inner = inner.directories().into_iter().filter_map(canonical);
     inner.find(|inner| outer.iter().any(|outer| inner.starts_with(outer)))
+}
+
+/// Returns `true` if `stack` has a store on a server, whose own stores and layers are unknown.
+pub(crate) fn has_server(stack: &Stack) -> bool {
+    stack.stores().into_iter().any(|url| StoreUrl(url).scheme() == Some("leasehold"))
 }
 
 /// Returns `true` if `directory` is a store.

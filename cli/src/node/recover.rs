@@ -68,6 +68,10 @@ fn describe(summary: &RecoverySummary) -> String {
     ];
     if !summary.other_members.is_empty() {
         lines.push(format!("It refuses the directories of {}.", summary.other_members.join(", ")));
+        lines.push(
+            "It also ends their processes when it reaches them. For staging, restore a snapshot instead."
+                .to_owned(),
+        );
     }
     for namespace in &summary.unreadable_namespaces {
         lines.push(format!(

@@ -5,7 +5,7 @@ use std::path::Path;
 use clap::Args;
 use indicatif::HumanBytes;
 use leasehold::{
-    OmittedNames, OpenStack, Stack, Store,
+    Capability, OmittedNames, OpenStack, Stack, Store,
     adapter::is_loopback,
     safety::{Frame, Identity, Membership, MissingKey, SNAPSHOT_HISTORY, check_outlasts},
     snapshots::{SnapshotProgress, SnapshotRepository},
@@ -97,6 +97,12 @@ impl CreateArgs {
             // An interrupted command or a preview can leave an outdated marker.
             _ = Box::pin(Membership::update_marker(&source)).await;
             Box::pin(check_below_layers(&stack)).await?;
+        }
+        if store::has_server(&stack) && !source.capabilities().supports(Capability::Linearizable) {
+            output::print_error(
+                "warning: the server reads a cache or a replica, so the snapshot can have old values; save the store \
+                 through the stack file of the server",
+            );
         }
         if stack.encrypts() && !repository_stack.encrypts() {
             destination::warn_of_plain_text(&repository.to_string());

@@ -259,7 +259,7 @@ async fn has_saved_ancestor(repository: &SnapshotRepository, stack: &Stack) -> R
     let saved = snapshots.iter().filter(|snapshot| snapshot.source_id().is_some());
     let own = stack.key_prefix();
     let prefixes =
-        BTreeSet::from_iter(saved.flat_map(|snapshot| [snapshot.key_prefix().unwrap_or_default(), &own]));
+        BTreeSet::from_iter(saved.flat_map(|snapshot| [snapshot.key_prefix().unwrap_or_default(), &own, ""]));
     let stored = stack.below_all_layers().without_writes().open_as_member().await?.store;
     for prefix in prefixes {
         let store =

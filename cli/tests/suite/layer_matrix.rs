@@ -75,3 +75,12 @@ fn plain_record_of_atomic_is_no_retired_key() {
     );
     workspace.run("$LH put b 1").expect_error(4, "not encrypted");
 }
+
+#[test]
+fn encrypted_record_of_atomic_is_not_called_damaged() {
+    let workspace = workspace(
+        r#"atomic='{ atomic = {} }'; stack plain.toml "'data'" "$atomic"; stack stack.toml "'data'" "$secret, $atomic"
+        $LH put a 1"#,
+    );
+    workspace.run("$LH --store plain.toml put b 1").expect_error(4, "through the layer encrypt");
+}

@@ -80,6 +80,7 @@ mod routes;
 mod s3_tls;
 mod second_generation;
 mod serve;
+mod served_stacks;
 mod services;
 mod shared_repositories;
 mod shared_stores;

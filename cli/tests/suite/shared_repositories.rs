@@ -186,3 +186,14 @@ fn outdated_repository_chooses_no_snapshot() {
     );
     workspace.run("$LH --store new snapshot restore repo.toml").expect(2);
 }
+
+#[test]
+fn namespace_of_a_restored_store_prunes_no_original() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'" "$app"; stack staging.toml "'staging'" "$app"; $LH init whole
+        $LH put a 1; $LH --store data snapshot create whole; $LH --store staging snapshot restore whole
+        $LH snapshot create backup; $LH snapshot create backup"#,
+    );
+    let prune = workspace.run("$LH --store staging.toml snapshot prune backup --keep 1").expect(0);
+    assert!(prune.stdout.contains("2 complete snapshots remain"), "{prune:?}");
+}

@@ -3,7 +3,7 @@
 use futures_util::{TryStreamExt, future::try_join};
 use leasehold_core::{
     Capability, Error, ErrorKind, GetOptions, ListOptions, Precondition, Prefix, Result, StorageAdapter,
-    versioned,
+    safety::Frame, versioned,
 };
 use parking_lot::Mutex;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -93,8 +93,13 @@ async fn is_hidden_from_lists(store: &dyn StorageAdapter) -> bool {
 
 /// Parses the marker or a commit record.
 pub(crate) fn decode_record<T: DeserializeOwned>(json: &[u8]) -> Result<T> {
-    let message = "this record of the layer Atomic is damaged; restore a snapshot into a new store";
-    let damaged = || Error::new(ErrorKind::Corrupt, message);
+    let message = match Frame::of(json) {
+        Some(layer) => {
+            format!("this record was written through the layer {layer}; add it below the layer Atomic")
+        }
+        None => "this record of the layer Atomic is damaged; restore a snapshot into a new store".to_owned(),
+    };
+    let damaged = || Error::new(ErrorKind::Corrupt, &message);
     versioned::decode_or("this record of the layer Atomic", json, FORMAT, damaged)
 }
 

@@ -1,0 +1,33 @@
+//! Jobs on a server whose stack file they cannot see.
+
+use std::os::unix::fs::PermissionsExt;
+
+use crate::site::{Site, token};
+
+#[test]
+fn jobs_name_what_is_behind_a_server() {
+    let site = Site::new();
+    site.write(
+        "server.toml",
+        "store = { home = 'data', copies = ['replica'] }
+        layer = [{ cache = { mode = 'bounded-staleness', capacity = '1MiB', max-age = '1h' } }]",
+    );
+    site.run("init server.toml").expect(0);
+    site.run("init backup").expect(0);
+    site.write("tokens.toml", &token("secret", "read-write"));
+    let (_server, address) =
+        site.start("serve store --store server.toml --listen 127.0.0.1:0 --tokens tokens.toml");
+    std::fs::write(site.path("key"), "1".repeat(64)).unwrap();
+    std::fs::set_permissions(site.path("key"), PermissionsExt::from_mode(0o600)).unwrap();
+    let layer = "layer = [{ encrypt = { keys = [{ id = '1', file = 'key' }] } }]";
+    site.write("client.toml", &format!("store = 'leasehold://{address}'\n{layer}"));
+    let output = |command: &str| {
+        let outcome = site.run_with_token("secret", &format!("--store client.toml {command}")).expect(0);
+        outcome.stdout + &outcome.stderr
+    };
+    output("put a 1");
+    for command in ["maintain", "check", "rekey"] {
+        assert!(output(command).contains("behind a server"), "{command}");
+    }
+    assert!(output("snapshot create backup").contains("can have old values"));
+}
