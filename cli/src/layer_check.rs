@@ -43,11 +43,16 @@ pub(crate) async fn with_value<T, E>(
     Ok(result)
 }
 
-/// Refuses records of locks, ids and logs through a layer that the programs lack.
+/// Refuses records of locks, ids and members through a layer that the programs lack.
 pub(crate) async fn for_records(stack: &Stack, store: &Store) -> Result<(), CliError> {
     if stack.encrypts() {
         for_files(store).await?;
     }
+    for_checksums(stack).await
+}
+
+/// Refuses records through a layer `verify` that no program has. They could not read them.
+pub(crate) async fn for_checksums(stack: &Stack) -> Result<(), CliError> {
     match Box::pin(stack.check_verify_is_used()).await {
         Err(error) if error.kind() == ErrorKind::InvalidInput => Err(error.into()),
         _ => Ok(()),
@@ -82,6 +87,12 @@ pub(crate) async fn for_files(store: &Store) -> Result<(), CliError> {
 pub(crate) async fn for_job(store: &Store) -> Result<(), CliError> {
     if !Encoding::of(store).encrypts() {
         return Ok(());
+    }
+    // All values can be damaged. The key is right if it decrypts a record of an earlier job.
+    for record in [ORIGIN, SNAPSHOT_HISTORY] {
+        if matches!(store.head(record).await, Ok(Some(_))) {
+            return Ok(());
+        }
     }
     let Some(key) = Box::pin(Sample::of(store, None, |fit| fit == Fit::OtherKey)).await.first else {
         return Ok(());

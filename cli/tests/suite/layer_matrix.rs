@@ -84,3 +84,11 @@ fn encrypted_record_of_atomic_is_not_called_damaged() {
     );
     workspace.run("$LH --store plain.toml put b 1").expect_error(4, "through the layer encrypt");
 }
+
+#[test]
+fn store_whose_values_are_all_damaged_can_be_restored() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'" "$secret"; $LH put a 1; $LH snapshot create backup; echo damaged > data/a"#,
+    );
+    workspace.run("$LH snapshot restore backup --replace; test $($LH get a) = 1").expect(0);
+}
