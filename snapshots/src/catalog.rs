@@ -2,7 +2,7 @@
 //!
 //! Every change is one conditional write, and can be retried if its outcome is unknown.
 
-use std::{collections::HashSet, time::SystemTime};
+use std::{cmp::Ordering, collections::HashSet, time::SystemTime};
 
 use leasehold_core::{Backoff, Bytes, Capability, Change, Error, ErrorKind, Json, Result, Store, versioned};
 use serde::{Deserialize, Serialize};
@@ -129,12 +129,7 @@ impl Catalog {
         let base = self.unfinished.remove(index).base;
         let increments = base.and_then(|base| self.find(&base)).map_or(0, |base| base.increments + 1);
         // A slow or resumed snapshot has older values than those that have started after it.
-        let is_later = |other: &Snapshot| {
-            let origins = other.origin.as_ref().zip(finished.origin.as_ref());
-            origins.is_some_and(|(other, own)| {
-                own.id.is_some() && other.id == own.id && other.generation > own.generation
-            })
-        };
+        let is_later = |other: &Snapshot| compare_generations(other, finished) == Some(Ordering::Greater);
         let position = self.snapshots.iter().position(is_later).unwrap_or(self.snapshots.len());
         self.snapshots.insert(position, Snapshot { increments, ..finished.clone() });
         true
@@ -149,17 +144,27 @@ impl Catalog {
 
     /// Adds the finished snapshots that the catalog lacks, each at its place by age.
     pub(crate) fn recover(&mut self, found: &[Snapshot]) -> bool {
-        let count = self.snapshots.len();
+        let mut is_changed = false;
         for snapshot in found {
+            // An earlier repair may have had a wrong key.
+            self.snapshots
+                .retain(|old| old.id != snapshot.id || !old.lacks_its_end() || snapshot.lacks_its_end());
             if !self.removable().contains(&*snapshot.id) {
                 self.unfinished.retain(|unfinished| unfinished.id != snapshot.id);
                 let is_older = |other: &Snapshot| Self::age_order(other) <= Self::age_order(snapshot);
-                let at = self.snapshots.iter().rposition(is_older).map_or(0, |older| older + 1);
+                // A clock can be wrong, so the generations decide among the snapshots of one store.
+                let is_before =
+                    |other: &Snapshot| compare_generations(other, snapshot) == Some(Ordering::Less);
+                let is_after =
+                    |other: &Snapshot| compare_generations(other, snapshot) == Some(Ordering::Greater);
+                let at = self.snapshots.iter().rposition(|other| is_older(other) || is_before(other));
+                let at = at.map_or(0, |older| older + 1);
+                let at = self.snapshots[..at].iter().position(is_after).unwrap_or(at);
                 self.snapshots.insert(at, Snapshot { increments: MAX_INCREMENTS, ..snapshot.clone() });
-                self.format = format::NUMBER;
+                (self.format, is_changed) = (format::NUMBER, true);
             }
         }
-        self.snapshots.len() > count
+        is_changed
     }
 
     /// Returns a key that sorts snapshots from the oldest to the newest.
@@ -220,4 +225,10 @@ impl Catalog {
     pub(crate) fn knows(&self, id: &str) -> bool {
         self.removable().contains(id) || self.unfinished.iter().any(|unfinished| unfinished.id == id)
     }
+}
+
+/// Returns the order in which one store has started two snapshots, or `None` for different stores.
+fn compare_generations(one: &Snapshot, other: &Snapshot) -> Option<Ordering> {
+    let (one, other) = one.origin.as_ref().zip(other.origin.as_ref())?;
+    (one.id.is_some() && one.id == other.id).then(|| one.generation.cmp(&other.generation))
 }

@@ -63,11 +63,17 @@ pub(crate) async fn repair(store: &Store, is_dry_run: bool, key_is_lost: bool) -
         catalog => (catalog?, None),
     };
     let (mut found, mut can_read) = (Vec::new(), false);
-    for (id, part) in indexes.iter().filter(|(id, _)| !catalog.removable().contains(id.as_str())) {
-        let (snapshot, is_readable) = recover(store, id, part, is_lost).await?;
+    let is_known =
+        |id: &str| catalog.removable().contains(id) && !catalog.find(id).is_some_and(Snapshot::lacks_its_end);
+    for (id, part) in indexes.iter().filter(|(id, _)| !is_known(id)) {
+        let (snapshot, is_readable) = match recover(store, id, part, is_lost).await {
+            // An earlier repair has accepted the loss of this key.
+            Err(error) if MissingKey::of(&error).is_some() && catalog.find(id).is_some() => continue,
+            recovered => recovered?,
+        };
         can_read |= is_readable;
         // An unfinished snapshot can still be continued.
-        if !(snapshot.missing.is_truncated && catalog.knows(id)) {
+        if !(snapshot.lacks_its_end() && catalog.knows(id)) {
             found.push(snapshot);
         }
     }

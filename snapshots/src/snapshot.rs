@@ -101,6 +101,11 @@ impl Snapshot {
         self.origin.as_ref()?.encodings
     }
 
+    /// Returns `true` if a repair has added this snapshot without the last part of its index.
+    pub(crate) fn lacks_its_end(&self) -> bool {
+        self.missing.is_truncated && self.origin.is_none()
+    }
+
     /// Returns `true` if `store` has another identity than the source of this snapshot.
     ///
     /// Returns `false` if one of them has none, as a store of which no snapshot was created.

@@ -164,3 +164,20 @@ async fn newer_format_is_refused_and_kept() {
     assert!(error.message().contains("format 3"), "{error}");
     assert_eq!(target.list("").await.unwrap().len(), 1);
 }
+
+#[tokio::test]
+async fn repair_keeps_the_order_of_snapshots_with_a_wrong_clock() {
+    let [source, target, _] = stores();
+    let mut ids = Vec::new();
+    for day in [10, 11, 3, 12, 2] {
+        let time = std::time::UNIX_EPOCH + std::time::Duration::from_hours(24 * day);
+        let target = target.clone().with_environment(leasehold_testkit::with_wall_time(move || time));
+        ids.push(repository(&target).create(&source).await.unwrap().id);
+    }
+    target.delete(CATALOG).await.unwrap();
+    repository(&target).repair().await.unwrap();
+    assert_eq!(
+        Vec::from_iter(repository(&target).finished().await.unwrap().into_iter().map(|it| it.id)),
+        ids
+    );
+}

@@ -245,3 +245,19 @@ fn encodings_in_the_catalog_match_the_sample() {
     assert!(snapshot.is_of_a_copy() && snapshot.encodings().unwrap().repository.encrypts());
     assert_eq!(snapshot.encryption_keys().unwrap(), ["2025"]);
 }
+
+#[tokio::test]
+async fn repair_with_the_right_key_corrects_one_with_a_wrong_key() {
+    let [source, target, _] = stores();
+    fill(&source).await;
+    for ids in [&[1][..], &[2, 1]] {
+        repository(&encrypted(&target, ids)).create(&source).await.unwrap();
+    }
+    target.delete(CATALOG).await.unwrap();
+    let wrong = KeyRing::new("2", [2; 32]).unwrap().with_key("1", [9; 32]).unwrap();
+    repository(&target.clone().layer(Encrypt::new(wrong))).repair().await.unwrap();
+    let right = repository(&encrypted(&target, &[2, 1]));
+    assert_eq!(right.repair().await.unwrap().len(), 1);
+    let complete = Vec::from_iter(right.finished().await.unwrap().iter().map(crate::Snapshot::is_complete));
+    assert_eq!(complete, [true, true]);
+}
