@@ -173,8 +173,8 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
             true => Box::pin(sync_older(&stack, skip_ids)).await,
             false => Box::pin(skip_ids.raise_in_clone(&stack)).await,
         };
-        for tiered in opened.tiered.iter().filter(|_| accept_older) {
-            Box::pin(check_cold_values(tiered)).await?;
+        for tiered in &opened.tiered {
+            Box::pin(check_cold_values(tiered, accept_older)).await?;
         }
         raised?;
         skip_ids.warn_of_other_namespaces(&stack).await;
@@ -313,9 +313,20 @@ async fn sync_older(stack: &Stack, skip_ids: SkipIds) -> Result<(), CliError> {
     Box::pin(skip_ids.raise_above_kept(stack, &opened)).await.and(synced)
 }
 
-/// Fails if a later run has deleted cold values that the adopted hot store still refers to.
-async fn check_cold_values(tiered: &TieredStore) -> Result<(), CliError> {
-    match tiered.run_with(TierPassOptions::default().dry_run(true)).await?.stats.missing {
+/// Warns of cold values that the adopted hot store lacks, as an incomplete copy does.
+///
+/// Fails if it `is_older`, and a later run has deleted cold values that it still refers to.
+async fn check_cold_values(tiered: &TieredStore, is_older: bool) -> Result<(), CliError> {
+    let stats = tiered.run_with(TierPassOptions::default().dry_run(true)).await?.stats;
+    if stats.kept + stats.swept > 0 {
+        output::print_error(&format!(
+            "warning: no key refers to {} in the cold store, which a tier run deletes after the grace period; if the \
+             hot store may lack keys, see `leasehold tier recover --help` before that",
+            output::values(stats.kept + stats.swept)
+        ));
+    }
+    match stats.missing {
+        _ if !is_older => Ok(()),
         0 => Ok(()),
         missing => Err(CliError::new(
             EXIT_FAILED,

@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use leasehold::{
     Stack,
     coordination::{IdAllocator, IdRange},
-    safety::{Identity, Role},
+    safety::Identity,
 };
 use serde_json::{Value, json};
 
@@ -110,14 +110,7 @@ async fn with_ids<T>(
     change: impl AsyncFnOnce(&IdAllocator) -> leasehold::Result<T>,
 ) -> Result<T, CliError> {
     let (store, stack) = (store::open_shared(url).await?, Stack::from_url(url)?);
-    if let Ok((_, Some(member))) = Box::pin(store::find_membership(&stack)).await
-        && member.is_current()
-        && matches!(member.role(), Role::Copy(_))
-    {
-        return Err(CliError::usage(format!(
-            "{store} is a replica, whose primary allocates the same ids; use the stack file of the mirror"
-        )));
-    }
+    Box::pin(store::refuse_replica(&stack)).await?;
     layer_check::for_new_record(&store, &format!("_cluster/ids/{name}/")).await?;
     let is_clone = match stack.members().is_empty() {
         true => Box::pin(stack.has_copy()).await.unwrap_or(false),

@@ -62,7 +62,7 @@ impl Stack {
     #[doc(hidden)]
     pub async fn check_originals_are_gone(&self, shared: &str, includes_adopted: bool) -> Result<()> {
         for stack in self.with_descendants() {
-            if let Some(Cloned { clone, original, is_adopted, .. }) = stack.find_original(self).await?
+            if let Some(Cloned { clone, original, is_adopted, .. }) = stack.find_original(self, None).await?
                 && (includes_adopted || !is_adopted)
             {
                 return Err(Error::invalid_input(format!(
@@ -84,7 +84,7 @@ impl Stack {
     #[doc(hidden)]
     pub async fn check_is_no_partial_clone(&self, peer: &Self) -> Result<()> {
         for (one, other) in [(self, peer), (peer, self)] {
-            if let Ok(Some(Cloned { has_same_role: true, .. })) = one.find_original(one).await
+            if let Ok(Some(Cloned { has_same_role: true, .. })) = one.find_original(one, None).await
                 && other.has_copy().await.is_ok_and(|is_copy| !is_copy)
             {
                 one.check_originals_are_gone("the other store", false).await?;
@@ -131,10 +131,9 @@ impl Stack {
             let members = self.source.members_mut().into_iter();
             let clones = join_all(members.map(|member| member.protect_peers(whole))).await;
             let Some(found) = clones.into_iter().flatten().next_back() else {
-                return self
-                    .find_original_in_time(whole)
-                    .await
-                    .filter(|found| found.has_same_role && !found.is_adopted);
+                // If the store fails or hangs, the keys of other stores must stay available.
+                let found = self.find_original(whole, Some(MAX_SERVER_WAIT)).await.unwrap_or_default();
+                return found.filter(|found| found.has_same_role && !found.is_adopted);
             };
             let message = format!(
                 "{} is a clone of {}, which still exists and may use this store, so nothing was written; for \
@@ -161,34 +160,30 @@ impl Stack {
             || self.has_regions()
     }
 
-    /// Returns `None` if the store fails or hangs, so that the keys of other stores stay available.
-    async fn find_original_in_time(&self, whole: &Self) -> Option<Cloned> {
-        self.unless_failed(self.find_original(whole)).await?
-    }
-
-    /// Returns the result of a `read` of this store, or `None` if it fails, or a server is late.
-    async fn unless_failed<T>(&self, read: impl Future<Output = Result<T>>) -> Option<T> {
-        if matches!(&self.source, Source::Url(url) if is_local(url)) {
-            return read.await.ok();
-        }
-        match select(pin!(read), SystemClock.sleep(MAX_SERVER_WAIT)).await {
-            Either::Left((result, _)) => result.ok(),
-            Either::Right(_) => None,
+    /// Returns the result of a `read` of this store, or a timeout if a server exceeds the `limit`.
+    async fn within<T>(&self, limit: Option<Duration>, read: impl Future<Output = Result<T>>) -> Result<T> {
+        let is_on_server = !matches!(&self.source, Source::Url(url) if is_local(url));
+        let Some(limit) = limit.filter(|_| is_on_server) else { return read.await };
+        match select(pin!(read), SystemClock.sleep(limit)).await {
+            Either::Left((result, _)) => result,
+            Either::Right(_) => Err(Error::new(ErrorKind::Timeout, "the server has not responded in time")),
         }
     }
 
     /// Looks for the original of a single store of `whole`, below its layers and above them.
-    async fn find_original(&self, whole: &Self) -> Result<Option<Cloned>> {
+    ///
+    /// `limit` is the time for the requests to each of the two.
+    async fn find_original(&self, whole: &Self, limit: Option<Duration>) -> Result<Option<Cloned>> {
         if !matches!(&self.source, Source::Url(url) if is_local(url) || is_bucket(url)) {
             return Ok(None);
         }
         let layered = self.with_changing_layers();
         if !layered.layers.is_empty()
-            && let Some(found) = Box::pin(layered.read_original(whole)).await?
+            && let Some(found) = Box::pin(layered.read_original(whole, limit)).await?
         {
             return Ok(Some(found));
         }
-        Box::pin(self.below_all_layers().read_original(whole)).await
+        Box::pin(self.below_all_layers().read_original(whole, limit)).await
     }
 
     fn with_changing_layers(&self) -> Self {
@@ -197,21 +192,33 @@ impl Stack {
         stack
     }
 
-    async fn read_original(&self, whole: &Self) -> Result<Option<Cloned>> {
-        let clone = self.open_as_member().await?.store;
-        // The store may be read-only, and the next process tries again.
-        _ = Identity::follow_rename(&clone).await;
-        let name = if_readable(Identity::name_of_original(&clone).await)?.flatten();
-        let Some(original) = name.filter(|name| *name != clone.to_string()) else { return Ok(None) };
-        let is_adopted = !Identity::is_clone(&clone).await?;
-        let own = if_readable(Membership::read(&clone).await)?.flatten().filter(Membership::is_current);
-        let has_same_role = match self.compare_roles(&clone, own.as_ref(), &original).await {
-            // Layers or permissions can make the records of an existing store unreadable.
-            Err(error) if matches!(error.kind(), ErrorKind::Corrupt | ErrorKind::PermissionDenied) => {
-                Some(own.is_some())
-            }
-            compared => compared.unwrap_or_default(),
+    async fn read_original(&self, whole: &Self, limit: Option<Duration>) -> Result<Option<Cloned>> {
+        use ErrorKind::{Corrupt, PermissionDenied, Throttled, Timeout, Unavailable};
+        let read_name = async {
+            let clone = self.open_as_member().await?.store;
+            // The store may be read-only, and the next process tries again.
+            _ = Identity::follow_rename(&clone).await;
+            let name = if_readable(Identity::name_of_original(&clone).await)?.flatten();
+            Ok(name.filter(|name| *name != clone.to_string()).map(|name| (clone, name)))
         };
+        let Some((clone, original)) = self.within(limit, read_name).await? else { return Ok(None) };
+        let read_role = async {
+            let role = if_readable(Membership::read(&clone).await)?.flatten().filter(Membership::is_current);
+            Ok((!Identity::is_clone(&clone).await?, role))
+        };
+        let (is_adopted, own) = self.within(limit, read_role).await?;
+        let has_same_role =
+            match self.within(limit, self.compare_roles(&clone, own.as_ref(), &original)).await {
+                // Layers or permissions can make the records of an existing store unreadable.
+                Err(error) if matches!(error.kind(), Corrupt | PermissionDenied) => Some(own.is_some()),
+                // The service has responded for the clone, so it would report a deleted bucket.
+                Err(error)
+                    if is_bucket(&original) && matches!(error.kind(), Throttled | Timeout | Unavailable) =>
+                {
+                    Some(own.is_some())
+                }
+                compared => compared.unwrap_or_default(),
+            };
         if let Some(has_same_role) = has_same_role {
             return Ok(Some(Cloned { clone, original, is_adopted, has_same_role }));
         }
@@ -250,7 +257,7 @@ impl Stack {
             if stack.members().is_empty() {
                 let stack = stack.with_changing_layers();
                 let read = async { Gate::last_deciders(&stack.open_as_member().await?.store, "").await };
-                names.extend(stack.unless_failed(read).await.unwrap_or_default());
+                names.extend(stack.within(Some(MAX_SERVER_WAIT), read).await.unwrap_or_default());
             }
         }
         names
@@ -270,7 +277,7 @@ impl Stack {
         let (address, service) = original.split_query();
         let is_at_same_service = (original.scheme(), service) == (own.scheme(), own.split_query().1);
         let parameters = &url[StoreUrl(url).split_query().0.len()..];
-        (is_at_same_service && !address.contains(['@', ' '])).then(|| format!("{address}{parameters}"))
+        (is_at_same_service && !address.contains('@')).then(|| format!("{address}{parameters}"))
     }
 }
 
@@ -293,6 +300,10 @@ mod tests {
         assert_eq!(
             url("s3://live/b?endpoint=http://own").unwrap(),
             "s3://live/b?region=x&endpoint=http://own"
+        );
+        assert_eq!(
+            url("s3://live/a b?endpoint=http://own").unwrap(),
+            "s3://live/a b?region=x&endpoint=http://own"
         );
         for name in
             ["s3://live?endpoint=http://other", "s3://live", "etcd://a?endpoint=http://own", "fs:/live"]

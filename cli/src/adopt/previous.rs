@@ -104,54 +104,82 @@ pub(super) async fn is_lost(name: &str) -> bool {
     lacks_sign(name, Sign::Role).await
 }
 
+/// Returns `true` if one of the stores in `name` is gone. The name of a combined store has several.
 async fn lacks_sign(name: &str, sign: Sign) -> bool {
-    time::timeout(RESPONSE_TIMEOUT, Box::pin(lacks_a_part(name, sign))).await != Ok(false)
-}
-
-/// Returns `true` if one of the URLs in `name` is gone. The name of a combined store has several.
-async fn lacks_a_part(name: &str, sign: Sign) -> bool {
-    let starts = name.match_indices(' ').map(|(space, _)| &name[space + 1..]);
-    for rest in [name].into_iter().chain(starts) {
-        let url = rest.split(' ').next().unwrap_or(rest).trim_end_matches(',');
-        // Each process that can write to the shared store can choose the name.
-        if StoreUrl(url).scheme().is_none() || check_address(url).is_err() || Stack::is_stack_file(url) {
-            continue;
-        }
-        let may_exist = is_original_in_use(url, "", sign).await.unwrap_or_else(|error| {
-            matches!(error.kind(), ErrorKind::Corrupt | ErrorKind::InvalidInput | ErrorKind::PermissionDenied)
-        });
-        if !may_exist && !starts_with_local_member(rest, sign).await {
+    let words = name.match_indices(' ').map(|(space, _)| space + 1);
+    let starts =
+        Vec::from_iter([0].into_iter().chain(words).filter(|start| {
+            StoreUrl(name[*start..].split(' ').next().unwrap_or_default()).scheme().is_some()
+        }));
+    for (index, start) in starts.iter().enumerate() {
+        if is_gone(&name[*start..*starts.get(index + 1).unwrap_or(&name.len())], sign).await {
             return true;
         }
     }
     false
 }
 
-/// Finds an underlying store whose path contains spaces, or is followed by a namespace.
-async fn starts_with_local_member(text: &str, sign: Sign) -> bool {
-    let is_local = matches!(StoreUrl(text).scheme(), Some("fs" | "sqlite"));
-    let ends = text.match_indices([' ', ',', '/']).map(|(end, _)| end).chain([text.len()]);
-    for (url, rest) in
-        ends.map(|end| text.split_at(end)).filter(|(url, _)| is_local && !Stack::is_stack_file(url))
-    {
-        let namespace = rest.split([' ', ',']).next().unwrap_or_default().trim_start_matches('/');
-        // The namespace of a combined store follows the path of its last underlying store.
-        for namespace in [namespace, ""] {
-            // The layers of a store can make its record unreadable.
-            let is_in_use = is_original_in_use(url, namespace, sign).await;
-            if is_in_use.unwrap_or_else(|error| error.kind() == ErrorKind::Corrupt) {
-                return true;
+/// Returns `true` if no store is in use whose name is a start of `text`.
+async fn is_gone(text: &str, sign: Sign) -> bool {
+    use ErrorKind::{Corrupt, InvalidInput, PermissionDenied, Throttled, Timeout, Unavailable};
+    for (index, (url, namespace)) in readings(text).into_iter().enumerate() {
+        // Each process that can write to the shared store can choose the name.
+        if check_address(url).is_err() || Stack::is_stack_file(url) {
+            if index == 0 {
+                return false;
             }
+            continue;
+        }
+        match is_original_in_use(url, namespace, sign).await.map_err(|error| error.kind()) {
+            // The layers of a store can make its record unreadable.
+            Ok(true) | Err(Corrupt | Throttled) => return false,
+            // Later readings need not be valid URLs.
+            Err(InvalidInput | PermissionDenied) if index == 0 => return false,
+            // All readings name the same server, or the same mount.
+            Err(Timeout) => break,
+            Err(Unavailable) if url.contains("://") => break,
+            _ => {}
         }
     }
-    false
+    true
+}
+
+/// Returns each URL and namespace with which `text` can start. Both can contain spaces.
+fn readings(text: &str) -> Vec<(&str, &str)> {
+    let is_local = matches!(StoreUrl(text).scheme(), Some("fs" | "sqlite"));
+    // Without its parameters, a URL would name another server.
+    let parameters = text.find('?').filter(|_| !is_local).unwrap_or(0);
+    let ends = text.match_indices([' ', ',']).map(|(end, _)| end).chain([text.len()]);
+    // A comma inside of a word separates the hosts of one server.
+    let ends = ends.filter(|end| *end > parameters && (is_local || !is_inside_word(text, *end)));
+    let mut readings = Vec::new();
+    for name in ends.map(|end| &text[..end]) {
+        readings.push((name, ""));
+        for (slash, _) in name.match_indices('/').filter(|_| is_local) {
+            // The namespace of a combined store follows the path of its last underlying store.
+            readings.extend([(&name[..slash], &name[slash + 1..]), (&name[..slash], "")]);
+        }
+    }
+    readings
+}
+
+fn is_inside_word(text: &str, position: usize) -> bool {
+    text[position..].strip_prefix(',').is_some_and(|rest| !rest.is_empty() && !rest.starts_with(' '))
 }
 
 async fn is_original_in_use(url: &str, namespace: &str, sign: Sign) -> Result<bool> {
-    let store = Stack::from_url(url)?.open_as_member().await?.store;
-    let store = if namespace.is_empty() { store } else { store.namespace(namespace)? };
+    let first_read = async {
+        let store = Stack::from_url(url)?.open_as_member().await?.store;
+        let store = if namespace.is_empty() { store } else { store.namespace(namespace)? };
+        Membership::read(&store).await.map(|member| (store, member))
+    };
+    // A store that has responded once is only slow.
+    let Ok(read) = time::timeout(RESPONSE_TIMEOUT, Box::pin(first_read)).await else {
+        return Err(Error::new(ErrorKind::Timeout, "the store does not respond"));
+    };
+    let (store, member) = read?;
     // If the store has left its combined store, the programs continue with its replacement.
-    let is_in_use = Membership::read(&store).await?.is_some()
+    let is_in_use = member.is_some()
         || sign == Sign::RoleOrBlocks && store.list("_cluster/blocks/").stream().try_next().await?.is_some();
     Ok(is_in_use && !Identity::is_clone(&store).await?)
 }

@@ -1,5 +1,9 @@
 //! A stack file for staging that names a clone, and one store of production.
 
+use std::time::Duration;
+
+use leasehold_fault_proxy::{ErrorResponse, Fault, RequestMatcher, Until};
+
 use crate::{
     conformance::Bucket,
     second_generation::workspace,
@@ -28,6 +32,62 @@ fn partial_clone_of_buckets_changes_no_key_of_its_original() {
     run("$LH --store clone.toml del a").expect_error(2, "which still exists");
     assert_eq!(run("$LH get a").stdout, "1");
     run(r#"rm -r "$objects/live%"; $LH --store clone.toml del a"#).expect(0);
+}
+
+#[test]
+fn original_is_found_with_any_name_and_at_any_speed() {
+    let slow_down = Fault::Reject(ErrorResponse::slow_down());
+    let delay = Fault::HoldReply(Until::After(Duration::from_secs(4)));
+    for (name, fault) in [("my app", None), ("app", Some(slow_down)), ("app", Some(delay))] {
+        let (bucket, workspace) = (Bucket::start(), Workspace::new("true"));
+        let run = |script: &str| workspace.run(&format!("{}; {script}", bucket.shell_settings()));
+        run(&format!(
+            r#"echo 'store = [{{ keys = "a", url = "shared" }}, {{ url = "s3://tests/live/{name}/route" }}]' > stack.toml
+            echo 'store = {{ home = "s3://tests/live/{name}/mirror", copies = ["replica"] }}' > mirror.toml
+            $LH put a 1; $LH --store mirror.toml put a 1; $LH maintain mirror.toml; sed s/live/clone/ stack.toml > clone.toml
+            echo 'store = {{ home = "new", copies = ["replica"] }}' > new.toml
+            cd "$objects"; cp -a live% clone%; find clone% -type f -exec touch -t 202601010000 {{}} +"#
+        ))
+        .expect(0);
+        if let Some(fault) = fault {
+            bucket.proxy.always(RequestMatcher::any().path_contains("/live/"), fault);
+        }
+        for command in ["--store clone.toml del a", "mirror restore new.toml"] {
+            assert!(
+                run(&format!("$LH {command}")).expect(2).stderr.contains("still exists"),
+                "{name}: {command}"
+            );
+        }
+    }
+}
+
+#[test]
+fn member_with_a_space_in_its_namespace_is_not_lost() {
+    let workspace = workspace(
+        r#"stack home.toml "'my data'" "{ namespace = { name = 'my app' } }"
+        stack stack.toml "{ home = 'home.toml', copies = ['replica'] }"; $LH put a 1; $LH maintain
+        sed s/home.toml/new/ stack.toml > new.toml"#,
+    );
+    workspace.run("$LH mirror restore new.toml").expect_error(2, "still exists");
+    workspace.run("rm -r 'my data'; $LH mirror restore new.toml").expect(0);
+}
+
+#[test]
+fn replica_accepts_no_append() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH log create jobs; $LH maintain"#,
+    );
+    workspace.run("echo job | $LH --store replica log append jobs").expect_error(2, "is a replica");
+}
+
+#[test]
+fn adoption_of_a_partial_hot_store_warns() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ hot = 'data', cold = 'cold', min-idle = '0s', min-bytes = '64B' }"
+        seq 99 | $LH put a -; seq 99 | $LH put b -; $LH maintain
+        cp -a data new; rm -r data new/b; sed -i s/data/new/ stack.toml"#,
+    );
+    assert!(workspace.run("$LH adopt").expect(0).stderr.contains("no key refers to 1 value"));
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
     ListOptions, Result, Store,
+    safety::UNFINISHED_RESTORE,
     safety::{Phase, Role},
 };
 
@@ -137,8 +138,15 @@ pub(super) async fn for_recovery(tiered: &Tiered, accepts_empty_cold: bool) -> R
 /// Checks that the hot store is empty, and so may receive copies of the cold values.
 pub(super) async fn for_read_only(tiered: &Tiered) -> Result<ReservedKeys> {
     if find(&tiered.hot).await?.1.is_some() || has_keys(&tiered.hot).await? {
-        let message = "a recovery that only reads needs an empty store; use one, or run `leasehold detach` for a \
-                       clone of the hot store";
+        let message = match tiered.hot.list(UNFINISHED_RESTORE).await?.is_empty() {
+            true => {
+                "a recovery that only reads needs an empty store; use one, or run `leasehold detach` for a clone of \
+                 the hot store"
+            }
+            false => {
+                "an interrupted recovery that only reads cannot continue; start it again with a new, empty store"
+            }
+        };
         return refuse(&tiered.hot, message);
     }
     Ok(for_recovery(tiered, false).await?.reserved)
