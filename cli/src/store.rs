@@ -245,7 +245,7 @@ pub(crate) async fn is_replaced(stack: &Stack) -> bool {
     matches!(Box::pin(find_membership(stack)).await, Ok((_, Some(member))) if member.is_replaced())
 }
 
-/// Refuses a replica for a command that assigns ids or positions. Its primary assigns the same ones.
+/// Refuses a replica for a command that assigns ids or positions. Its primary assigns them, too.
 pub(crate) async fn refuse_replica(stack: &Stack) -> Result<(), CliError> {
     match find_membership(stack).await {
         Ok((store, Some(member))) if member.is_current() && matches!(member.role(), Role::Copy(_)) => {

@@ -101,8 +101,8 @@ impl ExportArgs {
                 .or_else(|error| Transferred::skipped_by(&key, error)),
         });
         let mut totals = self.transfer.copy_all(copies).await?;
-        // Unlike a snapshot, an export must also work after the loss of other underlying stores. The
-        // check comes last, because keys may have moved meanwhile.
+        // Unlike a snapshot, an export must also work after the loss of other underlying stores.
+        // The check comes last, because keys may have moved meanwhile.
         if Box::pin(stack.check_is_whole()).await.is_err_and(|error| error.kind() == ErrorKind::InvalidInput)
         {
             output::print_error(

@@ -170,7 +170,7 @@ async fn repair_keeps_the_order_of_snapshots_with_a_wrong_clock() {
     let [source, target, _] = stores();
     let mut ids = Vec::new();
     for day in [10, 11, 3, 12, 2] {
-        let time = std::time::UNIX_EPOCH + std::time::Duration::from_hours(24 * day);
+        let time = std::time::UNIX_EPOCH + Duration::from_hours(24 * day);
         let target = target.clone().with_environment(leasehold_testkit::with_wall_time(move || time));
         ids.push(repository(&target).create(&source).await.unwrap().id);
     }
