@@ -9,7 +9,7 @@ use leasehold::{
     coordination::{IdSkip, SequenceRecord},
     layers::KeptCopy,
     memory::Memory,
-    safety::{Encoding, Frame, Membership},
+    safety::{Encoding, Frame, Identity, Membership},
 };
 
 use super::sequences::Sequences;
@@ -104,8 +104,13 @@ impl SkipIds {
     /// Even if no id is skipped, it leaves the record by which a prune recognises such a store.
     pub(crate) async fn raise_in_clone(self, stack: &Stack) -> Result<(), CliError> {
         let store = stack.open_as_member().await.map_err(failed)?.store;
-        if !self.skips() && matches!(Frame::find(&store, Frame::changes_records).await, Ok(None)) {
-            SequenceRecord::unknown_in("").raise(&store, None, 0).await.map_err(failed)?;
+        match Frame::find(&store, Frame::changes_records).await {
+            Ok(None) if !self.skips() => {
+                SequenceRecord::unknown_in("").raise(&store, None, 0).await.map_err(failed)?
+            }
+            // The programs could not read that record, but they need not read those of an adoption.
+            Ok(Some(_)) => _ = Identity::adopt(&store).await?,
+            _ => {}
         }
         self.raise(&store).await
     }

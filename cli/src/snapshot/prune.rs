@@ -245,8 +245,10 @@ async fn find_descendant(
     Box::pin(store::refuse_partial_copy(&stack)).await?;
     Box::pin(refuse_cloned_follower(&stack.clone().without_writes())).await?;
     Box::pin(check_may_change_encoding(repository, Some(&store))).await?;
-    let is_descendant =
-        Box::pin(has_saved_ancestor(repository, &stack)).await? || Box::pin(has_original(&stack)).await;
+    // The record of a migration can be above the layers, and those of an adoption below them.
+    let is_descendant = has_predecessor(&store).await
+        || Box::pin(has_saved_ancestor(repository, &stack)).await?
+        || Box::pin(has_original(&stack)).await;
     Ok(is_descendant.then_some(store))
 }
 
@@ -264,7 +266,9 @@ async fn has_saved_ancestor(repository: &SnapshotRepository, stack: &Stack) -> R
     for prefix in prefixes {
         let store =
             prefix.strip_suffix('/').map_or_else(|| Ok(stored.clone()), |name| stored.namespace(name))?;
-        if Identity::is_clone(&store).await.unwrap_or(false) || has_predecessor(&store).await {
+        // A command without the key cannot raise the ids, but leaves the records of an adoption.
+        let is_adopted = Identity::read(&store).await.is_ok_and(|it| it.adoption().is_some());
+        if is_adopted || Identity::is_clone(&store).await.unwrap_or(false) || has_predecessor(&store).await {
             return Ok(true);
         }
     }

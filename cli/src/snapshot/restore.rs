@@ -2,7 +2,8 @@
 
 use clap::Args;
 use leasehold::{
-    Stack,
+    Capability, Stack,
+    safety::Identity,
     snapshots::{RestoreStats, SnapshotProgress},
 };
 use serde_json::json;
@@ -127,6 +128,14 @@ impl RestoreArgs {
             return Err(CliError::new(EXIT_NEGATIVE, message));
         }
         self.print(&snapshot.id, &stats)?;
+        if stats.is_opaque
+            && !self.dry_run
+            && destination.capabilities().supports(Capability::ConditionalPut)
+            && Identity::read(&destination).await.is_ok_and(|it| !it.is_original() && !it.is_copy())
+        {
+            // Without raised ids, only this record shows a prune that a new store was restored.
+            Identity::adopt(&destination).await?;
+        }
         if stats.is_opaque {
             output::print_error(
                 "warning: the values are encoded, so no ids were skipped; before programs use this store, run \

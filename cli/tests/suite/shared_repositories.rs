@@ -197,3 +197,21 @@ fn namespace_of_a_restored_store_prunes_no_original() {
     let prune = workspace.run("$LH --store staging.toml snapshot prune backup --keep 1").expect(0);
     assert!(prune.stdout.contains("2 complete snapshots remain"), "{prune:?}");
 }
+
+#[test]
+fn encrypted_staging_prunes_no_original() {
+    let mirror = "{ home = 'data', copies = ['replica'] }";
+    for (store, job, staging) in [
+        (mirror, "stack.toml", "cp -a data staging; $LH detach staging"),
+        ("'data'", "data", "$LH --store staging snapshot restore backup"),
+        ("'data'", "stack.toml", "$LH --store old put a 1; $LH migrate old staging.toml --offline"),
+    ] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{store}" "$secret"; stack staging.toml "'staging'" "$secret"; $LH put a 1; $LH maintain
+            for _ in 1 2; do $LH --store {job} snapshot create backup; done; {staging}
+            export LEASEHOLD_STORE=staging.toml; $LH put a 2; $LH snapshot create backup; $LH check --read"#
+        ));
+        let prune = workspace.run("$LH --store staging.toml snapshot prune backup --keep 1").expect(0);
+        assert!(prune.stdout.contains("3 complete snapshots remain"), "{staging}: {prune:?}");
+    }
+}
