@@ -29,6 +29,9 @@ const ALWAYS_UNCHECKED: [&str; 3] = [
     "copies that other programs have made, such as disk images and old versions in a bucket",
 ];
 
+/// The kind of the snapshots whose job may still run.
+const UNFINISHED: &str = "unfinished snapshots";
+
 #[derive(Args, Debug)]
 #[command(after_help = "\
 First put the new key at the start of `keys` in each stack file, and restart the programs. They can \
@@ -322,7 +325,7 @@ impl Findings {
                 unfinished.iter().filter(|it| KeyId::new(key_id).is_some_and(|key| it.is_written_with(key)));
             for (kind, ids) in [
                 ("snapshots", Vec::from_iter(saved.map(|snapshot| &snapshot.id))),
-                ("unfinished snapshots", Vec::from_iter(running.map(|snapshot| &snapshot.id))),
+                (UNFINISHED, Vec::from_iter(running.map(|snapshot| &snapshot.id))),
             ] {
                 self.needed.extend(ids.first().map(|first| Needed {
                     key_id: key_id.clone(),
@@ -332,6 +335,17 @@ impl Findings {
                     first: (*first).clone(),
                 }));
             }
+        }
+        if self
+            .needed
+            .iter()
+            .any(|needed| needed.kind == UNFINISHED && needed.store == repository.to_string())
+        {
+            output::print_note(&format!(
+                "a backup job may still write to {repository} with an old key; when it has ended, run this command \
+                 again; if it was killed, first delete its snapshot with `leasehold --store STORE snapshot prune \
+                 REPOSITORY SNAPSHOT`"
+            ));
         }
         let used: BTreeSet<_> = snapshots.iter().filter_map(Snapshot::encryption_keys).flatten().collect();
         for key_id in used.iter().filter(|id| !self.old_keys.contains(id)) {

@@ -50,8 +50,14 @@ fn rekey_waits_for_a_snapshot_with_the_old_key() {
         "until $LH --store new-stack.toml rekey new-repo.toml -n | grep -q unfinished || ! kill -0 $job; do
         sleep 0.05; done; kill -9 $job";
     workspace.run(&format!("{START}; {rotate}; start 5; {kill}")).expect(0);
-    let report = workspace.run("$LH --store new-stack.toml rekey new-repo.toml").expect(1).stdout;
-    assert!(report.contains("unfinished snapshots"), "{report}");
+    let rekey = "$LH --store new-stack.toml rekey new-repo.toml";
+    let report = workspace.run(rekey).expect(1);
+    assert!(report.stderr.contains("snapshot prune"), "{report:?}");
+    let line = report.stdout.lines().find(|line| line.contains("unfinished snapshots")).unwrap();
+    let id = line.rsplit('"').nth(1).unwrap();
+    workspace
+        .run(&format!("$LH --store new-stack.toml snapshot prune new-repo.toml {id}; {rekey}"))
+        .expect(0);
 }
 
 #[test]
