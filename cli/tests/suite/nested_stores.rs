@@ -149,9 +149,9 @@ fn division_of_a_store_moves_no_key_of_an_inner_one() {
             r#"stack inner.toml "'data'" "$app"; $LH --store data put own 1; {user}
             stack moves.toml "[{{ keys = 'own', url = 'data' }}, {{ url = 'new' }}]"
             stack stays.toml "[{{ keys = 'own', url = 'new' }}, {{ url = 'data' }}]"
-            stack partitions.toml "{{ partitions = ['data', 'other'] }}""#
+            stack partitions.toml "{{ partitions = ['data', 'other'] }}"; stack tiers.toml "{{ hot = 'data', cold = 'cheap' }}""#
         ));
-        for command in ["routes change data moves.toml", "init partitions.toml"] {
+        for command in ["routes change data moves.toml", "init partitions.toml", "init tiers.toml"] {
             workspace.run(&format!("$LH {command}")).expect_error(2, "would not find the keys that move");
         }
         workspace.run("$LH routes change data stays.toml").expect(0);

@@ -345,3 +345,30 @@ fn adoption_names_a_namespace_that_stays_a_clone() {
     assert!(workspace.run("$LH adopt data").expect(0).stderr.contains("\"app\" stays a clone"));
     assert!(!workspace.run("$LH adopt; $LH adopt data").expect(0).stderr.contains("stays a clone"));
 }
+
+#[test]
+fn saved_namespace_with_a_second_partition_is_no_clone() {
+    for layers in ["$app", "$app, $secret"] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "'data'" "{layers}"; $LH put a 1; $LH maintain; $LH snapshot create backup
+            stack stack.toml "{{ partitions = ['data', 'two'] }}" "{layers}"; $LH init"#
+        ));
+        workspace.run("$LH check --repository backup; $LH snapshot create backup; $LH maintain").expect(0);
+    }
+}
+
+#[test]
+fn encrypted_store_with_blocks_can_be_combined() {
+    for store in [
+        "{ partitions = ['data', 'two'] }",
+        "{ home = 'data', copies = ['two'] }",
+        "{ hot = 'data', cold = 'two' }",
+    ] {
+        let workspace = workspace(&format!(
+            r#"stack blocks.toml "'blocks'" "$secret"; stack stack.toml "'data'" "$secret"
+            $LH log create jobs --block-store blocks.toml; seq 3 | $LH log append jobs; $LH maintain
+            stack stack.toml "{store}" "$secret""#
+        ));
+        workspace.run("$LH init; $LH log repair jobs --adopt; $LH maintain; $LH check --read").expect(0);
+    }
+}

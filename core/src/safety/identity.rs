@@ -102,7 +102,7 @@ impl Identity {
         store.delete(SNAPSHOT_HISTORY).await?;
         // In the other order, an interruption would leave a second original with the old id.
         if records.id.is_some() {
-            store.put(format!("{}id", records.folder), store.environment().random_id()).await?;
+            store.put(&records.id_key, store.environment().random_id()).await?;
         }
         store.flush().await?;
         Self::adopt(store).await

@@ -4,13 +4,17 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Encoding, find_record};
+use super::{Encoding, Frame, Membership, find_record};
 use crate::{Capability, Error, ErrorKind, Object, Result, Store};
 
 /// The length of an id in hexadecimal digits.
 const DIGITS: usize = 32;
 /// The subfolder for records above `Encrypt` or `Verify`, which the store below cannot read.
 pub(super) const ENCODED: &str = "encoded/";
+/// The name of the record.
+const ID: &str = "id";
+/// Its name in an underlying store whose record [`ID`] was written through `Encrypt` or `Verify`.
+const UNDERLYING_ID: &str = "underlying-id";
 
 /// The random identity of a store, which is stored in the store itself.
 ///
@@ -58,26 +62,33 @@ pub(super) struct Records {
     /// `_leasehold/`, and once more for each combined store that the store consists of.
     pub(super) folder: String,
     pub(super) id: Option<StoreId>,
+    /// The key of the record with the id.
+    pub(super) id_key: String,
 }
 
 impl Records {
     /// Reads the identity of `store`.
     pub(super) async fn find(store: &Store) -> Result<Self> {
-        let (folder, record) = find_record(store, "id").await;
-        // A migration or a route below the layers leaves an id that they cannot read.
-        if record.as_ref().is_err_and(|error| error.kind() == ErrorKind::Corrupt)
-            && has_id_below_layers(store, &folder).await?
-        {
-            let folder = folder + ENCODED;
-            return Ok(Self { store: store.clone(), id: read_id(store, &folder).await?, folder });
-        }
-        let id = parse_id(store, &folder, record?).await?;
-        Ok(Self { store: store.clone(), folder, id })
+        let (folder, record) = find_record(store, ID).await;
+        let mut records = Self::at(store, folder, ID);
+        let unreadable = match async { records.parse_id(record?).await }.await {
+            Err(error) if error.kind() == ErrorKind::Corrupt => error,
+            id => return Ok(Self { id: id?, ..records }),
+        };
+        records = if records.has_id_below_layers().await? {
+            // A migration or a route below the layers leaves an id that they cannot read.
+            Self::at(store, records.folder + ENCODED, ID)
+        } else if records.has_id_above_layers().await? {
+            Self::at(store, records.folder, UNDERLYING_ID)
+        } else {
+            return Err(unreadable);
+        };
+        Ok(Self { id: records.read_id().await?, ..records })
     }
 
     /// Finds only the place of the records. The next request reports a store that fails.
     pub(super) async fn without_id(store: &Store) -> Self {
-        Self { store: store.clone(), folder: find_record(store, "id").await.0, id: None }
+        Self::at(store, find_record(store, ID).await.0, ID)
     }
 
     /// Returns the identity. Reads it again if there was none, because another process may have
@@ -85,7 +96,7 @@ impl Records {
     pub(super) async fn current_id(&self) -> Result<Option<StoreId>> {
         match &self.id {
             Some(id) => Ok(Some(id.clone())),
-            None => read_id(&self.store, &self.folder).await,
+            None => self.read_id().await,
         }
     }
 
@@ -94,9 +105,9 @@ impl Records {
         if self.id.is_none() {
             self.store.require(Capability::ConditionalPut)?;
             let id = self.store.environment().random_id();
-            self.id = match self.store.put(format!("{}id", self.folder), id.clone()).if_absent().await {
+            self.id = match self.store.put(&self.id_key, id.clone()).if_absent().await {
                 Ok(_) => Some(StoreId(id)),
-                Err(error) if error.is_conflict() => read_id(&self.store, &self.folder).await?,
+                Err(error) if error.is_conflict() => self.read_id().await?,
                 Err(error) => return Err(error),
             };
             self.store.flush().await?;
@@ -104,28 +115,45 @@ impl Records {
         let deleted = || Error::conflict("the id of the store was deleted while it was created; retry");
         self.id.clone().ok_or_else(|| deleted().with_store(&self.store))
     }
-}
 
-/// Distinguishes a plain id from one with a wrong key by its stored size, which lists return.
-async fn has_id_below_layers(store: &Store, folder: &str) -> Result<bool> {
-    let listed = store.list(format!("{folder}id")).await?;
-    Ok(Encoding::of(store).changes_records() && listed.iter().any(|id| id.metadata.size == DIGITS as u64))
-}
+    fn at(store: &Store, folder: String, name: &str) -> Self {
+        Self { store: store.clone(), id_key: format!("{folder}{name}"), folder, id: None }
+    }
 
-async fn read_id(store: &Store, folder: &str) -> Result<Option<StoreId>> {
-    parse_id(store, folder, store.get(format!("{folder}id")).await?).await
-}
+    /// Distinguishes a plain id from one with a wrong key by its stored size, which lists return.
+    async fn has_id_below_layers(&self) -> Result<bool> {
+        Ok(Encoding::of(&self.store).changes_records()
+            && self.store.list(&self.id_key).await?.iter().any(|id| id.metadata.size == DIGITS as u64))
+    }
 
-async fn parse_id(store: &Store, folder: &str, record: Option<Object>) -> Result<Option<StoreId>> {
-    let Some(object) = record else { return Ok(None) };
-    if object.metadata.size == DIGITS as u64 {
-        let bytes = object.bytes().await?;
-        if bytes.iter().all(u8::is_ascii_hexdigit) {
-            return Ok(Some(StoreId(String::from_utf8_lossy(&bytes).into_owned())));
+    /// Returns `true` if the store has joined a combined store below the layers that wrote its id.
+    async fn has_id_above_layers(&self) -> Result<bool> {
+        if Encoding::of(&self.store).changes_records() {
+            return Ok(false);
+        }
+        match Membership::read(&self.store).await {
+            Ok(Some(_)) => Frame::is_foreign(&self.store, &self.id_key).await,
+            Err(error) if error.kind() != ErrorKind::Corrupt => Err(error),
+            _ => Ok(false),
         }
     }
-    let message = format!(
-        "\"{folder}id\" is not the id of a store; check that all programs use the same layers, such as Encrypt"
-    );
-    Err(Error::new(ErrorKind::Corrupt, message).with_store(store))
+
+    async fn read_id(&self) -> Result<Option<StoreId>> {
+        self.parse_id(self.store.get(&self.id_key).await?).await
+    }
+
+    async fn parse_id(&self, record: Option<Object>) -> Result<Option<StoreId>> {
+        let Some(object) = record else { return Ok(None) };
+        if object.metadata.size == DIGITS as u64 {
+            let bytes = object.bytes().await?;
+            if bytes.iter().all(u8::is_ascii_hexdigit) {
+                return Ok(Some(StoreId(String::from_utf8_lossy(&bytes).into_owned())));
+            }
+        }
+        let message = format!(
+            "{:?} is not the id of a store; check that all programs use the same layers, such as Encrypt",
+            self.id_key
+        );
+        Err(Error::new(ErrorKind::Corrupt, message).with_store(&self.store))
+    }
 }

@@ -186,7 +186,8 @@ impl Found {
                     return Err(failure.clone());
                 }
                 if let Some(is_hidden) = is_hidden.filter(|_| known.is_none()) {
-                    let moves_keys = Kind::of_settings(settings) == Some(Kind::Partitions);
+                    let moves_keys =
+                        matches!(Kind::of_settings(settings), Some(Kind::Partitions | Kind::Tiered));
                     refuse_hidden_keys(members, is_hidden, moves_keys).await?;
                 }
                 Creation::default().complete(members, settings, &self.records).await?

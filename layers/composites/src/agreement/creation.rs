@@ -1,15 +1,17 @@
 //! Writes the records of new underlying stores, and takes them back if the stores overlap.
 
+use futures_util::stream::TryStreamExt;
 use leasehold_core::{
     Capability, Error, ErrorKind, Json, Result, Store,
-    safety::{Identity, Kind, Membership, Phase, Role, SNAPSHOT_HISTORY},
+    safety::{Identity, Kind, Membership, Origin, Phase, Role, SNAPSHOT_HISTORY},
 };
 
 use super::{
-    has_keys,
+    caller_keys, has_keys,
     overlap::{find_overlap, same_store},
     record::{Member, Record, find, replaced, update},
 };
+use crate::reserved_keys::is_origin;
 
 /// The records that one call has written.
 #[derive(Default)]
@@ -44,6 +46,9 @@ impl<'a> Creation<'a> {
         self.refuse_overlap(members, &first.id).await?;
         if first.phase == Phase::New {
             record_origins(members, settings).await?;
+            if Kind::of_settings(settings) == Some(Kind::Partitions) {
+                forget_origins_of_namespaces(members).await?;
+            }
             warn_of_used_stores(members).await;
             let mut exists = false;
             let activate = |stored: Option<Record>| {
@@ -119,6 +124,24 @@ async fn refuse_clones(members: &[Member<'_>]) -> Result<()> {
                 "{store} is a clone of another store, so it was not combined; name it alone with its layers, and run \
                  `leasehold adopt` if the original is never used again, or `leasehold detach` to use both"
             )));
+        }
+    }
+    Ok(())
+}
+
+/// Deletes the records that show a namespace as an original, until it is used again.
+///
+/// Partitions add the number of the store to each version, so it would count as a clone.
+async fn forget_origins_of_namespaces(members: &[Member<'_>]) -> Result<()> {
+    for Member { store, .. } in members {
+        let mut keys = caller_keys(store);
+        while let Some(key) = keys.try_next().await? {
+            if let Some(folder) =
+                Origin::folder_of(&key).filter(|_| is_origin(&key) && Origin::is_record(&key))
+                && !Origin::new(store, folder).is_copy().await?
+            {
+                store.delete(&key).await?;
+            }
         }
     }
     Ok(())

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use leasehold_core::{
     Change, Error, Json, Key, Result, Store,
-    safety::{Gate, GateOptions, Identity, KeptValues, Refusal},
+    safety::{Frame, Gate, GateOptions, Identity, KeptValues, Refusal, StoreId},
 };
 use serde::{Deserialize, Serialize};
 
@@ -242,9 +242,12 @@ impl Link {
     }
 
     pub(super) async fn home_id(&self) -> Result<Option<String>> {
-        match self.home.get(self.id_key()).await? {
-            Some(object) => object.text().await.map(Some),
-            None => Ok(None),
+        let Some(object) = self.home.get(self.id_key()).await? else { return Ok(None) };
+        let id = object.bytes().await?;
+        match Frame::of(&id) {
+            // The layers above the mirror have written it before the store became a primary.
+            Some(_) => Ok(StoreId::read(&self.home).await?.map(|id| id.to_string())),
+            None => Ok(Some(String::from_utf8_lossy(&id).into_owned())),
         }
     }
 
