@@ -28,12 +28,17 @@ fn opener_with(change: fn(Stack) -> Stack) -> Opener {
 }
 
 /// Returns the address under which a log in the store `home` finds the new block store `url`.
-pub(super) fn for_new_store(url: &str, home: &str) -> Result<String, CliError> {
+pub(super) async fn for_new_store(url: &str, home: &str) -> Result<String, CliError> {
     check(url)?;
-    if Stack::from_url(home)?.encrypts() && !Stack::from_url(url)?.encrypts() {
+    let stack = Stack::from_url(url)?;
+    if Stack::from_url(home)?.encrypts() && !stack.encrypts() {
         return Err(CliError::usage(format!(
             "the store of the log encrypts, but {url:?} does not; name a stack file with `encrypt`"
         )));
+    }
+    // The log cannot see the role of the store around a namespace, whose jobs would move the blocks.
+    if !stack.key_prefix().is_empty() {
+        Box::pin(stack.check_is_whole()).await?;
     }
     Ok(absolute(url))
 }

@@ -1,6 +1,7 @@
 //! The options and the reports for the block stores of a log.
 
 use clap::{Args, ValueEnum};
+use futures_util::future::try_join_all;
 use leasehold::{
     Stack, Store,
     log::{BlockStatus, BlockStores, Log, Placement},
@@ -44,9 +45,9 @@ enum Unit {
 
 impl BlockArgs {
     /// Returns the block stores for a log in the store `home`, if any are given.
-    pub(super) fn to_stores(&self, home: &str) -> Result<Option<BlockStores>, CliError> {
+    pub(super) async fn to_stores(&self, home: &str) -> Result<Option<BlockStores>, CliError> {
         let addresses = self.stores.iter().map(|url| addresses::for_new_store(url, home));
-        let mut stores = BlockStores::new(addresses.collect::<Result<Vec<_>, _>>()?);
+        let mut stores = BlockStores::new(try_join_all(addresses).await?);
         if let Some(count) = self.copies {
             stores = stores.copies(count);
         }

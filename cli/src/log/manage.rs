@@ -67,7 +67,7 @@ pub(super) struct CreateArgs {
 
 impl CreateArgs {
     pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
-        let block_stores = self.blocks.to_stores(url)?;
+        let block_stores = self.blocks.to_stores(url).await?;
         let mut create =
             Log::create(&store_for_new_log(url, &self.name).await?, &self.name).opener(&opener());
         if let Some(stores) = block_stores {

@@ -84,7 +84,8 @@ impl RepairArgs {
             let is_known =
                 log.block_status().await?.is_some_and(|it| it.stores.iter().any(|it| it.address == *old));
             let old = if is_known { old.clone() } else { addresses::absolute(old) };
-            log.replace_block_store(&old, &addresses::for_new_store(new, url)?, self.accept_loss).await?;
+            log.replace_block_store(&old, &addresses::for_new_store(new, url).await?, self.accept_loss)
+                .await?;
         }
         if self.adopt {
             Box::pin(self.adopt(log, url)).await?;

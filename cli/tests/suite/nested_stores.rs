@@ -278,3 +278,14 @@ fn original_is_found_after_the_directory_of_its_job_is_removed() {
     );
     workspace.run("$LH adopt staging/stack.toml").expect_error(2, "still exists");
 }
+
+#[test]
+fn namespace_of_a_hot_store_becomes_no_block_store() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ hot = 'data', cold = 'cold' }"; stack inner.toml "'data'" "$app"
+        $LH init; $LH init other"#,
+    );
+    workspace
+        .run("$LH --store other log create jobs --block-store inner.toml")
+        .expect_error(2, "the hot store");
+}
