@@ -258,7 +258,7 @@ async fn refuse_inner_stores(stack: &Stack) -> Result<(), CliError> {
 async fn refuse_shared_blocks(stack: &Stack) -> Result<(), CliError> {
     let store = stack.open_existing().await?.store;
     // The command itself reports records that this key cannot read.
-    let owners = BTreeSet::from_iter(Gate::last_deciders(&store, "log-").await.unwrap_or_default());
+    let owners = BTreeSet::from_iter(Gate::last_deciders(&store, Gate::OF_LOG).await.unwrap_or_default());
     if owners.len() < 2 {
         return Ok(());
     }

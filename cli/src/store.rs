@@ -5,7 +5,7 @@ use std::path::{self, Path, PathBuf};
 use clap::Args;
 use leasehold::{
     ErrorKind, Key, OpenStack, Stack, Store,
-    safety::{Encoding, FOLDER, Identity, Membership, Role, SNAPSHOT_HISTORY, find_record},
+    safety::{Encoding, FOLDER, Gate, Identity, Membership, Role, SNAPSHOT_HISTORY, find_record},
     store_url::StoreUrl,
 };
 use serde_json::Value;
@@ -236,7 +236,7 @@ pub(crate) async fn is_trial(store: &Store) -> bool {
             // The guards of block stores show no replica.
             guards
                 .iter()
-                .all(|guard| guard.key.rsplit('/').next().is_some_and(|name| name.starts_with("log-")))
+                .all(|guard| guard.key.rsplit('/').next().is_some_and(|name| name.starts_with(Gate::OF_LOG)))
         })
 }
 

@@ -289,3 +289,18 @@ fn namespace_of_a_hot_store_becomes_no_block_store() {
         .run("$LH --store other log create jobs --block-store inner.toml")
         .expect_error(2, "the hot store");
 }
+
+#[test]
+fn block_store_without_blocks_counts_as_used() {
+    let workspace =
+        workspace("$LH init data; $LH init other; $LH --store other log create jobs --block-store blocks");
+    for store in [
+        "{ home = 'data', copies = ['blocks'] }",
+        "{ hot = 'data', cold = 'blocks' }",
+        "{ partitions = ['data', 'blocks'] }",
+        "{ old = 'data', new = 'blocks' }",
+    ] {
+        workspace.run(&format!(r#"echo "store = {store}" > stack.toml; $LH init"#)).expect_error(2, "keys");
+    }
+    workspace.run("seq 3 | $LH --store other log append jobs; $LH maintain other").expect(0);
+}

@@ -15,7 +15,7 @@ use std::{pin::pin, sync::Arc, time::Duration};
 use futures_util::{StreamExt, future::select, stream::FuturesUnordered};
 use leasehold_core::{
     Bytes, Error, ErrorKind, Result, Store,
-    safety::{GateOptions, Identity, check_outlasts},
+    safety::{Gate, GateOptions, Identity, check_outlasts},
 };
 
 pub use layout::{BlockStores, Placement};
@@ -151,6 +151,6 @@ impl Blocks {
     }
 
     fn gate_name(&self) -> String {
-        format!("log-{}", self.log_id)
+        format!("{}{}", Gate::OF_LOG, self.log_id)
     }
 }

@@ -4,9 +4,10 @@
 use std::time::Duration;
 
 use super::{
+    FOLDER,
     generation::{Pair, Standing, addresses},
     grace::{Deferred, KeptValues},
-    store_id::Records,
+    store_id::{ENCODED, Records},
 };
 use crate::{
     Body, Capability, DeleteOptions, Error, GetOptions, Key, Precondition, PutOptions, Result, Store, Version,
@@ -65,6 +66,19 @@ pub struct Gate {
 }
 
 impl Gate {
+    /// The start of the names of the guards that logs have in their block stores.
+    #[doc(hidden)]
+    pub const OF_LOG: &str = "log-";
+
+    /// Returns `true` if `key` shows that its store is a block store, even one without blocks.
+    #[doc(hidden)]
+    pub fn is_record_of_log(key: &str) -> bool {
+        let record = key.strip_prefix(FOLDER).map(|rest| rest.trim_start_matches(ENCODED));
+        record
+            .and_then(|record| record.strip_prefix("gates/"))
+            .is_some_and(|name| name.starts_with(Self::OF_LOG))
+    }
+
     /// Checks that `decider` may decide about `target`, and makes a
     /// [`checkpoint`](Self::checkpoint).
     ///

@@ -19,7 +19,7 @@ use std::future::ready;
 use futures_util::stream::{Stream, TryStreamExt};
 use leasehold_core::{
     Error, ErrorKind, Key, ListOptions, Result, Store,
-    safety::{Kind, Membership, Phase, PutHook, Role, find_record},
+    safety::{Gate, Kind, Membership, Phase, PutHook, Role, find_record},
 };
 
 use crate::{
@@ -315,10 +315,10 @@ async fn refuse_hidden_keys(members: &[Member<'_>], is_hidden: IsHidden<'_>, mov
     Ok(())
 }
 
-/// Lists the keys of callers.
+/// Lists the keys of callers, and the records of logs that will write blocks.
 fn caller_keys(store: &Store) -> impl Stream<Item = Result<Key>> + Unpin {
     let keys = store.adapter().list(ListOptions::default()).map_ok(|entry| entry.key);
-    keys.try_filter(|key| ready(!key.starts_with(FOLDER)))
+    keys.try_filter(|key| ready(!key.starts_with(FOLDER) || Gate::is_record_of_log(key)))
 }
 
 /// Returns the record in `store`, unless its combined store has ended.
