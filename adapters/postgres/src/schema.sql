@@ -37,7 +37,8 @@ CREATE OR REPLACE TRIGGER new_version AFTER UPDATE ON {values}
 
 -- Clients write through the following functions, because the server keeps the plans of their
 -- statements. Each returns NULL if it has changed nothing. Otherwise it also records the operation,
--- if `recorded` is set. The new version of a value is the id of the operation.
+-- if `recorded` is set. The new version of a value is the id of the operation. Its time grows even if
+-- the clock is set back, because recoveries order the values of a key by it.
 
 -- Stores a value. If `absent` is set, the key must not exist. `expected` is the current version, or
 -- NULL for any version.
@@ -48,15 +49,16 @@ CREATE OR REPLACE FUNCTION {put}(
 #variable_conflict use_column
 BEGIN
   IF expected IS NOT NULL THEN
-    UPDATE {values} SET version = $1, modified = clock_timestamp(), value = $3, bytes = $4, attributes = $5
+    UPDATE {values} AS old SET version = $1, value = $3, bytes = $4, attributes = $5,
+      modified = greatest(clock_timestamp(), old.modified + interval '1 microsecond')
       WHERE key = $2 AND version = expected;
   ELSIF absent THEN
     INSERT INTO {values} (version, key, value, bytes, attributes) VALUES ($1, $2, $3, $4, $5)
       ON CONFLICT (key) DO NOTHING;
   ELSE
-    INSERT INTO {values} (version, key, value, bytes, attributes) VALUES ($1, $2, $3, $4, $5)
-      ON CONFLICT (key) DO UPDATE SET version = $1, modified = clock_timestamp(), value = $3, bytes = $4,
-        attributes = $5;
+    INSERT INTO {values} AS old (version, key, value, bytes, attributes) VALUES ($1, $2, $3, $4, $5)
+      ON CONFLICT (key) DO UPDATE SET version = $1, value = $3, bytes = $4, attributes = $5,
+        modified = greatest(clock_timestamp(), old.modified + interval '1 microsecond');
   END IF;
   IF NOT FOUND THEN
     RETURN NULL;
@@ -91,7 +93,8 @@ DECLARE
   total bigint;
 BEGIN
   INSERT INTO {values} AS old (version, key, value) VALUES ($1, $2, delta::text)
-    ON CONFLICT (key) DO UPDATE SET version = $1, modified = clock_timestamp(),
+    ON CONFLICT (key) DO UPDATE SET version = $1,
+      modified = greatest(clock_timestamp(), old.modified + interval '1 microsecond'),
       value = (old.value::numeric + delta)::text
     WHERE CASE WHEN old.value ~ '^[+-]?[0-9]{1,19}$'
       THEN old.value::numeric + delta BETWEEN -9223372036854775808 AND 9223372036854775807 END

@@ -27,7 +27,7 @@
 //! |---|---|
 //! | `key` | the key |
 //! | `version` | the version: 32 random hexadecimal digits |
-//! | `modified` | the time of the write, in milliseconds since 1970 |
+//! | `modified` | the time of the write, in milliseconds since 1970; an overwrite never lowers it |
 //! | `attributes` | the attributes as a JSON object, or `NULL` if there are none |
 //! | `value` | the content: `TEXT` if it is UTF-8 without NUL and up to 1 MiB, otherwise `BLOB` |
 //!

@@ -91,9 +91,11 @@ pub(crate) fn put(
     let content: &dyn ToSql = if in_place { &space } else { &copied };
     let version = environment.random_id();
     let modified = environment.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64;
+    // Recoveries order the values of a key by their times, also after the clock was set back.
     let upsert = "INSERT INTO leasehold (key, version, modified, attributes, value)
                   VALUES (?1, ?2, ?3, ?4, ?5)
-                  ON CONFLICT (key) DO UPDATE SET version = excluded.version, modified = excluded.modified,
+                  ON CONFLICT (key) DO UPDATE SET version = excluded.version,
+                  modified = iif(excluded.modified < modified, modified + 1, excluded.modified),
                   attributes = excluded.attributes, value = excluded.value
                   RETURNING rowid";
     let row = connection

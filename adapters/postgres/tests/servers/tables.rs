@@ -146,3 +146,22 @@ async fn read_only_role_reads_and_is_not_called_a_standby() {
     let error = Postgres::open(server.url("t").replace("/postgres?", "/retired?")).await.unwrap_err();
     assert!(error.kind() == ErrorKind::Unavailable && error.message().contains("read_only"), "{error}");
 }
+
+#[tokio::test]
+async fn overwrite_after_a_clock_step_has_a_later_time() {
+    let Some(server) = Server::shared() else { return };
+    let store = server.open("stepped").await;
+    let time = async || store.head("a").await.unwrap().unwrap().modified.unwrap();
+    store.put("a", "1").await.unwrap();
+    server
+        .execute("UPDATE stepped SET version = gen_random_uuid(), modified = now() + interval '1 hour'")
+        .await;
+    let mut times = vec![time().await];
+    let version = store.put("a", "2").await.unwrap();
+    times.push(time().await);
+    store.put("a", "3").if_match(version).await.unwrap();
+    times.push(time().await);
+    store.increment("a", 1).await.unwrap();
+    times.push(time().await);
+    assert!(times.is_sorted_by(|earlier, later| earlier < later), "{times:?}");
+}

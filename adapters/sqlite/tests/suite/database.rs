@@ -284,3 +284,17 @@ async fn concurrent_opens_create_one_store() {
         assert_eq!(tasks.join_all().await.into_iter().max(), Some(8));
     }
 }
+
+#[tokio::test]
+async fn overwrite_after_a_clock_step_has_a_later_time() {
+    let directory = tempdir().unwrap();
+    let path = directory.path().join("app.db");
+    let store = open(&path).await;
+    let time = async || store.head("a").await.unwrap().unwrap().modified.unwrap();
+    store.put("a", "old").await.unwrap();
+    let step = "UPDATE leasehold SET version = 'ahead', modified = modified + 3600000";
+    Connection::open(&path).unwrap().execute(step, []).unwrap();
+    let ahead = time().await;
+    store.put("a", "new").await.unwrap();
+    assert!(time().await > ahead);
+}
