@@ -172,7 +172,7 @@ fn require_complete(snapshot: &Snapshot) -> Result<(), CliError> {
     let Snapshot { id, missing, .. } = snapshot;
     let next_step = match &missing.first_unreadable {
         Some(key) if key.contains("_cluster/logs/") => {
-            "check the encryption keys and layers of the store, and each log with `leasehold log show NAME`".to_owned()
+            "check the encryption keys and layers of the store, and its logs with `leasehold check --read`".to_owned()
         }
         Some(key) if let Some(prefix) = Membership::namespace_of(key) => {
             format!("the prefix {prefix:?} is only a part of a combined store, so save that store and each other prefix separately")

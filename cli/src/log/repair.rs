@@ -18,7 +18,7 @@ use crate::{
     adopt::check_may_take_blocks,
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
-    old_copy, output, store,
+    layer_check, old_copy, output, store,
 };
 
 #[derive(Args, Debug)]
@@ -59,12 +59,23 @@ pub(super) struct RepairArgs {
 
 impl RepairArgs {
     pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
-        let log = open(url, &self.name).await?;
         if !self.cut {
-            return self.repair(&log, url).await;
+            return self.repair(&open(url, &self.name).await?, url).await;
         }
+        let (stack, store) = (Stack::from_url(url)?, store::open_existing(url).await?);
         // The keys in the other underlying stores would look like gaps.
-        Box::pin(Stack::from_url(url)?.check_is_whole()).await?;
+        Box::pin(stack.check_is_whole()).await?;
+        if Log::replace_lost_settings(&store, &self.name, true).await? {
+            let fact = format!("log {:?} has lost its settings", self.name);
+            let result = "a shared log without a retention and without block stores";
+            if self.dry_run {
+                return Err(CliError::new(EXIT_FAILED, format!("{fact}; --cut would make it {result}")));
+            }
+            layer_check::for_records(&stack, &store).await?;
+            Log::replace_lost_settings(&store, &self.name, false).await?;
+            output::print_error(&format!("warning: {fact}, and becomes {result}"));
+        }
+        let log = open(url, &self.name).await?;
         let cuts = if self.dry_run { log.find_gaps().await? } else { log.cut_at_gaps().await? };
         if cuts.is_empty() {
             return output::print_line("the log has no gap").map(drop);

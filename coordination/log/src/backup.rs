@@ -14,7 +14,7 @@ mod import;
 
 use std::ops::Range;
 
-use leasehold_core::{Bytes, Error, Object, Result, Store};
+use leasehold_core::{Bytes, Error, ErrorKind, Object, Result, Store};
 use serde::{Deserialize, Serialize};
 
 pub use export::export;
@@ -27,7 +27,7 @@ use crate::{
     record::Record,
     root::Root,
     segment::{MAX_SEGMENT_BYTES, decode_end, segment_offsets},
-    settings::{LOGS, SETTINGS, Settings, State, check_name},
+    settings::{LOGS, LOST_SETTINGS_ADVICE, SETTINGS, Settings, State, check_name},
     slot::Slot,
     wire::{FORMAT, damaged},
 };
@@ -192,5 +192,5 @@ pub async fn cut_copy(store: &Store, folder: &str, opener: &Opener) -> Result<Ve
 }
 
 fn no_settings() -> Error {
-    damaged("the settings of the log are missing")
+    Error::new(ErrorKind::Corrupt, format!("the settings of the log are missing; {LOST_SETTINGS_ADVICE}"))
 }

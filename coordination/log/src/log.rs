@@ -5,6 +5,7 @@ mod create;
 mod cut;
 mod delete;
 mod delete_group;
+mod generations;
 mod layers;
 mod maintain;
 mod move_group;
@@ -21,6 +22,7 @@ use tokio::sync::OnceCell;
 pub use copies::{BlockStatus, BlockStoreStatus};
 pub use create::CreateLog;
 pub use cut::Cut;
+pub(crate) use generations::StoredGenerations;
 pub use status::{GroupStatus, LogStatus, PartitionStatus};
 
 use crate::{

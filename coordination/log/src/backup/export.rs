@@ -9,6 +9,7 @@ use super::{EarlyOffsets, Frame, RECORD_FRAME, SLOT_FRAME, SegmentName, groups::
 use crate::{
     Log, Opener, Position,
     cursor::Cursor,
+    log::StoredGenerations,
     partition::Partition,
     record::Record,
     root::Root,
@@ -32,6 +33,7 @@ pub async fn export(
     early: &EarlyOffsets,
     opener: &Opener,
 ) -> Result<BoxStream<'static, Result<Bytes>>> {
+    let stored = StoredGenerations::list(store, folder).await?;
     let found = Log::find(store, folder).await?.map(|(log, settings)| (log.with_opener(opener), settings));
     let Some((log, settings)) = found.filter(|(_, it)| matches!(it.state, State::Open | State::Resizing(_)))
     else {
@@ -39,8 +41,7 @@ pub async fn export(
     };
     let groups = Arc::new(SavedGroups::read(&log, &settings, early).await?);
     let (partitions, current) = (log.all_partitions(&settings), settings.current().number);
-    // These segments were listed before the settings were read, so no resize explains them.
-    if copied.iter().any(|name| name.generation > current) {
+    if stored.exceed(&settings) {
         return Err(damaged("the settings of the log are older than its last resize"));
     }
     // A resize may close the last generation at any time. The restored log does not continue it.

@@ -12,7 +12,7 @@ use crate::{
     partition::MAX_CONCURRENT_REQUESTS,
     record,
     retry::retry,
-    settings::{Generation, SETTINGS, Settings, State, check_partitions},
+    settings::{Generation, LOST_SETTINGS_ADVICE, SETTINGS, Settings, State, check_partitions},
 };
 
 impl Log {
@@ -103,10 +103,7 @@ impl CreateLog {
             // Another process may have created the log since the first read.
             let lost = || {
                 let fact = format!("log {:?} has messages, but its settings are missing", self.name);
-                Error::new(
-                    ErrorKind::Corrupt,
-                    format!("{fact}; restore a snapshot into this store, or use another name"),
-                )
+                Error::new(ErrorKind::Corrupt, format!("{fact}; {LOST_SETTINGS_ADVICE}"))
             };
             found = Some(Log::find(&self.store, &folder).await?.ok_or_else(lost)?.1);
         }

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use futures_util::TryStreamExt;
-use leasehold_core::{Error, ErrorKind, Key, Result, safety::Frame};
+use leasehold_core::{Error, ErrorKind, Key, Result, Store, safety::Frame};
 
-use super::Log;
+use super::{Log, StoredGenerations};
 use crate::{
     Position,
     backup::LogKey,
@@ -18,8 +18,9 @@ use crate::{
     retry::{self, retry},
     root::Root,
     segment::{IndexEntry, SegmentId},
-    settings::{Generation, Settings, State},
+    settings::{Settings, State},
     slot::Slot,
+    wire::needs_cut,
 };
 
 /// What a partition or a group has lost, returned by [`Log::cut_at_gaps`].
@@ -45,9 +46,8 @@ impl Log {
     /// process may use the log.** The values after a gap are not deleted, but moved. Returns the
     /// partitions that were changed.
     ///
-    /// # Errors
-    /// [`Corrupt`](ErrorKind::Corrupt) if the settings are older than the partitions. Those that
-    /// the settings know are still cut.
+    /// If the settings are older than a resize, they receive the partitions that have keys. The log
+    /// then continues in a new generation.
     ///
     /// # Cancel safety
     /// Call it again before the log is used.
@@ -59,26 +59,33 @@ impl Log {
     /// Returns what [`cut_at_gaps`](Self::cut_at_gaps) would do. This does not write.
     ///
     /// While the log is in use, this can report gaps that do not exist.
+    ///
+    /// # Errors
+    /// [`Corrupt`](ErrorKind::Corrupt) if the settings are older than the partitions.
     pub async fn find_gaps(&self) -> Result<Vec<Cut>> {
         self.cut(true).await
     }
 
     async fn cut(&self, is_dry_run: bool) -> Result<Vec<Cut>> {
-        let (settings, mut cuts) = (self.settings().await?, Vec::new());
-        // A resize can be repeated only after the partitions before it are whole.
-        let outdated = match self.check_generations(&settings).await {
-            Err(error) if error.kind() == ErrorKind::Corrupt => Some(error),
-            checked => checked.map(|()| None)?,
-        };
-        if !is_dry_run && outdated.is_none() {
+        let stored = StoredGenerations::list(&self.store, &self.folder).await?;
+        let (mut settings, mut cuts) = (self.settings().await?, Vec::new());
+        let is_outdated = stored.exceed(&settings);
+        if is_outdated && is_dry_run {
+            stored.extend(&mut settings)?;
+        } else if is_outdated {
+            settings = self.update_settings(|settings| stored.extend(settings)).await?;
+            let (name, count) = (self.name(), settings.current().partitions);
+            tracing::warn!(
+                "log {name:?} had lost a resize, and continues with a number of partitions of {count}"
+            );
+        } else if !is_dry_run {
             self.delete_later_offsets(&settings).await?;
         }
         let groups = progress::read_groups(self, &settings).await?;
         for partition in self.all_partitions(&settings) {
             let Position { generation, partition: number, .. } = partition.position(0);
             let is_current = generation == settings.current().number;
-            let is_open = settings.state == State::Open && outdated.is_none();
-            let must_be_closed = (!is_current || is_open).then_some(!is_current);
+            let must_be_closed = (!is_current || settings.state == State::Open).then_some(!is_current);
             let survey = Survey::read(&partition).await?;
             let (first, end) = (partition.position(survey.first), partition.position(survey.end.offset));
             let is_whole = survey.is_whole && must_be_closed.is_none_or(|closed| closed == survey.end.closed);
@@ -87,9 +94,7 @@ impl Log {
                 let folder = format!("cut/{}/", self.store.environment().random_id());
                 cut.kept = (!survey.excess.is_empty()).then(|| partition.key(&folder));
                 if !is_dry_run {
-                    survey
-                        .apply(&partition, &folder, !is_current || outdated.is_some() && survey.end.closed)
-                        .await?;
+                    survey.apply(&partition, &folder, !is_current).await?;
                 }
             }
             for (group, offsets) in &groups {
@@ -107,16 +112,22 @@ impl Log {
             }
             cuts.extend((!cut.is_lossless || survey.has_old_root).then_some(cut));
         }
-        let Some(error) = outdated else { return Ok(cuts) };
-        let ends = Vec::from_iter(cuts.iter().filter(|cut| !cut.is_lossless).map(|cut| cut.end.to_string()));
-        let was = if is_dry_run { "would be" } else { "was" };
-        Err(match ends.is_empty() {
-            true => error,
-            false => Error::new(
-                error.kind(),
-                format!("the log {was} cut at {}, and {}", ends.join(", "), error.message()),
-            ),
-        })
+        if !is_dry_run {
+            self.finish_resize().await?;
+        } else if is_outdated {
+            let ends =
+                Vec::from_iter(cuts.iter().filter(|cut| !cut.is_lossless).map(|cut| cut.end.to_string()));
+            let cut = if ends.is_empty() {
+                String::new()
+            } else {
+                format!(", and it would be cut at {}", ends.join(", "))
+            };
+            return Err(needs_cut(format!(
+                "the settings of log {:?} are older than its last resize{cut}",
+                self.name()
+            )));
+        }
+        Ok(cuts)
     }
 
     /// Deletes the offsets in lost generations. After a resize, groups would skip new messages.
@@ -127,36 +138,6 @@ impl Log {
             }
         }
         Ok(())
-    }
-
-    /// Checks that no partition has messages that the settings do not know.
-    async fn check_generations(&self, settings: &Settings) -> Result<()> {
-        let Generation { number, partitions } = settings.current();
-        let message = match (self.stored_partitions(number + 1).await?, self.stored_partitions(number).await?)
-        {
-            (Some(count), _) => format!(
-                "the settings of log {:?} are older than its last resize; repeat that `leasehold log resize` with the \
-                 same number of partitions, which is at least {count}, and then run `leasehold log repair --cut`",
-                self.name()
-            ),
-            (None, Some(count)) if count > partitions => format!(
-                "log {:?} has messages in {count} partitions, but its settings have only {partitions}; restore it \
-                 from a snapshot",
-                self.name()
-            ),
-            _ => return Ok(()),
-        };
-        Err(Error::new(ErrorKind::Corrupt, message))
-    }
-
-    /// Returns the number of partitions up to the last one with messages, if there is one.
-    async fn stored_partitions(&self, generation: u32) -> Result<Option<u32>> {
-        let prefix = self.key(&format!("{generation}/"));
-        let entries = retry(&self.store, || self.store.list(&prefix)).await?;
-        let names = entries.iter().filter_map(|entry| entry.key[prefix.len()..].split_once('/'));
-        let numbers =
-            names.filter(|(_, name)| *name != "root").filter_map(|(number, _)| number.parse::<u32>().ok());
-        Ok(numbers.max().map(|last| last.saturating_add(1)))
     }
 }
 
@@ -243,7 +224,7 @@ impl Survey {
         let is_whole = stored.is_some() && has_all_segments && !has_gap;
         excess.extend(numbers.range(end.slot..).map(|number| partition.slot_key(*number)));
         for key in excess.iter().chain([&partition.key("root")]).filter(|_| !is_whole) {
-            check_has_layers(partition, key).await?;
+            check_has_layers(&partition.store, key).await?;
         }
         Ok(Self { first, floor, end, excess, is_whole, has_old_root: floor != root.floor })
     }
@@ -302,8 +283,8 @@ fn lacks_slot(index: Result<Option<Vec<IndexEntry>>>, id: u64) -> Result<bool> {
 }
 
 /// Fails if the value of `key` only looks damaged, because the store lacks a layer.
-async fn check_has_layers(partition: &Partition, key: &str) -> Result<()> {
-    let stored = unless_damaged(retry::read(&partition.store, key).await)?.flatten();
+pub(super) async fn check_has_layers(store: &Store, key: &str) -> Result<()> {
+    let stored = unless_damaged(retry::read(store, key).await)?.flatten();
     let Some(layer) = stored.and_then(|(bytes, _)| Frame::of(&bytes)) else { return Ok(()) };
     Err(Error::invalid_input(format!(
         "{key:?} was written through the layer {layer}; open the store with that layer"
