@@ -637,3 +637,15 @@ fn snapshots_of_an_old_image_displace_no_history() {
     );
     workspace.run("$LH snapshot verify backup $(cut -d' ' -f1 good)").expect(0);
 }
+
+#[test]
+fn settings_of_a_deleted_log_hide_no_message_of_the_next() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; echo 0 | $LH log append jobs; $LH log delete jobs --force
+        key=_cluster/logs/jobs/settings; $LH get $key > old; $LH check --read || true; $LH snapshot create backup
+        $LH log create jobs; seq 12 | tee all | $LH log append jobs; $LH put $key @old --force"#,
+    );
+    workspace.run("$LH check").expect(4);
+    workspace.run("$LH snapshot create backup").expect(4);
+    workspace.run("$LH log repair jobs --cut; $LH check --read; $LH log read jobs | cmp - all").expect(0);
+}

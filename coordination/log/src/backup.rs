@@ -23,6 +23,7 @@ pub use import::{Import, ImportStart};
 
 use crate::{
     Cut, Log, Opener,
+    log::StoredGenerations,
     progress::FencedProgress,
     record::Record,
     root::Root,
@@ -179,14 +180,26 @@ impl LogKey {
 /// # Errors
 /// [`Corrupt`](leasehold_core::ErrorKind::Corrupt) if they are missing.
 pub async fn check_settings(store: &Store, folder: &str) -> Result<()> {
-    store.head(format!("{folder}{SETTINGS}")).await?.map(drop).ok_or_else(no_settings)
+    let is_deleted = match Log::find(store, folder).await {
+        Ok(found) => found.ok_or_else(no_settings)?.1.state == State::Deleted,
+        // The caller reports settings that it cannot read.
+        Err(_) => return store.head(format!("{folder}{SETTINGS}")).await?.map(drop).ok_or_else(no_settings),
+    };
+    if !is_deleted {
+        return Ok(());
+    }
+    let stored = StoredGenerations::list(store, folder).await?;
+    let found = Log::find(store, folder).await?.map(|(_, settings)| settings);
+    stored.without_settings(found.as_ref()).map_or(Ok(()), |_| Err(no_settings()))
 }
 
 /// Calls [`Log::cut_at_gaps`] for the copy of a log whose keys start with `folder`.
 pub async fn cut_copy(store: &Store, folder: &str, opener: &Opener) -> Result<Vec<Cut>> {
     match Log::find(store, folder).await? {
         None => Err(no_settings()),
-        Some((_, Settings { state: State::Deleting | State::Deleted, .. })) => Ok(Vec::new()),
+        Some((_, Settings { state: State::Deleting | State::Deleted, .. })) => {
+            check_settings(store, folder).await.map(|()| Vec::new())
+        }
         Some((log, _)) => log.with_opener(opener).cut_at_gaps().await,
     }
 }

@@ -5,7 +5,7 @@ use std::{future::ready, sync::Arc};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use leasehold_core::{BoxStream, Bytes, Error, Result, Store};
 
-use super::{EarlyOffsets, Frame, RECORD_FRAME, SLOT_FRAME, SegmentName, groups::SavedGroups};
+use super::{EarlyOffsets, Frame, RECORD_FRAME, SLOT_FRAME, SegmentName, groups::SavedGroups, no_settings};
 use crate::{
     Log, Opener, Position,
     cursor::Cursor,
@@ -35,6 +35,9 @@ pub async fn export(
 ) -> Result<BoxStream<'static, Result<Bytes>>> {
     let stored = StoredGenerations::list(store, folder).await?;
     let found = Log::find(store, folder).await?.map(|(log, settings)| (log.with_opener(opener), settings));
+    if stored.without_settings(found.as_ref().map(|(_, settings)| settings)).is_some() {
+        return Err(no_settings());
+    }
     let Some((log, settings)) = found.filter(|(_, it)| matches!(it.state, State::Open | State::Resizing(_)))
     else {
         return Ok(stream::iter([Ok(record(&Frame::Start { settings: None }))]).boxed());

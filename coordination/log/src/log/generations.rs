@@ -45,6 +45,19 @@ impl StoredGenerations {
         })
     }
 
+    /// Returns the first generation with messages of a log that has no settings.
+    ///
+    /// The `found` settings can be those of a deleted log with the same name.
+    pub(crate) fn without_settings(&self, found: Option<&Settings>) -> Option<Generation> {
+        let first = match found {
+            Some(deleted) if deleted.state == State::Deleted => deleted.current().number + 1,
+            Some(_) => return None,
+            None => 0,
+        };
+        let (&number, counts) = self.0.range(first..).find(|(_, counts)| counts.with_messages > 0)?;
+        Some(Generation { number, partitions: counts.with_keys })
+    }
+
     /// Adds the partitions that `settings` lack, and begins a resize.
     ///
     /// The last generation may have had more partitions, so new messages get another one. Otherwise
@@ -95,10 +108,8 @@ impl Log {
     pub async fn replace_lost_settings(store: &Store, name: &str, is_dry_run: bool) -> Result<bool> {
         let folder = folder(name)?;
         let stored = StoredGenerations::list(store, &folder).await?;
-        let first = stored.0.iter().find(|(_, counts)| counts.with_messages > 0);
-        let (Some((&number, counts)), None) = (first, Self::find(store, &folder).await?) else {
-            return Ok(false);
-        };
+        let found = Self::find(store, &folder).await?.map(|(_, settings)| settings);
+        let Some(first) = stored.without_settings(found.as_ref()) else { return Ok(false) };
         if let Some(entry) = store.list(&folder).stream().try_next().await? {
             check_has_layers(store, &entry.key).await?;
         }
@@ -106,7 +117,7 @@ impl Log {
             id: store.environment().random_id(),
             exclusive: false,
             state: State::Open,
-            generations: vec![Generation { number, partitions: counts.with_keys }],
+            generations: vec![first],
             retention: Retention::default(),
             restored_from: None,
             restored_checksum: None,
@@ -115,7 +126,9 @@ impl Log {
         };
         stored.extend(&mut settings)?;
         if !is_dry_run {
-            let create = |old: Option<Settings>| Ok(old.unwrap_or_else(|| settings.clone()));
+            let create = |old: Option<Settings>| {
+                Ok(old.filter(|old| Some(old) != found.as_ref()).unwrap_or_else(|| settings.clone()))
+            };
             record::update(store, &format!("{folder}{SETTINGS}"), create).await?;
         }
         Ok(true)
