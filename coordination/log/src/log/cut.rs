@@ -76,7 +76,7 @@ impl Log {
             settings = self.update_settings(|settings| stored.extend(settings)).await?;
             let (name, count) = (self.name(), settings.current().partitions);
             tracing::warn!(
-                "log {name:?} had lost a resize, and continues with a number of partitions of {count}"
+                "log {name:?} had lost a resize, and its number of partitions is {count}"
             );
         } else if !is_dry_run {
             self.delete_later_offsets(&settings).await?;

@@ -232,10 +232,13 @@ async fn two_histories_are_reported_and_cut_keeps_both() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn messages_in_an_unknown_partition_fail_the_cut() {
+async fn cut_adds_an_unknown_partition_with_messages() {
     let store = store();
     let log = mixed_log(&store).await;
     let segment = keys(&store, "segments").await.remove(0);
     store.put(segment.replace("/0/0/", "/0/2/"), value(&store, &segment).await).await.unwrap();
-    assert_fails(log.find_gaps().await, Corrupt, "3 partitions");
+    assert_fails(log.find_gaps().await, Corrupt, "older than its last resize");
+    log.cut_at_gaps().await.unwrap();
+    assert_eq!(log.find_gaps().await.unwrap(), []);
+    assert!(log.status().await.unwrap().partitions[2].messages() > 0);
 }
