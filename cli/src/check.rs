@@ -20,7 +20,7 @@ use crate::{
     exit::{CliError, EXIT_FAILED},
     health::{self, Survey},
     log::FoundLogs,
-    output,
+    old_copy, output,
     snapshot::has_unfinished_restore,
     store::{self, StackArg},
 };
@@ -163,6 +163,6 @@ impl CheckArgs {
         for mirror in open(repository, part).await?.mirrors {
             composites::mirror(part, &mirror, self.max_age, self.read).await?;
         }
-        Ok(())
+        Box::pin(old_copy::refuse(repository)).await
     }
 }

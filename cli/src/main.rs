@@ -283,13 +283,11 @@ async fn run(mut cli: Cli) -> Result<u8, CliError> {
         None => cli.store.filter(|url| !url.is_empty()),
     };
     let _admin = cli.command.supervise_args().map(|options| Admin::of_holder(&options.admin)).transpose()?;
-    let previews_store = match cli.command {
-        Command::Stack(_) => true,
-        Command::Migrate(_) | Command::Routes(_) => false,
-        _ => cli.is_dry_run,
-    };
-    if let Some(url) = url.as_ref().filter(|_| previews_store) {
-        Box::pin(data::destination::refuse_unstarted_migration(url)).await?;
+    if let Some(url) = &url
+        && !matches!(cli.command, Command::Init(_) | Command::Migrate(_) | Command::Routes(_))
+    {
+        let is_preview = cli.is_dry_run || matches!(cli.command, Command::Stack(_));
+        Box::pin(data::destination::refuse_unstarted_migration(url, is_preview)).await?;
     }
     match cli.command {
         Command::Init(arguments) => {

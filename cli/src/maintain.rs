@@ -58,6 +58,12 @@ pub(crate) struct MaintainArgs {
 
 pub(crate) async fn run(arguments: MaintainArgs, url: Option<String>) -> Result<u8, CliError> {
     let stack = store::shared(&arguments.file.or(url)?)?;
+    // The parts work below that layer.
+    if stack.is_read_only() && !stack.members().is_empty() && !arguments.dry_run {
+        return Err(CliError::usage(
+            "the stack file has the layer read-only, so nothing was changed; use that of the writers, or --dry-run",
+        ));
+    }
     // The timer may be a leftover of a cancelled migration, or of a detached store.
     Box::pin(destination::refuse_uncombined(&stack)).await?;
     let stack = if arguments.dry_run { stack.without_writes() } else { stack.without_caches() };

@@ -75,10 +75,14 @@ async fn open_repository(url: &str) -> Result<SnapshotRepository, CliError> {
             "warning: the repository was migrated, so it lacks later snapshots; use the new store if it exists",
         );
     }
-    if let Err(old) = Box::pin(old_copy::refuse(&Stack::from_url(url)?)).await {
+    warn_if_outdated(&Stack::from_url(url)?).await;
+    Ok(repository)
+}
+
+async fn warn_if_outdated(repository: &Stack) {
+    if let Err(old) = Box::pin(old_copy::refuse(repository)).await {
         output::print_error(&format!("warning: the repository can lack later snapshots: {}", old.message));
     }
-    Ok(repository)
 }
 
 /// Refuses an underlying store of a combined repository, in which intact snapshots look damaged.

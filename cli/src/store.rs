@@ -138,15 +138,29 @@ pub(crate) fn refuse_other_files(stack: &Stack) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Returns a directory of `inner` that is one of `outer`, or below one. They may not exist yet.
+/// Returns a directory or a file of `inner` in a directory of `outer`. They may not exist yet.
 pub(crate) fn directory_inside(outer: &Stack, inner: &Stack) -> Option<PathBuf> {
     let canonical = |path: &Path| {
         let path = path::absolute(path).ok()?;
         path.canonicalize().ok().or_else(|| Some(path.parent()?.canonicalize().ok()?.join(path.file_name()?)))
     };
     let outer = Vec::from_iter(outer.directories().into_iter().filter_map(canonical));
-    let mut inner = inner.directories().into_iter().filter_map(canonical);
+    let mut inner = inner.directories().into_iter().chain(databases(inner)).filter_map(canonical);
     inner.find(|inner| outer.iter().any(|outer| inner.starts_with(outer)))
+}
+
+/// Refuses an SQLite file of `inner` in a directory of `outer`, which takes it for one of its values.
+pub(crate) fn refuse_database_inside(outer: &Stack, inner: &Stack) -> Result<(), CliError> {
+    let Some(path) = directory_inside(outer, inner).filter(|path| path.is_file()) else { return Ok(()) };
+    Err(CliError::usage(format!(
+        "{path:?} is inside of the store, which can move or replace it as a value; move it to another directory"
+    )))
+}
+
+/// Returns the files of all SQLite stores of `stack`.
+pub(crate) fn databases(stack: &Stack) -> impl Iterator<Item = &Path> {
+    let urls = stack.stores().into_iter().map(StoreUrl);
+    urls.filter(|url| url.scheme() == Some("sqlite")).map(|url| Path::new(url.file_path()))
 }
 
 /// Returns `true` if `stack` has a store on a server, whose own stores and layers are unknown.

@@ -50,8 +50,14 @@ impl RecordRestore<'_> {
     pub(crate) async fn run(&mut self, snapshot: &Snapshot) -> Result<()> {
         let is_record =
             |key: &str| SequenceRecord::namespace_of(key).is_some() && LogKey::parse(key).is_none();
-        let saved =
-            read_index(self.repository, snapshot).try_filter(move |value| ready(is_record(&value.key)));
+        // A log or the history of a backup job also shows a namespace, whose first ids can follow.
+        let is_trace = |value: &SavedValue| {
+            value.frame.is_none()
+                && SequenceRecord::namespace_shown_by(&value.key).is_some()
+                && KeyKind::of(&value.key) != KeyKind::LogSegment
+        };
+        let saved = read_index(self.repository, snapshot)
+            .try_filter(move |value| ready(is_record(&value.key) || is_trace(value)));
         let stored = self.destination.list("").stream().try_filter(move |entry| ready(is_record(&entry.key)));
         let records = group(pair_lists(saved.boxed(), stored.boxed()), |(saved, _)| {
             saved.as_ref().map_or(0, |saved| saved.size)
@@ -64,7 +70,9 @@ impl RecordRestore<'_> {
             for (value, entry) in records {
                 let key = value.as_ref().map(|value| value.key.clone()).or(entry.map(|entry| entry.key));
                 let key = key.expect("a pair has at least one item");
-                let namespace = SequenceRecord::namespace_of(&key).expect("the key is that of a record");
+                let namespace =
+                    SequenceRecord::namespace_of(&key).or(SequenceRecord::namespace_shown_by(&key));
+                let namespace = namespace.expect("the key is that of a record");
                 if !self.concerns(namespace) || !is_saved(namespace) {
                     continue;
                 }
@@ -80,7 +88,7 @@ impl RecordRestore<'_> {
                 let sequence = SequenceRecord::at(&key);
                 with_floor.extend(sequence.iter().filter(|it| it.is_unknown()).map(|_| namespace.to_owned()));
                 match value {
-                    Some(value) => saved.push(value),
+                    Some(value) => saved.extend(is_record(&key).then_some(value)),
                     None => sequences.extend(sequence.map(|sequence| (sequence, key, None))),
                 }
             }

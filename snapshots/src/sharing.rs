@@ -51,7 +51,9 @@ pub(crate) fn check_clone_may_prune(catalog: &Catalog, repository: &Store) -> Re
 
 /// Checks that `repository` has the key and the layers of the index of `snapshot`.
 pub(crate) async fn check_is_readable(repository: &Store, snapshot: &Snapshot) -> Result<()> {
-    if snapshot.encodings().is_none_or(|saved| saved.repository == Encoding::of(repository)) {
+    // A repair does not know with which key an index was written.
+    let own = Encoding::of(repository);
+    if !own.encrypts() && snapshot.encodings().is_none_or(|saved| saved.repository == own) {
         return Ok(());
     }
     let key = part_key(&snapshot.id, 0);

@@ -58,6 +58,12 @@ impl Stack {
         self.without_caches()
     }
 
+    /// Returns `true` if this stack file has the layer `read-only`.
+    #[doc(hidden)]
+    pub fn is_read_only(&self) -> bool {
+        self.layers.iter().any(|(_, layer)| matches!(layer, LayerSettings::ReadOnly(_)))
+    }
+
     /// Makes an open `store` refuse the writes of callers, and keeps its capabilities.
     #[doc(hidden)]
     pub fn for_observers(store: Store) -> Store {

@@ -231,8 +231,7 @@ impl Stack {
     /// Adds the layers `encrypt` of this stack and its underlying stores to `found`, the outer ones
     /// first.
     fn find_encrypted<'a>(&'a self, is_frozen: bool, found: &mut Vec<EncryptedLevel<'a>>) {
-        let is_frozen =
-            is_frozen || self.layers.iter().any(|(_, layer)| matches!(layer, LayerSettings::ReadOnly(_)));
+        let is_frozen = is_frozen || self.is_read_only();
         for (position, (_, layer)) in self.layers.iter().enumerate() {
             if let LayerSettings::Encrypt(settings) = layer {
                 found.push(EncryptedLevel { stack: self, position, settings, is_frozen });

@@ -106,6 +106,11 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
         }
         output::print_line(&format!("plan: make {store} independent"))?;
     }
+    let rest = if std::ptr::eq(detached, &stack) { stack.clone() } else { stack.with_member_alone(detached) };
+    if !dry_run {
+        // A hot store lacks the cold sequences until it is detached.
+        Box::pin(arguments.skip_ids.raise_early(if fetch.is_some() { &stack } else { &rest })).await;
+    }
     if !dry_run && !copied_members.is_empty() {
         Box::pin(renew_clone_ids(&stack)).await?;
     }
@@ -140,8 +145,6 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
     }
     if !dry_run {
         // The store may be a backup that replaces its original.
-        let rest =
-            if std::ptr::eq(detached, &stack) { stack.clone() } else { stack.with_member_alone(detached) };
         Box::pin(arguments.skip_ids.raise_in_clone(&rest)).await?;
         Box::pin(arguments.skip_ids.check_other_namespaces_in(&rest)).await?;
     }

@@ -48,11 +48,12 @@ pub(crate) async fn refuse_uncombined(stack: &Stack) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Refuses a preview that would start a migration, after which the old store accepts no writes.
-pub(crate) async fn refuse_unstarted_migration(url: &str) -> Result<(), CliError> {
+/// Refuses a preview or a read-only stack that would start a migration, after which the old store
+/// accepts no writes.
+pub(crate) async fn refuse_unstarted_migration(url: &str, is_preview: bool) -> Result<(), CliError> {
     // The command reports an invalid store if it needs one.
     let Ok(stack) = Stack::from_url(url) else { return Ok(()) };
-    for combined in inner_first(&stack) {
+    for combined in inner_first(&stack).into_iter().filter(|_| is_preview || stack.is_read_only()) {
         if combined.members().iter().any(|(role, _)| role == "old") {
             refuse_uncombined(combined).await?;
         }

@@ -47,10 +47,10 @@ pub(crate) struct ExportArgs {
 }
 
 impl ExportArgs {
-    pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
-        let TransferArgs { directory, prefix, dry_run, .. } = &self.transfer;
+    pub(super) async fn run(mut self, url: &str) -> Result<(), CliError> {
         let stack = Stack::from_url(url)?;
         self.transfer.check_apart(&stack)?;
+        let TransferArgs { directory, prefix, dry_run, .. } = &self.transfer;
         if let Some(other) = resolve(directory).ancestors().find(|path| store::is_store(path)) {
             return Err(CliError::usage(format!(
                 "{other:?} is a store, whose files must not be written directly; use another directory, and copy its \
@@ -141,6 +141,9 @@ impl ExportArgs {
         encoded: &OnceLock<(Key, Frame)>,
     ) -> leasehold::Result<Transferred> {
         let path = self.transfer.directory.join(&file.relative);
+        if self.transfer.is_database_file(&path) {
+            return Ok(Transferred::skipped(key, format!("{path:?} is a file of the store")));
+        }
         self.prepare_parents(file).map_err(not_written)?;
         let replaced = match fs::symlink_metadata(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,

@@ -50,13 +50,13 @@ pub(crate) struct ImportArgs {
 }
 
 impl ImportArgs {
-    pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
+    pub(super) async fn run(mut self, url: &str) -> Result<(), CliError> {
+        self.transfer.check_apart(&Stack::from_url(url)?)?;
         let TransferArgs { directory, prefix, dry_run, .. } = &self.transfer;
         if !directory.is_dir() {
             return Err(CliError::usage(format!("{directory:?} is not a directory; check the path")));
         }
         self.force.check(Prefix::new(prefix.as_str())?.as_str())?;
-        self.transfer.check_apart(&Stack::from_url(url)?)?;
         check_outside_of_stores(directory)?;
         self.transfer.warn_of_missing_slash();
         // This can create a store, so everything else is checked first.
@@ -93,7 +93,7 @@ impl ImportArgs {
         if has_lock_files(path) {
             return Ok(Transferred::skipped(path, format!("it {HAS_LOCK_FILES}")));
         }
-        if file.file_type().is_dir() {
+        if file.file_type().is_dir() || self.transfer.is_database_file(path) {
             return Ok(Transferred::skipped(path, format!("it {IS_STORE}")));
         }
         if !file.file_type().is_file() {

@@ -23,6 +23,7 @@ use crate::{
     output,
     progress::Progress,
     signals::Signals,
+    store,
 };
 
 /// The number of files that are copied at the same time.
@@ -48,6 +49,8 @@ pub(super) struct TransferArgs {
     /// Print one line of JSON
     #[arg(long)]
     json: bool,
+    #[arg(skip)]
+    database_files: Vec<PathBuf>,
 }
 
 /// The result for one file or key.
@@ -116,7 +119,16 @@ impl TransferArgs {
     }
 
     /// Checks that the directory and those of the store do not contain each other.
-    pub(super) fn check_apart(&self, stack: &Stack) -> Result<(), CliError> {
+    ///
+    /// Also remembers its SQLite files, which can be in the directory.
+    pub(super) fn check_apart(&mut self, stack: &Stack) -> Result<(), CliError> {
+        for database in store::databases(stack).map(|path| resolve(path).components().collect::<PathBuf>()) {
+            self.database_files.extend(["", "-journal", "-shm", "-wal"].map(|suffix| {
+                let mut name = database.clone().into_os_string();
+                name.push(suffix);
+                PathBuf::from(name)
+            }));
+        }
         let directory = resolve(&self.directory);
         let overlaps = |store: &PathBuf| store.starts_with(&directory) || directory.starts_with(store);
         match stack.directories().into_iter().map(resolve).find(overlaps) {
@@ -126,6 +138,11 @@ impl TransferArgs {
                 self.directory
             ))),
         }
+    }
+
+    /// Returns `true` if `path` is an SQLite file of the store. Even a read would release its locks.
+    pub(super) fn is_database_file(&self, path: &Path) -> bool {
+        self.database_files.iter().any(|file| file.file_name() == path.file_name() && *file == resolve(path))
     }
 
     /// Runs the copies, and prints each one that is skipped.

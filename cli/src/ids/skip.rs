@@ -70,12 +70,7 @@ impl SkipIds {
             None => (IdSkip::at(store.environment().clock.wall()), "to at least"),
             Some(margin) => (IdSkip::by(margin), "by"),
         };
-        let mut sequences = Box::pin(Sequences::find(store)).await.map_err(failed)?;
-        let lacks_layer = Frame::find(store, Frame::changes_records).await.map_err(failed)?.is_some();
-        if lacks_layer {
-            sequences.keep_namespaces_with_plain_records();
-        }
-        Box::pin(sequences.raise(store, skip)).await.map_err(failed)?;
+        let (sequences, lacks_layer) = Box::pin(raise_readable(store, skip)).await.map_err(failed)?;
         match (sequences.first_encoded(), lacks_layer || sequences.has_foreign) {
             (Some(key), _) => {
                 return Err(CliError::new(
@@ -92,6 +87,17 @@ impl SkipIds {
             )),
         }
         Ok(())
+    }
+
+    /// Raises the ids of a clone before it stops being one, in case the command is killed then.
+    ///
+    /// The caller raises them again at its end, and reports failures. A margin must count only once.
+    pub(crate) async fn raise_early(self, stack: &Stack) {
+        if self.margin.is_none()
+            && let Ok(OpenStack { store, .. }) = stack.open_as_member().await
+        {
+            _ = Box::pin(raise_readable(&store, IdSkip::at(store.environment().clock.wall()))).await;
+        }
     }
 
     /// Works like [`raise`](Self::raise), and opens the store first.
@@ -161,6 +167,16 @@ impl SkipIds {
     fn skips(self) -> bool {
         self.margin != Some(0)
     }
+}
+
+/// Raises the sequences that `store` can read. Also returns whether values need another layer.
+async fn raise_readable(store: &Store, skip: IdSkip) -> Result<(Sequences, bool)> {
+    let mut sequences = Box::pin(Sequences::find(store)).await?;
+    let lacks_layer = Frame::find(store, Frame::changes_records).await?.is_some();
+    if lacks_layer {
+        sequences.keep_namespaces_with_plain_records();
+    }
+    Box::pin(sequences.raise(store, skip)).await.map(|()| (sequences, lacks_layer))
 }
 
 /// Returns `false` for the keys that jobs, layers and combined stores write by themselves.

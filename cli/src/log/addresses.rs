@@ -8,7 +8,7 @@ use leasehold::{
     store_url::{self, StoreUrl},
 };
 
-use crate::exit::CliError;
+use crate::{exit::CliError, store};
 
 /// Returns the opener for the block stores of logs. It never creates a store.
 pub(crate) fn opener() -> Opener {
@@ -30,8 +30,9 @@ fn opener_with(change: fn(Stack) -> Stack) -> Opener {
 /// Returns the address under which a log in the store `home` finds the new block store `url`.
 pub(super) async fn for_new_store(url: &str, home: &str) -> Result<String, CliError> {
     check(url)?;
-    let stack = Stack::from_url(url)?;
-    if Stack::from_url(home)?.encrypts() && !stack.encrypts() {
+    let (stack, home) = (Stack::from_url(url)?, Stack::from_url(home)?);
+    store::refuse_database_inside(&home, &stack)?;
+    if home.encrypts() && !stack.encrypts() {
         return Err(CliError::usage(format!(
             "the store of the log encrypts, but {url:?} does not; name a stack file with `encrypt`"
         )));

@@ -15,7 +15,7 @@ use leasehold::{
 use super::{
     check_may_write, has_cloned_leader, has_original, has_predecessor, has_unfinished_restore,
     list::snapshot_json, may_lack_cold_data, refuse_hidden_clone, require_complete, run_with_progress,
-    warn_of_new_encoding,
+    warn_if_outdated, warn_of_new_encoding,
 };
 use crate::{
     adopt::refuse_cloned_follower,
@@ -91,6 +91,7 @@ impl CreateArgs {
         check_not_inside(&stack, &repository_stack)?;
         let repository = store::open_existing(&self.repository).await?;
         check_may_write(&self.repository).await?;
+        warn_if_outdated(&repository_stack).await;
         check_outlasts(&repository, &source)?;
         Box::pin(refuse_encoded_store(&repository)).await?;
         if levels.len() > 1 {

@@ -74,6 +74,7 @@ impl RestoreArgs {
                 snapshot.id
             )));
         }
+        store::refuse_database_inside(&stack, &Stack::from_url(&self.repository)?)?;
         Box::pin(store::refuse_partial_copy(&stack)).await?;
         Box::pin(refuse_cloned_follower(&stack)).await?;
         Box::pin(stack.check_verify_is_used()).await?;

@@ -304,3 +304,28 @@ fn block_store_without_blocks_counts_as_used() {
     }
     workspace.run("seq 3 | $LH --store other log append jobs; $LH maintain other").expect(0);
 }
+
+#[test]
+#[cfg(feature = "sqlite")]
+fn database_in_the_directory_of_a_store_is_refused() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; $LH put a 1; $LH init sqlite:other.db; $LH snapshot create sqlite:other.db
+        mv other.db data"#,
+    );
+    for command in ["snapshot create", "snapshot restore", "log create jobs --block-store"] {
+        workspace
+            .run(&format!("$LH {command} sqlite:data/other.db"))
+            .expect_error(2, "is inside of the store");
+    }
+}
+
+#[test]
+#[cfg(feature = "sqlite")]
+fn import_and_export_skip_the_files_of_their_database() {
+    let workspace =
+        workspace(r#"mkdir site; stack stack.toml "'sqlite:site/app.db'"; echo hello > site/page; $LH init"#);
+    workspace.run("$LH import site").expect(1);
+    assert_eq!(workspace.run("$LH ls").stdout, "page\n");
+    workspace.run("$LH put app.db old; $LH export site --replace").expect(1);
+    workspace.run("$LH get page | cmp - site/page").expect(0);
+}

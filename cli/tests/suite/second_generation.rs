@@ -372,3 +372,62 @@ fn encrypted_store_with_blocks_can_be_combined() {
         workspace.run("$LH init; $LH log repair jobs --adopt; $LH maintain; $LH check --read").expect(0);
     }
 }
+
+#[test]
+fn read_only_stack_starts_no_migration_and_no_timer() {
+    let workspace = workspace(
+        r#"$LH --store data put a 1; $LH init new; stack stack.toml "{ old = 'data', new = 'new' }" '{ read-only = {} }'
+        stack mirror.toml "{ home = 'home', copies = ['replica'] }"; $LH init mirror.toml
+        sed -i 's/\[\]/[{ read-only = {} }]/' mirror.toml"#,
+    );
+    let before = workspace.files();
+    workspace.run("$LH ls").expect_error(2, "not combined");
+    workspace.run("$LH --store mirror.toml maintain").expect_error(2, "read-only");
+    workspace.assert_unchanged(&before);
+}
+
+#[test]
+fn restore_raises_the_first_ids_of_a_known_namespace() {
+    for trace in ["echo 1 | $LH log append jobs", "$LH init other; $LH put a 1; $LH snapshot create other"] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "'data'" "$app"; {trace}; $LH --store data snapshot create backup
+            rm -r data; $LH --store data snapshot restore backup"#
+        ));
+        assert!(!workspace.run("$LH ids allocate orders 5").expect(0).stdout.contains(":0-5:"), "{trace}");
+    }
+}
+
+#[test]
+fn interrupted_detach_has_raised_the_ids() {
+    for store in ["'data'", "{ hot = 'data', cold = 'cold' }", "{ home = 'data', copies = ['replica'] }"] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{store}" "$secret"; $LH put a 1; $LH maintain; cp -a data clone; sed -i s/data/clone/ stack.toml"#
+        ));
+        // The command ends when it cannot print its result.
+        workspace.run(r#"! $LH detach --json > /dev/full; sed -i "1c store = 'clone'" stack.toml"#).expect(0);
+        assert!(!workspace.run("$LH ids allocate orders 5").expect(0).stdout.contains(":0-5:"), "{store}");
+    }
+}
+
+#[test]
+fn check_reports_an_outdated_tiered_repository() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; $LH put a 1; stack tiers.toml "{ hot = 'hot', cold = 'cold' }"; $LH init tiers.toml
+        $LH maintain tiers.toml; cp -a hot old; $LH maintain tiers.toml; rm -r hot; mv old hot"#,
+    );
+    assert!(workspace.run("$LH snapshot create tiers.toml").stderr.contains("can lack later snapshots"));
+    assert!(workspace.run("$LH check --repository tiers.toml").expect(4).stderr.contains("old copy"));
+}
+
+#[test]
+fn prune_deletes_nothing_beside_a_snapshot_with_a_lost_key() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; stack old.toml "'backup'" "$secret"; (umask 077; printf %064d 2 > key2)
+        sed 's/keys = \[/&{ id = "2", file = "key2" }, /' old.toml > new.toml
+        $LH put a 1; $LH snapshot create old.toml; $LH snapshot create new.toml
+        $LH snapshot repair old.toml --key-is-lost || true; $LH snapshot create old.toml"#,
+    );
+    let before = workspace.files();
+    workspace.run("$LH snapshot prune old.toml --keep 1").expect(4);
+    workspace.assert_unchanged(&before);
+}

@@ -1,7 +1,7 @@
 //! Compares the value of a key in two stores.
 
 use futures_util::{future::try_join, stream::TryStreamExt};
-use leasehold_core::{GetOptions, Key, Metadata, Result, StorageAdapter};
+use leasehold_core::{Error, ErrorKind, GetOptions, Key, Metadata, Result, StorageAdapter};
 use sha2::{Digest, Sha256};
 
 /// Returns `true` if both stores have a value for `key`, with the same bytes.
@@ -20,10 +20,16 @@ pub(crate) async fn read_digest(
     key: &Key,
 ) -> Result<Option<(Metadata, [u8; 32])>> {
     let Some(object) = store.get(key, GetOptions::default()).await?.found() else { return Ok(None) };
-    let mut digest = Sha256::new();
+    let (mut digest, mut size) = (Sha256::new(), 0);
     let mut chunks = object.body.into_stream();
     while let Some(chunk) = chunks.try_next().await? {
         digest.update(&chunk);
+        size += chunk.len() as u64;
+    }
+    if size < object.metadata.size {
+        return Err(
+            Error::new(ErrorKind::Unavailable, "the read has ended early; retry").with_context("get", key)
+        );
     }
     Ok(Some((object.metadata, digest.finalize().into())))
 }

@@ -75,9 +75,7 @@ impl Log {
         } else if is_outdated {
             settings = self.update_settings(|settings| stored.extend(settings)).await?;
             let (name, count) = (self.name(), settings.current().partitions);
-            tracing::warn!(
-                "log {name:?} had lost a resize, and its number of partitions is {count}"
-            );
+            tracing::warn!("log {name:?} had lost a resize, and its number of partitions is {count}");
         } else if !is_dry_run {
             self.delete_later_offsets(&settings).await?;
         }
