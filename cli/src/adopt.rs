@@ -6,6 +6,8 @@ mod previous;
 mod records;
 mod shared;
 
+use std::collections::BTreeSet;
+
 use clap::Args;
 use futures_util::future::join_all;
 use leasehold::{
@@ -179,11 +181,7 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
         raised?;
         skip_ids.warn_of_other_namespaces(&stack).await;
     }
-    for name in cloned_namespaces {
-        output::print_error(&format!(
-            "warning: {name:?} stays a clone; also run `leasehold adopt` with its stack file"
-        ));
-    }
+    warn_of_clones(cloned_namespaces);
     if json {
         output::print_json(
             &json!({"copies": copies, "shared": shared, "is_older": accept_older, "dry_run": dry_run}),
@@ -203,6 +201,19 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
     let result = format!("done: {} is the original", opened.store);
     output::print_line(if dry_run { "nothing was changed" } else { &result })?;
     Ok(0)
+}
+
+/// Warns of the namespaces whose identity a move has made that of a clone.
+pub(crate) async fn warn_of_cloned_namespaces(store: &Store) {
+    warn_of_clones(Records::find(store).await.map(|records| records.cloned_namespaces).unwrap_or_default());
+}
+
+fn warn_of_clones(namespaces: BTreeSet<String>) {
+    for name in namespaces {
+        output::print_error(&format!(
+            "warning: {name:?} stays a clone; also run `leasehold adopt` with its stack file"
+        ));
+    }
 }
 
 /// Refuses a takeover of block stores by a clone whose original is seen.

@@ -177,6 +177,11 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
     if is_clone && report.has_ended {
         Box::pin(arguments.skip_ids.raise_in(&new_stack)).await?;
     }
+    if report.has_ended
+        && let Ok(new) = new_stack.open_as_member().await
+    {
+        Box::pin(crate::adopt::warn_of_cloned_namespaces(&new.store)).await;
+    }
     if report.has_ended && opened.store().list("_cluster/blocks/").stream().next().await.is_some() {
         output::print_note(
             "the store has blocks, or logs with block stores; if it replaces the old one, see --replace and --adopt \

@@ -24,6 +24,9 @@ use crate::{
     store::{self, require_url},
 };
 
+/// The record that each restore, recovery and adoption leaves in a namespace.
+const ID_FLOOR: &str = "_cluster/id-floor";
+
 #[derive(Args, Debug)]
 #[command(after_help = "\
 REPOSITORY is another store, such as a directory on another disk or a bucket. It can have snapshots \
@@ -126,7 +129,7 @@ fn warn_of_new_encoding(other_user: Option<String>) {
 /// Such a store may be a staging copy. All but a migration raise the ids, and that record moves
 /// with the values, unlike the origin of a store.
 pub(crate) async fn has_predecessor(store: &Store) -> bool {
-    store.list("_cluster/id-floor").await.is_ok_and(|records| !records.is_empty())
+    store.list(ID_FLOOR).await.is_ok_and(|records| !records.is_empty())
         || Membership::read(store).await.is_ok_and(|it| it.is_some_and(|it| *it.role() == Role::New))
 }
 

@@ -180,6 +180,13 @@ pub(crate) fn is_trace_of_job(key: &Key) -> bool {
 
 /// Creates the directory or the bucket of a store that does not exist.
 pub(crate) async fn create(stack: &Stack) -> Result<Store, CliError> {
+    let is_value = |file: &&Path| file.parent().is_some_and(is_store) && !file.exists();
+    if let Some(file) = databases(stack).find(is_value) {
+        return Err(CliError::usage(format!(
+            "{file:?} would be a value of the store in that directory, which can move or replace it; use another \
+             directory"
+        )));
+    }
     // A directory without write permission is opened, too, but it does not become a store.
     let opened = stack.create().await?.store;
     match stack.open_existing().await {

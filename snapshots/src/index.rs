@@ -9,9 +9,16 @@ use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use leasehold_core::{
     Attributes, Error, ErrorKind, HasKey, Json, Key, Result, Store, Version, safety::Frame, versioned,
 };
+use leasehold_log::backup::is_empty_archive;
 use serde::{Deserialize, Serialize};
 
-use crate::{Missing, Snapshot, checksum::Checksum, format, groups::IS_TINY, key_kind::KeyKind};
+use crate::{
+    Missing, Snapshot,
+    checksum::Checksum,
+    format,
+    groups::IS_TINY,
+    key_kind::{KeyKind, is_record_of_namespace},
+};
 
 /// The start of the keys of all indexes.
 pub(crate) const INDEXES: &str = "_snapshots/index/";
@@ -250,6 +257,9 @@ impl IndexWriter {
                 self.frames.extend(value.frame);
             }
             match KeyKind::of(&value.key) {
+                // With these, a store that has lost all values would not count as empty.
+                KeyKind::Value if is_record_of_namespace(&value.key) => continue,
+                KeyKind::LogArchive if is_empty_archive(value.size) => continue,
                 KeyKind::Value | KeyKind::LogArchive => self.totals.values += 1,
                 KeyKind::LogSegment => {}
                 _ => continue,

@@ -1,7 +1,10 @@
 //! Decides which keys are saved, and how each is restored.
 
 use leasehold_coordination::SequenceRecord;
-use leasehold_core::{Error, Result, safety::InternalFolder};
+use leasehold_core::{
+    Error, Result,
+    safety::{InternalFolder, SNAPSHOT_HISTORY},
+};
 use leasehold_log::backup::LogKey;
 
 /// The record that ties the data of shards on the hosts to one store of a cluster.
@@ -50,6 +53,11 @@ impl KeyKind {
             _ => SequenceRecord::at(key).map_or(Self::Excluded, Self::Sequence),
         }
     }
+}
+
+/// Returns `true` for a saved key that jobs write for the identity or the role of a namespace.
+pub(crate) fn is_record_of_namespace(key: &str) -> bool {
+    InternalFolder::of(key) == Some(InternalFolder::Leasehold) || key.ends_with(SNAPSHOT_HISTORY)
 }
 
 /// Refuses the marker of the layer `Atomic`, whose values are useless without its commit records.

@@ -128,7 +128,8 @@ impl LogRestore<'_> {
                 .await?
             {
                 ImportStart::Ready(import) => import,
-                ImportStart::Nothing | ImportStart::Restored => {
+                ImportStart::Nothing => return Ok(()),
+                ImportStart::Restored => {
                     self.stats.unchanged += 1;
                     return Ok(());
                 }

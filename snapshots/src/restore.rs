@@ -12,7 +12,7 @@ use leasehold_core::{
     Body, BoxFuture, Bytes, Capability, Error, ErrorKind, Key, Precondition, Result, Store, pair_lists,
     safety::{InternalFolder, UNFINISHED_RESTORE},
 };
-use leasehold_log::backup::LogKey;
+use leasehold_log::backup::{LogKey, is_empty_archive};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
@@ -231,6 +231,7 @@ impl Restore {
 
     async fn restore_records(&self, is_opaque: bool) -> (RestoreStats, Result<()>) {
         let is_restored = |value: SavedValue| match LogKey::parse(&value.key) {
+            Some((_, LogKey::Settings)) if is_empty_archive(value.size) => ready(false),
             Some((folder, _)) => ready(folder.starts_with(&self.prefix)),
             None => ready(value.key.starts_with(&self.prefix) && KeyKind::of(&value.key) == KeyKind::Value),
         };

@@ -25,7 +25,7 @@ pub struct Snapshot {
     /// The time at which the snapshot was started, on the clock of the machine that created it.
     #[serde(with = "format::seconds")]
     pub started: SystemTime,
-    /// The number of values.
+    /// The number of values. A log counts as one, and the records of Leasehold as none.
     pub values: u64,
     /// The size of all values in bytes.
     pub bytes: u64,

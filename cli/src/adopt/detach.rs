@@ -144,6 +144,11 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
         );
     }
     if !dry_run {
+        // A namespace has an identity of its own.
+        let whole = open(&rest).await?;
+        if Identity::is_clone(&whole).await.unwrap_or(false) {
+            Identity::detach(&whole).await?;
+        }
         // The store may be a backup that replaces its original.
         Box::pin(arguments.skip_ids.raise_in_clone(&rest)).await?;
         Box::pin(arguments.skip_ids.check_other_namespaces_in(&rest)).await?;

@@ -3,11 +3,11 @@
 use std::{collections::BTreeSet, time::SystemTime};
 
 use clap::{ArgGroup, Args};
-use futures_util::StreamExt;
+use futures_util::{StreamExt, TryStreamExt};
 use indicatif::HumanBytes;
 use leasehold::{
-    Stack, Store,
-    safety::Identity,
+    Entry, Stack, Store,
+    safety::{Identity, InternalFolder},
     snapshots::{
         KeepReason, KeepRule, PruneReport, Snapshot, SnapshotProgress, SnapshotRepository, UnfinishedSnapshot,
     },
@@ -15,8 +15,8 @@ use leasehold::{
 use serde_json::{Value, json};
 
 use super::{
-    check_may_write, has_cloned_leader, has_original, has_predecessor, open_repository, refuse_hidden_clone,
-    run_with_progress, select::find_id, warn_of_new_encoding,
+    ID_FLOOR, check_may_write, has_cloned_leader, has_original, has_predecessor, open_repository,
+    refuse_hidden_clone, run_with_progress, select::find_id, warn_of_new_encoding,
 };
 use crate::{
     adopt::refuse_cloned_follower,
@@ -247,23 +247,36 @@ async fn find_descendant(
     Box::pin(check_may_change_encoding(repository, Some(&store))).await?;
     // The record of a migration can be above the layers, and those of an adoption below them.
     let is_descendant = has_predecessor(&store).await
-        || Box::pin(has_saved_ancestor(repository, &stack)).await?
+        || Box::pin(has_saved_ancestor(repository, &stack, &store)).await?
         || Box::pin(has_original(&stack)).await;
     Ok(is_descendant.then_some(store))
 }
 
-/// Returns `true` if a saved namespace of the store below `stack` was cloned or restored.
+/// Returns `true` if a namespace of the store below `stack` was cloned or restored, and `repository`
+/// has snapshots of another store than `own`.
 ///
 /// Each namespace has its own identity, and `stack` can name another one than the backup jobs.
-async fn has_saved_ancestor(repository: &SnapshotRepository, stack: &Stack) -> Result<bool, CliError> {
-    let snapshots = repository.finished().await?;
-    // A read-only store would not recognise its own snapshots.
-    let saved = snapshots.iter().filter(|snapshot| snapshot.source_id().is_some());
-    let own = stack.key_prefix();
-    let prefixes =
-        BTreeSet::from_iter(saved.flat_map(|snapshot| [snapshot.key_prefix().unwrap_or_default(), &own, ""]));
+async fn has_saved_ancestor(
+    repository: &SnapshotRepository,
+    stack: &Stack,
+    own: &Store,
+) -> Result<bool, CliError> {
+    let mut has_others = false;
+    for history in repository.by_source().await? {
+        // A read-only store would not recognise its own snapshots.
+        let Some(newest) = history.iter().rfind(|snapshot| snapshot.source_id().is_some()) else { continue };
+        has_others |= !newest.is_only_of(own).await?;
+    }
+    if !has_others {
+        return Ok(false);
+    }
     let stored = stack.below_all_layers().without_writes().open_as_member().await?.store;
-    for prefix in prefixes {
+    let (mut entries, mut prefixes) = (stored.list("").stream(), BTreeSet::from([String::new()]));
+    while let Some(Entry { key, .. }) = entries.try_next().await? {
+        let with_identity = key.find("/_leasehold/").map(|slash| &key[..=slash]);
+        prefixes.extend(with_identity.or(key.strip_suffix(ID_FLOOR)).map(str::to_owned));
+    }
+    for prefix in prefixes.iter().filter(|prefix| InternalFolder::of(prefix).is_none()) {
         let store =
             prefix.strip_suffix('/').map_or_else(|| Ok(stored.clone()), |name| stored.namespace(name))?;
         // A command without the key cannot raise the ids, but leaves the records of an adoption.

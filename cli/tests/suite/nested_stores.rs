@@ -312,6 +312,7 @@ fn database_in_the_directory_of_a_store_is_refused() {
         r#"stack stack.toml "'data'"; $LH put a 1; $LH init sqlite:other.db; $LH snapshot create sqlite:other.db
         mv other.db data"#,
     );
+    workspace.run("$LH init sqlite:data/new.db").expect_error(2, "would be a value");
     for command in ["snapshot create", "snapshot restore", "log create jobs --block-store"] {
         workspace
             .run(&format!("$LH {command} sqlite:data/other.db"))

@@ -431,3 +431,19 @@ fn prune_deletes_nothing_beside_a_snapshot_with_a_lost_key() {
     workspace.run("$LH snapshot prune old.toml --keep 1").expect(4);
     workspace.assert_unchanged(&before);
 }
+
+#[test]
+fn detached_namespace_of_an_adopted_store_is_no_clone() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ hot = 'data', cold = 'cold' }" "$app"; $LH put a 1; $LH maintain; $LH adopt
+        cp -a data clone; sed -i s/data/clone/ stack.toml; $LH detach; stack stack.toml "'clone'" "$app""#,
+    );
+    workspace.run("$LH check").expect(0);
+}
+
+#[test]
+fn migration_by_url_names_the_namespaces_to_adopt() {
+    let workspace = workspace(r#"stack stack.toml "'data'" "$app"; $LH put a 1; $LH maintain"#);
+    assert!(workspace.run("$LH migrate data new --offline").expect(0).stderr.contains("`leasehold adopt`"));
+    workspace.run("sed -i s/data/new/ stack.toml; $LH adopt; $LH check").expect(0);
+}

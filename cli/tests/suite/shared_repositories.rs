@@ -215,3 +215,36 @@ fn encrypted_staging_prunes_no_original() {
         assert!(prune.stdout.contains("3 complete snapshots remain"), "{staging}: {prune:?}");
     }
 }
+
+#[test]
+fn staging_in_another_namespace_prunes_nothing_by_its_url() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'" "$app"; sed 's/data/stage/; s/"app"/"other"/' stack.toml > staging.toml
+        for n in 1 2; do $LH put a $n; $LH snapshot create backup; done
+        $LH --store staging.toml snapshot restore backup"#,
+    );
+    let pruned = workspace.run("$LH --store stage snapshot prune backup --keep 1").expect(0);
+    assert!(!pruned.stdout.contains("deleted snapshot"), "{pruned:?}");
+}
+
+#[test]
+fn store_with_only_records_counts_as_empty() {
+    for records in ["echo 1 | $LH log append jobs; $LH log delete jobs --force", "$LH maintain app.toml"] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "'data'"; stack app.toml "'data'" "$app"; $LH put app/a 1; {records}
+            $LH snapshot create backup; $LH del app/a"#
+        ));
+        assert!(workspace.run("$LH snapshot create backup").expect(0).stderr.contains("has no values"));
+        let pruned = workspace.run("$LH snapshot prune backup --keep 1").expect(0);
+        assert!(!pruned.stdout.contains("deleted snapshot"), "{pruned:?}");
+    }
+}
+
+#[test]
+fn restore_of_a_deleted_log_finds_nothing() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; $LH put a 1; echo 1 | $LH log append jobs; $LH log delete jobs --force
+        $LH snapshot create backup"#,
+    );
+    workspace.run("$LH snapshot restore backup --prefix _cluster/logs/jobs/").expect_error(1, "no key");
+}

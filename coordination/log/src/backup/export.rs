@@ -66,6 +66,11 @@ pub async fn export(
     Ok(first.chain(partitions.try_flatten()).chain(stream::once(ready(Ok(record(&Frame::End))))).boxed())
 }
 
+/// Returns `true` if an archive with this size is that of a deleted log.
+pub fn is_empty_archive(bytes: u64) -> bool {
+    bytes == record(&Frame::Start { settings: None }).len() as u64
+}
+
 async fn export_partition(
     partition: Partition,
     mut copied: Vec<SegmentName>,
