@@ -6,8 +6,6 @@ mod previous;
 mod records;
 mod shared;
 
-use std::collections::BTreeSet;
-
 use clap::Args;
 use futures_util::future::join_all;
 use leasehold::{
@@ -22,6 +20,7 @@ pub(crate) use self::{
     detach::{DetachArgs, run_detach},
     members::inner_first,
     previous::check_is_lost,
+    records::warn_of_cloned_namespaces,
     shared::{check_follower, is_partial_clone, refuse_cloned_follower},
 };
 use self::{
@@ -120,7 +119,7 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
     Identity::read(&opened.store).await?;
     skip_ids.check(&opened.store, None).await?;
     Box::pin(stack.check_verify_is_used()).await?;
-    let Records { copied_origins, logs, cloned_namespaces, .. } = Records::find(&opened.store).await?;
+    let Records { copied_origins, logs, .. } = Records::find(&opened.store).await?;
     let has_old_route = match Box::pin(routes::check_ages(&stack)).await {
         Err(error) if !accept_older => return Err(CliError::usage(error.message)),
         checked => checked.is_err(),
@@ -181,7 +180,7 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
         raised?;
         skip_ids.warn_of_other_namespaces(&stack).await;
     }
-    warn_of_clones(cloned_namespaces);
+    Box::pin(warn_of_cloned_namespaces(&opened.store)).await;
     if json {
         output::print_json(
             &json!({"copies": copies, "shared": shared, "is_older": accept_older, "dry_run": dry_run}),
@@ -201,19 +200,6 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
     let result = format!("done: {} is the original", opened.store);
     output::print_line(if dry_run { "nothing was changed" } else { &result })?;
     Ok(0)
-}
-
-/// Warns of the namespaces whose identity a move has made that of a clone.
-pub(crate) async fn warn_of_cloned_namespaces(store: &Store) {
-    warn_of_clones(Records::find(store).await.map(|records| records.cloned_namespaces).unwrap_or_default());
-}
-
-fn warn_of_clones(namespaces: BTreeSet<String>) {
-    for name in namespaces {
-        output::print_error(&format!(
-            "warning: {name:?} stays a clone; also run `leasehold adopt` with its stack file"
-        ));
-    }
 }
 
 /// Refuses a takeover of block stores by a clone whose original is seen.

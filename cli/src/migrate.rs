@@ -13,6 +13,7 @@ use leasehold::{
 };
 
 use crate::{
+    adopt,
     data::{destination, stored_form::frame_of},
     exit::{CliError, EXIT_FAILED, EXIT_NEGATIVE},
     ids::SkipIds,
@@ -180,7 +181,7 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
     if report.has_ended
         && let Ok(new) = new_stack.open_as_member().await
     {
-        Box::pin(crate::adopt::warn_of_cloned_namespaces(&new.store)).await;
+        Box::pin(adopt::warn_of_cloned_namespaces(&new.store)).await;
     }
     if report.has_ended && opened.store().list("_cluster/blocks/").stream().next().await.is_some() {
         output::print_note(

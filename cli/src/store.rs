@@ -149,7 +149,7 @@ pub(crate) fn directory_inside(outer: &Stack, inner: &Stack) -> Option<PathBuf> 
     inner.find(|inner| outer.iter().any(|outer| inner.starts_with(outer)))
 }
 
-/// Refuses an SQLite file of `inner` in a directory of `outer`, which takes it for one of its values.
+/// Refuses an SQLite file of `inner` in a directory of `outer`, which takes it for a value.
 pub(crate) fn refuse_database_inside(outer: &Stack, inner: &Stack) -> Result<(), CliError> {
     let Some(path) = directory_inside(outer, inner).filter(|path| path.is_file()) else { return Ok(()) };
     Err(CliError::usage(format!(

@@ -37,8 +37,8 @@ CREATE OR REPLACE TRIGGER new_version AFTER UPDATE ON {values}
 
 -- Clients write through the following functions, because the server keeps the plans of their
 -- statements. Each returns NULL if it has changed nothing. Otherwise it also records the operation,
--- if `recorded` is set. The new version of a value is the id of the operation. Its time grows even if
--- the clock is set back, because recoveries order the values of a key by it.
+-- if `recorded` is set. The new version of a value is the id of the operation. Its time grows even
+-- if the clock is set back, because recoveries order the values of a key by it.
 
 -- Stores a value. If `absent` is set, the key must not exist. `expected` is the current version, or
 -- NULL for any version.

@@ -23,8 +23,6 @@ pub(super) struct Records {
     pub(super) copied_origins: Vec<(String, Origin)>,
     /// The logs that have block stores.
     pub(super) logs: Vec<Log>,
-    /// The namespaces that have an identity of their own, and are clones.
-    pub(super) cloned_namespaces: BTreeSet<String>,
     /// A layer that the store lacks to read one of the origins.
     missing_layer: Option<Frame>,
 }
@@ -35,13 +33,6 @@ impl Records {
         let mut records = Self::default();
         while let Some(Entry { key, .. }) = entries.try_next().await? {
             found.add(&key);
-            if let Some((name, _)) = key.split_once("/_leasehold/").filter(|_| Origin::is_record(&key))
-                && InternalFolder::at_root(&key).is_none()
-                && let Ok(namespace) = store.namespace(name)
-                && Identity::is_clone(&namespace).await.unwrap_or(false)
-            {
-                records.cloned_namespaces.insert(name.to_owned());
-            }
             let folder = Origin::folder_of(&key).filter(|_| InternalFolder::Cluster.contains(&key));
             let Some((folder, origin)) = folder.map(|folder| (folder, Origin::new(store, folder))) else {
                 continue;
@@ -64,6 +55,23 @@ impl Records {
             }
         }
         Ok(records)
+    }
+}
+
+/// Warns of the namespaces that have an identity of their own, and count as clones.
+pub(crate) async fn warn_of_cloned_namespaces(store: &Store) {
+    let (mut entries, mut names) = (store.list("").stream(), BTreeSet::new());
+    while let Ok(Some(Entry { key, .. })) = entries.try_next().await {
+        if let Some((name, _)) = key.split_once("/_leasehold/").filter(|_| Origin::is_record(&key))
+            && InternalFolder::at_root(&key).is_none()
+            && let Ok(namespace) = store.namespace(name)
+            && Identity::is_clone(&namespace).await.unwrap_or(false)
+            && names.insert(name.to_owned())
+        {
+            output::print_error(&format!(
+                "warning: {name:?} stays a clone; also run `leasehold adopt` with its stack file"
+            ));
+        }
     }
 }
 

@@ -140,7 +140,7 @@ impl TransferArgs {
         }
     }
 
-    /// Returns `true` if `path` is an SQLite file of the store. Even a read would release its locks.
+    /// Returns `true` if `path` is an SQLite file of the store. A read would release its locks.
     pub(super) fn is_database_file(&self, path: &Path) -> bool {
         self.database_files.iter().any(|file| file.file_name() == path.file_name() && *file == resolve(path))
     }

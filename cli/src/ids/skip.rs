@@ -62,7 +62,7 @@ impl SkipIds {
             return Ok(());
         }
         let incomplete = format!("ids may be allocated twice; {ADVICE}");
-        if Membership::read(store).await.is_ok_and(|it| it.is_some_and(|it| !it.has_all_values())) {
+        if is_part(store).await {
             output::print_error(&format!("warning: {incomplete}"));
             return Ok(());
         }
@@ -91,10 +91,11 @@ impl SkipIds {
 
     /// Raises the ids of a clone before it stops being one, in case the command is killed then.
     ///
-    /// The caller raises them again at its end, and reports failures. A margin must count only once.
+    /// The caller raises them again at its end, and reports failures. A margin counts only once.
     pub(crate) async fn raise_early(self, stack: &Stack) {
         if self.margin.is_none()
             && let Ok(OpenStack { store, .. }) = stack.open_as_member().await
+            && !is_part(&store).await
         {
             _ = Box::pin(raise_readable(&store, IdSkip::at(store.environment().clock.wall()))).await;
         }
@@ -167,6 +168,10 @@ impl SkipIds {
     fn skips(self) -> bool {
         self.margin != Some(0)
     }
+}
+
+async fn is_part(store: &Store) -> bool {
+    Membership::read(store).await.is_ok_and(|it| it.is_some_and(|it| !it.has_all_values()))
 }
 
 /// Raises the sequences that `store` can read. Also returns whether values need another layer.

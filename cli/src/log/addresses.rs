@@ -37,7 +37,7 @@ pub(super) async fn for_new_store(url: &str, home: &str) -> Result<String, CliEr
             "the store of the log encrypts, but {url:?} does not; name a stack file with `encrypt`"
         )));
     }
-    // The log cannot see the role of the store around a namespace, whose jobs would move the blocks.
+    // The log cannot see the role of the store around a namespace, whose jobs move blocks.
     if !stack.key_prefix().is_empty() {
         Box::pin(stack.check_is_whole()).await?;
     }

@@ -252,8 +252,8 @@ async fn find_descendant(
     Ok(is_descendant.then_some(store))
 }
 
-/// Returns `true` if a namespace of the store below `stack` was cloned or restored, and `repository`
-/// has snapshots of another store than `own`.
+/// Returns `true` if a namespace of the store below `stack` was cloned or restored, and
+/// `repository` has snapshots of another store than `own`.
 ///
 /// Each namespace has its own identity, and `stack` can name another one than the backup jobs.
 async fn has_saved_ancestor(

@@ -447,3 +447,9 @@ fn migration_by_url_names_the_namespaces_to_adopt() {
     assert!(workspace.run("$LH migrate data new --offline").expect(0).stderr.contains("`leasehold adopt`"));
     workspace.run("sed -i s/data/new/ stack.toml; $LH adopt; $LH check").expect(0);
 }
+
+#[test]
+fn empty_replica_can_be_detached() {
+    let workspace = workspace(r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH init"#);
+    workspace.run("$LH detach replica --force").expect(0);
+}

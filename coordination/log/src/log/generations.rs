@@ -26,7 +26,7 @@ struct Counts {
 }
 
 impl StoredGenerations {
-    /// Lists the keys in `folder`. Read the settings afterwards, or a resize would look like damage.
+    /// Lists the keys in `folder`. Read the settings afterwards, or a resize looks like damage.
     pub(crate) async fn list(store: &Store, folder: &str) -> Result<Self> {
         let list = || async {
             let (mut entries, mut stored) = (store.list(folder).stream(), Self::default());

@@ -199,7 +199,8 @@ impl ChangeStores {
             let id = StoreId::ensure(store).await?;
             // Otherwise a value would count as its own copy.
             if ids.contains(&id) {
-                let message = "the two routes name this store in different ways; use one URL for it, and run the command again";
+                let message = "the two routes name this store in different ways; use one URL for it, and \
+                               run the command again";
                 return Err(Error::conflict(message).with_store(store));
             }
             ids.push(id);
