@@ -33,6 +33,7 @@ use crate::{
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
     layer_check,
+    log::{FoundLogs, check_recovered_logs},
     mirror::copy_keys,
     old_copy, opened_stores, output, routes,
     store::{is_clone, is_trial, require_url},
@@ -179,6 +180,11 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
         }
         raised?;
         skip_ids.warn_of_other_namespaces(&stack).await;
+        // A route can divide a log, so that its groups are ahead of its messages now.
+        if has_old_route {
+            let logs = FoundLogs::list(&opened.store, "").await?;
+            Box::pin(check_recovered_logs(&opened.store, &logs)).await?;
+        }
     }
     Box::pin(warn_of_cloned_namespaces(&opened.store)).await;
     if json {

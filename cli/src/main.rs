@@ -99,6 +99,9 @@ struct CommandLine<C: Subcommand> {
     /// Whether the command has the flag `--dry-run`.
     #[arg(skip)]
     is_dry_run: bool,
+    /// The stack files among the arguments of a dry run, except those of `--store` and `--config`.
+    #[arg(skip)]
+    previewed_files: Vec<String>,
     #[command(subcommand)]
     command: C,
 }
@@ -256,8 +259,15 @@ fn parse() -> Result<Cli, clap::Error> {
 
 fn from_matches(matches: &clap::ArgMatches) -> Result<Cli, clap::Error> {
     let mut levels = iter::successors(Some(matches), |level| Some(level.subcommand()?.1));
-    let is_dry_run = levels.any(|level| matches!(level.try_get_one("dry_run"), Ok(Some(true))));
-    Ok(Cli { is_dry_run, ..Cli::from_arg_matches(matches)? })
+    let dry_run = levels.find(|level| matches!(level.try_get_one("dry_run"), Ok(Some(true))));
+    let mut previewed_files = Vec::new();
+    if let Some(level) = dry_run {
+        let ids = level.ids().filter(|id| !matches!(id.as_str(), "store" | "config"));
+        let values = ids.filter_map(|id| level.try_get_raw(id.as_str()).ok()?).flatten();
+        let files = values.filter_map(|value| value.to_str()).filter(|value| Stack::is_stack_file(value));
+        previewed_files.extend(files.map(str::to_owned));
+    }
+    Ok(Cli { is_dry_run: dry_run.is_some(), previewed_files, ..Cli::from_arg_matches(matches)? })
 }
 
 /// Prints an error in the arguments, or the help that was requested.
@@ -288,6 +298,9 @@ async fn run(mut cli: Cli) -> Result<u8, CliError> {
     {
         let is_preview = cli.is_dry_run || matches!(cli.command, Command::Stack(_));
         Box::pin(data::destination::refuse_unstarted_migration(url, is_preview)).await?;
+    }
+    for file in &cli.previewed_files {
+        Box::pin(data::destination::refuse_unstarted_migration(file, true)).await?;
     }
     match cli.command {
         Command::Init(arguments) => {

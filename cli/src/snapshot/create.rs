@@ -68,6 +68,8 @@ impl CreateArgs {
     pub(super) async fn run(self, url: &str) -> Result<u8, CliError> {
         // Old values from a replica or a cache would replace the last good snapshot.
         let stack = Stack::from_url(url)?.without_replica_reads();
+        // The timer may be a leftover of a cancelled migration, or of a detached store.
+        Box::pin(destination::refuse_uncombined(&stack)).await?;
         // The first write through `atomic` locks out all programs without it.
         let stack = if atomic::awaits_first_write(&stack).await { stack.without_writes() } else { stack };
         store::refuse_partial_copy(&stack).await?;

@@ -453,3 +453,51 @@ fn empty_replica_can_be_detached() {
     let workspace = workspace(r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH init"#);
     workspace.run("$LH detach replica --force").expect(0);
 }
+
+#[test]
+fn dry_run_or_backup_job_starts_no_migration() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; $LH put a 1; $LH init new; stack moving.toml "{ old = 'data', new = 'new' }""#,
+    );
+    let before = workspace.files();
+    for command in [
+        "migrate moving.toml blocks --dry-run",
+        "snapshot prune moving.toml --keep 1 --dry-run",
+        "--store moving.toml snapshot create backup",
+    ] {
+        workspace.run(&format!("$LH {command}")).expect_error(2, "not combined");
+        workspace.assert_unchanged(&before);
+    }
+}
+
+#[test]
+fn migration_can_be_cancelled_after_a_snapshot() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; $LH put a 1; $LH snapshot create backup; $LH init new
+        stack moving.toml "{ old = 'data', new = 'new' }"; $LH init moving.toml
+        $LH --store moving.toml snapshot create backup"#,
+    );
+    workspace.run("$LH migrate data new --release; $LH put a 2; $LH snapshot create backup").expect(0);
+    workspace.run("$LH check --repository backup").expect(0);
+}
+
+#[test]
+fn adoption_of_an_older_route_reports_a_group_ahead() {
+    let workspace = workspace(
+        r#"stack stack.toml "[{ keys = '_cluster/logs/*/*/groups/**', url = 'groups' }, { url = 'data' }]"
+        consume="$LH log consume jobs --group g --until-empty -- cat"; $LH init; echo 1 | $LH log append jobs
+        $LH maintain; cp -a data old; seq 5 | $LH log append jobs; $consume; $LH maintain; rm -r data; mv old data"#,
+    );
+    assert!(workspace.run("$LH adopt --accept-older --force").expect(4).stderr.contains("not whole: jobs"));
+    let consume = "$LH log repair jobs --cut || echo new | $LH log append jobs
+        $LH log consume jobs --group g --until-empty -- cat";
+    assert!(workspace.run(consume).expect(0).stdout.contains("new"));
+}
+
+#[test]
+fn migration_warns_of_keys_that_a_route_hides() {
+    let workspace = workspace(
+        r#"stack stack.toml "[{ keys = 'a', url = 'one' }, { url = 'data' }]"; $LH put b 1; $LH --store data put a 1"#,
+    );
+    assert!(workspace.run("$LH migrate stack.toml new --offline").expect(0).stderr.contains("hides keys"));
+}

@@ -2,12 +2,14 @@
 
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
-    Error, ListOptions, Result, Store,
+    Error, Key, ListOptions, Result, Store,
     safety::{Identity, Origin, Phase, Role, SNAPSHOT_HISTORY},
 };
 
 use super::{Migration, records::Records, stores::Stores};
-use crate::{agreement::has_keys, phase_record::PhaseRecord};
+use crate::{
+    agreement::has_keys, phase_record::PhaseRecord, reserved_keys::is_origin, same_value::has_same_content,
+};
 
 /// The release of the old store of a migration, after which it accepts writes and locks again.
 ///
@@ -68,6 +70,13 @@ impl Release {
         if let Some(new) = &self.new {
             // With this role, an interrupted release can be retried without the new store.
             self.old.set_role(Role::OldOffline).await?;
+            // The old store would seem to have gone back behind the snapshots of the migration.
+            let (old, history) = (&self.old.store, Key::new(SNAPSHOT_HISTORY)?);
+            if new.store.head(&history).await?.is_some()
+                && !has_same_content(&**old.adapter(), &**new.store.adapter(), &history).await?
+            {
+                old.delete(&history).await?;
+            }
             // Its values name the ids and the blocks of the old store.
             if has_keys(&new.store).await? {
                 Identity::derive(&new.store, Some(self.old.store.to_string())).await?;
@@ -127,7 +136,11 @@ impl Stores {
     async fn check_only_copies(&self) -> Result<()> {
         let mut entries = self.overlay.new.list(ListOptions::default());
         while let Some(entry) = entries.try_next().await? {
-            if self.reserved.contains(&entry.key) {
+            // A backup job writes these, and no program.
+            if self.reserved.contains(&entry.key)
+                || is_origin(&entry.key)
+                || entry.key.as_str() == SNAPSHOT_HISTORY
+            {
                 continue;
             }
             let Some(stored) = self.overlay.new.head(&entry.key).await? else { continue };
