@@ -186,6 +186,11 @@ impl Catalog {
         true
     }
 
+    /// Calls [`set_damaged`](Self::set_damaged) with each id and number.
+    pub(crate) fn set_all_damaged(&mut self, damaged: &[(String, u64)]) -> bool {
+        damaged.iter().filter(|(id, values)| self.set_damaged(id, *values)).count() > 0
+    }
+
     /// Returns the origin with the last generation of the source with the identity `id`.
     pub(crate) fn last_origin(&self, id: &str) -> Option<&Origin> {
         let finished = self.snapshots.iter().map(|snapshot| &snapshot.origin);

@@ -19,7 +19,7 @@ use crate::{
     origin::{Encodings, Origin, RecordedLayers, read_id},
     sharing::check_may_create,
     source::{Reopen, check_source, has_changed},
-    verify::{count_damaged_in_sample, find_damaged, find_missing},
+    verify::{find_damaged, find_damaged_in_sample, find_missing, record_damage},
     writer::SnapshotWriter,
 };
 
@@ -254,11 +254,11 @@ impl CreateSnapshot {
     /// Returns `base`, unless its data is known or found to be damaged.
     async fn if_intact<'a>(&self, base: Option<&'a Snapshot>) -> Result<Option<&'a Snapshot>> {
         let Some(base) = base.filter(|base| base.is_complete()) else { return Ok(None) };
-        let damaged = count_damaged_in_sample(&self.repository, base).await?;
-        if damaged > 0 {
-            Catalog::change(&self.repository, |catalog| Ok(catalog.set_damaged(&base.id, damaged))).await?;
+        let damaged = find_damaged_in_sample(&self.repository, base).await?;
+        if damaged.count() == 0 {
+            return Ok(Some(base));
         }
-        Ok((damaged == 0).then_some(base))
+        record_damage(&self.repository, base, &damaged).await.map(|()| None)
     }
 
     /// Returns the catalog with the unfinished snapshot, and that snapshot.

@@ -5,7 +5,7 @@ use std::{collections::HashSet, time::Duration};
 use leasehold_core::{Error, ErrorKind, Result, Store};
 
 use crate::{
-    KeepReason, KeepRule, PruneStats, Snapshot, SnapshotProgress,
+    AffectedKeys, KeepReason, KeepRule, PruneStats, Snapshot, SnapshotProgress,
     catalog::Catalog,
     data::StoredData,
     histories::histories,
@@ -14,7 +14,7 @@ use crate::{
     repair::read_current,
     sharing::{check_clone_may_prune, check_is_readable},
     sweep::sweep,
-    verify::{find_damaged, find_missing},
+    verify::{find_damaged, find_missing, with_same_damage},
 };
 
 /// The number of attempts if other processes delete snapshots at the same time.
@@ -160,7 +160,11 @@ impl Prune {
             let reasons = loop {
                 let reasons = self.choose(&history, rules, &stored, &mut report.damaged).await?;
                 match self.verify_successor(&history, &reasons).await? {
-                    Some(damaged) => report.damaged.push(damaged),
+                    Some((successor, keys)) => {
+                        let mut found = with_same_damage(&self.repository, catalog, successor, &keys).await?;
+                        found.retain(|(id, _)| report.damaged.iter().all(|(known, _)| known != id));
+                        report.damaged.extend(found);
+                    }
                     None => break reasons,
                 }
             };
@@ -187,8 +191,7 @@ impl Prune {
             if !good.iter().all(|id| catalog.find(id).is_some_and(Snapshot::is_complete)) {
                 return Err(Error::conflict("another process has deleted snapshots meanwhile; try again"));
             }
-            let marked = damaged.iter().filter(|(id, values)| catalog.set_damaged(id, *values)).count();
-            Ok(catalog.delete(&old) || marked > 0)
+            Ok(catalog.set_all_damaged(&damaged) | catalog.delete(&old))
         };
         let mut report = self.apply(catalog, &old, delete, report).await?;
         report
@@ -262,15 +265,15 @@ impl Prune {
 
     /// Reads the first kept snapshot after a complete one that has no `reasons` to stay.
     ///
-    /// Returns its id and the number of its damaged values, or `None` if it has none.
+    /// Returns it with the keys of its damaged values, or `None` if it has none.
     ///
     /// Data that both share is not read, because the older snapshot has the same damage. So daily
     /// prunes read about as much as the snapshots write.
-    async fn verify_successor(
+    async fn verify_successor<'a>(
         &self,
-        history: &[Snapshot],
+        history: &'a [Snapshot],
         reasons: &[Vec<KeepReason>],
-    ) -> Result<Option<(String, u64)>> {
+    ) -> Result<Option<(&'a Snapshot, AffectedKeys)>> {
         let mut later = history.iter().zip(reasons);
         later.find(|(snapshot, reasons)| reasons.is_empty() && snapshot.is_complete());
         let ids: HashSet<String> = later.clone().map(|(snapshot, _)| snapshot.id.clone()).collect();
@@ -278,9 +281,8 @@ impl Prune {
         let Some((successor, _)) = kept else { return Ok(None) };
         let is_new =
             move |value: &SavedValue| value.data.split_once('/').is_some_and(|(id, _)| ids.contains(id));
-        let damaged =
-            find_damaged(&self.repository, successor, is_new, &SnapshotProgress::default()).await?.count();
-        Ok((damaged > 0).then(|| (successor.id.clone(), damaged)))
+        let damaged = find_damaged(&self.repository, successor, is_new, &SnapshotProgress::default()).await?;
+        Ok((damaged.count() > 0).then_some((successor, damaged)))
     }
 
     /// Returns whether a snapshot is complete and its data exists. Adds new damage to `damaged`.

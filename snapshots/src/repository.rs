@@ -12,7 +12,7 @@ use crate::{
     repair::{read_current, repair},
     sharing::last_with_other_encoding,
     source::check_source,
-    verify::{find_damaged, find_missing},
+    verify::{find_damaged, find_missing, record_damage},
 };
 
 /// A store that contains snapshots of other stores.
@@ -273,6 +273,17 @@ impl SnapshotRepository {
     /// The error of the store.
     pub async fn set_damaged(&self, snapshot: &Snapshot, values: u64) -> Result<()> {
         Catalog::change(&self.0, |catalog| Ok(catalog.set_damaged(&snapshot.id, values))).await.map(drop)
+    }
+
+    /// Works like [`set_damaged`](Self::set_damaged), also for the snapshots with the same data.
+    ///
+    /// # Errors
+    /// Those of [`verify`](Self::verify).
+    ///
+    /// # Cost
+    /// Reads the indexes of all snapshots.
+    pub async fn record_damage(&self, snapshot: &Snapshot, damaged: &AffectedKeys) -> Result<()> {
+        record_damage(&self.0, snapshot, damaged).await
     }
 
     /// Keeps the newest `keep` good snapshots of [each source](Self::by_source), and deletes the

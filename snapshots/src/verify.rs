@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use crate::{
     AffectedKeys, Snapshot, SnapshotProgress,
     base::is_damaged,
+    catalog::Catalog,
     checksum::Checksum,
     data::{StoredData, data_key, read_group, read_large, read_range},
     groups::{MAX_CONCURRENT_GROUPS, group},
@@ -16,7 +17,7 @@ use crate::{
     source::if_readable,
 };
 
-/// The size in bytes of the largest value that [`count_damaged_in_sample`] reads.
+/// The size in bytes of the largest value that [`find_damaged_in_sample`] reads.
 const MAX_SAMPLED_BYTES: u64 = 16 << 20;
 
 /// Returns the keys whose data is missing or too short.
@@ -56,10 +57,41 @@ pub(crate) async fn find_damaged(
     read_values(store, snapshot, values.boxed(), progress).await
 }
 
-/// Reads one random group of the values of a snapshot. Returns the number of damaged ones.
+/// Returns the snapshots in `catalog` with the `damaged` data of `snapshot`, which is the first.
+///
+/// Each has the number of its damaged values. In the others, only the
+/// [first keys](AffectedKeys::first) are counted.
+pub(crate) async fn with_same_damage(
+    store: &Store,
+    catalog: &Catalog,
+    snapshot: &Snapshot,
+    damaged: &AffectedKeys,
+) -> Result<Vec<(String, u64)>> {
+    let is_listed = |value: &SavedValue| ready(damaged.first().contains(&value.key));
+    let values: Vec<_> = read_index(store, snapshot).try_filter(is_listed).try_collect().await?;
+    let mut found = vec![(snapshot.id.clone(), damaged.count())];
+    for other in catalog.snapshots.iter().filter(|other| other.is_complete() && other.id != snapshot.id) {
+        let (mut index, mut count) = (read_index(store, other), 0);
+        // The index may be deleted meanwhile, or need another key. That must not hide the damage.
+        while let Ok(Some(value)) = index.try_next().await {
+            let is_same = |it: &SavedValue| (&it.data, it.offset) == (&value.data, value.offset);
+            count += u64::from(value.size > 0 && values.iter().any(is_same));
+        }
+        found.extend((count > 0).then(|| (other.id.clone(), count)));
+    }
+    Ok(found)
+}
+
+/// Stores `snapshot` as incomplete, and each other snapshot that has its `damaged` data.
+pub(crate) async fn record_damage(store: &Store, snapshot: &Snapshot, damaged: &AffectedKeys) -> Result<()> {
+    let found = with_same_damage(store, &Catalog::read(store).await?, snapshot, damaged).await?;
+    Catalog::change(store, |catalog| Ok(catalog.set_all_damaged(&found))).await.map(drop)
+}
+
+/// Reads one random group of the values of a snapshot. Returns the keys of the damaged ones.
 ///
 /// A new snapshot notices missing data and a damaged index without this, so these are not counted.
-pub(crate) async fn count_damaged_in_sample(store: &Store, snapshot: &Snapshot) -> Result<u64> {
+pub(crate) async fn find_damaged_in_sample(store: &Store, snapshot: &Snapshot) -> Result<AffectedKeys> {
     let random_below = |count: u64| store.environment().random.next_u64() % count.max(1);
     let mut values = Vec::new();
     // The last part can be empty.
@@ -74,17 +106,19 @@ pub(crate) async fn count_damaged_in_sample(store: &Store, snapshot: &Snapshot) 
     }
     values.retain(|value| value.size <= MAX_SAMPLED_BYTES);
     let groups: Vec<_> = group(stream::iter(values).map(Ok), |value| value.size).try_collect().await?;
-    let Some(sample) = groups.get(random_below(groups.len() as u64) as usize) else { return Ok(0) };
+    let Some(sample) = groups.get(random_below(groups.len() as u64) as usize) else {
+        return Ok(AffectedKeys::default());
+    };
     let progress = SnapshotProgress::default();
     let read = |values: Vec<SavedValue>| {
         read_values(store, snapshot, stream::iter(values).map(Ok).boxed(), &progress)
     };
     if read(sample.clone()).await?.count() == 0 {
-        return Ok(0);
+        return Ok(AffectedKeys::default());
     }
     let stored = StoredData::list(store).await?;
     let present = sample.iter().filter(|value| stored.has(value)).cloned().collect();
-    Ok(read(present).await?.count())
+    read(present).await
 }
 
 async fn read_values(

@@ -15,7 +15,8 @@ use crate::{
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
-If values are damaged, the snapshot is stored as incomplete, and the next one copies all values again.
+If values are damaged, all snapshots with their data are stored as incomplete, and the next one copies \
+all values again.
 
 Exits with 4 if a value is damaged or the snapshot is incomplete.")]
 pub(super) struct VerifyArgs {
@@ -54,7 +55,7 @@ impl VerifyArgs {
                 Ok(()) if let Ok(Some(other)) = repository.user_of_another_encoding(None).await => Err(
                     CliError::usage(format!("{other} uses this repository with another key or other layers")),
                 ),
-                Ok(()) => repository.set_damaged(&snapshot, damaged.count()).await.map_err(CliError::from),
+                Ok(()) => repository.record_damage(&snapshot, &damaged).await.map_err(CliError::from),
                 refused => refused,
             };
             if let Err(CliError { message, .. }) = stored {

@@ -248,3 +248,18 @@ fn restore_of_a_deleted_log_finds_nothing() {
     );
     workspace.run("$LH snapshot restore backup --prefix _cluster/logs/jobs/").expect_error(1, "no key");
 }
+
+#[test]
+fn damage_makes_all_snapshots_with_that_data_incomplete() {
+    for (finder, code) in [("verify backup --read", 4), ("create backup", 0), ("prune backup --keep 2", 4)] {
+        let workspace = workspace(
+            r#"stack stack.toml "'data'"; $LH put a 1; $LH snapshot create backup; $LH del a
+            head -c 300000 /dev/zero | $LH put big -; $LH snapshot create backup; $LH snapshot create backup
+            printf X | dd of="$(find backup -type f -size +250k)" conv=notrunc"#,
+        );
+        workspace.run(&format!("$LH snapshot {finder}")).expect(code);
+        let list = workspace.run("$LH snapshot list backup --json").expect(0).stdout;
+        let is_complete = Vec::from_iter(list.lines().map(|line| line.contains(r#""complete":true"#)));
+        assert_eq!(is_complete[..3], [true, false, false], "{finder}");
+    }
+}
