@@ -31,3 +31,21 @@ fn jobs_name_what_is_behind_a_server() {
     }
     assert!(output("snapshot create backup").contains("can have old values"));
 }
+
+#[test]
+fn snapshot_through_an_encrypting_server_makes_no_clone() {
+    let site = Site::new();
+    site.write("key", &"1".repeat(64));
+    std::fs::set_permissions(site.path("key"), PermissionsExt::from_mode(0o600)).unwrap();
+    site.write(
+        "server.toml",
+        "store = 'data'\nlayer = [{ encrypt = { keys = [{ id = '1', file = 'key' }] } }]",
+    );
+    site.run("--store server.toml put a 1").expect(0);
+    site.run("init backup").expect(0);
+    site.write("tokens.toml", &token("secret", "read-write"));
+    let (_server, address) =
+        site.start("serve store --store server.toml --listen 127.0.0.1:0 --tokens tokens.toml");
+    site.run_with_token("secret", &format!("--store leasehold://{address} snapshot create backup")).expect(0);
+    site.run("check server.toml").expect(0);
+}

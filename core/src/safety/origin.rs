@@ -203,6 +203,10 @@ impl Origin {
         if recorded.is_empty() {
             return Ok(DERIVED);
         }
+        // A client has written it through the layers of its server, so only that client can read it.
+        if !self.has_stamps() && Frame::of(&recorded).is_some_and(Frame::changes_records) {
+            return Ok(Descent::Unrecorded);
+        }
         let witness = self.store.get(self.key(WITNESS)).await?;
         let Some(witness) = witness else { return Ok(COPIED) };
         if recorded != witness.version().as_str() && recorded != ANY_VERSION {
