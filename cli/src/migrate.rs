@@ -19,6 +19,7 @@ use crate::{
     ids::SkipIds,
     old_copy, opened_stores, output,
     progress::Progress,
+    routes,
     store::{
         check_job, directory_inside, is_clone, is_trace_of_job, open_existing, open_or_create,
         refuse_partial_copy, refuse_released,
@@ -209,12 +210,7 @@ async fn open_old(arguments: &MigrateArgs, old_stack: &Stack, new_stack: &Stack)
         old_stack.below_all_layers().check_is_whole().await?;
     }
     check_job(old_stack).await?;
-    for (store, key) in Box::pin(old_stack.keys_hidden_by_routes()).await? {
-        output::print_error(&format!(
-            "warning: the route hides keys of {store}, such as {key:?}, which are not copied; read them by the URL \
-             of that store"
-        ));
-    }
+    routes::check_hidden_keys(old_stack, arguments.skip_foreign).await?;
     Box::pin(old_copy::refuse(old_stack)).await?;
     refuse_partial_copy(old_stack).await.map(|()| old)
 }

@@ -13,7 +13,10 @@ use serde_json::json;
 
 pub(crate) use self::ages::{accept_ages, check_ages, checkpoint};
 use crate::{
-    adopt::refuse_cloned_follower, exit::CliError, old_copy, output, progress::Progress,
+    adopt::refuse_cloned_follower,
+    exit::{CliError, EXIT_FAILED},
+    old_copy, output,
+    progress::Progress,
     store::refuse_released,
 };
 
@@ -139,4 +142,21 @@ fn print_plan(plan: &RoutePlan, verb: &str) -> Result<(), CliError> {
         ))?;
     }
     Ok(())
+}
+
+/// Fails if a route in `stack` hides keys, which a copy of the store lacks. Only warns with
+/// `--skip-foreign`.
+pub(crate) async fn check_hidden_keys(stack: &Stack, skip_foreign: bool) -> Result<(), CliError> {
+    // The route can be a replica that is down, and that the copy does not need.
+    let hidden = Box::pin(stack.keys_hidden_by_routes()).await.unwrap_or_default();
+    let Some((store, key)) = hidden.first() else { return Ok(()) };
+    let fact = format!("the route hides keys of {store}, such as {key:?}, so they are not copied");
+    if skip_foreign {
+        output::print_error(&format!("warning: {fact}"));
+        return Ok(());
+    }
+    let message = format!(
+        "{fact}; move them from the URL of that store into the route, or add --skip-foreign if they are not needed"
+    );
+    Err(CliError::new(EXIT_FAILED, message))
 }

@@ -5,7 +5,7 @@ use std::future::ready;
 use futures_util::stream::TryStreamExt;
 use leasehold::{
     Error, ErrorKind, Limits, OpenStack, Stack, Store,
-    layers::is_member,
+    layers::{Release, is_member},
     memory::Memory,
     safety::{Encoding, Frame, InternalFolder},
 };
@@ -48,13 +48,18 @@ pub(crate) async fn refuse_uncombined(stack: &Stack) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Refuses a preview or a read-only stack that would start a migration, after which the old store
-/// accepts no writes.
+/// Refuses to start a migration by accident, because its old store then accepts no writes.
+///
+/// That is the case in a preview, with a read-only stack, and after a cancellation.
 pub(crate) async fn refuse_unstarted_migration(url: &str, is_preview: bool) -> Result<(), CliError> {
     // The command reports an invalid store if it needs one.
     let Ok(stack) = Stack::from_url(url) else { return Ok(()) };
-    for combined in inner_first(&stack).into_iter().filter(|_| is_preview || stack.is_read_only()) {
-        if combined.members().iter().any(|(role, _)| role == "old") {
+    for combined in inner_first(&stack) {
+        let Some((_, new)) = combined.members().into_iter().find(|(role, _)| role == "new") else { continue };
+        let is_cancelled = async {
+            Release::has_cancelled(&new.clone().without_writes().open_as_member().await?.store).await
+        };
+        if is_preview || stack.is_read_only() || is_cancelled.await.unwrap_or(false) {
             refuse_uncombined(combined).await?;
         }
     }

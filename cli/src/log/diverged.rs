@@ -57,10 +57,11 @@ pub(crate) async fn has_other_messages(stack: &Stack, stored: &Store, key: &str)
         && stored.list(format!("{partition}/slots/")).await?.iter().any(|slot| slot.metadata.size > 0))
 }
 
-/// Returns `true` if `key` is a slot that readers skip, because segments have its place.
-pub(crate) async fn is_compacted_slot(stack: &Stack, stored: &Store, key: &str) -> Result<bool> {
-    let Some((partition, number)) = slot(key) else { return Ok(false) };
-    Ok(compacted_end(&read_root(stack, stored, partition).await?).is_ok_and(|(end, _)| number < end))
+/// Returns `true` if `kept` is a slot that a compaction has emptied, or whose place segments have.
+pub(crate) async fn is_compacted_slot(stack: &Stack, stored: &Store, kept: &KeptCopy) -> Result<bool> {
+    let Some((partition, number)) = slot(&kept.key) else { return Ok(false) };
+    Ok(compacted_end(&read_root(stack, stored, partition).await?).is_ok_and(|(end, _)| number < end)
+        || decode(stack, kept).await.is_ok_and(|slot| slot.is_empty()))
 }
 
 /// Returns the folder with the slots of a partition, if that has other messages than `kept`.
@@ -70,11 +71,16 @@ pub(crate) async fn find_replaced_slot(
     kept: &KeptCopy,
 ) -> Result<Option<String>> {
     let Some((partition, _)) = slot(&kept.key) else { return Ok(None) };
-    let is_replaced = stored.head(&kept.key).await?.is_some() || {
-        let slot = async { stack.decode(&kept.key, kept.read().await?.0).await?.bytes().await };
-        follows_other_slots(&read_root(stack, stored, partition).await?, &slot.await.unwrap_or_default())
-    };
+    let is_replaced = stored.head(&kept.key).await?.is_some()
+        || follows_other_slots(
+            &read_root(stack, stored, partition).await?,
+            &decode(stack, kept).await.unwrap_or_default(),
+        );
     Ok(is_replaced.then(|| format!("{partition}/slots/")))
+}
+
+async fn decode(stack: &Stack, kept: &KeptCopy) -> Result<Bytes> {
+    stack.decode(&kept.key, kept.read().await?.0).await?.bytes().await
 }
 
 /// Returns the root of `partition`, or no bytes if it is missing or damaged.

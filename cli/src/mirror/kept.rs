@@ -109,7 +109,7 @@ impl RecoverArgs {
             ));
         }
         for (mirror, value) in &chosen {
-            if Box::pin(diverged::is_compacted_slot(&stack, mirror.store(), &value.key)).await? {
+            if Box::pin(diverged::is_compacted_slot(&stack, mirror.store(), value)).await? {
                 skipped_slots += 1;
             } else if Box::pin(diverged::has_other_messages(&stack, mirror.store(), &value.key)).await? {
                 code = EXIT_FAILED;

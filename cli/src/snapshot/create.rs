@@ -234,6 +234,7 @@ impl CreateArgs {
         require_complete(&snapshot)?;
         repository.check_catalog().await?;
         store::check_still_in_use(&self.repository).await?;
+        routes::check_hidden_keys(&stack, self.skip_foreign).await?;
         Ok(0)
     }
 }

@@ -495,9 +495,34 @@ fn adoption_of_an_older_route_reports_a_group_ahead() {
 }
 
 #[test]
-fn migration_warns_of_keys_that_a_route_hides() {
+fn copies_of_a_route_with_hidden_keys_fail() {
     let workspace = workspace(
         r#"stack stack.toml "[{ keys = 'a', url = 'one' }, { url = 'data' }]"; $LH put b 1; $LH --store data put a 1"#,
     );
-    assert!(workspace.run("$LH migrate stack.toml new --offline").expect(0).stderr.contains("hides keys"));
+    for command in ["snapshot create backup", "migrate stack.toml new --offline"] {
+        assert!(workspace.run(&format!("$LH {command}")).expect(4).stderr.contains("hides keys"));
+        let skipped = workspace.run(&format!("$LH {command} --skip-foreign")).expect(0);
+        assert!(skipped.stderr.contains("hides keys"));
+    }
+}
+
+#[test]
+fn cancelled_migration_starts_again_only_on_request() {
+    let workspace = workspace(
+        r#"$LH --store data put a 1; $LH init new; stack stack.toml "{ old = 'data', new = 'new' }"; $LH get a
+        $LH migrate data new --release"#,
+    );
+    workspace.run("$LH ls -q").expect_error(2, "not combined");
+    workspace.run("$LH --store data put a 2; $LH init; $LH put a 3").expect(0);
+}
+
+#[test]
+fn recovery_writes_no_empty_slot_into_a_log() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH init; seq 3 | $LH log append jobs
+        $LH maintain; cp -a data old; seq 5 | $LH log append jobs; $LH log resize jobs 2; $LH maintain
+        rm -r data; mv old data; $LH adopt --accept-older; seq 3 | $LH log append jobs"#,
+    );
+    workspace.run("$LH mirror recover --since 1h").expect(4);
+    workspace.run("echo 4 | $LH log append jobs").expect(0);
 }
