@@ -33,3 +33,21 @@ pub(crate) async fn read_digest(
     }
     Ok(Some((object.metadata, digest.finalize().into())))
 }
+
+#[cfg(test)]
+mod tests {
+    use leasehold_core::Store;
+    use leasehold_layers::{Fault, FaultInjection, OperationKind};
+    use leasehold_memory::Memory;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn digest_of_a_short_read_fails() {
+        let (faults, key) = (FaultInjection::new(), Key::new("a").unwrap());
+        let store = Store::new(Memory::new()).layer(faults.clone());
+        store.put(&key, "value").await.unwrap();
+        faults.next_on("a", OperationKind::Get, Fault::TruncateBody).unwrap();
+        assert!(read_digest(&**store.adapter(), &key).await.is_err());
+    }
+}

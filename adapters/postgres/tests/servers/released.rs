@@ -1,6 +1,7 @@
 //! The tables and functions that released versions have created.
 
 use leasehold_core::{Attributes, Version};
+use leasehold_postgres::Postgres;
 use leasehold_testkit::postgres::Server;
 
 #[tokio::test]
@@ -39,4 +40,14 @@ async fn dump_of_preview_2_continues() {
         .await
         .unwrap();
     assert_eq!((store.head("empty").await.unwrap(), store.head("missing").await.unwrap()), (before, None));
+
+    // The manual advises this SQL for a store of a preview.
+    server.execute(&Postgres::open(server.url("released")).schema().unwrap()).await;
+    server
+        .execute("UPDATE released SET version = gen_random_uuid(), modified = now() + interval '1 hour'")
+        .await;
+    let time = async || store.head("counter").await.unwrap().unwrap().modified;
+    let ahead = time().await;
+    assert_eq!(store.increment("counter", 1).await.unwrap(), 44);
+    assert!(time().await > ahead);
 }
