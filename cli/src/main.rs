@@ -99,9 +99,6 @@ struct CommandLine<C: Subcommand> {
     /// Whether the command has the flag `--dry-run`.
     #[arg(skip)]
     is_dry_run: bool,
-    /// The stack files among the arguments of a dry run, except those of `--store` and `--config`.
-    #[arg(skip)]
-    previewed_files: Vec<String>,
     #[command(subcommand)]
     command: C,
 }
@@ -189,6 +186,11 @@ impl Command {
         matches!(self, Self::Conformance(_) | Self::Demo(_) | Self::DemoNode)
     }
 
+    /// Returns `true` if the command prints what a stack file means, like a dry run.
+    fn only_describes(&self) -> bool {
+        matches!(self, Self::Stack(_)) || matches!(self, Self::Partitions(arguments) if arguments.is_plan())
+    }
+
     /// Returns the settings of the log if the command is a server.
     fn log_settings(&self) -> Option<LogSettings> {
         match self {
@@ -259,15 +261,8 @@ fn parse() -> Result<Cli, clap::Error> {
 
 fn from_matches(matches: &clap::ArgMatches) -> Result<Cli, clap::Error> {
     let mut levels = iter::successors(Some(matches), |level| Some(level.subcommand()?.1));
-    let dry_run = levels.find(|level| matches!(level.try_get_one("dry_run"), Ok(Some(true))));
-    let mut previewed_files = Vec::new();
-    if let Some(level) = dry_run {
-        let ids = level.ids().filter(|id| !matches!(id.as_str(), "store" | "config"));
-        let values = ids.filter_map(|id| level.try_get_raw(id.as_str()).ok()?).flatten();
-        let files = values.filter_map(|value| value.to_str()).filter(|value| Stack::is_stack_file(value));
-        previewed_files.extend(files.map(str::to_owned));
-    }
-    Ok(Cli { is_dry_run: dry_run.is_some(), previewed_files, ..Cli::from_arg_matches(matches)? })
+    let is_dry_run = levels.any(|level| matches!(level.try_get_one("dry_run"), Ok(Some(true))));
+    Ok(Cli { is_dry_run, ..Cli::from_arg_matches(matches)? })
 }
 
 /// Prints an error in the arguments, or the help that was requested.
@@ -284,7 +279,14 @@ fn explain(error: &clap::Error) -> ExitCode {
     error.exit()
 }
 
-async fn run(mut cli: Cli) -> Result<u8, CliError> {
+async fn run(cli: Cli) -> Result<u8, CliError> {
+    // A draft of a stack file must not change the role of a store that programs use.
+    let is_preview = cli.is_dry_run || cli.command.only_describes();
+    let command = Box::pin(dispatch(cli));
+    if is_preview { Stack::preview(command).await } else { command.await }
+}
+
+async fn dispatch(mut cli: Cli) -> Result<u8, CliError> {
     let url = match cli.config {
         Some(file) if Stack::is_stack_file(&file) => Some(file),
         Some(file) => {
@@ -296,11 +298,7 @@ async fn run(mut cli: Cli) -> Result<u8, CliError> {
     if let Some(url) = &url
         && !matches!(cli.command, Command::Init(_) | Command::Migrate(_) | Command::Routes(_))
     {
-        let is_preview = cli.is_dry_run || matches!(cli.command, Command::Stack(_));
-        Box::pin(data::destination::refuse_unstarted_migration(url, is_preview)).await?;
-    }
-    for file in &cli.previewed_files {
-        Box::pin(data::destination::refuse_unstarted_migration(file, true)).await?;
+        Box::pin(data::destination::refuse_unstarted_migration(url)).await?;
     }
     match cli.command {
         Command::Init(arguments) => {

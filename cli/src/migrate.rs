@@ -209,6 +209,7 @@ async fn open_old(arguments: &MigrateArgs, old_stack: &Stack, new_stack: &Stack)
     if !old_stack.key_prefix().is_empty() {
         old_stack.below_all_layers().check_is_whole().await?;
     }
+    Box::pin(old_stack.check_enclosing_stores()).await?;
     check_job(old_stack).await?;
     routes::check_hidden_keys(old_stack, arguments.skip_foreign).await?;
     Box::pin(old_copy::refuse(old_stack)).await?;

@@ -42,6 +42,12 @@ pub(crate) struct PartitionsArgs {
     command: PartitionsCommand,
 }
 
+impl PartitionsArgs {
+    pub(crate) fn is_plan(&self) -> bool {
+        matches!(self.command, PartitionsCommand::Plan(_))
+    }
+}
+
 #[derive(Subcommand, Debug)]
 enum PartitionsCommand {
     /// Print which store has which partitions

@@ -208,6 +208,7 @@ pub(crate) async fn check_job(stack: &Stack) -> Result<(), CliError> {
 /// Refuses an underlying store of a combined store, for a command whose result is about the whole
 /// store.
 pub(crate) async fn refuse_member(stack: &Stack) -> Result<(), CliError> {
+    Box::pin(stack.check_enclosing_stores()).await?;
     let (store, membership) = Box::pin(find_membership(stack)).await?;
     let problem = match membership {
         Some(member) if member.is_current() && !is_trial(&store).await => {

@@ -12,7 +12,9 @@ use super::{
     build::AddLayer,
     error::{at_line, in_file, redact_keys},
     members::open_members,
+    preview::divert_records,
     retired_keys::Retirement,
+    settings::LayerSettings,
     source::{Source, TieredSource},
 };
 use crate::url::{IfMissing, RoleChecks};
@@ -39,18 +41,25 @@ struct BuiltLayers {
 }
 
 impl BuiltLayers {
-    /// Lets a namespace follow a role that was recorded through the layers below it.
-    fn with_checks_below_namespaces(mut self, checks: &RoleChecks) -> Self {
+    /// Lets the namespaces of `stack` follow the roles that were recorded through the layers below
+    /// them, and those of the namespaces around them.
+    fn with_checks_below_namespaces(mut self, stack: &Stack, checks: &RoleChecks) -> Self {
         let mut hides_role = false;
-        let add_checks = |(name, add_layer): (&'static str, AddLayer)| -> (_, AddLayer) {
-            hides_role |= matches!(name, "encrypt" | "verify");
-            if name != "namespace" || !mem::take(&mut hides_role) {
-                return (name, add_layer);
-            }
-            let checks = checks.clone();
-            (name, Box::new(move |store| add_layer(checks.add_above_layers(store))))
-        };
-        self.named = self.named.into_iter().map(add_checks).collect();
+        for ((name, add_layer), (_, settings)) in self.named.iter_mut().zip(&stack.layers) {
+            hides_role |= matches!(*name, "encrypt" | "verify");
+            let LayerSettings::Namespace(settings) = settings else { continue };
+            let (checks, name) = (checks.clone(), settings.name.clone());
+            let needs_checks = mem::replace(&mut hides_role, true);
+            *add_layer = Box::new(move |mut store| {
+                for (index, segment) in name.split('/').enumerate() {
+                    if needs_checks || index > 0 {
+                        store = checks.add_above_layers(store);
+                    }
+                    store = store.namespace(segment).expect("the layer has accepted the name");
+                }
+                store
+            });
+        }
         self
     }
 }
@@ -92,7 +101,7 @@ impl<'a> BuiltStack<'a> {
         let changes_records = self.layers.named.iter().any(|(name, _)| CHANGING_LAYERS.contains(name));
         let mut stack = open_source(self.stack, self.members, if_missing).await?;
         stack.store = checks.add_to(stack.store);
-        let mut stack = stack.add_layers(self.layers.with_checks_below_namespaces(&checks));
+        let mut stack = stack.add_layers(self.layers.with_checks_below_namespaces(self.stack, &checks));
         if changes_records {
             stack.store = checks.add_above_layers(stack.store);
         }
@@ -128,7 +137,9 @@ async fn combine_members(
     let stores: Vec<_> = members.iter().map(|(_, member)| member.store.clone()).collect();
     let parts = parts(&stack.source, &members);
     let opened = match &stack.source {
-        Source::Url(url) => OpenStack::single(stack.restrict(crate::url::open_url(url, if_missing).await?)),
+        Source::Url(url) => {
+            OpenStack::single(stack.restrict(divert_records(crate::url::open_url(url, if_missing).await?)))
+        }
         Source::Route(entries) => {
             let mut route = Route::new(stores.last().expect("a list has at least two stores").clone());
             for (entry, store) in entries.iter().zip(&stores) {

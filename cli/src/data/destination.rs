@@ -7,7 +7,7 @@ use leasehold::{
     Error, ErrorKind, Limits, OpenStack, Stack, Store,
     layers::{Release, is_member},
     memory::Memory,
-    safety::{Encoding, Frame, InternalFolder},
+    safety::{Encoding, Frame},
 };
 
 use crate::{adopt::inner_first, exit::CliError, geo, layer_check, output, store};
@@ -36,8 +36,7 @@ pub(crate) async fn refuse_uncombined(stack: &Stack) -> Result<(), CliError> {
             remaining.extend(member.members());
             continue;
         };
-        let has_values =
-            store.list("").stream().try_any(|entry| ready(InternalFolder::of(&entry.key).is_none()));
+        let has_values = store.list("").stream().try_any(|entry| ready(!store::is_trace_of_job(&entry.key)));
         if is_member(&store).await.is_ok_and(|is_member| !is_member) && has_values.await? {
             return Err(CliError::usage(format!(
                 "{store} has values, and is not combined with the other stores yet, so nothing was written; name a \
@@ -50,8 +49,8 @@ pub(crate) async fn refuse_uncombined(stack: &Stack) -> Result<(), CliError> {
 
 /// Refuses to start a migration by accident, because its old store then accepts no writes.
 ///
-/// That is the case in a preview, with a read-only stack, and after a cancellation.
-pub(crate) async fn refuse_unstarted_migration(url: &str, is_preview: bool) -> Result<(), CliError> {
+/// That is the case with a read-only stack, and after a cancellation.
+pub(crate) async fn refuse_unstarted_migration(url: &str) -> Result<(), CliError> {
     // The command reports an invalid store if it needs one.
     let Ok(stack) = Stack::from_url(url) else { return Ok(()) };
     for combined in inner_first(&stack) {
@@ -59,7 +58,7 @@ pub(crate) async fn refuse_unstarted_migration(url: &str, is_preview: bool) -> R
         let is_cancelled = async {
             Release::has_cancelled(&new.clone().without_writes().open_as_member().await?.store).await
         };
-        if is_preview || stack.is_read_only() || is_cancelled.await.unwrap_or(false) {
+        if stack.is_read_only() || is_cancelled.await.unwrap_or(false) {
             refuse_uncombined(combined).await?;
         }
     }

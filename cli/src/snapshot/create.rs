@@ -73,6 +73,7 @@ impl CreateArgs {
         // The first write through `atomic` locks out all programs without it.
         let stack = if atomic::awaits_first_write(&stack).await { stack.without_writes() } else { stack };
         store::refuse_partial_copy(&stack).await?;
+        Box::pin(stack.check_enclosing_stores()).await?;
         Box::pin(refuse_hidden_clone(&stack)).await?;
         let doubt = Box::pin(check_may_continue_history(&stack)).await.err();
         let stack = match &doubt {
@@ -151,7 +152,9 @@ impl CreateArgs {
             .log_opener(&log::opener())
             .reopen(move || {
                 let stack = read_only.clone();
-                Box::pin(async move { check_below_layers(&stack).await })
+                Box::pin(
+                    async move { stack.check_enclosing_stores().await.and(check_below_layers(&stack).await) },
+                )
             });
         if let Some(name) = self.name {
             create = create.source_name(name);

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::{first_keys, open_repository, require_complete, run_with_progress, select::find};
 use crate::{
-    adopt::refuse_cloned_follower,
+    adopt::{refuse_cloned_follower, warn_of_cloned_namespaces},
     data::destination,
     exit::{CliError, EXIT_NEGATIVE},
     log::{FoundLogs, check_recovered_logs},
@@ -137,13 +137,16 @@ impl RestoreArgs {
             // Without raised ids, only this record shows a prune that a new store was restored.
             Identity::adopt(&destination).await?;
         }
+        if !self.dry_run {
+            Box::pin(warn_of_cloned_namespaces(&destination)).await;
+        }
         if stats.is_opaque {
             output::print_error(
                 "warning: the values are encoded, so no ids were skipped; before programs use this store, run \
                  `leasehold adopt` with a stack file that has it and all their layers",
             );
         }
-        if stack.key_prefix().is_empty() && self.skip_ids != Some(0) && !self.json {
+        if self.skip_ids != Some(0) && !self.json {
             output::print_note(
                 "if a namespace got its first ids after the snapshot, run `leasehold adopt` with its stack file",
             );

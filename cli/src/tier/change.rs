@@ -172,11 +172,9 @@ pub(super) async fn recover(arguments: RecoverArgs, url: Option<String>) -> Resu
         let recovered = alone.as_ref().unwrap_or(&stack);
         skip_ids.raise_in(recovered).await?;
         code = Box::pin(skip_ids.check_other_namespaces_in(recovered)).await.and(code);
-        if recovered.key_prefix().is_empty() {
-            output::print_note(
-                "ids in a namespace may repeat; to raise them, run leasehold adopt with that layer",
-            );
-        }
+        output::print_note(
+            "ids in a further namespace may repeat; to raise them, run leasehold adopt with that layer",
+        );
         if !read_only && let Ok(opened) = stack.open_as_member().await {
             note_outer_store(&opened.store).await;
             adopt_recovered(&opened.store).await?;

@@ -17,6 +17,7 @@ mod demo;
 mod derived_clones;
 mod divided_mirrors;
 mod documents;
+mod drafts;
 #[cfg(feature = "raft")]
 mod drills;
 mod elect;
@@ -67,6 +68,7 @@ mod outdated_stores;
 mod overlapping_backups;
 mod partial_clones;
 mod partitions;
+mod prefixes;
 #[cfg(all(feature = "raft", target_os = "linux"))]
 mod rekey;
 mod released;

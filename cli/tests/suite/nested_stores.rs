@@ -117,21 +117,6 @@ fn init_names_a_missing_underlying_store() {
 }
 
 #[test]
-fn preview_starts_no_migration() {
-    let workspace = workspace(
-        r#"stack stack.toml "{ old = 'data', new = 'new' }"; $LH --store data put a 1; $LH init new"#,
-    );
-    let before = workspace.files();
-    for command in
-        ["stack", "adopt -n", "detach", "export files -n", "del -r a -n", "snapshot prune backup --keep 1 -n"]
-    {
-        workspace.run(&format!("$LH {command}")).expect_error(2, "not combined");
-        workspace.assert_unchanged(&before);
-    }
-    workspace.run("$LH migrate data new -n; $LH init; $LH stack").expect(0);
-}
-
-#[test]
 fn migration_creates_no_store_inside_the_old_one() {
     let workspace = workspace("$LH --store data put a 1");
     workspace.run("$LH migrate data data/new --offline").expect_error(2, "is inside");

@@ -455,22 +455,6 @@ fn empty_replica_can_be_detached() {
 }
 
 #[test]
-fn dry_run_or_backup_job_starts_no_migration() {
-    let workspace = workspace(
-        r#"stack stack.toml "'data'"; $LH put a 1; $LH init new; stack moving.toml "{ old = 'data', new = 'new' }""#,
-    );
-    let before = workspace.files();
-    for command in [
-        "migrate moving.toml blocks --dry-run",
-        "snapshot prune moving.toml --keep 1 --dry-run",
-        "--store moving.toml snapshot create backup",
-    ] {
-        workspace.run(&format!("$LH {command}")).expect_error(2, "not combined");
-        workspace.assert_unchanged(&before);
-    }
-}
-
-#[test]
 fn migration_can_be_cancelled_after_a_snapshot() {
     let workspace = workspace(
         r#"stack stack.toml "'data'"; $LH put a 1; $LH snapshot create backup; $LH init new

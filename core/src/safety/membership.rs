@@ -8,7 +8,7 @@ use std::{fmt, iter};
 use serde::{Deserialize, Serialize};
 
 use super::{Encoding, FOLDER, Frame, InternalFolder, MAX_DEPTH, find_record};
-use crate::{Error, ErrorKind, Json, Key, KeyPattern, Result, Store};
+use crate::{Error, ErrorKind, Json, Key, KeyPattern, Prefix, Result, Store};
 
 /// The name of the record in the [folder](find_record) of an underlying store.
 pub const MEMBER_RECORD: &str = "composite";
@@ -315,6 +315,22 @@ impl Membership {
         let is_match = |(pattern, _): &(&str, _)| KeyPattern::new(pattern).is_ok_and(|it| it.matches(key));
         self.kind() == Some(Kind::Route)
             && self.role != Role::Store(self.route().find(is_match).map_or(1, |(_, number)| number))
+    }
+
+    /// Returns `true` if this is a store of a route, and the route has all keys with `prefix` in it.
+    pub fn has_all_of(&self, prefix: &Prefix) -> bool {
+        if self.kind() != Some(Kind::Route) {
+            return false;
+        }
+        for (pattern, number) in self.route() {
+            let is_own = self.role == Role::Store(number);
+            match KeyPattern::new(pattern) {
+                Ok(pattern) if is_own && pattern.matches_all(prefix) => return true,
+                Ok(pattern) if is_own || !pattern.matches_some(prefix) => {}
+                _ => return false,
+            }
+        }
+        self.role == Role::Store(1)
     }
 
     /// Returns the patterns of a route in order, each with the number of its store.

@@ -1,0 +1,35 @@
+//! Programs and jobs that name a prefix of a store which is migrated or divided.
+
+use crate::{conformance::Bucket, second_generation::workspace, workspace::Workspace};
+
+#[test]
+fn jobs_refuse_a_prefix_of_a_divided_bucket() {
+    let bucket = Bucket::start();
+    let workspace = Workspace::new("$LH init backup");
+    let run = |script: &str| workspace.run(&format!("{}; {script}", bucket.shell_settings()));
+    run(r#"echo 'store = [{ keys = "shop/wal/**", url = "fast" }, { url = "s3://tests/all" }]' > stack.toml
+        for key in shop/wal/1 shop/a blog/a; do $LH --store s3://tests/all put $key 1; done
+        $LH routes change s3://tests/all stack.toml"#)
+    .expect(0);
+    for job in ["snapshot create backup", "maintain", "check", "migrate $LEASEHOLD_STORE new --offline"] {
+        let on = |prefix: &str| run(&format!("export LEASEHOLD_STORE=s3://tests/all/{prefix}; $LH {job}"));
+        on("shop").expect_error(2, "can lack values");
+        on("blog").expect(0);
+    }
+}
+
+#[test]
+fn namespace_follows_the_migration_of_an_outer_one() {
+    for layers in ["$(within prod/shop)", "$(within prod), $(within shop)"] {
+        let workspace = workspace(&format!(
+            r#"within() {{ echo "{{ namespace = {{ name = '$1' }} }}"; }}
+            stack old.toml "'data'" "$(within prod)"; stack new.toml "'new'" "$(within prod)"
+            stack stack.toml "'data'" "{layers}"; $LH put a 1; $LH migrate old.toml new.toml --offline"#
+        ));
+        for write in ["put a 2", "ids allocate orders 1"] {
+            workspace.run(&format!("$LH {write}")).expect_error(2, "accepts no writes");
+        }
+        workspace.run("$LH snapshot create backup").expect_error(2, "was migrated");
+        workspace.run("$LH migrate old.toml --release; $LH put a 2").expect(0);
+    }
+}

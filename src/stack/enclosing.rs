@@ -1,0 +1,100 @@
+//! Finds the role of a store of which a stack names only a prefix.
+
+use leasehold_core::{
+    Error, Prefix, Result,
+    safety::{Membership, Role},
+    store_url::StoreUrl,
+};
+
+use super::{Stack, source::Source};
+
+impl Stack {
+    /// Refuses a namespace or a prefix in a store that was replaced, or that has only some of its
+    /// keys.
+    ///
+    /// It ignores an outer store that cannot be read. A client can have access to only its prefix.
+    ///
+    /// # Errors
+    /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) for such a stack.
+    ///
+    /// # Cost
+    /// One or two reads for each segment of the prefix.
+    #[doc(hidden)]
+    pub async fn check_enclosing_stores(&self) -> Result<()> {
+        for (outer, prefix) in self.enclosing() {
+            let Ok(opened) = outer.without_writes().open_as_member().await else { continue };
+            let (store, prefix) = (opened.store, Prefix::new(prefix)?);
+            let lacks_keys = match Membership::read_outermost(&store).await {
+                Ok(member) => member.is_some_and(|member| lacks_keys(&member, &prefix)),
+                Err(_) => Membership::has_marker(&store).await.unwrap_or(false),
+            };
+            if lacks_keys {
+                return Err(Error::invalid_input(format!(
+                    "{store} was migrated, or is part of a combined store, so its prefix {:?} can lack values; use \
+                     the stack file of the programs, with that prefix as the layer namespace (to use an old store again, \
+                     see --release in `leasehold migrate --help`)",
+                    prefix.as_str().trim_end_matches('/')
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the stacks around this one, each with the prefix that the keys have in it.
+    ///
+    /// The store below all layers is left out, because each command reads its role anyway.
+    fn enclosing(&self) -> Vec<(Self, String)> {
+        let (below, namespaces) = (self.below_all_layers(), self.key_prefix());
+        let mut found = Vec::new();
+        for (slash, _) in namespaces.trim_end_matches('/').match_indices('/') {
+            found.push((below.in_namespace(&namespaces[..slash]), namespaces[slash + 1..].to_owned()));
+        }
+        if let Source::Url(url) = &self.source {
+            for (url, prefix) in enclosing_urls(url) {
+                found.push((Self { source: Source::Url(url), ..below.clone() }, prefix + &namespaces));
+            }
+        }
+        found
+    }
+}
+
+/// Returns `true` if the programs of the combined store can have keys with `prefix` elsewhere.
+fn lacks_keys(member: &Membership, prefix: &Prefix) -> bool {
+    // A prefix of these is a store of its own, or shows what it lacks by its stubs and tombstones.
+    !matches!(member.role(), Role::Hot | Role::Cold | Role::Copy(_))
+        && !member.has_all_values()
+        && !member.has_all_of(prefix)
+}
+
+/// Returns `url` without one or more segments of its prefix, each with these segments.
+fn enclosing_urls(url: &str) -> Vec<(String, String)> {
+    let segments_of_bucket = match StoreUrl(url).scheme() {
+        Some("s3" | "gs" | "az" | "etcd") => 0,
+        Some("r2") => 1,
+        _ => return Vec::new(),
+    };
+    let (address, path) = (StoreUrl(url).split_query().0, StoreUrl(url).path());
+    let (start, query) = (&address[..address.len() - path.len()], &url[address.len()..]);
+    let segments = Vec::from_iter(path.split_terminator('/'));
+    let split =
+        |at: usize| (format!("{start}{}{query}", segments[..at].join("/")), segments[at..].join("/") + "/");
+    (segments_of_bucket..segments.len()).map(split).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn enclosing_urls_end_at_the_bucket() {
+        let pair = |url: &str, prefix: &str| (url.to_owned(), prefix.to_owned());
+        assert_eq!(
+            enclosing_urls("s3://b/x/y/?endpoint=http://e/"),
+            [pair("s3://b/?endpoint=http://e/", "x/y/"), pair("s3://b/x?endpoint=http://e/", "y/")]
+        );
+        assert_eq!(enclosing_urls("r2://account/b/x"), [pair("r2://account/b", "x/")]);
+        for url in ["s3://b", "s3://b/", "r2://account/b", "fs:/x/y"] {
+            assert_eq!(enclosing_urls(url), [], "{url}");
+        }
+    }
+}
