@@ -40,3 +40,20 @@ fn job_combines_no_used_store() {
         }
     }
 }
+
+#[test]
+fn first_store_is_detached_only_with_all_partitions() {
+    for layer in ["", "$secret"] {
+        let workspace = workspace(&format!(
+            r#"stack alone.toml "'data'" "{layer}"; $LH --store alone.toml put a 1; $LH init new
+            stack stack.toml "{{ partitions = ['data', 'new'] }}" "{layer}"; $LH put b 2
+            stack divided.toml "{{ partitions = ['one', 'two'] }}"; for key in a b c d; do $LH --store divided.toml put $key 1; done"#
+        ));
+        workspace.run("$LH detach one --force").expect_error(2, "only a part");
+        workspace.run("$LH detach alone.toml --force").expect(0);
+        let alone =
+            "export LEASEHOLD_STORE=alone.toml; $LH lock job -- $LH get b; $LH snapshot create backup";
+        workspace.run(alone).expect(0);
+        workspace.run("$LH put c 3").expect_error(2, "not combined with these other stores");
+    }
+}

@@ -9,6 +9,7 @@ use leasehold_core::{
 use crate::{
     agreement::{find, has_keys},
     marks::MARK_BYTES,
+    partitioned::has_all_partitions,
     pass::visit_all,
 };
 
@@ -56,6 +57,8 @@ pub async fn check_detach(store: &Store) -> Result<()> {
             _ => return Ok(()),
         },
         _ if !member.is_current() || !has_keys(store).await? => return Ok(()),
+        // A move can leave tombstones, which would become values.
+        Role::Store(1) if has_all_partitions(store).await? && first_mark(store).await?.is_none() => return Ok(()),
         Role::Cold => {
             "the hot store may need its values; see --read-only in `leasehold tier recover --help`".into()
         }

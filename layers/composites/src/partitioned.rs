@@ -229,14 +229,22 @@ async fn create_table(stores: &[Store], key: &Key, segments: Option<usize>, leas
 /// Returns for each store whether a partition is assigned to it. Returns nothing if there is no
 /// table.
 async fn used_stores(stores: &[Store]) -> Result<Vec<bool>> {
-    let Some(record) = PhaseRecord::open(&stores[0]).await? else { return Ok(Vec::new()) };
+    let Some(table) = read_table(&stores[0]).await? else { return Ok(Vec::new()) };
+    Ok((0..stores.len()).map(|store| table.uses(store)).collect())
+}
+
+/// Returns `true` if `store` is the first store of partitions, has all of them, and no move is open.
+pub(crate) async fn has_all_partitions(store: &Store) -> Result<bool> {
+    let is_at_rest =
+        |table: Table| table.ranges.iter().all(|range| range.store == 0 && range.moved.is_none());
+    Ok(read_table(store).await?.is_some_and(is_at_rest))
+}
+
+async fn read_table(first: &Store) -> Result<Option<Table>> {
+    let Some(record) = PhaseRecord::open(first).await? else { return Ok(None) };
     let mut reserved = ReservedKeys::default();
     reserved.include(&record.key);
-    let Some(object) = stores[0].get(format!("{}{TABLE_RECORD}", reserved.folder())).await? else {
-        return Ok(Vec::new());
-    };
-    let table: Table = object.json().await?;
-    Ok((0..stores.len()).map(|store| table.uses(store)).collect())
+    first.get_json(format!("{}{TABLE_RECORD}", reserved.folder())).await
 }
 
 /// The store of a [`Partitioned`]. Cloning is cheap.
