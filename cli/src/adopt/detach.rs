@@ -14,6 +14,7 @@ use super::{
     members::{refuse_empty, renew_clone_ids},
     open,
     records::refuse_shared_blocks,
+    shared::is_full_clone,
 };
 use crate::{
     atomic,
@@ -96,7 +97,8 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
         None if has_left => Default::default(),
         None => check_detach(&store).await.map(|()| Default::default())?,
     };
-    if !arguments.force && copied_members.is_empty() {
+    // A route of SQLite files cannot recognise a clone as a whole, but each file can.
+    if !arguments.force && copied_members.is_empty() && !is_full_clone(detached).await? {
         refuse_original(&store).await?;
     }
     if !json {

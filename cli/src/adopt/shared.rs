@@ -91,6 +91,11 @@ pub(crate) async fn is_partial_clone(stack: &Stack) -> Result<bool, CliError> {
     Ok(stack.divides_keys() && !Box::pin(of_peers(stack)).await?.is_empty())
 }
 
+/// Returns `true` if all stores of a route or of partitions are clones.
+pub(super) async fn is_full_clone(stack: &Stack) -> Result<bool, CliError> {
+    Ok(stack.divides_keys() && Box::pin(find_originals(stack)).await?.0.is_empty())
+}
+
 /// Prints a line of the plan for each shared store.
 pub(super) fn print_takeovers(shared: &[String]) -> Result<(), CliError> {
     for store in shared {
@@ -210,6 +215,12 @@ async fn of_followers(stack: &Stack) -> Result<Vec<Shared>, CliError> {
 
 /// Returns the originals among the stores to which callers write, if another of these is a clone.
 async fn of_peers(stack: &Stack) -> Result<Vec<Shared>, CliError> {
+    let (originals, has_clone) = find_originals(stack).await?;
+    Ok(if has_clone { originals } else { Vec::new() })
+}
+
+/// Returns the stores that decide keys and are no clones, and whether any other one is a clone.
+async fn find_originals(stack: &Stack) -> Result<(Vec<Shared>, bool), CliError> {
     let (mut originals, mut has_clone, mut remaining) = (Vec::new(), false, vec![stack]);
     while let Some(stack) = remaining.pop() {
         let members = stack.members().into_iter().map(|(_, member)| member);
@@ -222,7 +233,7 @@ async fn of_peers(stack: &Stack) -> Result<Vec<Shared>, CliError> {
             Some(_) => remaining.extend(members.rev()),
         }
     }
-    Ok(if has_clone { originals } else { Vec::new() })
+    Ok((originals, has_clone))
 }
 
 /// Returns the names that the hot store or primary, and `follower` itself, had in the last run or

@@ -36,3 +36,14 @@ fn backup_in_the_place_of_the_deleted_file_is_a_clone() {
         assert!(workspace.run("$LH ids allocate orders 1").expect(0).stderr.contains("is a clone"));
     }
 }
+
+#[test]
+fn cloned_route_of_files_is_detached_from_its_mirror() {
+    let workspace = workspace(
+        r#"mkdir live; stack live/route.toml "[{ keys = 'a', url = 'sqlite:one' }, { url = 'sqlite:two' }]"
+        stack live/mirror.toml "{ home = 'route.toml', copies = ['../replica'] }"
+        $LH --store live/mirror.toml put a 1; $LH maintain live/mirror.toml; cp -a live clone"#,
+    );
+    workspace.run("$LH detach live/mirror.toml").expect_error(2, "not known to be a clone");
+    workspace.run("$LH detach clone/mirror.toml; $LH check live/mirror.toml").expect(0);
+}
