@@ -16,7 +16,7 @@ use crate::{
     data::StoredData,
     groups::MAX_CONCURRENT_VALUES,
     index::INDEXES,
-    origin::{Encodings, Origin, RecordedLayers, read_id},
+    origin::{Encodings, Origin, RecordedLayers, read_id, read_recovery},
     sharing::check_may_create,
     source::{Reopen, check_source, has_changed},
     verify::{find_damaged, find_damaged_in_sample, find_missing, record_damage},
@@ -295,6 +295,7 @@ impl CreateSnapshot {
             Ok(origin) => origin,
             Err(_) => Origin {
                 is_copy: Identity::is_clone(&self.source).await.unwrap_or(false),
+                recovery: Box::pin(read_recovery(&self.source)).await.ok(),
                 ..Origin::default()
             },
         };

@@ -57,8 +57,7 @@ async fn precedes(store: &Store, snapshot: &Snapshot, newer: &[Snapshot]) -> Res
     if let Some(id) = snapshot.source_id() {
         return Ok(newer.iter().any(|newer| newer.source_id() == Some(id)));
     }
-    // The job of a clone often has the name of the original.
-    if newer.iter().any(|newer| newer.is_of_a_copy() != snapshot.is_of_a_copy()) {
+    if newer.iter().any(|newer| newer.is_apart_from(snapshot)) {
         return Ok(false);
     }
     let is_named = |snapshot: &Snapshot| snapshot.origin.as_ref().is_some_and(|origin| origin.is_named);

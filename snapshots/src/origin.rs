@@ -8,8 +8,9 @@
 //! that its original has stopped.
 
 use futures_util::stream::TryStreamExt;
+use leasehold_coordination::SequenceRecord;
 use leasehold_core::{
-    Capability, Change, ErrorKind, Json, Metadata, Result, Store,
+    Bytes, Capability, Change, ErrorKind, Json, Metadata, Result, Store,
     safety::{Encoding, Frame, Identity, InternalFolder, SNAPSHOT_HISTORY},
     versioned,
 };
@@ -48,6 +49,9 @@ pub(crate) struct Origin {
     /// The start of the stored keys of the source, such as `app/`. `None` if it is not known.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) key_prefix: Option<String>,
+    /// The [last recovery](read_recovery) of a source without an `id`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) recovery: Option<Checksum>,
 }
 
 /// The layers through which the values of a snapshot were read and stored.
@@ -262,6 +266,19 @@ pub(crate) async fn is_newly_adopted(source: &Store) -> Result<bool> {
     let identity = if_readable(Identity::read(source).await)?;
     let Some(adoption) = identity.as_ref().and_then(Identity::adoption) else { return Ok(false) };
     Ok(read_record(source).await?.is_some_and(|record| record.adoption.as_deref() != Some(adoption)))
+}
+
+/// Returns a checksum that changes whenever `source` is restored, recovered, adopted or detached.
+///
+/// It distinguishes a read-only store from the stores that descend from it.
+pub(crate) async fn read_recovery(source: &Store) -> Result<Checksum> {
+    let identity = if_readable(Identity::read(source).await)?;
+    let adoption = identity.as_ref().and_then(Identity::adoption).unwrap_or_default();
+    let floor = match if_readable(source.get(SequenceRecord::unknown_in("").key()).await)?.flatten() {
+        Some(floor) => if_readable(floor.bytes().await)?.unwrap_or_default(),
+        None => Bytes::new(),
+    };
+    Ok(Checksum::of(&[adoption.as_bytes(), &floor].concat()))
 }
 
 /// The record of a clone stays as it is, for an adoption. Only its version is the clone's own.

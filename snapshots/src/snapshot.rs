@@ -9,6 +9,7 @@ use leasehold_core::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    checksum::Checksum,
     format::{self, is_default},
     frames::may_repeat,
     origin::{Encodings, Origin},
@@ -99,6 +100,29 @@ impl Snapshot {
 
     pub(crate) fn encodings(&self) -> Option<Encodings> {
         self.origin.as_ref()?.encodings
+    }
+
+    /// Returns `true` if the source of `other` is known to be another store, despite an equal name.
+    ///
+    /// This is for snapshots without an identity. The job of a clone often keeps the name.
+    #[doc(hidden)]
+    pub fn is_apart_from(&self, other: &Self) -> bool {
+        self.is_of_a_copy() != other.is_of_a_copy()
+            || self.recovery().zip(other.recovery()).is_some_and(|(own, other)| own != other)
+    }
+
+    /// Returns `true` if `store` is known not to be the source of this snapshot without an identity.
+    ///
+    /// # Errors
+    /// The errors of [`Store::get`].
+    #[doc(hidden)]
+    pub async fn is_apart_from_store(&self, store: &Store) -> Result<bool> {
+        let Some(recovery) = self.recovery() else { return Ok(false) };
+        Ok(recovery != crate::origin::read_recovery(store).await?)
+    }
+
+    fn recovery(&self) -> Option<Checksum> {
+        self.origin.as_ref()?.recovery
     }
 
     /// Returns `true` if a repair has added this snapshot without the last part of its index.

@@ -54,7 +54,8 @@ impl Backup {
             if let Some(snapshot) = history.iter().rfind(|snapshot| snapshot.source_id().is_some()) {
                 is_own = snapshot.is_of(source).await?;
             } else if let Some(snapshot) = history.last() {
-                is_own = name == Some(snapshot.source.as_str());
+                is_own =
+                    name == Some(snapshot.source.as_str()) && !snapshot.is_apart_from_store(source).await?;
             }
             match is_own {
                 true => snapshots.extend(history),

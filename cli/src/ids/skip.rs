@@ -1,6 +1,6 @@
 //! Skips the ids that were allocated after the state to which a store has gone back.
 
-use std::future::ready;
+use std::{future::ready, time::SystemTime};
 
 use clap::Args;
 use futures_util::stream::TryStreamExt;
@@ -70,6 +70,9 @@ impl SkipIds {
             None => (IdSkip::at(store.environment().clock.wall()), "to at least"),
             Some(margin) => (IdSkip::by(margin), "by"),
         };
+        if self.margin.is_none() && skip == IdSkip::at(SystemTime::UNIX_EPOCH) {
+            warn_of_clock();
+        }
         let (sequences, lacks_layer) = Box::pin(raise_readable(store, skip)).await.map_err(failed)?;
         match (sequences.first_encoded(), lacks_layer || sequences.has_foreign) {
             (Some(key), _) => {
@@ -168,6 +171,14 @@ impl SkipIds {
     fn skips(self) -> bool {
         self.margin != Some(0)
     }
+}
+
+/// Warns that the ids are raised by a clock that is known to be behind.
+pub(crate) fn warn_of_clock() {
+    output::print_error(
+        "warning: the clock is behind, so the ids of an earlier recovery can repeat; set it, and run `leasehold adopt` \
+         before programs use this store",
+    );
 }
 
 async fn is_part(store: &Store) -> bool {

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use leasehold::{
-    Capability, Stack,
+    Capability, Clock, Stack, SystemClock,
     safety::Identity,
     snapshots::{RestoreStats, SnapshotProgress},
 };
@@ -13,6 +13,8 @@ use crate::{
     adopt::{refuse_cloned_follower, warn_of_cloned_namespaces},
     data::destination,
     exit::{CliError, EXIT_NEGATIVE},
+    health::snapshots::MAX_CLOCK_DIFFERENCE,
+    ids,
     log::{FoundLogs, check_recovered_logs},
     old_copy, output, store,
 };
@@ -139,6 +141,9 @@ impl RestoreArgs {
         }
         if !self.dry_run {
             Box::pin(warn_of_cloned_namespaces(&destination)).await;
+        }
+        if self.skip_ids.is_none() && snapshot.started > SystemClock.wall() + MAX_CLOCK_DIFFERENCE {
+            ids::warn_of_clock();
         }
         if stats.is_opaque {
             output::print_error(

@@ -33,7 +33,9 @@ pub(super) async fn find(
         ));
     };
     let newest = &all[position];
-    let has_same_name = |other: &&Snapshot| other.source == newest.source && other.source_id().is_none();
+    let has_same_name = |other: &&Snapshot| {
+        other.source == newest.source && other.source_id().is_none() && !other.is_apart_from(newest)
+    };
     let is_same = |other: &&Snapshot| {
         other.id == newest.id
             || other.source_id().is_some() && other.source_id() == newest.source_id()

@@ -189,6 +189,23 @@ fn check_follows_the_order_of_snapshots_and_not_their_times() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn recovery_warns_of_a_clock_that_is_behind() {
+    let Some(library) = crate::faketime::faketime_library() else { return };
+    let workspace =
+        workspace("$LH --store data put a 1; $LH --store data snapshot create backup; cp -a data clone");
+    for (time, command, warns) in [
+        ("+0d", "--store first snapshot restore backup", false),
+        ("-30d", "--store second snapshot restore backup", true),
+        ("@2020-01-01 00:00:00", "adopt clone", true),
+    ] {
+        let outcome =
+            workspace.run(&format!("LD_PRELOAD={library:?} FAKETIME='{time}' $LH {command}")).expect(0);
+        assert_eq!(outcome.stderr.contains("the clock is behind"), warns, "{command}");
+    }
+}
+
+#[test]
 fn old_store_of_a_route_replaces_no_snapshot() {
     for name in ["one", "two"] {
         let workspace = workspace(&format!(

@@ -263,3 +263,32 @@ fn damage_makes_all_snapshots_with_that_data_incomplete() {
         assert_eq!(is_complete[..3], [true, false, false], "{finder}");
     }
 }
+
+#[test]
+fn read_only_job_keeps_a_descendant_with_its_name_apart() {
+    for descend in [
+        "cp -a data other",
+        "cp -a data other; $LH detach other",
+        "$LH --store other snapshot restore backup",
+    ] {
+        let workspace = workspace(&format!(
+            r#"for name in data other; do stack $name.toml "'$name'" '{{ read-only = {{}} }}'; done
+            $LH --store data put a 1; $LH maintain data; $LH --store data.toml snapshot create backup --name app
+            {descend}; $LH --store other.toml snapshot create backup --name app"#
+        ));
+        let pruned = workspace.run("$LH --store data.toml snapshot prune backup --keep 1").expect(0);
+        assert!(pruned.stdout.contains("2 complete snapshots remain"), "{descend}");
+        workspace.run("$LH --store new snapshot restore backup").expect_error(2, "several stores");
+    }
+}
+
+#[test]
+fn check_counts_no_snapshot_of_a_detached_clone() {
+    let workspace = workspace(
+        r#"$LH --store data put a 1; $LH maintain data; cp -a data other; $LH detach other
+        stack stack.toml "'other'" '{ read-only = {} }'; $LH snapshot create backup --name app"#,
+    );
+    workspace.run("$LH check --repository backup --name app").expect(0);
+    let checked = workspace.run("$LH check data --repository backup --name app").expect(4);
+    assert!(checked.stderr.contains("no snapshot of this store"));
+}

@@ -53,6 +53,11 @@ impl SequenceRecord {
         Self { key: format!("{namespace}{STORE_FLOOR}"), kind: SequenceKind::Unknown }
     }
 
+    /// Returns the key of the record.
+    pub fn key(&self) -> &str {
+        &self.key
+    }
+
     /// Returns the start of `key` before `_cluster/` or `_locks/`, or `None` if it has neither.
     pub fn namespace_of(key: &str) -> Option<&str> {
         let mut ends = key.match_indices('/').map(|(slash, _)| slash);
