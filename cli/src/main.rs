@@ -281,9 +281,9 @@ fn explain(error: &clap::Error) -> ExitCode {
 
 async fn run(cli: Cli) -> Result<u8, CliError> {
     // A draft of a stack file must not change the role of a store that programs use.
-    let is_preview = cli.is_dry_run || cli.command.only_describes();
+    let is_dry_run = cli.is_dry_run || cli.command.only_describes();
     let command = Box::pin(dispatch(cli));
-    if is_preview { Stack::preview(command).await } else { command.await }
+    if is_dry_run { Stack::dry_run(command).await } else { command.await }
 }
 
 async fn dispatch(mut cli: Cli) -> Result<u8, CliError> {

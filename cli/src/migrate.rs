@@ -71,7 +71,8 @@ pub(crate) struct MigrateArgs {
     /// Also compare all copied values, and report what other programs wrote to the old store
     #[arg(long)]
     verify: bool,
-    /// Continue although the old store has files or objects without a valid key
+    /// Continue although the old store has files or objects without a valid key, or keys that a
+    /// route hides
     #[arg(long)]
     skip_foreign: bool,
     /// Continue although other programs have changed keys in the old store

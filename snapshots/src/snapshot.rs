@@ -111,7 +111,7 @@ impl Snapshot {
             || self.recovery().zip(other.recovery()).is_some_and(|(own, other)| own != other)
     }
 
-    /// Returns `true` if `store` is known not to be the source of this snapshot without an identity.
+    /// Works like [`is_apart_from`](Self::is_apart_from) for the current state of `store`.
     ///
     /// # Errors
     /// The errors of [`Store::get`].

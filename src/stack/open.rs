@@ -10,9 +10,9 @@ use leasehold_core::{
 use super::{
     Level, MemberStore, OpenStack, Stack,
     build::AddLayer,
+    dry_run::divert_records,
     error::{at_line, in_file, redact_keys},
     members::open_members,
-    preview::divert_records,
     retired_keys::Retirement,
     settings::LayerSettings,
     source::{Source, TieredSource},

@@ -173,11 +173,11 @@ impl SkipIds {
     }
 }
 
-/// Warns that the ids are raised by a clock that is known to be behind.
+/// Warns that the ids are raised by a clock that shows a time before the backup.
 pub(crate) fn warn_of_clock() {
     output::print_error(
-        "warning: the clock is behind, so the ids of an earlier recovery can repeat; set it, and run `leasehold adopt` \
-         before programs use this store",
+        "warning: the clock seems to be behind, so the ids of an earlier recovery can repeat; if it is, set it, and \
+         run `leasehold adopt` before programs use this store",
     );
 }
 

@@ -39,7 +39,7 @@ repository.
 
 Exits with 4 if a value cannot be read or needs a layer that is missing, or the store has files or \
 objects that are not keys. The snapshot is then stored as incomplete: restore does not choose it, \
-and prune does not count it.")]
+and prune does not count it. Also exits with 4 if a route hides keys.")]
 pub(super) struct CreateArgs {
     /// The store for the snapshots; create it first, with `leasehold init REPOSITORY`
     repository: String,
@@ -53,7 +53,8 @@ pub(super) struct CreateArgs {
     /// Also copy the values that have not changed since the last snapshot
     #[arg(long, conflicts_with = "resume")]
     full: bool,
-    /// Leave out files and objects whose names are not keys, and still call the snapshot complete
+    /// Leave out files and objects whose names are not keys, and keys that a route hides, and still
+    /// succeed with a complete snapshot
     #[arg(long)]
     skip_foreign: bool,
     /// Use another key or further layers than the stores in the repository, which then need them

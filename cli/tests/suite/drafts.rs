@@ -11,7 +11,7 @@ const DRAFTS: [&str; 5] = [
 ];
 
 #[test]
-fn preview_combines_no_stores() {
+fn dry_run_combines_no_stores() {
     let own =
         ["migrate stack.toml blocks -n", "partitions plan", "tier run -n", "mirror run -n", "del -r a -n"];
     for (draft, own) in DRAFTS.into_iter().zip(own) {

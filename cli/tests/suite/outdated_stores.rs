@@ -201,7 +201,7 @@ fn recovery_warns_of_a_clock_that_is_behind() {
     ] {
         let outcome =
             workspace.run(&format!("LD_PRELOAD={library:?} FAKETIME='{time}' $LH {command}")).expect(0);
-        assert_eq!(outcome.stderr.contains("the clock is behind"), warns, "{command}");
+        assert_eq!(outcome.stderr.contains("seems to be behind"), warns, "{command}");
     }
 }
 

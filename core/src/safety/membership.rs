@@ -317,7 +317,7 @@ impl Membership {
             && self.role != Role::Store(self.route().find(is_match).map_or(1, |(_, number)| number))
     }
 
-    /// Returns `true` if this is a store of a route, and the route has all keys with `prefix` in it.
+    /// Returns `true` if this is the store of a route that has all keys with `prefix`.
     pub fn has_all_of(&self, prefix: &Prefix) -> bool {
         if self.kind() != Some(Kind::Route) {
             return false;

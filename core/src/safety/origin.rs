@@ -203,7 +203,7 @@ impl Origin {
         if recorded.is_empty() {
             return Ok(DERIVED);
         }
-        // A client has written it through the layers of its server, so only that client can read it.
+        // A client has written it through the layers of its server, which this store lacks.
         if !self.has_stamps() && Frame::of(&recorded).is_some_and(Frame::changes_records) {
             return Ok(Descent::Unrecorded);
         }

@@ -233,7 +233,7 @@ async fn used_stores(stores: &[Store]) -> Result<Vec<bool>> {
     Ok((0..stores.len()).map(|store| table.uses(store)).collect())
 }
 
-/// Returns `true` if `store` is the first store of partitions, has all of them, and no move is open.
+/// Returns `true` if `store` is a first store with all partitions, and no move is open.
 pub(crate) async fn has_all_partitions(store: &Store) -> Result<bool> {
     let is_at_rest =
         |table: Table| table.ranges.iter().all(|range| range.store == 0 && range.moved.is_none());

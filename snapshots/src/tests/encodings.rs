@@ -246,6 +246,15 @@ fn encodings_in_the_catalog_match_the_sample() {
     assert_eq!(snapshot.encryption_keys().unwrap(), ["2025"]);
 }
 
+#[test]
+fn recovery_in_the_catalog_matches_the_sample() {
+    let sample = include_str!("../../../tests/samples/0.1.1/snapshot-recovery.json");
+    let [snapshot, other]: [crate::Snapshot; 2] =
+        [sample, &sample.replace("8f3a", "0000")].map(|text| serde_json::from_str(text).unwrap());
+    assert_eq!(serde_json::to_string(&snapshot).unwrap(), sample.trim_end());
+    assert!(snapshot.is_apart_from(&other) && !snapshot.is_apart_from(&snapshot));
+}
+
 #[tokio::test]
 async fn repair_with_the_right_key_corrects_one_with_a_wrong_key() {
     let [source, target, _] = stores();

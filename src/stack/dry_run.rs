@@ -11,7 +11,7 @@ use leasehold_memory::Memory;
 use super::Stack;
 
 tokio::task_local! {
-    /// The records that the running preview has written, by the name of their store.
+    /// The records that the current dry run has written, by the name of their store.
     static RECORDS: RefCell<HashMap<String, Store>>;
 }
 
@@ -20,12 +20,12 @@ impl Stack {
     ///
     /// So it can use new combined stores, and other processes see no change of a role.
     #[doc(hidden)]
-    pub async fn preview<T>(work: impl Future<Output = T>) -> T {
+    pub async fn dry_run<T>(work: impl Future<Output = T>) -> T {
         RECORDS.scope(RefCell::default(), work).await
     }
 }
 
-/// Makes `store` write its records to memory, if the caller is part of a [preview](Stack::preview).
+/// Makes `store` write its records to memory, if the caller is in a [dry run](Stack::dry_run).
 pub(super) fn divert_records(store: Store) -> Store {
     let find = |records: &RefCell<HashMap<_, _>>| {
         records.borrow_mut().entry(store.to_string()).or_insert_with(|| Store::new(Memory::new())).clone()
