@@ -233,7 +233,9 @@ impl Catalog {
 }
 
 /// Returns the order in which one store has started two snapshots, or `None` for different stores.
+///
+/// Also returns `None` for a clone, which does not count its snapshots.
 fn compare_generations(one: &Snapshot, other: &Snapshot) -> Option<Ordering> {
     let (one, other) = one.origin.as_ref().zip(other.origin.as_ref())?;
-    (one.id.is_some() && one.id == other.id).then(|| one.generation.cmp(&other.generation))
+    (one.id.is_some() && one.id == other.id && !one.is_copy).then(|| one.generation.cmp(&other.generation))
 }

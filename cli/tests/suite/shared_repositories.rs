@@ -292,3 +292,13 @@ fn check_counts_no_snapshot_of_a_detached_clone() {
     let checked = workspace.run("$LH check data --repository backup --name app").expect(4);
     assert!(checked.stderr.contains("no snapshot of this store"));
 }
+
+#[test]
+fn clone_of_an_unsaved_store_keeps_its_newest_snapshot() {
+    let workspace = workspace(
+        r#"$LH --store original put a 0; $LH maintain original; cp -a original data; stack stack.toml "'data'"
+        for value in 1 2 3; do $LH put a $value; $LH snapshot create backup; done
+        $LH snapshot prune backup --keep 1; $LH --store new snapshot restore backup"#,
+    );
+    assert_eq!(workspace.run("$LH --store new get a").expect(0).stdout, "3");
+}
