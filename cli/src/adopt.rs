@@ -24,7 +24,7 @@ pub(crate) use self::{
     shared::{check_follower, is_partial_clone, refuse_cloned_follower},
 };
 use self::{
-    members::{accept_mixed_clones, refuse_empty, renew_clone_ids},
+    members::{accept_mixed_clones, refuse_empty, refuse_read_only, renew_clone_ids},
     records::Records,
     shared::{check_shared, find_later_write, print_takeovers, record_cold_names},
 };
@@ -96,6 +96,7 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
     let AdoptArgs { copy: CopyArgs { url: own_url, dry_run, json }, accept_older, force, skip_ids } =
         arguments;
     let stack = Stack::from_url(&require_url(own_url.or(url))?)?;
+    refuse_read_only(&stack)?;
     Box::pin(refuse_empty(&stack)).await?;
     Box::pin(refuse_uncombined(&stack)).await?;
     layer_check::for_key(&stack).await?;

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::{
     CopyArgs, is_partial_clone,
-    members::{refuse_empty, renew_clone_ids},
+    members::{refuse_empty, refuse_read_only, renew_clone_ids},
     open,
     records::refuse_shared_blocks,
     shared::is_full_clone,
@@ -53,6 +53,7 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
     let CopyArgs { url: own_url, dry_run, json } = arguments.copy;
     let stack = Stack::from_url(&require_url(own_url.or(url))?)?;
     layer_check::for_key(&stack).await?;
+    refuse_read_only(&stack)?;
     Box::pin(refuse_empty(&stack)).await?;
     Box::pin(refuse_uncombined(&stack)).await?;
     // The first write through that layer locks out all programs without it.

@@ -61,3 +61,13 @@ async fn open_members(stack: &Stack) -> Result<Vec<Store>, CliError> {
     }
     Ok(stores)
 }
+
+/// Refuses the layer `read-only`, which would stop the command after its steps below that layer.
+pub(super) fn refuse_read_only(stack: &Stack) -> Result<(), CliError> {
+    if stack.is_read_only() {
+        return Err(CliError::usage(
+            "the stack has the layer read-only, so nothing was changed; use one without it",
+        ));
+    }
+    Ok(())
+}

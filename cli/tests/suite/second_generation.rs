@@ -382,7 +382,9 @@ fn read_only_stack_starts_no_migration_and_no_timer() {
     );
     let before = workspace.files();
     workspace.run("$LH ls").expect_error(2, "not combined");
-    workspace.run("$LH --store mirror.toml maintain").expect_error(2, "read-only");
+    for command in ["maintain", "adopt", "detach --force"] {
+        workspace.run(&format!("$LH --store mirror.toml {command}")).expect_error(2, "read-only");
+    }
     workspace.assert_unchanged(&before);
 }
 
