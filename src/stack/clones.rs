@@ -36,10 +36,20 @@ impl Stack {
     /// The errors of [`open_existing`](Self::open_existing), and the first one of a store.
     #[doc(hidden)]
     pub async fn has_copy(&self) -> Result<bool> {
+        let all = self.with_descendants();
+        let is_old = |member: &Self| {
+            all.iter().any(|it| {
+                matches!(it.source, Source::Migration(_)) && std::ptr::eq(it.source.members()[0], member)
+            })
+        };
         // The single stores come first, because a combined store may refuse a clone.
-        for member in self.with_descendants().into_iter().rev() {
+        for &member in all.iter().rev() {
             for (stack, is_below) in [(&member.below_all_layers(), true), (member, false)] {
-                let store = stack.open_as_member().await?.store;
+                let store = match stack.open_as_member().await {
+                    // It is deleted at some time after its migration.
+                    Err(error) if error.kind() == ErrorKind::StoreNotFound && is_old(member) => continue,
+                    opened => opened?.store,
+                };
                 // Such a store would read the records of the layers above it, and not decode them.
                 if is_below && Encoding::of(&store).changes_records() {
                     continue;

@@ -3,7 +3,9 @@
 
 use leasehold_composites::{Deferred, Partitioned, is_member};
 use leasehold_core::{
-    Capabilities, Capability, Error, ErrorKind, Limits, Result, Store, store_url::StoreUrl,
+    Capabilities, Capability, Error, ErrorKind, Limits, Result, Store,
+    safety::{Membership, Role},
+    store_url::StoreUrl,
 };
 
 use super::{OpenStack, Stack, open::BuiltStack, source::Source};
@@ -142,6 +144,11 @@ async fn find_known(stack: &Stack, attempts: &mut [Result<OpenStack>]) -> Result
             Err(error) if Deferred::is_outage(&error) => may_exist = true,
             Err(error) => return Err(error),
         }
+    }
+    // The old store is deleted at some time, but an outer store must still name the migration.
+    if let (Source::Migration(_), [Err(_), Ok(new)]) = (&stack.source, &*attempts) {
+        may_exist |=
+            Membership::read(&new.store).await.is_ok_and(|it| it.is_some_and(|it| *it.role() == Role::New));
     }
     let mut is_known = vec![may_exist; attempts.len()];
     // Stores can join a partitioned store at any time.

@@ -1,6 +1,9 @@
 //! Changes the route of one stack file to that of another one.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::{
+    collections::BTreeSet,
+    sync::atomic::{AtomicBool, Ordering},
+};
 
 use futures_util::stream::TryStreamExt;
 use leasehold_composites::{Route, RouteChange};
@@ -20,11 +23,13 @@ impl Stack {
     ///
     /// # Errors
     /// - [`InvalidInput`](ErrorKind::InvalidInput) if the stacks store their values in different
-    ///   forms, or if the change would also concern keys outside of their namespace.
+    ///   forms, if a store is also inside of another one, or if the change would also concern keys
+    ///   outside of their namespace.
     /// - The errors of [`RouteChange::plan`] and [`open_existing`](Self::open_existing).
     pub async fn plan_route_change(&self, new: &Self, is_dry_run: bool) -> Result<RouteChange> {
         // A replica that lags behind would hide keys that must move.
         let [old, new] = [self, new].map(|stack| stack.clone().without_replica_reads());
+        Box::pin(refuse_shared_stores([&old, &new])).await?;
         Box::pin(old.check_layers()).await?;
         if !is_dry_run {
             Box::pin(old.merge_regions()).await?;
@@ -125,6 +130,33 @@ impl Stack {
         let names = self.layers.iter().map(|(_, layer)| layer.name());
         names.filter(|name| super::open::CHANGING_LAYERS.contains(name)).collect()
     }
+}
+
+/// Refuses a store that is part of two different stores of `routes`. Combines no stores.
+///
+/// A value would count as its own copy, and be deleted.
+async fn refuse_shared_stores(routes: [&Stack; 2]) -> Result<()> {
+    let mut seen: Vec<BTreeSet<String>> = Vec::new();
+    for route in routes {
+        for store in if route.is_route() { route.source.members() } else { vec![route] } {
+            let mut names = BTreeSet::new();
+            for single in store.with_descendants().into_iter().filter(|it| it.members().is_empty()) {
+                let opened = single.clone().without_writes().open_as_member().await;
+                // A missing store has no values, so it only makes the sets differ.
+                names.insert(opened.map_or_else(|_| String::new(), |it| it.store.to_string()));
+            }
+            let mut shared =
+                seen.iter().filter(|other| **other != names).flat_map(|it| it.intersection(&names));
+            if let Some(name) = shared.find(|name| !matches!(name.as_str(), "" | "mem:")) {
+                return Err(Error::invalid_input(format!(
+                    "{name} is part of two different stores of these routes, so nothing was changed; name it through \
+                     the same stack file in both routes, or use a separate store"
+                )));
+            }
+            seen.push(names);
+        }
+    }
+    Ok(())
 }
 
 fn different_layers() -> Error {

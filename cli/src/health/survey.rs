@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use leasehold::{
     Clock, ErrorKind, Stack, Store, SystemClock,
     layers::{Release, is_member},
+    safety::{Membership, Phase, Role},
 };
 
 use super::{Health, Section, within};
@@ -52,7 +53,16 @@ impl Survey {
         if self.open_may_write {
             return;
         }
-        let probes = join_all(members.iter().map(|(_, member)| within(self.timeout, probe(member)))).await;
+        let mut probes =
+            join_all(members.iter().map(|(_, member)| within(self.timeout, probe(member)))).await;
+        if let [Err(_), Ok(new)] = &*probes
+            && let Ok(Some(record)) = Membership::read(&new.store).await
+            && (record.role(), record.phase()) == (&Role::New, Phase::Ended)
+            && members[1].0 == "new"
+        {
+            // The old store is not needed any more.
+            return self.add_store(format!("{parent}new"), probes.remove(1), true);
+        }
         let has_ended = match (&*members, probes.first()) {
             ([(old, _), (new, _)], Some(Ok(probe))) if old == "old" && new == "new" => {
                 self.add_migration(&probe.store).await

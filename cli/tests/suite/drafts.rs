@@ -57,3 +57,23 @@ fn first_store_is_detached_only_with_all_partitions() {
         workspace.run("$LH put c 3").expect_error(2, "not combined with these other stores");
     }
 }
+
+#[test]
+fn change_of_routes_refuses_a_store_inside_another() {
+    let workspace = workspace(
+        r#"stack moved.toml "{ old = 'old', new = 'data' }"; $LH --store old put a 1; $LH migrate old data --offline
+        $LH --store moved.toml put a 2; stack mirror.toml "{ home = 'other', copies = ['missing'] }"; $LH --store other put a 1
+        for name in data moved.toml mirror.toml; do
+            stack to-${name%.toml}.toml "[{ keys = 'b', url = 'fast' }, { url = '$name' }]"
+        done"#,
+    );
+    let before = workspace.files();
+    for routes in ["moved.toml to-data.toml", "data to-moved.toml", "other to-mirror.toml"] {
+        workspace.run(&format!("$LH routes change {routes}")).expect_error(2, "two different stores");
+        workspace.assert_unchanged(&before);
+    }
+    workspace.run("$LH routes change moved.toml to-moved.toml").expect(0);
+    assert_eq!(workspace.run("rm -r old; $LH --store to-moved.toml get a").expect(0).stdout, "2");
+    let jobs = "$LH put a 3; $LH del a; $LH put c 1; $LH maintain; $LH snapshot create backup; $LH check --repository backup";
+    workspace.run(&format!("export LEASEHOLD_STORE=to-moved.toml; {jobs}")).expect(0);
+}

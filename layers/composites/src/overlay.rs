@@ -64,7 +64,7 @@ pub(crate) enum KeyState {
 
 impl Overlay {
     /// Returns `false` if the old store is not needed any more, as far as this process knows.
-    fn may_use_old(&self) -> bool {
+    pub(crate) fn may_use_old(&self) -> bool {
         match &self.old_use {
             OldStoreUse::Always => true,
             OldStoreUse::UntilEnd(phase) => phase.last_known() != Phase::Ended,

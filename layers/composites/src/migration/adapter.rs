@@ -86,7 +86,9 @@ impl StorageAdapter for MigrationAdapter {
             let is_visible = is_visible.clone();
             store.list(options.clone()).filter(move |entry| ready(is_visible(entry))).boxed()
         };
-        let pairs = pair_lists(list(&self.0.overlay.old), list(&self.0.overlay.new));
+        let overlay = &self.0.overlay;
+        let old = if overlay.may_use_old() { list(&overlay.old) } else { stream::empty().boxed() };
+        let pairs = pair_lists(old, list(&overlay.new));
         // All requests of a group finish before its first entry is returned. Otherwise requests
         // would time out while the caller processes an entry and does not poll the stream.
         let stores = self.0.clone();

@@ -206,7 +206,11 @@ impl ChangeStores {
             ids.push(id);
         }
         for (old, index) in self.old.stores.iter().zip(&self.old_indexes) {
-            check_same(old, &self.all[*index], reserved).await?;
+            for (other, new) in self.all.iter().enumerate() {
+                if other == *index || other < self.new.stores.len() {
+                    check_relation(old, new, other == *index, reserved).await?;
+                }
+            }
         }
         let command = command(&self.old, &self.new, ids);
         MemberChange::begin(self.anchor(), &self.all_members(), &self.new.settings(), &command).await
@@ -293,17 +297,26 @@ fn command(old: &Route, new: &Route, ids: impl IntoIterator<Item = StoreId>) -> 
     format!("leasehold routes change OLD NEW # {tag}")
 }
 
-/// Checks that two handles are one store. A clone of a store has the same ID and records.
-async fn check_same(old: &Store, new: &Store, reserved: &ReservedKeys) -> Result<()> {
+/// Checks with a write that two handles are one store if `is_same` is set, and two otherwise.
+///
+/// A clone has the ID and the records of its original, and a combined store has its own.
+async fn check_relation(old: &Store, new: &Store, is_same: bool, reserved: &ReservedKeys) -> Result<()> {
     if Arc::ptr_eq(old.adapter(), new.adapter()) {
         return Ok(());
     }
     let key = format!("{}probe-{}", reserved.folder(), new.environment().random_id());
     new.put(&key, "").await?;
     new.flush().await?;
-    let is_same = old.head(&key).await;
+    let found = old.head(&key).await;
     new.delete(&key).await?;
-    is_same?.map(drop).ok_or_else(|| refuse_clone(old, new))
+    match (is_same, found?.is_some()) {
+        (true, false) => Err(refuse_clone(old, new)),
+        // One contains the other, so a value would count as its own copy.
+        (false, true) => Err(Error::invalid_input(format!(
+            "{old} and {new} have the same keys, so nothing was moved; name that store in the same way in both routes"
+        ))),
+        _ => Ok(()),
+    }
 }
 
 fn refuse_clone(old: &Store, new: &Store) -> Error {

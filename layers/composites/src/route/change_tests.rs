@@ -140,3 +140,18 @@ async fn wrong_stores_are_refused_before_any_change() {
     added.delete("a/1").await.unwrap();
     assert_complete(&stores, ONE).await;
 }
+
+#[tokio::test]
+async fn change_into_a_store_inside_the_old_one_deletes_nothing() {
+    let stores = [(); 3].map(|()| Store::new(Memory::new()));
+    let migration = crate::Migration::new(stores[2].clone(), stores[0].clone());
+    let offline = migration.clone().offline().open().await.unwrap();
+    offline.copy().await.unwrap();
+    offline.finish().await.unwrap();
+    let outer = migration.open().await.unwrap().store().clone();
+    outer.put("c/1", "only").await.unwrap();
+    let outer = Route::new(outer);
+    let apply = async { RouteChange::plan(outer, route(&stores, ONE)).await?.apply().await };
+    assert!(apply.await.unwrap_err().message().contains("the same keys"));
+    assert_eq!(text(&stores[0], "c/1").await.as_deref(), Some("only"));
+}
