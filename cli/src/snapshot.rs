@@ -192,7 +192,7 @@ fn require_complete(snapshot: &Snapshot) -> Result<(), CliError> {
             "copy such files into a store with `leasehold import`, or leave them out with `create --skip-foreign`".to_owned()
         }
         None if missing.is_truncated => {
-            "if the store was moved or emptied meanwhile, check it and its stack file, and create another one".to_owned()
+            "if the store was moved, emptied or being restored, run `leasehold check`, and create another one".to_owned()
         }
         None => "create another one".to_owned(),
     };

@@ -10,7 +10,7 @@ use leasehold_log::Opener;
 use tokio::sync::Semaphore;
 
 use crate::{
-    Snapshot, SnapshotProgress, UnfinishedSnapshot,
+    Snapshot, SnapshotProgress, SnapshotRepository, UnfinishedSnapshot,
     base::Trust,
     catalog::Catalog,
     data::StoredData,
@@ -18,7 +18,7 @@ use crate::{
     index::INDEXES,
     origin::{Encodings, Origin, RecordedLayers, read_id, read_recovery},
     sharing::check_may_create,
-    source::{Reopen, check_source, has_changed},
+    source::{Reopen, check_source, has_changed, if_readable},
     verify::{find_damaged, find_damaged_in_sample, find_missing, record_damage},
     writer::SnapshotWriter,
 };
@@ -47,8 +47,9 @@ const ID_DIGITS: usize = 16;
 /// - [`Conflict`](leasehold_core::ErrorKind::Conflict) if the snapshot is deleted in the meantime,
 ///   or if another process continues it.
 /// - [`Corrupt`](leasehold_core::ErrorKind::Corrupt) if values cannot be read, or the source has
-///   names that are not valid keys. Also if it was emptied, migrated or combined meanwhile. The
-///   snapshot is stored as [incomplete](Snapshot::missing), and the message contains its name.
+///   names that are not valid keys. Also if it was emptied, migrated or combined meanwhile, or a
+///   restore into it has not ended. The snapshot is stored as [incomplete](Snapshot::missing), and
+///   the message contains its name.
 /// - The error of a value that cannot be read or stored.
 ///
 /// After any other error than `Corrupt`, the snapshot can be continued with
@@ -213,10 +214,12 @@ impl CreateSnapshot {
             opener: self.opener.clone(),
             checked_log: Default::default(),
         };
+        let is_unfilled = if_readable(SnapshotRepository::has_unfinished_restore(&self.source).await)?;
         let index = writer.write(base).await?;
         let mut snapshot = unfinished.to_snapshot();
-        snapshot.missing.is_truncated =
-            Box::pin(has_changed(&self.source, unfinished.origin.as_ref(), id, self.reopen.as_ref())).await?;
+        snapshot.missing.is_truncated = is_unfilled == Some(true)
+            || Box::pin(has_changed(&self.source, unfinished.origin.as_ref(), id, self.reopen.as_ref()))
+                .await?;
         match &self.omitted {
             Some(omitted) => {
                 snapshot.omitted = writer.omitted.count();

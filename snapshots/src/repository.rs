@@ -96,7 +96,7 @@ impl SnapshotRepository {
         check_source(source).await
     }
 
-    /// Returns `true` if a restore has started to fill the empty `store`, and has not ended.
+    /// Returns `true` if a restore has started to fill a new `store`, and has not ended.
     ///
     /// # Errors
     /// The error of the store.

@@ -205,12 +205,15 @@ impl Restore {
         Err(Error::new(ErrorKind::Corrupt, message).with_store(&self.repository))
     }
 
-    /// Marks a destination without values, which would look whole after an interruption.
+    /// Marks a destination that lacks most values, and would look whole after an interruption.
     ///
-    /// Returns `true` if it has the marker, also from an earlier restore.
+    /// A timer may have written to a new store. A full one stays usable if a restore is cancelled.
+    /// Returns `true` if the destination has the marker, also from an earlier restore.
     async fn mark_if_new(&self) -> Result<bool> {
+        let half = usize::try_from(self.snapshot.values / 2).unwrap_or(usize::MAX).max(1);
         let entries = self.destination.list("").stream();
-        if entries.try_any(|entry| ready(KeyKind::of(&entry.key) == KeyKind::Value)).await? {
+        let values = entries.try_filter(|entry| ready(KeyKind::of(&entry.key) == KeyKind::Value));
+        if values.take(half).try_fold(0, |count, _| ready(Ok(count + 1))).await? == half {
             return SnapshotRepository::has_unfinished_restore(&self.destination).await;
         }
         // The caller may only be allowed to write certain keys.

@@ -14,7 +14,8 @@ use futures_util::future::join;
 use leasehold_core::{
     Attributes, BoxFuture, Error, ErrorKind, GetOptions, Key, Metadata, Result, StorageAdapter, Store,
     safety::{
-        Announcement, FOLDER, InternalFolder, Kind, MARK_BYTES, Membership, Phase, Role, is_mark_content,
+        Announcement, FOLDER, InternalFolder, Kind, MARK_BYTES, Membership, Phase, Role, UNFINISHED_RESTORE,
+        is_mark_content,
     },
 };
 
@@ -37,6 +38,8 @@ enum Effect {
     WithTombstones,
     /// The same, and the store still lacks values of the old store of its migration.
     Unfilled,
+    /// A recovery is filling the store, which can have stubs.
+    Recovering,
     /// A migration or a change of routes has replaced the store.
     Old,
 }
@@ -123,6 +126,10 @@ impl Member {
             return Ok(*role);
         }
         let role = match Box::pin(Membership::read_outermost(&self.store)).await {
+            // This state ends with the recovery, so it is read again.
+            Ok(Some(membership)) if Box::pin(self.is_recovering(&membership)).await? => {
+                return Ok(Effect::Recovering);
+            }
             Ok(membership) => {
                 let is_part = |it: &Membership| it.is_current() && matches!(it.role(), Role::Store(_));
                 let effect = membership.as_ref().map_or(Effect::Plain, Effect::of);
@@ -145,6 +152,16 @@ impl Member {
             Err(error) => return Err(error),
         };
         Ok(*self.role.get_or_init(|| role))
+    }
+
+    /// Returns `true` if a new hot store or primary still lacks values of the lost one.
+    async fn is_recovering(&self, membership: &Membership) -> Result<bool> {
+        Ok(match membership.role() {
+            _ if membership.unfinished_command().is_none() => false,
+            Role::Hot => true,
+            Role::Home => !self.store.list(UNFINISHED_RESTORE).await?.is_empty(),
+            _ => false,
+        })
     }
 
     /// Ends the checks, and returns `true`, if `key` announces a combined store.
@@ -212,6 +229,12 @@ impl Member {
                  old one; use the stack file that has both until `leasehold migrate` has copied all values",
                 )
             }
+            Ok(Effect::Recovering) if relies_on_absence || InternalFolder::is_coordination(key) => {
+                Error::invalid_input(
+                    "a recovery into the store has not ended, so this write could repeat an id or hide a value; wait \
+                     for its command, or run it again",
+                )
+            }
             Ok(_) if relies_on_absence && self.may_be_elsewhere(key) => Error::invalid_input(
                 "the store is part of a route or of partitions, and another part can have this key; use their stack file",
             ),
@@ -273,7 +296,7 @@ impl Member {
             Stored::Mark
         } else if names().next().is_some() || content.is_none() && !self.has_content_of_mark(key).await? {
             Stored::Value
-        } else if role == Effect::Hot {
+        } else if matches!(role, Effect::Hot | Effect::Recovering) {
             // A clone of the files has lost the attributes.
             Stored::Mark
         } else {

@@ -26,6 +26,8 @@ use crate::{
     layer_check, log, node_name, old_copy, opened_stores, output, routes, store,
 };
 
+const UNFINISHED_RESTORE: &str = "a restore into the store has not ended; run its command again";
+
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Writers do not have to stop. Each value in the snapshot is one that its key had while the command \
@@ -144,6 +146,7 @@ impl CreateArgs {
         }
         let is_behind = Box::pin(repository.is_ahead_of(&source)).await.unwrap_or(false);
         let read_only = stack.clone().without_writes();
+        let is_unfilled = doubt.is_some() && Box::pin(has_unfinished_restore(&stack)).await;
         let mut create = repository
             .create(&source)
             .default_name(name)
@@ -153,9 +156,13 @@ impl CreateArgs {
             .log_opener(&log::opener())
             .reopen(move || {
                 let stack = read_only.clone();
-                Box::pin(
-                    async move { stack.check_enclosing_stores().await.and(check_below_layers(&stack).await) },
-                )
+                Box::pin(async move {
+                    // The library does not see the store around a namespace.
+                    if is_unfilled {
+                        return Err(leasehold::Error::invalid_input(UNFINISHED_RESTORE));
+                    }
+                    stack.check_enclosing_stores().await.and(check_below_layers(&stack).await)
+                })
             });
         if let Some(name) = self.name {
             create = create.source_name(name);
@@ -272,7 +279,7 @@ async fn check_may_continue_history(stack: &Stack) -> Result<(), CliError> {
         }
     }
     if Box::pin(has_unfinished_restore(stack)).await {
-        return Err(CliError::usage("a restore into the store has not ended; run its command again"));
+        return Err(CliError::usage(UNFINISHED_RESTORE));
     }
     routes::checkpoint(stack).await
 }

@@ -43,10 +43,9 @@ fn unfinished_restore_is_no_whole_store() {
         r#"stack stack.toml "'new'"; $LH --store data put a 1; $LH --store data put b 2
         $LH --store data snapshot create backup > good; $LH put a 1; $LH put _snapshots/restoring '' --force"#,
     );
-    let restore = "$LH snapshot restore backup $(cut -d' ' -f1 good)";
     assert!(workspace.run("$LH check").expect(4).stderr.contains("has not ended"));
-    assert!(workspace.run("$LH snapshot create backup").expect(0).stderr.contains("no identity"));
-    workspace.run(&format!("{restore}; $LH check --read")).expect(0);
+    assert!(workspace.run("$LH snapshot create backup").expect(4).stderr.contains("has not ended"));
+    workspace.run("$LH snapshot restore backup; $LH check --read; $LH get b").expect(0);
 }
 
 #[test]

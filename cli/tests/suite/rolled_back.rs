@@ -115,6 +115,41 @@ fn unfinished_recovery_is_no_whole_store() {
 }
 
 #[test]
+fn unfinished_recovery_hands_out_no_ids() {
+    for (store, recover) in [
+        ("{ home = 'data', copies = ['shared'] }", "mirror restore"),
+        ("{ hot = 'data', cold = 'shared', min-idle = '0s', min-bytes = '1KiB' }", "tier recover"),
+    ] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{store}"; seq 999 | $LH put a -; seq 99999 | $LH put b -
+            $LH ids allocate orders 1; $LH maintain"#
+        ));
+        let stopped = workspace.run(&format!("trap '' XFSZ; ulimit -f 100; $LH {recover} new shared"));
+        assert_ne!(stopped.code, 0);
+        for command in ["ids allocate orders 1", "incr n", "lock a -- true", "adopt", "check"] {
+            let refused = workspace.run(&format!("$LH --store new {command}"));
+            assert!(
+                refused.code != 0 && refused.stderr.contains("has not ended"),
+                "{command}: {}",
+                refused.stderr
+            );
+        }
+        workspace.run(&format!("$LH {recover} whole shared; $LH --store whole incr n")).expect(0);
+    }
+}
+
+#[test]
+fn store_that_a_timer_has_created_is_marked_by_a_restore() {
+    let workspace = workspace(
+        "for key in a b c; do $LH --store data put $key 1; done; seq 99999 | $LH --store data put d -
+        $LH --store data snapshot create backup; $LH --store new put health 1",
+    );
+    workspace.run("trap '' XFSZ; ulimit -f 100; $LH --store new snapshot restore backup").expect(2);
+    assert!(workspace.run("$LH --store new check").expect(4).stderr.contains("has not ended"));
+    workspace.run("$LH --store new snapshot restore backup; $LH --store new check").expect(0);
+}
+
+#[test]
 fn both_stores_of_a_released_migration_keep_their_snapshots() {
     let workspace = workspace(
         "$LH --store old put a 1; $LH --store old snapshot create backup
@@ -191,5 +226,5 @@ fn unfinished_restore_is_found_from_a_namespace() {
         r#"stack stack.toml "'data'" "$app"; $LH put a 1; $LH --store data put _snapshots/restoring '' --force"#,
     );
     assert!(workspace.run("$LH check").expect(4).stderr.contains("has not ended"));
-    assert!(workspace.run("$LH snapshot create backup").stderr.contains("has not ended"));
+    assert!(workspace.run("$LH snapshot create backup").expect(4).stderr.contains("has not ended"));
 }

@@ -168,6 +168,8 @@ pub struct Membership {
     role: Role,
     settings: String,
     phase: Phase,
+    #[serde(default)]
+    changing: Option<String>,
 }
 
 impl Membership {
@@ -349,6 +351,11 @@ impl Membership {
         self.phase
     }
 
+    /// Returns the command that has begun to change the underlying stores, and has not ended.
+    pub fn unfinished_command(&self) -> Option<&str> {
+        self.changing.as_deref()
+    }
+
     /// Returns `true` if the combined store was created completely, and has not ended.
     pub fn is_current(&self) -> bool {
         !matches!(self.phase, Phase::New | Phase::Ended)
@@ -374,9 +381,12 @@ impl fmt::Display for Membership {
     /// Writes a phrase such as `the hot store of a tiered store`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.role {
-            Role::OldOffline => self.role.fmt(f),
-            _ => write!(f, "{} of {}", self.role, self.kind().map_or("a combined store", Kind::as_str)),
+            Role::OldOffline => self.role.fmt(f)?,
+            _ => write!(f, "{} of {}", self.role, self.kind().map_or("a combined store", Kind::as_str))?,
         }
+        self.changing
+            .iter()
+            .try_for_each(|command| write!(f, " (`{command}` has not ended; run it again first)"))
     }
 }
 

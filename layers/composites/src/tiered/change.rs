@@ -12,7 +12,7 @@ use leasehold_core::{
 use parking_lot::Mutex;
 
 use super::{SETTINGS, Tiered, tiers::Tiers};
-use crate::agreement::agree;
+use crate::agreement::{agree, begin_alone, find};
 
 /// The number of keys that a report names for each problem.
 const MAX_EXAMPLES: usize = 10;
@@ -226,11 +226,15 @@ impl TierChange {
                 let tiers = tiers(Box::pin(pairing::for_read_only(&self.tiered)).await?);
                 if !is_dry_run {
                     hot.put(UNFINISHED_RESTORE, "").await?;
+                    // With this role, programs receive no locks and ids before those are raised.
+                    let members = self.tiered.members();
+                    Box::pin(begin_alone(&members[0], &members, SETTINGS, pairing::RECOVER)).await?;
                     hot.flush().await?;
                 }
                 Box::pin(self.start(&tiers, is_dry_run).restore_all()).await?;
                 if !is_dry_run {
                     Identity::derive(hot, self.tiered.gates().hot_name().await?).await?;
+                    hot.delete(find(hot).await?.0).await?;
                     hot.delete(UNFINISHED_RESTORE).await?;
                     hot.flush().await?;
                 }
