@@ -108,9 +108,9 @@ struct Member {
     /// The adapter of `store`.
     inner: Arc<dyn StorageAdapter>,
     role: OnceLock<Effect>,
-    /// Other stores have a part of the keys, and no write has reported that yet.
+    /// Programs use other stores for some or all keys, and no write has reported that yet.
     must_warn: AtomicBool,
-    /// The record, if this is a store of a route or of partitions.
+    /// The record, if this is a replica, or a store of a route or of partitions.
     part: OnceLock<Membership>,
     atomic: Option<AtomicGuard>,
     is_ended: Arc<AtomicBool>,
@@ -131,7 +131,8 @@ impl Member {
                 return Ok(Effect::Recovering);
             }
             Ok(membership) => {
-                let is_part = |it: &Membership| it.is_current() && matches!(it.role(), Role::Store(_));
+                let is_part =
+                    |it: &Membership| it.is_current() && matches!(it.role(), Role::Store(_) | Role::Copy(_));
                 let effect = membership.as_ref().map_or(Effect::Plain, Effect::of);
                 if let Some(part) = membership.filter(is_part) {
                     self.must_warn.store(true, Ordering::Relaxed);
@@ -239,10 +240,13 @@ impl Member {
                 "the store is part of a route or of partitions, and another part can have this key; use their stack file",
             ),
             Ok(_) => {
-                if !self.is_ended.load(Ordering::Relaxed) && self.must_warn.swap(false, Ordering::Relaxed) {
+                if !self.is_ended.load(Ordering::Relaxed)
+                    && self.must_warn.swap(false, Ordering::Relaxed)
+                    && let Some(part) = self.part.get()
+                {
                     tracing::warn!(
-                        "{} is part of a route or of partitions, whose programs may not see this write, or may \
-                         allocate the same ids; use their stack file",
+                        "{} is {part}, whose programs may not see this write, or may acquire the same locks and \
+                         ids; use their stack file",
                         self.inner
                     );
                 }

@@ -10,7 +10,7 @@ fn sequence_behind_a_route_is_reported() {
     );
     // An earlier release allocates ids there.
     let write = workspace.run("$LH --store data put _cluster/ids/s/pool 1 --force").expect(0);
-    assert!(write.stderr.contains("part of a route"));
+    assert!(write.stderr.contains("of a route"));
     assert!(workspace.run("$LH check").expect(1).stderr.contains("hides keys"));
 }
 

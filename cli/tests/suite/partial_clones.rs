@@ -78,6 +78,8 @@ fn replica_accepts_no_append() {
         r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH log create jobs; $LH maintain"#,
     );
     workspace.run("echo job | $LH --store replica log append jobs").expect_error(2, "is a replica");
+    let warning = workspace.run("$LH --store replica lock a -- true").expect(0).stderr;
+    assert!(warning.contains("may acquire the same locks"), "{warning}");
 }
 
 #[test]
