@@ -181,11 +181,9 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
         }
         raised?;
         skip_ids.warn_of_other_namespaces(&stack).await;
-        // A route can divide a log, so that its groups are ahead of its messages now.
-        if has_old_route {
-            let logs = FoundLogs::list(&opened.store, "").await?;
-            Box::pin(check_recovered_logs(&opened.store, &logs)).await?;
-        }
+        // After a recovery, or in an old clone, a group can be ahead, and would skip new messages.
+        let logs = FoundLogs::list(&opened.store, "").await?;
+        Box::pin(check_recovered_logs(&opened.store, &logs)).await?;
     }
     Box::pin(warn_of_cloned_namespaces(&opened.store)).await;
     if json {

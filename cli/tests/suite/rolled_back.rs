@@ -228,3 +228,17 @@ fn unfinished_restore_is_found_from_a_namespace() {
     assert!(workspace.run("$LH check").expect(4).stderr.contains("has not ended"));
     assert!(workspace.run("$LH snapshot create backup").expect(4).stderr.contains("has not ended"));
 }
+
+#[test]
+fn adopt_fails_while_a_group_would_skip_new_messages() {
+    let workspace = workspace(
+        r#"mirror="{ home = 'data', copies = ['replica'] }"; stack stack.toml "$mirror" "$secret"; stack plain.toml "$mirror"
+        consume() { $LH log consume jobs --group g --until-empty -- true; }
+        $LH put a 1; seq 2 | $LH log append jobs; consume; $LH maintain
+        mv replica away; seq 3 | $LH log append jobs; mv away replica; consume; rm -r data
+        $LH mirror restore plain.toml --skip-ids 0 || true"#,
+    );
+    assert!(workspace.run("$LH adopt").expect(4).stderr.contains("log repair NAME --cut"));
+    assert!(workspace.run("$LH log repair jobs --cut").expect(4).stderr.contains("moved back: g"));
+    workspace.run("$LH adopt; $LH check --read").expect(0);
+}
