@@ -3,7 +3,7 @@
 use std::{
     fs::{self, Metadata},
     future::ready,
-    io,
+    io::{self, Read},
     path::{Path, PathBuf},
     sync::OnceLock,
 };
@@ -165,6 +165,12 @@ impl ExportArgs {
         let Object { metadata, range, body, .. } = store.get(key).await?.ok_or_else(deleted)?;
         let (frame, body) = Frame::peek(body).await?;
         if let Some(frame) = frame {
+            if is_replaced && !has_frame(&path).map_err(not_written)? {
+                let reason = format!(
+                    "{path:?} is decoded, and this value needs the layer {frame}; use the stack file"
+                );
+                return Ok(Transferred::skipped(key, reason));
+            }
             encoded.get_or_init(|| (key.clone(), frame));
         }
         let (bytes, object) = (metadata.size, Object::new(metadata, range, body));
@@ -260,4 +266,11 @@ fn not_written(error: io::Error) -> Error {
         io::ErrorKind::StorageFull => Error::new(ErrorKind::StorageFull, message),
         _ => Error::invalid_input(message),
     }
+}
+
+/// Returns `true` if the file is in the stored form of a layer.
+fn has_frame(path: &Path) -> io::Result<bool> {
+    let mut start = Vec::new();
+    fs::File::open(path)?.take(Frame::START_BYTES).read_to_end(&mut start)?;
+    Ok(Frame::of(&start).is_some())
 }

@@ -6,7 +6,10 @@ use std::{iter, path::Path};
 
 use clap::Args;
 use futures_util::{StreamExt, stream};
-use leasehold::{Capability, ErrorKind, Key, Precondition, Prefix, Stack, Store, safety::SNAPSHOT_HISTORY};
+use leasehold::{
+    Capability, ErrorKind, Key, Precondition, Prefix, Stack, Store,
+    safety::{Encoding, Frame, SNAPSHOT_HISTORY},
+};
 use walkdir::{DirEntry, WalkDir};
 
 use super::{
@@ -146,7 +149,16 @@ impl ImportArgs {
             Err(error) if error.kind() == ErrorKind::Corrupt && self.transfer.replace => true,
             Err(error) => return Err(error),
         };
-        let body = unchanged_file::body(path).await?;
+        let mut body = unchanged_file::body(path).await?;
+        if is_replaced && !self.force.is_set() && Encoding::of(store) != Encoding::PLAIN {
+            let frame;
+            (frame, body) = Frame::peek(body).await?;
+            if let Some(layer) = frame {
+                let reason =
+                    format!("the file was exported without the layer {layer}; export it with the stack file");
+                return Ok(Transferred::skipped(key, reason));
+            }
+        }
         let bytes = body.size().unwrap_or(0);
         if !self.transfer.dry_run {
             let is_checked =

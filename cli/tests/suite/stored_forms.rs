@@ -177,3 +177,17 @@ fn store_with_two_levels_of_encryption_is_no_clone() {
     workspace.run("$LH rekey").expect(0);
     workspace.run("mv data old; cp -a old data; $LH rekey").expect_error(2, "is a clone");
 }
+
+#[test]
+fn transfer_replaces_nothing_with_its_stored_form() {
+    for layer in ["$secret", "$lz4"] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "'data'" "{layer}"; yes | head -9000 > value; $LH put a @value
+            $LH --store data export files"#
+        ));
+        assert!(workspace.run("$LH import files --replace").expect(1).stderr.contains("without the layer"));
+        workspace.run("$LH get a | cmp value; $LH export decoded").expect(0);
+        workspace.run("$LH --store data export decoded --replace").expect(1);
+        workspace.run("cmp decoded/a value").expect(0);
+    }
+}
