@@ -221,3 +221,26 @@ fn write_without_any_key_of_the_values_warns() {
     );
     assert!(workspace.run("$LH --store old.toml put b 1").expect(0).stderr.contains(r#"need the key "2""#));
 }
+
+#[test]
+fn host_with_a_wrong_new_key_locks_out_no_other_one() {
+    // The sample of a write ends before `z`, so the wrong host finds no value of key 2.
+    let workspace = Workspace::new(&format!(
+        r#"{ENCRYPTED}; encrypted stack.toml 'fs:data?durable=false' 1; mkdir files; (cd files; touch $(seq -f a%g 970))
+        $LH import files; encrypted stack.toml fs:data 2 1; $LH put z 1
+        (umask 077; printf %064d 9 > wrong); sed s/key2/wrong/ stack.toml > wrong.toml
+        $LH --store wrong.toml lock a -- true; $LH --store wrong.toml lock b -- true"#
+    ));
+    assert!(workspace.run("$LH put z 2").expect(0).stderr.contains("does not decrypt all values"));
+}
+
+#[test]
+fn prune_without_the_key_of_the_oldest_snapshot_keeps_it() {
+    let workspace = Workspace::new(&format!(
+        r#"{ENCRYPTED}; save() {{ encrypted backup.toml fs:backup $@; $LH --store data snapshot create backup.toml; }}
+        $LH init backup; $LH --store data put a 1; save 1; save 2 1; save 2 1; encrypted backup.toml fs:backup 2"#
+    ));
+    let before = workspace.files();
+    workspace.run("$LH snapshot prune backup.toml --keep-yearly 5").expect(4);
+    workspace.assert_unchanged(&before);
+}

@@ -55,7 +55,14 @@ impl Stack {
         for level in &levels {
             let Ok(rewriter) = level.rewriter(true, &checked).await else { continue };
             match rewriter.sample_current_key(SAMPLE_OF_WRITES).await {
-                Some(KeyMisfit::OtherBytes { is_repeated: true, .. }) => {
+                Some(KeyMisfit::OtherBytes { is_repeated: true, error }) => {
+                    // During a rotation, a host with a wrong file can have written the whole sample.
+                    if level.settings.keys.len() > 1
+                        && rewriter.sample_current_key(SAMPLE_OF_JOBS).await.is_none()
+                    {
+                        warnings.push(error.to_string());
+                        continue;
+                    }
                     return Err(Error::invalid_input(
                         "the first key does not decrypt the values that have its id, so nothing was written; check the \
                          encryption keys and the layers, and give this one a new id if those values were written with a \
