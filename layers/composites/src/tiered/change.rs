@@ -180,7 +180,7 @@ impl TierChange {
     /// # Errors
     /// The errors of [`apply`](Self::apply).
     pub async fn plan(&self) -> Result<TierChangeReport> {
-        self.run(true).await
+        Box::pin(self.run(true)).await
     }
 
     /// Makes the change.
@@ -197,7 +197,7 @@ impl TierChange {
     /// Lists of both stores, and a request to each for each cold value. A move also copies all
     /// values of the hot store.
     pub async fn apply(&self) -> Result<TierChangeReport> {
-        self.run(false).await
+        Box::pin(self.run(false)).await
     }
 
     /// Returns the progress of the last plan or change that was started.
