@@ -13,6 +13,7 @@ use leasehold::{
     Body, Clock, ErrorKind, Key, OpenStack, Stack, SystemClock,
     layers::{KeptCopy, MirrorStore},
     log::backup::LogKey,
+    safety::MissingKey,
 };
 use serde_json::json;
 
@@ -166,7 +167,9 @@ async fn would_damage(stack: &Stack, mirror: &MirrorStore, value: &KeptCopy) -> 
     let read = async |stored: Body| {
         stack.decode(&value.key, stored).await?.into_stream().try_for_each(|_| ready(Ok(()))).await
     };
-    if !read(value.read().await?.0).await.is_err_and(|error| error.kind() == ErrorKind::Corrupt) {
+    let is_rejection =
+        |error: leasehold::Error| error.kind() == ErrorKind::Corrupt || MissingKey::of(&error).is_some();
+    if !read(value.read().await?.0).await.is_err_and(is_rejection) {
         return Ok(false);
     }
     let Some(current) = mirror.store().get(&value.key).await? else { return Ok(false) };
