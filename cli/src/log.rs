@@ -21,7 +21,7 @@ use clap::{Args, Subcommand};
 use leasehold::{Stack, Store, log::Log};
 use tokio::time;
 
-pub(crate) use addresses::{check as check_address, opener, opener_without_writes};
+pub(crate) use addresses::{absolute, check as check_address, opener, opener_without_writes};
 pub(crate) use blocks::{ENCRYPT_ADVICE, block_problems, unencrypted_store};
 pub(crate) use found::{FoundLogs, block_stores};
 pub(crate) use manage::compact;

@@ -52,7 +52,7 @@ Examples:
   leasehold --config app.toml rekey --dry-run
   leasehold --config app.toml rekey backup.toml")]
 pub(crate) struct RekeyArgs {
-    /// Repositories of snapshots, which are encrypted again and searched, too
+    /// Repositories and block stores, which are encrypted again and searched, too
     #[arg(value_name = "REPOSITORY")]
     repositories: Vec<String>,
     /// List what needs an old key, and write nothing
@@ -98,19 +98,21 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
         return Err(CliError::usage("the store has no layer encrypt; use the stack file that has the keys"));
     }
     let (mut findings, mut first_error) = (Findings::default(), None);
+    let blocks = Box::pin(named_block_stores(url.as_deref(), &repositories)).await;
+    let is_blocks = |index: usize| url.is_some() && index > 0 && blocks.contains(&repositories[index - 1]);
     for (index, stack) in stacks.iter().enumerate() {
         // A primary has all values, but does not show which keys its replicas need.
         store::refuse_member(stack).await?;
         store::check_job(stack).await?;
         Box::pin(old_copy::refuse(stack)).await?;
-        Box::pin(refuse_empty(stack, index > 0 || url.is_none())).await?;
+        Box::pin(refuse_empty(stack, (index > 0 || url.is_none()) && !is_blocks(index))).await?;
         Box::pin(refuse_missing_layer(stack)).await?;
     }
     if !dry_run && !force {
         // The store itself can be a repository.
-        for repository in stacks.iter().filter(|stack| stack.encrypts()) {
+        for (index, repository) in stacks.iter().enumerate().filter(|(_, stack)| stack.encrypts()) {
             Box::pin(refuse_shared(repository, &stacks[0])).await?;
-            Box::pin(refuse_shared_blocks(repository)).await?;
+            Box::pin(refuse_shared_blocks(repository, is_blocks(index))).await?;
             Box::pin(refuse_other_namespaces(repository)).await?;
             Box::pin(refuse_inner_stores(repository)).await?;
             if let Some(id) = repository.find_differing_key(&stacks[0])? {
@@ -134,7 +136,7 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
         findings.add(report);
     }
     Box::pin(findings.add_block_stores(&stacks)).await?;
-    for url in &repositories {
+    for url in repositories.iter().filter(|url| !blocks.contains(url)) {
         findings.add_snapshots(url).await?;
     }
     if findings.rewritten + findings.failed == 0 && findings.needed.is_empty() {
@@ -254,18 +256,39 @@ async fn refuse_inner_stores(stack: &Stack) -> Result<(), CliError> {
     )))
 }
 
-/// Refuses a block store of several stores, of which only one may have the new key.
-async fn refuse_shared_blocks(stack: &Stack) -> Result<(), CliError> {
+/// Returns those of the `named` stores that the logs of the store at `url` name as block stores.
+///
+/// A clone names none, because its block stores are those of the original.
+async fn named_block_stores(url: Option<&str>, named: &[String]) -> Vec<String> {
+    let addresses = async {
+        let stack = Stack::from_url(url.filter(|_| !named.is_empty())?).ok()?.without_writes();
+        let store = stack.open_existing().await.ok()?.store;
+        match store::is_clone(&stack, &store).await {
+            Ok(false) => log::block_stores(&store).await.ok(),
+            _ => None,
+        }
+    };
+    let addresses = addresses.await.unwrap_or_default();
+    named.iter().filter(|url| addresses.contains(&log::absolute(url))).cloned().collect()
+}
+
+/// Refuses a block store, unless it has the logs of one store, and that store `is_named`.
+///
+/// Only the stack file that a log names is known to have the keys of its programs.
+async fn refuse_shared_blocks(stack: &Stack, is_named: bool) -> Result<(), CliError> {
     let store = stack.open_existing().await?.store;
     // The command itself reports records that this key cannot read.
     let owners = BTreeSet::from_iter(Gate::last_deciders(&store, Gate::OF_LOG).await.unwrap_or_default());
-    if owners.len() < 2 {
-        return Ok(());
-    }
+    let advice = match owners.len() {
+        0 => return Ok(()),
+        1 if is_named => return Ok(()),
+        1 => "name it after that store, as in `leasehold --store STORE rekey BLOCKS`",
+        _ => "give the new key to the programs of all of them, and then add --force",
+    };
+    let (several, owners) =
+        (if owners.len() > 1 { "several stores" } else { "a store" }, Vec::from_iter(owners).join(", "));
     Err(CliError::usage(format!(
-        "{store} has the blocks of several stores ({}), so nothing was written; give the new key to the programs \
-         of all of them, and then add --force",
-        Vec::from_iter(owners).join(", ")
+        "{store} has the blocks of {several} ({owners}), so nothing was written; {advice}"
     )))
 }
 
@@ -300,7 +323,7 @@ impl Findings {
             (report.rewritten, report.failed) = (0, 0);
             if !report.remaining.is_empty() {
                 output::print_note(&format!(
-                    "a block store needs an old key; run this command with --store {address}"
+                    "a block store needs an old key; add {address} to the arguments of this command"
                 ));
             }
             self.add(report);

@@ -45,7 +45,7 @@ pub(super) async fn for_new_store(url: &str, home: &str) -> Result<String, CliEr
 }
 
 /// Makes the path in `url` absolute, because other processes have other working directories.
-pub(super) fn absolute(url: &str) -> String {
+pub(crate) fn absolute(url: &str) -> String {
     let parts = StoreUrl(url);
     let scheme = match parts.scheme() {
         None => String::new(),

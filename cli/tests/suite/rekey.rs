@@ -285,7 +285,10 @@ fn old_key_is_needed_while_a_block_has_it() {
     ));
     assert!(workspace.run("$LH rekey").expect(1).stderr.contains("blocks.toml"));
     workspace.run("mv blocks away; $LH rekey").expect_error(4, "cannot be used");
-    workspace.run("mv away blocks; $LH --store blocks.toml rekey; $LH rekey").expect(0);
+    // The stack file of staging can name the same block store, with other keys.
+    workspace.run("mv away blocks; cp blocks.toml staging.toml; $LH rekey staging.toml").expect(2);
+    workspace.run("$LH --store staging.toml rekey").expect_error(2, "name it after that store");
+    workspace.run("$LH rekey blocks.toml").expect(0);
     assert_eq!(workspace.run("printf %064d 3 > key; $LH log read jobs").expect(0).stdout, "a\n");
 }
 
