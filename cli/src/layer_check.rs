@@ -111,6 +111,16 @@ pub(crate) async fn for_key(stack: &Stack) -> Result<(), CliError> {
     Ok(())
 }
 
+/// Refuses a wrong key file for a command that encrypts the values of the programs again.
+pub(crate) async fn for_key_of_job(stack: &Stack) -> Result<(), CliError> {
+    if let Some(key) = Box::pin(stack.check_keys_of_job()).await? {
+        output::print_error(&format!(
+            "warning: no value has the key {key:?} yet; all hosts need the same file to read what this command writes"
+        ));
+    }
+    Ok(())
+}
+
 /// How a stored value fits the layers of a handle.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Fit {

@@ -74,7 +74,12 @@ pub(crate) async fn run(arguments: MaintainArgs, url: Option<String>) -> Result<
         // With a wrong key, the right one could never read the lease.
         layer_check::for_job(&opened.store).await?;
     }
-    Box::pin(stack.check_keys_of_job()).await?;
+    if let Some(key) = Box::pin(stack.check_keys_of_job()).await? {
+        return Err(CliError::usage(format!(
+            "no program has written with the key {key:?}, so nothing was changed; use their stack file, or if all of \
+             them have that key, run `leasehold rekey` first"
+        )));
+    }
     if stack.divides_keys() && stack.has_peers() && !arguments.dry_run {
         // The underlying stores of an earlier release have no origin yet. The parts report a failed
         // underlying store.

@@ -16,7 +16,7 @@ use crate::{
     adopt::adopt_recovered,
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
-    opened_stores, output,
+    layer_check, opened_stores, output,
     pass_report::PassReport,
     progress::Progress,
     store::{StackArg, check_job},
@@ -119,6 +119,7 @@ pub(crate) async fn run(arguments: PartitionsArgs, url: Option<String>) -> Resul
         PartitionsCommand::Plan(options) => print_plan(partitioned, &stores, options.json).await?,
         PartitionsCommand::Move(arguments) => {
             check_job(&stack).await?;
+            layer_check::for_key_of_job(&stack).await?;
             // Until the first move, programs can still use the first store alone.
             if !stack.key_prefix().is_empty()
                 && partitioned.partitions().await?.iter().all(|range| range.store == 0)

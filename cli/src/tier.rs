@@ -12,7 +12,7 @@ use serde_json::json;
 
 use crate::{
     exit::{CliError, EXIT_FAILED},
-    opened_stores, output,
+    layer_check, opened_stores, output,
     pass_report::{PassReport, print_problems},
     progress::with_progress,
     store::{StackArg, check_job},
@@ -100,6 +100,7 @@ async fn open(options: &TierOptions, url: Option<String>) -> Result<Vec<TieredSt
     let stack = Stack::from_url(&url)?;
     let opened = opened_stores::add_complete(stack.open_existing().await?)?;
     check_job(&stack).await?;
+    layer_check::for_key_of_job(&stack).await?;
     if opened.tiered.is_empty() {
         return Err(CliError::usage(format!("{url} has no hot and cold store; see leasehold tier --help")));
     }

@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use bytesize::ByteSize;
 use clap::Args;
-use leasehold::log::{Log, Retention};
+use leasehold::{
+    Stack,
+    log::{Log, Retention},
+};
 use serde_json::json;
 
 use super::{
@@ -13,7 +16,7 @@ use super::{
     show::describe_retention,
     store_for_new_log,
 };
-use crate::{exit::CliError, output, pass_report::PassReport};
+use crate::{exit::CliError, layer_check, output, pass_report::PassReport};
 
 #[derive(Args, Debug)]
 struct Limits {
@@ -156,6 +159,7 @@ pub(super) struct CompactArgs {
 impl CompactArgs {
     pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
         let log = open_to_change(url, &self.name).await?;
+        layer_check::for_key_of_job(&Stack::from_url(url)?).await?;
         compact(&log).await?.print(false)?;
         blocks::require_healthy(&log).await
     }

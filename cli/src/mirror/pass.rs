@@ -8,7 +8,8 @@ use serde_json::json;
 
 use super::{ChangeArgs, StackArgs, describe_kept, describe_omitted, keys, print_kept};
 use crate::{
-    duration, exit::CliError, output, pass_report::PassReport, progress::with_progress, store::check_job,
+    duration, exit::CliError, layer_check, output, pass_report::PassReport, progress::with_progress,
+    store::check_job,
 };
 
 #[derive(Args, Debug)]
@@ -37,6 +38,7 @@ impl RunArgs {
         let options = self.grace.map_or(options, |grace| options.grace(grace));
         let ((stack, opened), mut code) = (self.stack.open_stack(url).await?, 0);
         check_job(&stack).await?;
+        layer_check::for_key_of_job(&stack).await?;
         for mirror in &opened.mirrors {
             code = code.max(run_pass(mirror, options, self.change.dry_run, self.stack.json).await?);
         }

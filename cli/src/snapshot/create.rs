@@ -140,6 +140,10 @@ impl CreateArgs {
                  names of its files, and add --change-encoding only if the repository shall have a key of its own"
             )));
         }
+        if repository_stack.encrypts() && repository.user_of_another_encoding(None).await?.is_some() {
+            // The catalog receives the new key, and no other host could read it with a wrong one.
+            layer_check::for_key_of_job(if stack.encrypts() { &stack } else { &repository_stack }).await?;
+        }
         // Unlike a missing directory, a mistyped prefix of a bucket opens as an empty store.
         if repository_stack.directories().is_empty() && repository.finished().await?.is_empty() {
             output::print_note("the repository has no snapshots yet; if it should have some, check its URL");

@@ -228,8 +228,7 @@ fn host_with_a_wrong_new_key_locks_out_no_other_one() {
     let workspace = Workspace::new(&format!(
         r#"{ENCRYPTED}; encrypted stack.toml 'fs:data?durable=false' 1; mkdir files; (cd files; touch $(seq -f a%g 970))
         $LH import files; encrypted stack.toml fs:data 2 1; $LH put z 1
-        (umask 077; printf %064d 9 > wrong); sed s/key2/wrong/ stack.toml > wrong.toml
-        $LH --store wrong.toml lock a -- true; $LH --store wrong.toml lock b -- true"#
+        {WRONG}; wrong stack.toml; for name in a b; do $LH --store wrong-stack.toml lock $name -- true; done"#
     ));
     assert!(workspace.run("$LH put z 2").expect(0).stderr.contains("does not decrypt all values"));
 }
@@ -243,4 +242,51 @@ fn prune_without_the_key_of_the_oldest_snapshot_keeps_it() {
     let before = workspace.files();
     workspace.run("$LH snapshot prune backup.toml --keep-yearly 5").expect(4);
     workspace.assert_unchanged(&before);
+}
+
+/// Defines `wrong FILE`, which gives key 2 other bytes in `wrong-FILE`.
+const WRONG: &str = "(umask 077; printf %064d 9 > wrong); wrong() { sed s/key2/wrong/ $1 > wrong-$1; }";
+
+#[test]
+fn maintain_gives_no_unknown_key_to_an_underlying_store() {
+    for store in
+        ["hot = 'data', cold = 'other.toml', min-idle = '0s'", "home = 'data', copies = ['other.toml']"]
+    {
+        let workspace = Workspace::new(&format!(
+            r#"{ENCRYPTED}; encrypted other.toml fs:other 1; echo "store = {{ {store} }}" > stack.toml
+            seq 99999 | $LH put a -; $LH maintain; encrypted other.toml fs:other 2 1"#
+        ));
+        workspace.run("$LH maintain").expect_error(2, "no program has written");
+        workspace.run("$LH rekey || [ $? = 1 ]; $LH maintain").expect(0);
+    }
+}
+
+#[test]
+fn job_with_a_wrong_new_key_rewrites_nothing() {
+    let workspace = Workspace::new(&format!(
+        r#"{ENCRYPTED}; {WRONG}; keys() {{ encrypted stack.toml fs:data $@; encrypted backup.toml fs:backup $@; }}
+        keys 1; seq 3 | $LH log append jobs; $LH init backup.toml; $LH snapshot create backup.toml
+        keys 2 1; $LH put a 1; wrong stack.toml; wrong backup.toml"#
+    ));
+    for command in ["log compact jobs", "snapshot create wrong-backup.toml"] {
+        assert!(
+            workspace
+                .run(&format!("$LH --store wrong-stack.toml {command}"))
+                .expect(2)
+                .stderr
+                .contains("does not decrypt")
+        );
+    }
+    workspace.run("$LH log read jobs; $LH snapshot verify backup.toml").expect(0);
+}
+
+#[test]
+fn recovered_value_without_its_key_replaces_no_readable_one() {
+    let workspace = Workspace::new(&format!(
+        r#"{ENCRYPTED}; keys() {{ encrypted stack.toml URL $@; sed -i "s/'URL'/{{ home = 'data', copies = ['copy'] }}/" stack.toml; }}
+        keys 1; $LH put a 1; $LH put b old; $LH maintain; rm data/b; $LH maintain
+        keys 2 1; $LH put b new; $LH rekey || true; keys 2"#
+    ));
+    assert_ne!(workspace.run("$LH mirror recover --since 1h").code, 0);
+    assert_eq!(workspace.run("$LH get b").expect(0).stdout.trim_end(), "new");
 }

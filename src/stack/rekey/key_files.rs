@@ -80,35 +80,33 @@ impl Stack {
 
     /// Refuses a job whose first key the programs may lack. They could not read what it rewrites.
     ///
-    /// A job with a single, wrong key rewrites nothing, because it can read nothing.
+    /// Returns the id of a new key that no value has yet. A job with a single, wrong key rewrites
+    /// nothing, because it can read nothing.
     ///
     /// # Errors
     /// Returns [`InvalidInput`](crate::ErrorKind::InvalidInput) for such a key.
     #[doc(hidden)]
-    pub async fn check_keys_of_job(&self) -> Result<()> {
+    pub async fn check_keys_of_job(&self) -> Result<Option<KeyId>> {
         let (stack, checked, mut levels) = (self.clone().without_writes(), AtomicU64::default(), Vec::new());
         stack.find_encrypted(false, &mut levels);
+        let mut unused = None;
         for level in levels.iter().filter(|level| level.settings.keys.len() > 1) {
             // The job itself reports a store that has failed.
             let Ok(rewriter) = level.rewriter(true, &checked).await else { continue };
-            let message = match rewriter.sample_current_key(SAMPLE_OF_JOBS).await {
-                None => continue,
+            match rewriter.sample_current_key(SAMPLE_OF_JOBS).await {
                 Some(KeyMisfit::OtherBytes { error, .. }) => return Err(error),
-                Some(unrelated @ KeyMisfit::Unrelated { .. }) => unrelated.to_string(),
-                Some(KeyMisfit::New(key))
-                    if ptr::eq(level.stack, &raw const stack)
-                        && rewriter.is_current_key_unused().await.unwrap_or(false) =>
-                {
-                    format!(
-                        "no program has written with the key {key:?}, so nothing was changed; use their stack file, or \
-                         if all of them have that key, retry after their next write or after `leasehold rekey`"
-                    )
+                Some(unrelated @ KeyMisfit::Unrelated { .. }) => {
+                    return Err(Error::invalid_input(unrelated.to_string()));
                 }
-                Some(KeyMisfit::New(_)) => continue,
-            };
-            return Err(Error::invalid_input(message));
+                // Its first write fails, with better advice.
+                Some(KeyMisfit::New(_)) if rewriter.is_retired().await => {}
+                Some(KeyMisfit::New(key)) if rewriter.is_current_key_unused().await.unwrap_or(false) => {
+                    unused = Some(key)
+                }
+                _ => {}
+            }
         }
-        Ok(())
+        Ok(unused)
     }
 
     /// Returns the id of a first key that has other bytes in `other`, although both share a key.

@@ -184,8 +184,14 @@ impl Rewriter<'_> {
     /// Returns `true` for a retired key and for a repository, which refuse a write by themselves.
     pub(super) async fn has_own_check_of_key(&self) -> bool {
         let Ok(store) = self.namespace() else { return false };
-        Retirement::of_first(&self.keys).exists_in(&store).await.unwrap_or(false)
+        self.is_retired().await
             || store.list("_snapshots/catalog").await.is_ok_and(|catalog| !catalog.is_empty())
+    }
+
+    /// Returns `true` if the current key is known to be retired.
+    pub(super) async fn is_retired(&self) -> bool {
+        let Ok(store) = self.namespace() else { return false };
+        Retirement::of_first(&self.keys).exists_in(&store).await.unwrap_or(false)
     }
 
     /// Refuses a retired key or a wrong key file, which the programs do not have.
