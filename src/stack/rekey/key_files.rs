@@ -101,7 +101,7 @@ impl Stack {
                 // Its first write fails, with better advice.
                 Some(KeyMisfit::New(_)) if rewriter.is_retired().await => {}
                 Some(KeyMisfit::New(key)) if rewriter.is_current_key_unused().await.unwrap_or(false) => {
-                    unused = Some(key)
+                    unused = Some(key);
                 }
                 _ => {}
             }
