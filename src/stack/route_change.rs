@@ -7,7 +7,7 @@ use std::{
 
 use futures_util::stream::TryStreamExt;
 use leasehold_composites::{Route, RouteChange};
-use leasehold_core::{Entry, Error, ErrorKind, Result, Store, safety::InternalFolder};
+use leasehold_core::{Entry, Error, ErrorKind, Key, Result, Store, safety::InternalFolder};
 use leasehold_memory::Memory;
 
 use super::{Stack, source::Source};
@@ -23,8 +23,8 @@ impl Stack {
     ///
     /// # Errors
     /// - [`InvalidInput`](ErrorKind::InvalidInput) if the stacks store their values in different
-    ///   forms, if a store is also inside of another one, or if the change would also concern keys
-    ///   outside of their namespace.
+    ///   forms, if a store is also inside of another one, if a key with siblings would move, or if
+    ///   the change would also concern keys outside of their namespace.
     /// - The errors of [`RouteChange::plan`] and [`open_existing`](Self::open_existing).
     pub async fn plan_route_change(&self, new: &Self, is_dry_run: bool) -> Result<RouteChange> {
         // A replica that lags behind would hide keys that must move.
@@ -34,7 +34,33 @@ impl Stack {
         if !is_dry_run {
             Box::pin(old.merge_regions()).await?;
         }
-        Box::pin(old.plan_moves(&new, is_dry_run)).await
+        let change = Box::pin(old.plan_moves(&new, is_dry_run)).await?;
+        if !change.planned().is_done {
+            Box::pin(old.refuse_moved_conflicts(&change)).await?;
+        }
+        Ok(change)
+    }
+
+    /// Refuses to move a key with siblings. Its deletion would remove that of the own region.
+    async fn refuse_moved_conflicts(&self, change: &RouteChange) -> Result<()> {
+        for stack in self.with_descendants() {
+            if matches!(&stack.source, Source::Copied(source) if source.writes_anywhere())
+                && let Some(regions) = stack.clone().without_writes().open_as_member().await?.mirrors.pop()
+            {
+                let (prefix, mut conflicts) = (stack.key_prefix(), regions.conflicts(""));
+                while let Some(key) = conflicts.try_next().await?.map(|conflict| conflict.key) {
+                    // The route is below the namespace of the regions, or above it.
+                    let inner = key.strip_prefix(prefix.as_str()).and_then(|inner| Key::new(inner).ok());
+                    if change.moves(&key) || inner.is_some_and(|inner| change.moves(&inner)) {
+                        return Err(Error::invalid_input(format!(
+                            "{key:?} has a conflict, and only its current value could move, so nothing was moved; \
+                             resolve it with `leasehold geo conflicts`"
+                        )));
+                    }
+                }
+            }
+        }
+        Ok(())
     }
 
     async fn plan_moves(&self, new: &Self, is_dry_run: bool) -> Result<RouteChange> {

@@ -226,3 +226,21 @@ fn recovery_before_the_first_tier_run_needs_force() {
     workspace.run("$LH tier recover trial.toml").expect_error(2, "no values to recover");
     workspace.run("$LH get a; $LH tier recover trial.toml --force").expect(0);
 }
+
+#[test]
+fn change_of_routes_moves_no_key_with_a_conflict() {
+    let workspace = workspace(
+        r#"regions="[{ name = 'us', url = 'us', keys = 'a' }, { name = 'eu', url = 'eu' }]"
+        for at in eu us; do stack $at.toml "{ region = '$at', write-anywhere = 'm', regions = $regions }"; done
+        mv eu.toml stack.toml; $LH init; $LH put k 1; $LH maintain
+        mv us away; $LH put m tea; mv away us; mv eu away; $LH --store us.toml put m coffee; mv away eu; $LH maintain
+        for key in k m; do stack $key.toml "[{ keys = '$key', url = 'other' }, { url = 'stack.toml' }]"; done"#,
+    );
+    for options in ["--dry-run", ""] {
+        workspace
+            .run(&format!("$LH routes change stack.toml m.toml {options}"))
+            .expect_error(2, "has a conflict");
+    }
+    workspace.run("$LH routes change stack.toml k.toml --dry-run").expect(0);
+    workspace.run("$LH geo conflicts --keep-current; $LH routes change stack.toml m.toml").expect(0);
+}

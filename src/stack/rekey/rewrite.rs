@@ -277,8 +277,9 @@ impl Rewriter<'_> {
             match put.if_match(object.metadata.version).await {
                 Err(error) if error.is_conflict() && !error.is_indeterminate() => {}
                 Err(error) if error.kind() == ErrorKind::Unsupported(Capability::ConditionalPut) => {
-                    let message = "a multi-primary key has no conditional writes; while no program writes it, read \
-                                   it with `leasehold get`, and write it again with `leasehold put`";
+                    let message = "a multi-primary key has no conditional writes; while no program writes it, \
+                                   resolve its conflict if `leasehold geo conflicts` lists one, and only then read it \
+                                   with `leasehold get`, and write it again with `leasehold put`";
                     return Err(Error::new(error.kind(), message).with_context("put", &key));
                 }
                 written => return written.map(|_| true),

@@ -115,6 +115,12 @@ impl RouteChange {
         self.plan
     }
 
+    /// Returns `true` if the two routes have `key` in different stores.
+    pub fn moves(&self, key: &Key) -> bool {
+        let (old, new) = self.stores.places(key);
+        old != new
+    }
+
     /// Returns the progress of [`apply`](Self::apply), or its result.
     pub fn progress(&self) -> RouteStats {
         *self.progress.lock()
