@@ -56,7 +56,7 @@ impl Stack {
             let Ok(rewriter) = level.rewriter(true, &checked).await else { continue };
             match rewriter.sample_current_key(SAMPLE_OF_WRITES).await {
                 Some(KeyMisfit::OtherBytes { is_repeated: true, error }) => {
-                    // During a rotation, a host with a wrong file can have written the whole sample.
+                    // During a rotation, a host with a wrong file can fill the whole sample.
                     if level.settings.keys.len() > 1
                         && rewriter.sample_current_key(SAMPLE_OF_JOBS).await.is_none()
                     {
