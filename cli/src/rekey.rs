@@ -9,7 +9,7 @@ use std::{
 use clap::Args;
 use futures_util::stream::TryStreamExt;
 use leasehold::{
-    Entry, Error, ErrorKind, RekeyReport, Stack,
+    Entry, Error, ErrorKind, RekeyReport, Stack, Store,
     safety::{FOLDER, Frame, Gate, InternalFolder, KeyId},
     snapshots::{Snapshot, SnapshotRepository},
 };
@@ -165,6 +165,7 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
 /// Refuses a store whose URL may be mistyped. It is no evidence that a key is unused.
 async fn refuse_empty(stack: &Stack, is_repository: bool) -> Result<(), CliError> {
     let store = stack.open_existing().await?.store;
+    let is_repository = is_repository && owners_of_blocks(&store).await.is_empty();
     let (prefix, content) = if is_repository { ("_snapshots/catalog", "snapshots") } else { ("", "keys") };
     match store.list(prefix).stream().try_any(|entry| ready(!store::is_trace_of_job(&entry.key))).await? {
         true => Ok(()),
@@ -277,12 +278,13 @@ async fn named_block_stores(url: Option<&str>, named: &[String]) -> Vec<String> 
 /// Only the stack file that a log names is known to have the keys of its programs.
 async fn refuse_shared_blocks(stack: &Stack, is_named: bool) -> Result<(), CliError> {
     let store = stack.open_existing().await?.store;
-    // The command itself reports records that this key cannot read.
-    let owners = BTreeSet::from_iter(Gate::last_deciders(&store, Gate::OF_LOG).await.unwrap_or_default());
+    let owners = owners_of_blocks(&store).await;
     let advice = match owners.len() {
         0 => return Ok(()),
         1 if is_named => return Ok(()),
-        1 => "name it after that store, as in `leasehold --store STORE rekey BLOCKS`",
+        1 => {
+            "name it after that store, as in `leasehold --store STORE rekey BLOCKS`, by the path that its logs have"
+        }
         _ => "give the new key to the programs of all of them, and then add --force",
     };
     let (several, owners) =
@@ -290,6 +292,12 @@ async fn refuse_shared_blocks(stack: &Stack, is_named: bool) -> Result<(), CliEr
     Err(CliError::usage(format!(
         "{store} has the blocks of {several} ({owners}), so nothing was written; {advice}"
     )))
+}
+
+/// Returns the names of the stores that have their blocks in `store`.
+async fn owners_of_blocks(store: &Store) -> BTreeSet<String> {
+    // The command itself reports records that this key cannot read.
+    BTreeSet::from_iter(Gate::last_deciders(store, Gate::OF_LOG).await.unwrap_or_default())
 }
 
 impl Findings {

@@ -1,7 +1,5 @@
 //! Compares the layers of a job with those of the programs.
 
-use std::future::ready;
-
 use futures_util::stream::TryStreamExt;
 use leasehold_composites::check_layers;
 use leasehold_core::{
@@ -67,10 +65,13 @@ impl Stack {
                 return Ok(());
             }
         }
-        // A crash can empty a file that had checksums.
-        let is_no_evidence = |entry: Entry| ready(entry.key.starts_with(FOLDER) || entry.metadata.size == 0);
+        // A crash can empty a file that had checksums. The keys of a cold store have a suffix, so
+        // `atomic` and `encrypt` reject its values.
+        let is_evidence = async |Entry { key, metadata, .. }| {
+            !key.starts_with(FOLDER) && metadata.size > 0 && store.head(&key).await.is_ok()
+        };
         if Frame::find_in_first(usize::MAX, &store, is_verified).await?.is_some()
-            || store.list("").stream().try_all(is_no_evidence).await?
+            || !store.list("").stream().try_any(is_evidence).await?
         {
             return Ok(());
         }

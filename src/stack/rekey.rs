@@ -340,12 +340,10 @@ impl Stack {
     /// Names the values in the underlying stores of a combined store whose own encryption cannot be
     /// seen.
     fn hidden_values(&self) -> Option<String> {
-        let wraps = |(_, layer): &(usize, LayerSettings)| {
-            matches!(layer, LayerSettings::Atomic(_) | LayerSettings::Encrypt(_))
-        };
+        let encrypts = |(_, layer): &(usize, LayerSettings)| matches!(layer, LayerSettings::Encrypt(_));
         let what = match &self.source {
             source if source.members().is_empty() => return None,
-            _ if self.layers.iter().any(wraps) => "copies, cold values and kept values",
+            _ if self.layers.iter().any(encrypts) => "copies, cold values and kept values",
             Source::Copied(source) if source.writes_anywhere() => {
                 "unsynced writes and kept values of write-anywhere keys"
             }

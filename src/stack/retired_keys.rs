@@ -12,6 +12,9 @@ use leasehold_core::{
 };
 use leasehold_layers::KeyRing;
 
+/// The key of the list of snapshots in a repository.
+pub(super) const CATALOG: &str = "_snapshots/catalog";
+
 /// The record for one key. It exists in a store that has retired the key.
 #[derive(Clone, Debug)]
 pub(super) struct Retirement {
@@ -52,8 +55,8 @@ impl Retirement {
     ///
     /// The record also counts in the `outer` stores, of which `store` is a namespace.
     pub(super) fn enforce(self, store: &Store, outer: Vec<Store>, is_combined: bool) -> Store {
-        KeyCheck { retirement: self, store: store.clone(), outer, is_combined, is_retired: OnceLock::new() }
-            .add_to(store)
+        let is_retired = Default::default();
+        KeyCheck { retirement: self, store: store.clone(), outer, is_combined, is_retired }.add_to(store)
     }
 
     /// Returns the error for a process that would encrypt with the key.
@@ -79,20 +82,23 @@ struct KeyCheck {
     outer: Vec<Store>,
     /// The store combines others. If one of them fails, the keys of the others must stay writable.
     is_combined: bool,
-    is_retired: OnceLock<bool>,
+    /// The result for all other keys, and that for the catalog of a repository.
+    is_retired: [OnceLock<bool>; 2],
 }
 
 #[async_trait]
 impl PutHook for KeyCheck {
-    async fn before_put(&self, _: &Key) -> Result<()> {
-        let is_retired = match self.is_retired.get() {
+    async fn before_put(&self, key: &Key) -> Result<()> {
+        // `rekey` sees a backup job only from its first write of the catalog on.
+        let known = &self.is_retired[usize::from(key.as_str() == CATALOG)];
+        let is_retired = match known.get() {
             Some(is_retired) => *is_retired,
             None => {
                 let stores = self.outer.iter().chain([&self.store]);
                 try_join_all(stores.map(|store| self.is_retired_in(store))).await?.contains(&true)
             }
         };
-        match self.is_retired.get_or_init(|| is_retired) {
+        match known.get_or_init(|| is_retired) {
             true => Err(self.retirement.refusal(&self.store)),
             false => Ok(()),
         }
@@ -124,5 +130,15 @@ mod tests {
         let name = |key| Retirement::of_first(&KeyRing::new("2025", [key; 32]).unwrap()).name;
         assert_eq!(name(1), include_str!("../../tests/samples/0.1.1/retired-key.txt").trim_end());
         assert_ne!(name(1), name(2));
+    }
+
+    #[tokio::test]
+    async fn job_that_has_written_starts_no_snapshot() {
+        let retirement = Retirement::of_first(&KeyRing::new("2025", [1; 32]).unwrap());
+        let store = Store::new(leasehold_memory::Memory::new());
+        let job = retirement.clone().enforce(&store, Vec::new(), false);
+        job.put("probe", "").await.unwrap();
+        retirement.write(&store).await.unwrap();
+        assert_eq!(job.put(CATALOG, "").await.unwrap_err().kind(), ErrorKind::InvalidInput);
     }
 }

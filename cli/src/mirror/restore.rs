@@ -101,10 +101,13 @@ impl RestoreArgs {
             // The store of a region has only a part of each log.
             let has_whole_logs =
                 !self.regions.is_empty() || Box::pin(self.repair(&first, members[0].clone())).await?;
-            output::print_note(
-                "the new store has no replicas; if the old one is lost, name the new one and the replicas in a stack \
-                 file, and run leasehold mirror restore STACK",
-            );
+            let takeover = match self.copies.is_empty() {
+                true => "run this command again without --read-only",
+                false => {
+                    "name the new one and the replicas in a stack file, and run leasehold mirror restore STACK"
+                }
+            };
+            output::print_note(&format!("the new store has no replicas; if the old one is lost, {takeover}"));
             (0, has_whole_logs)
         } else {
             let mirror = stores.open().await?;

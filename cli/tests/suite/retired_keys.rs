@@ -290,3 +290,23 @@ fn recovered_value_without_its_key_replaces_no_readable_one() {
     assert_ne!(workspace.run("$LH mirror recover --since 1h").code, 0);
     assert_eq!(workspace.run("$LH get b").expect(0).stdout.trim_end(), "new");
 }
+
+#[test]
+fn rekey_finds_the_old_key_in_the_trash_below_atomic() {
+    let workspace = Workspace::new(&format!(
+        r#"{ENCRYPTED}; keys() {{ encrypted stack.toml URL $@
+            sed -i "s/'URL'/{{ home = 'data', copies = ['copy'] }}/; s/layer = ./&{{ atomic = {{}} }}, /" stack.toml; }}
+        keys 1; $LH put a 1; $LH put b 1; $LH maintain; rm data/b; $LH maintain; keys 2 1; $LH put a 2"#
+    ));
+    assert!(workspace.run("$LH rekey").expect(1).stdout.contains("needed by kept values"));
+}
+
+#[test]
+fn block_store_by_another_path_is_not_called_a_repository() {
+    let workspace = Workspace::new(&format!(
+        "{ENCRYPTED}; encrypted blocks.toml fs:blocks 1; encrypted other.toml fs:blocks 2 1; $LH init blocks.toml
+        encrypted stack.toml fs:data 1
+        $LH log create jobs --block-store blocks.toml; seq 3 | $LH log append jobs; $LH maintain"
+    ));
+    workspace.run("$LH rekey other.toml").expect_error(2, "has the blocks of a store");
+}

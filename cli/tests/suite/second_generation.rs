@@ -512,3 +512,29 @@ fn recovery_writes_no_empty_slot_into_a_log() {
     workspace.run("$LH mirror recover --since 1h").expect(4);
     workspace.run("echo 4 | $LH log append jobs").expect(0);
 }
+
+#[test]
+fn recovery_judges_verify_by_values_that_it_can_read() {
+    for (programs, job, code) in [
+        ("$atomic, $verify", "$atomic, $verify", 0),
+        ("$secret, $verify", "$secret, $verify", 0),
+        ("$secret", "$secret, $verify", 4),
+    ] {
+        let workspace = workspace(&format!(
+            r#"atomic='{{ atomic = {{}} }}' verify='{{ verify = {{}} }}' tiers="hot = 'hot', cold = 'cold', min-idle = '0s'"
+            stack stack.toml "{{ $tiers }}" "{programs}"; stack job.toml "{{ $tiers }}" "{job}"
+            seq 99999 | $LH put a -; $LH maintain; rm -r hot"#
+        ));
+        workspace.run("$LH tier recover job.toml").expect(code);
+    }
+}
+
+#[test]
+fn recovery_without_the_key_above_atomic_is_refused() {
+    let workspace = workspace(
+        r#"atomic='{ atomic = {} }' tiers="hot = 'hot', cold = 'cold', min-idle = '0s'"
+        stack stack.toml "{ $tiers }" "$atomic, $secret"; stack job.toml "{ $tiers }" "$atomic"
+        seq 99999 | $LH put a -; $LH maintain; rm -r hot"#,
+    );
+    workspace.run("$LH tier recover job.toml").expect_error(2, "the layer encrypt");
+}

@@ -9,7 +9,7 @@ use futures_util::{
 use serde::{Deserialize, Serialize};
 
 use super::FOLDER;
-use crate::{Body, Entry, Error, ErrorKind, Key, ListOptions, Result, Store};
+use crate::{Body, Bytes, Entry, Error, ErrorKind, Key, ListOptions, Result, Store};
 
 /// The number of values in which [`Frame::find`] looks.
 const SAMPLED_VALUES: usize = 100;
@@ -41,6 +41,8 @@ impl Frame {
     pub const ENCRYPT_MAGIC: [u8; 8] = [0xfb, 0x1e, 0xf5, 0x10, 0xc1, 0x19, 0xfd, 0x07];
     /// The number of bytes that [`of`](Self::of) needs.
     pub const START_BYTES: u64 = (Self::KEY_OFFSET + KeyId::MAX_BYTES) as u64;
+    /// The number of bytes that [`nested`](Self::nested) needs.
+    pub const NESTED_BYTES: u64 = 512;
     /// The position of the id of the key in an encrypted value.
     const KEY_OFFSET: usize = 40;
     /// The position of the unchanged content in a value with checksums.
@@ -59,6 +61,18 @@ impl Frame {
             }
             _ => start.starts_with(Self::ATOMIC_MAGIC.as_bytes()).then_some(Self::Atomic),
         }
+    }
+
+    /// Returns the frames of a value that begins with `start`, the outer one first.
+    ///
+    /// `Atomic` and `Verify` do not change their content, so the frame inside them follows.
+    pub fn nested(start: &[u8]) -> impl Iterator<Item = Self> {
+        let contents = iter::successors(Some(start), |value| match Self::of(value)? {
+            Self::Atomic => value.splitn(2, |byte| *byte == b'\n').nth(1),
+            Self::Verify => value.get(Self::VERIFIED_OFFSET..),
+            Self::Compress | Self::Encrypt(_) => None,
+        });
+        contents.filter_map(Self::of)
     }
 
     /// Returns the frame of a value, and its unchanged content.
@@ -84,7 +98,7 @@ impl Frame {
     /// Returns one of the first values of `store` that has a searched frame.
     ///
     /// Such a value shows that the handle lacks a layer. Values that cannot be read are skipped.
-    /// A frame inside that of `Verify` counts, too.
+    /// A [nested](Self::nested) frame counts, too.
     ///
     /// # Errors
     /// The error of the list.
@@ -104,11 +118,11 @@ impl Frame {
         let entries = store.adapter().list(ListOptions::default());
         let entries = entries.try_filter(|entry| ready(!entry.key.starts_with(FOLDER))).take(count);
         let mut reads = entries
-            .map_ok(|entry| Self::read_frames(store, entry).map(Ok))
+            .map_ok(|entry| read_start(store, entry).map(Ok))
             .try_buffered(MAX_CONCURRENT_READS)
             .boxed();
-        while let Some((key, frames)) = reads.try_next().await? {
-            if let Some(frame) = frames.into_iter().flatten().find(|frame| is_searched(*frame)) {
+        while let Some((key, start)) = reads.try_next().await? {
+            if let Some(frame) = Self::nested(&start).find(|frame| is_searched(*frame)) {
                 return Ok(Some((key, frame)));
             }
         }
@@ -133,16 +147,6 @@ impl Frame {
         }
     }
 
-    /// Returns the frame of a value, and the one inside that of `Verify`, if it can be read.
-    async fn read_frames(store: &Store, Entry { key, .. }: Entry) -> (Key, [Option<Self>; 2]) {
-        let range = 0..Self::VERIFIED_OFFSET as u64 + Self::START_BYTES;
-        let Ok(Some(start)) = store.get(&key).range(range).await else { return (key, [None; 2]) };
-        let start = start.bytes().await.unwrap_or_default();
-        let outer = Self::of(&start);
-        let content = start.get(Self::VERIFIED_OFFSET..).filter(|_| outer == Some(Self::Verify));
-        (key, [outer, content.and_then(Self::of)])
-    }
-
     /// Returns `true` if the layer changes every value, so also the small records of Leasehold.
     pub fn changes_records(self) -> bool {
         matches!(self, Self::Verify | Self::Encrypt(_))
@@ -163,6 +167,14 @@ impl fmt::Display for Frame {
             Self::Encrypt(_) => "encrypt",
         })
     }
+}
+
+/// Returns the key of a value and its first bytes, which are empty if it cannot be read.
+async fn read_start(store: &Store, Entry { key, .. }: Entry) -> (Key, Bytes) {
+    let Ok(Some(start)) = store.get(&key).range(0..Frame::NESTED_BYTES).await else {
+        return (key, Bytes::new());
+    };
+    (key, start.bytes().await.unwrap_or_default())
 }
 
 /// The id of an encryption key: 1 to 16 ASCII letters, digits, `-`, `_` and `.`.

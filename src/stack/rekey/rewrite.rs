@@ -22,9 +22,9 @@ use leasehold_layers::{KeyRing, Verify};
 use super::{
     RekeyReport, if_readable, is_in_trash,
     key_files::KeyMisfit,
-    scan::{MAX_CONCURRENT_VALUES, encrypted_values, frame, is_unreadable, key_id},
+    scan::{MAX_CONCURRENT_VALUES, encrypted_values, is_unreadable, key_id, read_start},
 };
-use crate::stack::retired_keys::Retirement;
+use crate::stack::retired_keys::{CATALOG, Retirement};
 
 /// The number of attempts for a value that other programs write at the same time.
 const MAX_ATTEMPTS: usize = 4;
@@ -184,8 +184,7 @@ impl Rewriter<'_> {
     /// Returns `true` for a retired key and for a repository, which refuse a write by themselves.
     pub(super) async fn has_own_check_of_key(&self) -> bool {
         let Ok(store) = self.namespace() else { return false };
-        self.is_retired().await
-            || store.list("_snapshots/catalog").await.is_ok_and(|catalog| !catalog.is_empty())
+        self.is_retired().await || store.list(CATALOG).await.is_ok_and(|catalog| !catalog.is_empty())
     }
 
     /// Returns `true` if the current key is known to be retired.
@@ -277,8 +276,8 @@ impl Rewriter<'_> {
             match put.if_match(object.metadata.version).await {
                 Err(error) if error.is_conflict() && !error.is_indeterminate() => {}
                 Err(error) if error.kind() == ErrorKind::Unsupported(Capability::ConditionalPut) => {
-                    let message = "a multi-primary key has no conditional writes; while no program writes it, \
-                                   resolve its conflict if `leasehold geo conflicts` lists one, and only then read it \
+                    let message = "a multi-primary key has no conditional writes; for each one, while no program writes \
+                                   it, resolve its conflict if `leasehold geo conflicts` lists one, and only then read it \
                                    with `leasehold get`, and write it again with `leasehold put`";
                     return Err(Error::new(error.kind(), message).with_context("put", &key));
                 }
@@ -294,7 +293,7 @@ impl Rewriter<'_> {
 
     /// Rewrites one of the two records whose versions show that the store is not a clone.
     async fn rewrite_origin(&self, key: Key, is_current: bool) -> Result<bool> {
-        let store = match frame(&self.encrypted, &key).await? {
+        let store = match Frame::of(&read_start(&self.encrypted, &key).await?) {
             None => self.encrypted.clone(),
             Some(Frame::Verify) => self.encrypted.clone().layer(Verify::new()),
             Some(_) if is_current => return Ok(false),

@@ -8,10 +8,9 @@ use futures_util::{
 };
 use leasehold_composites::MirrorStore;
 use leasehold_core::{
-    BoxStream, Entry, Error, ErrorKind, Key, Result, Store,
+    BoxStream, Bytes, Entry, Error, ErrorKind, Key, Result, Store,
     safety::{Frame, KeyId, MissingKey},
 };
-use leasehold_layers::Verify;
 
 /// The number of values that are read or written at the same time.
 pub(super) const MAX_CONCURRENT_VALUES: usize = 16;
@@ -37,31 +36,28 @@ pub(super) fn encrypted_values<'a>(
 pub(super) fn encrypted_siblings(regions: &MirrorStore) -> BoxStream<'_, Result<(Key, KeyId)>> {
     let siblings = regions.conflicts("").map_ok(|conflict| {
         let contents = conflict.losers.into_iter().filter_map(|sibling| sibling.content);
-        // The header of another layer can come first.
-        let ids =
-            contents.filter_map(|bytes| (0..bytes.len()).find_map(|start| Frame::of(&bytes[start..])?.key()));
+        let ids = contents.filter_map(|bytes| Frame::nested(&bytes).find_map(Frame::key));
         stream::iter(ids.map(move |id| Ok((conflict.key.clone(), id))))
     });
     siblings.try_flatten().boxed()
 }
 
-/// Returns the id of the key of a value, or `None` if no layer `Encrypt` can read it from `store`.
+/// Returns the id of the key of a value, or `None` if it is missing, damaged or not encrypted.
+///
+/// The layers `atomic` and `verify` can be above the combined store of which `store` is a part.
 pub(super) async fn key_id(store: &Store, key: &Key) -> Result<Option<KeyId>> {
-    let found = match frame(store, key).await {
-        // The layer is above the combined store of which `store` is a part.
-        Ok(Some(Frame::Verify)) => frame(&store.clone().layer(Verify::new()), key).await,
-        found => found,
-    };
-    match found {
+    match read_start(store, key).await {
         Err(error) if error.kind() == ErrorKind::Corrupt => Ok(None),
-        found => Ok(found?.and_then(Frame::key)),
+        start => Ok(Frame::nested(&start?).find_map(Frame::key)),
     }
 }
 
-/// Returns the frame of a value, or `None` if it has none or does not exist.
-pub(super) async fn frame(store: &Store, key: &Key) -> Result<Option<Frame>> {
-    let Some(object) = store.get(key).range(0..Frame::START_BYTES).await? else { return Ok(None) };
-    Ok(Frame::of(&object.bytes().await?))
+/// Returns the bytes that have the frames of a value. They are empty if it does not exist.
+pub(super) async fn read_start(store: &Store, key: &Key) -> Result<Bytes> {
+    match store.get(key).range(0..Frame::NESTED_BYTES).await? {
+        Some(object) => object.bytes().await,
+        None => Ok(Bytes::new()),
+    }
 }
 
 /// Returns `true` if a value is damaged, or needs another key.
