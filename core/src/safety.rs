@@ -24,6 +24,7 @@ mod membership;
 mod origin;
 mod put_hook;
 mod refusal;
+mod role;
 mod store_id;
 
 pub use announcement::Announcement;
@@ -35,10 +36,11 @@ pub use grace::{Deferred, Kept, KeptValues};
 pub use identity::{Identity, SNAPSHOT_HISTORY, UNFINISHED_RESTORE};
 pub use internal_folder::InternalFolder;
 pub use lifetime::check_outlasts;
-pub use membership::{Kind, MARK_BYTES, MEMBER_RECORD, Membership, Phase, Role, is_mark_content};
+pub use membership::{MARK_BYTES, MEMBER_RECORD, Membership, Phase, is_mark_content};
 pub use origin::Origin;
 pub use put_hook::PutHook;
 pub use refusal::Refusal;
+pub use role::{Kind, Role};
 pub use store_id::StoreId;
 
 /// The first bytes of each value that a fenced store has written.

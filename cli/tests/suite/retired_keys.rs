@@ -310,3 +310,30 @@ fn block_store_by_another_path_is_not_called_a_repository() {
     ));
     workspace.run("$LH rekey other.toml").expect_error(2, "has the blocks of a store");
 }
+
+#[test]
+fn move_with_a_wrong_new_key_is_refused() {
+    for (store, command) in [
+        ("hot = 'data', cold = 'other'", "tier run"),
+        ("home = 'data', copies = ['other']", "mirror run"),
+        ("partitions = ['data', 'other']", "partitions move"),
+    ] {
+        let workspace = Workspace::new(&format!(
+            r#"{ENCRYPTED}; {WRONG}; encrypted stack.toml URL 2 1; sed -i "s/'URL'/{{ {store} }}/" stack.toml
+            $LH put a 1; wrong stack.toml"#
+        ));
+        workspace.run(&format!("$LH {command} wrong-stack.toml")).expect_error(2, "does not decrypt");
+    }
+}
+
+#[test]
+fn values_of_two_files_with_one_key_id_are_rekeyed() {
+    let workspace = Workspace::new(&format!(
+        "{ENCRYPTED}; {WRONG}; keys() {{ encrypted stack.toml fs:data $@; wrong stack.toml; }}
+        keys 2 1; $LH put a right; $LH --store wrong-stack.toml put b wrong; keys 3 2 1"
+    ));
+    workspace.run("$LH --store wrong-stack.toml rekey").expect(4);
+    let values = workspace
+        .run(&format!("{ENCRYPTED}; $LH rekey >&2; encrypted stack.toml fs:data 3; $LH get a; $LH get b"));
+    assert_eq!(values.expect(0).stdout, "rightwrong");
+}
