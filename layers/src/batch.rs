@@ -54,6 +54,8 @@ const MAX_IN_FLIGHT: usize = 4;
 /// - A call waits if more than 10,000 entries or 64 MiB are pending.
 /// - Errors are reported to [`on_error`](Batch::on_error) and by the next [`flush`](Batch::flush).
 ///   Place a [`Retry`](crate::Retry) below this layer, because the caller cannot retry.
+/// - That flush can be one of another task. A task that needs the result of its own write must
+///   give it a condition.
 /// - The version returned by a write stays valid in conditions until the key is written again. The
 ///   layer remembers it for the 10,000 most recently used keys.
 ///

@@ -71,7 +71,7 @@ pub(crate) async fn check_destination(
         // If the programs have these layers in another order, a value keeps one of their frames.
         let found = Frame::find(destination, |frame| frame.changes_records() || current.has(frame)).await?;
         let is_of_programs = |key: &Key| {
-            KeyKind::of(key) != KeyKind::Excluded
+            !matches!(KeyKind::of(key), KeyKind::Excluded | KeyKind::ValueOrLock)
                 || matches!(
                     InternalFolder::at_root(key),
                     Some(InternalFolder::Cluster | InternalFolder::Locks)

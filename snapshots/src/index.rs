@@ -260,7 +260,7 @@ impl IndexWriter {
                 // With these, a store that has lost all values would not count as empty.
                 KeyKind::Value if is_record_of_namespace(&value.key) => continue,
                 KeyKind::LogArchive if is_empty_archive(value.size) => continue,
-                KeyKind::Value | KeyKind::LogArchive => self.totals.values += 1,
+                KeyKind::Value | KeyKind::ValueOrLock | KeyKind::LogArchive => self.totals.values += 1,
                 KeyKind::LogSegment => {}
                 _ => continue,
             }

@@ -2,15 +2,37 @@
 
 use leasehold_coordination::SequenceRecord;
 use leasehold_core::{
-    Error, Result,
-    safety::{InternalFolder, SNAPSHOT_HISTORY},
+    Error, Key, Result, Store,
+    safety::{Frame, InternalFolder, SNAPSHOT_HISTORY},
 };
 use leasehold_log::backup::LogKey;
+
+use crate::source::if_readable;
 
 /// The record that ties the data of shards on the hosts to one store of a cluster.
 const CLUSTER_ID: &str = "_cluster/shard-data-id";
 /// The start of the records with the locations of this data.
 const LOCATIONS: &str = "_cluster/shard-data/";
+/// The names below `_cluster/` that Leasehold uses, besides those of the records above.
+const CLUSTER_RECORDS: [&str; 15] = [
+    "atomic",
+    "barriers",
+    "blocks",
+    "commits",
+    "counters",
+    "elections",
+    "ids",
+    "latches",
+    "logs",
+    "lost-shard-data",
+    "members",
+    "requests",
+    "shard-data-gates",
+    "shard-map",
+    "topology",
+];
+/// The start of each record of a lock.
+const LOCK_START: &[u8] = b"{\"format\":";
 /// The marker of the layer `Atomic`. Lists contain it only below the layer.
 const ATOMIC_MARKER: &str = "_cluster/atomic/format";
 
@@ -19,6 +41,9 @@ const ATOMIC_MARKER: &str = "_cluster/atomic/format";
 pub(crate) enum KeyKind {
     /// A value that is saved and restored as it is.
     Value,
+    /// A key in a folder of an application that is named `_locks` or `_cluster`, or else a lock in
+    /// a namespace. It is saved if it [has a value](has_value).
+    ValueOrLock,
     /// The state of ids or of a counter. A restore raises it.
     Sequence(SequenceRecord),
     /// The identity of a cluster with shard data. It sorts before the locations.
@@ -50,9 +75,31 @@ impl KeyKind {
         match &key[namespace.len()..] {
             CLUSTER_ID => Self::ClusterId,
             record if record.starts_with(LOCATIONS) => Self::Location,
-            _ => SequenceRecord::at(key).map_or(Self::Excluded, Self::Sequence),
+            _ if let Some(sequence) = SequenceRecord::at(key) => Self::Sequence(sequence),
+            _ if namespace.is_empty() || InternalFolder::of(namespace).is_some() => Self::Excluded,
+            record => match Vec::from_iter(record.splitn(3, '/'))[..] {
+                ["_cluster", name, ..] if CLUSTER_RECORDS.contains(&name) => Self::Excluded,
+                ["_locks", name, _] if name.starts_with('.') => Self::Excluded,
+                _ => Self::ValueOrLock,
+            },
         }
     }
+
+    /// Returns `true` if a saved key of this kind is restored as it is.
+    pub(crate) fn is_value(&self) -> bool {
+        matches!(self, Self::Value | Self::ValueOrLock)
+    }
+}
+
+/// Returns `false` if `key` is a lock, or can be one that `store` cannot decode.
+pub(crate) async fn has_value(store: &Store, key: &Key) -> Result<bool> {
+    let read = async {
+        let Some(object) = store.get(key).range(0..Frame::START_BYTES).await? else { return Ok(false) };
+        let start = object.bytes().await?;
+        // A crash can cut a lock off.
+        Ok(!start.starts_with(LOCK_START) && !LOCK_START.starts_with(&start) && Frame::of(&start).is_none())
+    };
+    Ok(if_readable(read.await)? == Some(true))
 }
 
 /// Returns `true` for a saved key that jobs write for the identity or the role of a namespace.

@@ -39,7 +39,7 @@ pub(crate) async fn find_unfit(
 ) -> Result<AffectedKeys> {
     let (mut values, mut unfit) = (read_index(repository, snapshot), AffectedKeys::default());
     while let Some(value) = values.try_next().await? {
-        if KeyKind::of(&value.key) == KeyKind::Value && check_fits(&value, store).is_err() {
+        if KeyKind::of(&value.key).is_value() && check_fits(&value, store).is_err() {
             unfit.add(value.key);
         }
     }

@@ -38,8 +38,9 @@ use crate::{
 /// of its groups, and counts as one value. It is restored only where it is absent or deleted.
 ///
 /// Locks and the other records below `_locks/` and `_cluster/` are neither saved nor restored,
-/// because an old state of them must never return. The keys below `_leasehold/`, `_object_store/`,
-/// `_conformance/` and `_snapshots/` at the top of the store are left out, too.
+/// because an old state of them must never return. In a namespace, that costs one read for each
+/// lock, because applications can have such a folder, too. The keys below `_leasehold/`,
+/// `_object_store/`, `_conformance/` and `_snapshots/` at the top of the store are left out.
 ///
 /// # Examples
 ///

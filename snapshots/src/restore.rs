@@ -224,9 +224,8 @@ impl Restore {
     /// Returns the values of the snapshot that start with the prefix.
     fn saved_values(&self) -> BoxStream<'static, Result<SavedValue>> {
         let prefix = self.prefix.clone();
-        let is_restored = move |value: &SavedValue| {
-            value.key.starts_with(&prefix) && KeyKind::of(&value.key) == KeyKind::Value
-        };
+        let is_restored =
+            move |value: &SavedValue| value.key.starts_with(&prefix) && KeyKind::of(&value.key).is_value();
         read_index(&self.repository, &self.snapshot)
             .try_filter(move |value| ready(is_restored(value)))
             .boxed()
@@ -236,7 +235,7 @@ impl Restore {
         let is_restored = |value: SavedValue| match LogKey::parse(&value.key) {
             Some((_, LogKey::Settings)) if is_empty_archive(value.size) => ready(false),
             Some((folder, _)) => ready(folder.starts_with(&self.prefix)),
-            None => ready(value.key.starts_with(&self.prefix) && KeyKind::of(&value.key) == KeyKind::Value),
+            None => ready(value.key.starts_with(&self.prefix) && KeyKind::of(&value.key).is_value()),
         };
         if !self.prefix.is_empty()
             && matches!(read_index(&self.repository, &self.snapshot).try_any(is_restored).await, Ok(false))

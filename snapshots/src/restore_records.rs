@@ -57,6 +57,7 @@ impl RecordRestore<'_> {
                 && KeyKind::of(&value.key) != KeyKind::LogSegment
         };
         let saved = read_index(self.repository, snapshot)
+            .try_filter(|value| ready(KeyKind::of(&value.key) != KeyKind::ValueOrLock))
             .try_filter(move |value| ready(is_record(&value.key) || is_trace(value)));
         let stored = self.destination.list("").stream().try_filter(move |entry| ready(is_record(&entry.key)));
         let records = group(pair_lists(saved.boxed(), stored.boxed()), |(saved, _)| {
@@ -132,7 +133,7 @@ impl RecordRestore<'_> {
                 _ if !value.key.starts_with(self.prefix) => {}
                 KeyKind::ClusterId => self.restore_cluster_id(value.key, &content).await?,
                 KeyKind::Location => self.restore_location(value, content).await?,
-                KeyKind::Value | KeyKind::LogSegment | KeyKind::LogArchive | KeyKind::Excluded => {}
+                _ => {}
             }
         }
         self.stats.sequences +=

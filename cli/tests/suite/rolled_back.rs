@@ -242,3 +242,21 @@ fn adopt_fails_while_a_group_would_skip_new_messages() {
     assert!(workspace.run("$LH log repair jobs --cut").expect(4).stderr.contains("moved back: g"));
     workspace.run("$LH adopt; $LH check --read").expect(0);
 }
+
+#[cfg(feature = "sqlite")]
+#[test]
+fn primary_that_went_back_in_place_removes_no_snapshot() {
+    // The mirror needs 2 s between the lost write and the next one to exclude a concurrent writer.
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; stack repo.toml "{ home = 'sqlite:repo.db', copies = ['offsite'] }"
+        $LH put a 1; $LH init repo.toml; $LH snapshot create repo.toml; $LH maintain repo.toml; cp repo.db monday.db
+        $LH put b 2; $LH snapshot create repo.toml | cut -c1-16 > friday; cat monday.db > repo.db; sleep 2.1; $LH put a 3"#,
+    );
+    let next = workspace.run("$LH snapshot create repo.toml; $LH snapshot prune repo.toml --keep 1");
+    assert!(next.expect(0).stderr.contains("has a later state"));
+    assert!(workspace.run("$LH maintain repo.toml").stderr.contains("have both used"));
+    let recover = "$LH mirror recover repo.toml --since 1h; $LH snapshot repair repo.toml";
+    assert!(!workspace.run(recover).expect(0).stdout.contains(" 42 "), "no tombstone is recovered");
+    workspace.run("$LH --store new snapshot restore repo.toml $(cat friday)").expect(0);
+    assert_eq!(workspace.run("$LH --store new get a; $LH --store new get b").stdout, "12");
+}

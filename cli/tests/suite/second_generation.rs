@@ -538,3 +538,14 @@ fn recovery_without_the_key_above_atomic_is_refused() {
     );
     workspace.run("$LH tier recover job.toml").expect_error(2, "the layer encrypt");
 }
+
+#[test]
+fn cold_store_that_delays_writes_loses_no_value() {
+    let workspace = workspace(
+        r#"stack cold.toml "'cold'" "{ batch = { mode = 'write-behind' } }"
+        stack stack.toml "{ hot = 'hot', cold = 'cold.toml', min-idle = '0s' }"
+        for name in $(seq 20); do seq 50000 | $LH put $name -; done"#,
+    );
+    workspace.run("trap '' XFSZ; ulimit -f 100; $LH tier run").expect(4);
+    workspace.run("$LH tier run; $LH check --read").expect(0);
+}

@@ -25,6 +25,8 @@ pub enum Evidence {
     ///
     /// An old copy of that store would look the same. So the value is kept for the grace period.
     Unproven,
+    /// The key has a tombstone or nothing. A recovery would mistake a kept tombstone for a value.
+    NoValue,
 }
 
 /// The settings of a [`Gate`].
@@ -218,6 +220,16 @@ impl Gate {
         self.is_contested
     }
 
+    /// Makes the guard [contested](Self::is_contested) from its next opening on.
+    ///
+    /// Call it if the target has a write that the deciding store has never had.
+    ///
+    /// # Errors
+    /// The errors of both stores.
+    pub async fn contest(&self) -> Result<()> {
+        self.pair.contest(&self.pair.descent().await?).await
+    }
+
     /// Checks that the deletion guard is not [contested](Self::is_contested).
     ///
     /// # Errors
@@ -227,8 +239,8 @@ impl Gate {
             return Ok(());
         }
         Err(Error::invalid_input(format!(
-            "{} and a clone of it have both used {}, so the values of both are kept; stop one of them, and run \
-             `leasehold adopt` in the one that stays",
+            "{} and a clone or a later state of it have both used {}, so the values of both are kept, and ids can \
+             repeat; stop one of them, and run `leasehold adopt` in the one that stays",
             self.pair.decider.store,
             self.target()
         )))
@@ -331,7 +343,7 @@ impl Gate {
     }
 
     fn must_keep(&self, evidence: Evidence) -> bool {
-        evidence == Evidence::Unproven || self.is_contested
+        evidence == Evidence::Unproven || evidence == Evidence::Superseded && self.is_contested
     }
 
     /// Keeps the value of `key`. Returns its version, or `None` if the key does not exist.

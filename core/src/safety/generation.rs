@@ -61,7 +61,7 @@ impl Pair {
         let (age, descent) = (self.check_age().await, self.descent().await?);
         let is_old = age.as_ref().is_err_and(|error| Refusal::of(error) == Some(Refusal::OldCopy));
         let (decider, target) = (&self.decider.store, &self.target.store);
-        let contest = match &descent {
+        match &descent {
             Descent::Copy { .. } if is_old => {
                 let message = format!(
                     "{decider} is an old copy of another store, so nothing was deleted or overwritten in \
@@ -70,16 +70,19 @@ impl Pair {
                 return Err(Error::invalid_input(message).with_refusal(Refusal::Copy));
             }
             Descent::Copy { .. } => return age.and(Err(Identity::refuse_copy(decider, target))),
-            descent => self.contest_key(descent),
-        };
-        // The other store may be the one that is used by mistake, so it must keep all values.
-        if is_old && !is_dry_run {
-            target.put(&contest, Bytes::new()).await?;
-            target.flush().await?;
+            // The other store may be the one that is used by mistake, so it must keep all values.
+            descent if is_old && !is_dry_run => self.contest(descent).await?,
+            _ => {}
         }
-        let seen = age?;
+        let (seen, contest) = (age?, self.contest_key(&descent));
         let is_contested = seen.is_some() && !self.is_one_store() && target.head(contest).await?.is_some();
         Ok(Standing { seen, is_contested, is_unrecorded: descent == Descent::Unrecorded })
+    }
+
+    /// Records in the target that two stores with this `descent` use it.
+    pub(super) async fn contest(&self, descent: &Descent) -> Result<()> {
+        self.target.store.put(self.contest_key(descent), Bytes::new()).await?;
+        self.target.store.flush().await
     }
 
     /// Returns the generation that the target has seen, or `None` if the stores meet for the first
@@ -164,7 +167,7 @@ impl Pair {
         }
     }
 
-    async fn descent(&self) -> Result<Descent> {
+    pub(super) async fn descent(&self) -> Result<Descent> {
         match self.is_one_store() {
             // A clone that decides about its own values takes nothing from the original.
             true => Ok(Descent::Original { token: String::new() }),

@@ -96,9 +96,11 @@ impl KeptValues {
     pub(super) async fn keep(&self, key: &Key, object: Object) -> Result<()> {
         let since = self.now();
         let name = format!("{}{since:012}-{}", self.kept, &self.store.environment().random_id()[..16]);
-        let content = self.store.put(format!("{name}{CONTENT}"), object.body);
+        // The failure of a delayed write can reach the flush of another task. These are not delayed.
+        let content = self.store.put(format!("{name}{CONTENT}"), object.body).if_absent();
         content.attributes(object.metadata.attributes).await?;
-        self.store.put(name, Json(Note { format: FORMAT, key: key.as_str().to_owned(), since })).await?;
+        let note = Note { format: FORMAT, key: key.as_str().to_owned(), since };
+        self.store.put(name, Json(note)).if_absent().await?;
         self.store.flush().await
     }
 

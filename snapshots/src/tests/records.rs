@@ -103,3 +103,22 @@ async fn locations_are_marked_as_restored_and_never_replaced() {
     let stats = restore(&other).await;
     assert_eq!((stats.locations, stats.foreign_clusters.count()), (0, 1));
 }
+
+#[tokio::test]
+async fn values_in_folders_with_internal_names_are_restored() {
+    let [source, target, destination] = stores();
+    let values = ["es/_cluster/health.json", "project/_locks/report"];
+    for key in values {
+        source.put(key, "{}").await.unwrap();
+    }
+    let node = Node::new("a").unwrap();
+    let leases = Leases::connect(source.namespace("project").unwrap(), node).await.unwrap();
+    let _lease = leases.acquire("job").await.unwrap();
+    let snapshot = repository(&target).create(&source).await.unwrap();
+    repository(&target).restore(&snapshot, &destination).await.unwrap();
+    let restored = destination.list("").await.unwrap();
+    assert_eq!(
+        Vec::from_iter(restored.iter().map(|entry| entry.key.as_str())),
+        ["_cluster/id-floor", values[0], values[1]]
+    );
+}

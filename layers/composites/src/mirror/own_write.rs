@@ -1,8 +1,11 @@
 //! What a write through the mirror proves about the value that it replaces in a replica.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
-use leasehold_core::{Capability, Clock, Key, Metadata, StorageAdapter};
+use leasehold_core::{Capability, Clock, Key, Metadata, StorageAdapter, safety::InternalFolder};
+
+/// The largest error of the difference between two times of one store.
+const TIME_RESOLUTION: Duration = Duration::from_secs(2);
 
 /// A write of this process that the primary has acknowledged.
 ///
@@ -53,5 +56,52 @@ impl OwnWrite {
                 copied.modified.is_some_and(|written| Some(written) <= previous || written >= started)
             }
         }
+    }
+
+    /// Returns `true` if the primary, which has the value `current`, never had the `copied` one.
+    ///
+    /// That value is later than the previous one, but older than this write. Only differences of
+    /// times count, so the clocks need not agree.
+    pub(super) fn contradicts(
+        self,
+        key: &Key,
+        copied: &Metadata,
+        current: &Metadata,
+        now: SystemTime,
+    ) -> bool {
+        // Their writes are conditional. Other values can receive their time long before they appear.
+        let is_record = InternalFolder::is_coordination(key) || InternalFolder::Snapshots.contains(key);
+        let Self::Checked { previous: Some(previous), started } = self else { return false };
+        let age = copied
+            .modified
+            .filter(|time| *time > previous)
+            .and_then(|time| current.modified?.duration_since(time).ok());
+        is_record
+            && age
+                .zip(now.duration_since(started).ok())
+                .is_some_and(|(age, elapsed)| age > elapsed + TIME_RESOLUTION)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use leasehold_core::Version;
+
+    use super::*;
+
+    #[test]
+    fn only_a_record_from_before_the_write_contradicts_it() {
+        let time = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
+        let written = |seconds| Metadata::new(Version::from("v"), 0).modified(time(seconds));
+        // The clock of the process is ahead, and the write has started at 90 in the store.
+        let write = OwnWrite::Checked { previous: Some(time(10)), started: time(990) };
+        let contradicts = |key, copied| {
+            write.contradicts(&Key::new(key).unwrap(), &written(copied), &written(100), time(1000))
+        };
+        assert_eq!(
+            [10, 50, 89, 95].map(|copied| contradicts("_locks/a", copied)),
+            [false, true, false, false]
+        );
+        assert!(!contradicts("a", 50));
     }
 }

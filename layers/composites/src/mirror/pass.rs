@@ -217,11 +217,11 @@ impl Pass<'_> {
         }
         copy.check_is_not_nested(key).await?;
         let result = match found {
-            Some(_) => gate.delete(key, DeleteOptions::matching(version), Evidence::Superseded).await,
+            Some(_) => gate.delete(key, DeleteOptions::matching(version), Evidence::NoValue).await,
             None => {
                 let options = PutOptions::from(Precondition::Matches(version))
                     .attributes(found_tombstone(self.passes, &copy.attributes));
-                gate.put(key, mark_body(&copy.environment), options, Evidence::Superseded).await.map(drop)
+                gate.put(key, mark_body(&copy.environment), options, Evidence::NoValue).await.map(drop)
             }
         };
         match result {

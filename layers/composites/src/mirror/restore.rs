@@ -14,7 +14,6 @@ use parking_lot::Mutex;
 use super::{
     Scope,
     copy::MirrorCopy,
-    link::Link,
     new_home::NewHome,
     require_writable,
     restore_values::{RestoreStats, Sources},
@@ -46,7 +45,7 @@ pub struct RestorePlan {
     pub gaps: Vec<String>,
     /// The names of the stores that the replicas follow, as far as they have recorded them.
     ///
-    /// Before a takeover, open them and ask [`is_old_home`](Self::is_old_home).
+    /// Before a takeover, check that these stores are lost.
     pub old_homes: Vec<String>,
     /// Whether a [read-only](Self::read_only) restore has filled the new stores already.
     pub is_filled: bool,
@@ -160,20 +159,6 @@ impl RestorePlan {
     pub fn read_only(mut self) -> Self {
         self.is_read_only = true;
         self
-    }
-
-    /// Returns `true` if `store` is a primary that is to be replaced, and a replica still accepts
-    /// it.
-    ///
-    /// Returns `false` for an old backup of that primary, and for a store that cannot be read.
-    pub async fn is_old_home(&self, store: &Store) -> bool {
-        for copy in self.homes.iter().flat_map(|home| &home.sources.0) {
-            let link = Link { home: store.clone(), parts: Vec::new(), ..copy.link.clone() };
-            if link.check_home().await.is_ok_and(|is_tied| is_tied) && link.check_gate().await.is_ok() {
-                return true;
-            }
-        }
-        false
     }
 
     /// Restores what the replicas have, although values may be missing or damaged.

@@ -74,7 +74,7 @@ impl PartitionedStore {
                 let Some(options) = tombstone_to_delete(&placement.overlay, &entry).await? else {
                     return Ok(());
                 };
-                match gate.delete(&entry.key, options, Evidence::Superseded).await {
+                match gate.delete(&entry.key, options, Evidence::NoValue).await {
                     // A caller has written the key.
                     Err(error) if error.is_conflict() && !error.is_indeterminate() => Ok(()),
                     result => result.map(|()| stats.lock().deleted_marks += 1),
@@ -106,7 +106,7 @@ async fn evidence(
     stats: &Mutex<MoveStats>,
 ) -> Result<Option<Evidence>> {
     if overlay.attributes.is_tombstone(&original) {
-        return Ok(Some(Evidence::Superseded));
+        return Ok(Some(Evidence::NoValue));
     }
     let mut moved = overlay.new.head(key).await?;
     // In this phase, a delete leaves a tombstone. So the store has lost the value.

@@ -3,7 +3,8 @@
 use std::sync::atomic::Ordering;
 
 use leasehold_core::{
-    Attributes, ErrorKind, GetOptions, GetResult, Key, Metadata, Object, Precondition, PutOptions, Result,
+    Attributes, Capability, ErrorKind, GetOptions, GetResult, Key, Metadata, Object, Precondition,
+    PutOptions, Result,
 };
 
 use super::{mark::Mark, slot::damaged, tiers::Tiers};
@@ -55,8 +56,17 @@ impl Tiers {
             .to_json()
             .and_then(|json| self.attributes.add(Attributes::new(), SAVED_ATTRIBUTES, &json).ok());
         let options = saved.map(|saved| PutOptions::default().attributes(saved));
-        let options = options.filter(|options| self.cold.capabilities().check_put(options).is_ok());
-        self.cold.put(cold_key, object.body, options.unwrap_or_default()).await?;
+        let capabilities = self.cold.capabilities();
+        let mut options =
+            options.filter(|options| capabilities.check_put(options).is_ok()).unwrap_or_default();
+        // The store may delay writes, and report their failure to the flush of another task. It
+        // cannot delay a conditional one.
+        if !capabilities.supports(Capability::Linearizable) && !capabilities.supports(Capability::Durable) {
+            let stored = self.cold.head(cold_key).await?;
+            options.precondition =
+                stored.map_or(Precondition::Absent, |it| Precondition::Matches(it.version));
+        }
+        self.cold.put(cold_key, object.body, options).await?;
         // The stub must not become visible before the value.
         self.cold.flush().await
     }

@@ -111,15 +111,11 @@ async fn takeover_of_a_copy_that_changes_meanwhile_is_refused() {
 }
 
 #[tokio::test]
-async fn is_old_home_accepts_only_the_current_one() {
+async fn plan_names_the_old_home() {
     let home = memory();
-    let (production, copy) = production(&home).await;
-    let old = backup(&home).await;
-    production.run().await.unwrap();
+    let (_, copy) = production(&home).await;
     let plan = mirror(&memory(), &[&copy]).plan_restore().await.unwrap();
     assert_eq!(plan.old_homes, [home.to_string()]);
-    assert!(plan.is_old_home(&home).await);
-    assert!(!plan.is_old_home(&old).await && !plan.is_old_home(&memory()).await);
 }
 
 #[tokio::test]
