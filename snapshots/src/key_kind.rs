@@ -42,7 +42,7 @@ pub(crate) enum KeyKind {
     /// A value that is saved and restored as it is.
     Value,
     /// A key in a folder of an application that is named `_locks` or `_cluster`, or else a lock in
-    /// a namespace. It is saved if it [has a value](has_value).
+    /// a namespace. It is saved unless it [is a lock](is_lock).
     ValueOrLock,
     /// The state of ids or of a counter. A restore raises it.
     Sequence(SequenceRecord),
@@ -91,15 +91,18 @@ impl KeyKind {
     }
 }
 
-/// Returns `false` if `key` is a lock, or can be one that `store` cannot decode.
-pub(crate) async fn has_value(store: &Store, key: &Key) -> Result<bool> {
+/// Returns `true` if `key` has a lock in a namespace, or may have one that `store` cannot decode.
+pub(crate) async fn is_lock(store: &Store, key: &Key) -> Result<bool> {
+    if KeyKind::of(key) != KeyKind::ValueOrLock {
+        return Ok(false);
+    }
     let read = async {
         let Some(object) = store.get(key).range(0..Frame::START_BYTES).await? else { return Ok(false) };
         let start = object.bytes().await?;
         // A crash can cut a lock off.
-        Ok(!start.starts_with(LOCK_START) && !LOCK_START.starts_with(&start) && Frame::of(&start).is_none())
+        Ok(start.starts_with(LOCK_START) || LOCK_START.starts_with(&start) || Frame::of(&start).is_some())
     };
-    Ok(if_readable(read.await)? == Some(true))
+    Ok(if_readable(read.await)? != Some(false))
 }
 
 /// Returns `true` for a saved key that jobs write for the identity or the role of a namespace.

@@ -23,7 +23,7 @@ use crate::{
     frames::check_destination,
     groups::{MAX_CONCURRENT_GROUPS, MAX_CONCURRENT_VALUES, group},
     index::{SavedValue, read_index, without_reserved},
-    key_kind::KeyKind,
+    key_kind::{KeyKind, is_lock},
     limits::{Unfit, check_fits},
     logs::LogRestore,
     repository::check_exists,
@@ -310,7 +310,7 @@ impl Restore {
         // These records of a namespace have its role and its age, which must not go back in time.
         if is_equal || InternalFolder::Leasehold.contains(&value.key) {
             stats.lock().unchanged += 1;
-        } else if self.replaces {
+        } else if self.replaces && !is_lock(&self.destination, &value.key).await? {
             return Ok(Some(value));
         } else {
             stats.lock().refused.add(value.key);

@@ -22,7 +22,7 @@ use crate::{
     data::data_key,
     groups::{MAX_CONCURRENT_GROUPS, MAX_CONCURRENT_VALUES, MAX_SMALL_BYTES, complete_beside, group},
     index::{IndexWriter, SavedValue, without_reserved},
-    key_kind::{KeyKind, check_not_below_atomic, has_value},
+    key_kind::{KeyKind, check_not_below_atomic, is_lock},
     logs::{LogArchiver, placeholder},
     source::shows_partial_namespace,
 };
@@ -161,7 +161,7 @@ impl SnapshotWriter {
         let segment = self.check_log_key(&key).await?;
         match KeyKind::of(&key) {
             KeyKind::Excluded => return Ok(None),
-            KeyKind::ValueOrLock if !has_value(&self.source, &key).await? => return Ok(None),
+            KeyKind::ValueOrLock if is_lock(&self.source, &key).await? => return Ok(None),
             KeyKind::LogArchive => return Ok(Some(ReadValue::Saved(placeholder(key, listed.version)))),
             _ => {}
         }

@@ -42,7 +42,7 @@ async fn keys_with_a_prefix_are_restored_alone() {
 async fn records_of_locks_and_clusters_are_left_out() {
     let [source, target, destination] = stores();
     for key in ["_locks/a", "_cluster/ids/a", "tenant/_locks/a", "_leasehold/composite", "_snapshots/x/y"] {
-        source.put(key, "7").await.unwrap();
+        source.put(key, r#"{"format":1}"#).await.unwrap();
         destination.put(key, "9").await.unwrap();
     }
     source.put("a", "1").await.unwrap();
@@ -52,6 +52,17 @@ async fn records_of_locks_and_clusters_are_left_out() {
     assert_eq!(repository.restore(&snapshot, &destination).replace().await.unwrap().restored, 1);
     assert_eq!(text(&destination, "_locks/a").await.unwrap(), "9");
     assert_eq!(text(&destination, "tenant/_locks/a").await.unwrap(), "9");
+}
+
+#[tokio::test]
+async fn damaged_lock_replaces_no_intact_one() {
+    let ([source, target, destination], lock) = (stores(), r#"{"format":1}"#);
+    source.put("tenant/_locks/a", "damaged").await.unwrap();
+    destination.put("tenant/_locks/a", lock).await.unwrap();
+    let snapshot = repository(&target).create(&source).await.unwrap();
+    let stats = repository(&target).restore(&snapshot, &destination).replace().await.unwrap();
+    assert_eq!(stats.refused.count(), 1);
+    assert_eq!(text(&destination, "tenant/_locks/a").await.unwrap(), lock);
 }
 
 #[tokio::test]

@@ -281,6 +281,7 @@ impl MirrorCopy {
                 // The value may be of a primary that has replaced this one since the guard opened.
                 Box::pin(self.link.check_age()).await.inspect_err(|_| self.gate.close())?;
                 if let (Replaced::Copy(copied), Some(home)) = (&replaced, &home)
+                    && !rules.gate.is_contested()
                     && write.contradicts(key, copied, &home.metadata, self.environment.clock.wall())
                 {
                     Box::pin(rules.gate.contest()).await?;

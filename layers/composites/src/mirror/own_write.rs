@@ -92,7 +92,7 @@ mod tests {
     #[test]
     fn only_a_record_from_before_the_write_contradicts_it() {
         let time = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
-        let written = |seconds| Metadata::new(Version::from("v"), 0).modified(time(seconds));
+        let written = |seconds| Metadata::new(Version::new("v"), 0).modified_at(time(seconds));
         // The clock of the process is ahead, and the write has started at 90 in the store.
         let write = OwnWrite::Checked { previous: Some(time(10)), started: time(990) };
         let contradicts = |key, copied| {

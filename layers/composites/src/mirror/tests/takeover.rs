@@ -7,7 +7,7 @@ use leasehold_layers::{Compress, FaultInjection, OperationKind, ReadOnly};
 use leasehold_testkit::{Moment, Stop, TestClock};
 
 use super::{kept_texts, keys, memory, mirror, open, text};
-use crate::{MirrorStore, Route, store_content::backup};
+use crate::{MirrorStore, Route};
 
 /// Returns a mirror of `home` with the keys `a` and `b`, and its complete copy.
 async fn production(home: &Store) -> (MirrorStore, Store) {
