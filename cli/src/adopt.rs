@@ -186,6 +186,13 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
         Box::pin(check_recovered_logs(&opened.store, &logs)).await?;
     }
     Box::pin(warn_of_cloned_namespaces(&opened.store)).await;
+    if copies.is_empty() && !has_clone && !accept_older {
+        output::print_note(&format!(
+            "{} is not known to be a clone; if it is meant for staging, check that these URLs and their symbolic \
+             links do not lead to production",
+            opened.store
+        ));
+    }
     if json {
         output::print_json(
             &json!({"copies": copies, "shared": shared, "is_older": accept_older, "dry_run": dry_run}),
@@ -264,7 +271,7 @@ async fn refuse_member(stack: &Stack, store: &Store) -> Result<(), CliError> {
     let below_layers = open(&stack.below_all_layers()).await?;
     for store in [store, &below_layers] {
         // A record that was written through other layers belongs to the other of the two.
-        if let Ok(Some(member)) = Membership::read(store).await
+        if let Ok(Some(member)) = Membership::read_outermost(store).await
             && (member.is_current() || member.is_replaced())
             && !is_trial(store).await
         {
@@ -372,7 +379,7 @@ async fn own_stores(stack: &Stack) -> Result<Vec<Store>, CliError> {
     let (mut stores, mut remaining) = (Vec::new(), vec![stack]);
     while let Some(stack) = remaining.pop() {
         stores.push(open(stack).await?);
-        for (index, (_, member)) in stack.members().into_iter().enumerate() {
+        for (index, member) in stack.members_in_use().await.into_iter().enumerate() {
             let is_follower = index > 0 && !stack.has_peers() && member.members().is_empty();
             remaining.extend((!is_follower || member.has_copy().await.unwrap_or(false)).then_some(member));
         }

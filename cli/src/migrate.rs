@@ -7,7 +7,7 @@ use clap::Args;
 use futures_util::{StreamExt, TryStreamExt, future::ready};
 use leasehold::{
     ErrorKind, Key, Stack, Store,
-    layers::{MigratingStore, Migration, MigrationPlan, check_layers},
+    layers::{MigratingStore, Migration, MigrationPlan, check_layers, is_member},
     memory::Memory,
     safety::{Encoding, Frame},
 };
@@ -169,7 +169,8 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
         migration = describe(&arguments, &old, open_or_create(new).await?);
     }
     let opened = Box::pin(migration.clone().open()).await?;
-    let mut report = Report { has_ended: plan.has_ended, ..Report::default() };
+    let is_nested = is_member(opened.store()).await.unwrap_or(false);
+    let mut report = Report { has_ended: plan.has_ended, is_nested, ..Report::default() };
     let result = Box::pin(migrate(&arguments, &opened, &plan, &mut report)).await;
     report.stats = opened.progress();
     if result.is_err() && arguments.offline && !plan.has_started && report.stats.copied == 0 {

@@ -136,8 +136,8 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
         findings.add(report);
     }
     Box::pin(findings.add_block_stores(&stacks)).await?;
-    for url in repositories.iter().filter(|url| !blocks.contains(url)) {
-        findings.add_snapshots(url).await?;
+    for repository in repositories.iter().filter(|url| !blocks.contains(url)) {
+        findings.add_snapshots(repository, url.is_some() && stacks[0].encrypts()).await?;
     }
     if findings.rewritten + findings.failed == 0 && findings.needed.is_empty() {
         // Plain values need no old key either, but the caller expects an encrypted store.
@@ -342,7 +342,8 @@ impl Findings {
     /// Adds the snapshots that have values as `encrypt` had stored them. These never change.
     ///
     /// Also adds the unfinished ones with an old key, whose job may still write the catalog.
-    async fn add_snapshots(&mut self, url: &str) -> Result<(), CliError> {
+    /// If the store `is_encrypted`, a job without its key may have saved values of any key.
+    async fn add_snapshots(&mut self, url: &str, is_encrypted: bool) -> Result<(), CliError> {
         let repository = store::open_existing(url).await?;
         let catalog = SnapshotRepository::new(repository.clone())?;
         let (unfinished, snapshots) = (catalog.unfinished().await?, catalog.finished().await?);
@@ -352,8 +353,10 @@ impl Findings {
                 snapshot.undecoded_layers().contains(&Frame::Verify.to_string())
                     || snapshot.encryption_keys().is_some_and(|ids| ids.contains(key_id))
             });
-            let running =
-                unfinished.iter().filter(|it| KeyId::new(key_id).is_some_and(|key| it.is_written_with(key)));
+            let running = unfinished.iter().filter(|it| {
+                is_encrypted && !it.decrypts_source()
+                    || KeyId::new(key_id).is_some_and(|key| it.is_written_with(key))
+            });
             for (kind, ids) in [
                 ("snapshots", Vec::from_iter(saved.map(|snapshot| &snapshot.id))),
                 (UNFINISHED, Vec::from_iter(running.map(|snapshot| &snapshot.id))),
@@ -373,7 +376,7 @@ impl Findings {
             .any(|needed| needed.kind == UNFINISHED && needed.store == repository.to_string())
         {
             output::print_note(&format!(
-                "a backup job may still write to {repository} with an old key; when it has ended, run this command \
+                "a backup job may still write to {repository} what needs an old key; when it has ended, run this command \
                  again; if it was killed, first delete its snapshot with `leasehold --store STORE snapshot prune \
                  REPOSITORY SNAPSHOT`"
             ));

@@ -294,11 +294,11 @@ pub(crate) async fn check_still_in_use(url: &str) -> Result<(), CliError> {
 pub(crate) async fn find_membership(stack: &Stack) -> Result<(Store, Option<Membership>), CliError> {
     let open = async |stack: Stack| stack.without_writes().open_as_member().await.map(|opened| opened.store);
     let store = open(stack.clone()).await?;
-    let own = Membership::read(&store).await;
+    let own = Membership::read_outermost(&store).await;
     // A namespace hides the record of the store below it, and `encrypt` cannot read that record.
     if own.is_err() || matches!(own, Ok(None)) && !stack.key_prefix().is_empty() {
         let below = open(stack.below_all_layers()).await?;
-        if let Ok(Some(membership)) = Membership::read(&below).await {
+        if let Ok(Some(membership)) = Membership::read_outermost(&below).await {
             return Ok((below, Some(membership)));
         }
     }

@@ -2,6 +2,7 @@
 
 use std::{collections::HashSet, time::Duration};
 
+use futures_util::stream::TryStreamExt;
 use leasehold_core::{Error, ErrorKind, Result, Store};
 
 use crate::{
@@ -9,7 +10,7 @@ use crate::{
     catalog::Catalog,
     data::StoredData,
     histories::histories,
-    index::SavedValue,
+    index::{SavedValue, read_index},
     keep_rules::Quotas,
     repair::read_current,
     sharing::{check_clone_may_prune, check_is_readable},
@@ -279,12 +280,16 @@ impl Prune {
         reasons: &[Vec<KeepReason>],
     ) -> Result<Option<(&'a Snapshot, AffectedKeys)>> {
         let mut later = history.iter().zip(reasons);
-        later.find(|(snapshot, reasons)| reasons.is_empty() && snapshot.is_complete());
-        let ids: HashSet<String> = later.clone().map(|(snapshot, _)| snapshot.id.clone()).collect();
+        let deleted = later.find(|(snapshot, reasons)| reasons.is_empty() && snapshot.is_complete());
         let kept = later.find(|(_, reasons)| !matches!(reasons[..], [] | [KeepReason::Incomplete]));
-        let Some((successor, _)) = kept else { return Ok(None) };
-        let is_new =
-            move |value: &SavedValue| value.data.split_once('/').is_some_and(|(id, _)| ids.contains(id));
+        let Some(((deleted, _), (successor, _))) = deleted.zip(kept) else { return Ok(None) };
+        let writer = |value: &SavedValue| value.data.split_once('/').map(|(id, _)| id.to_owned());
+        let (mut index, mut shared) = (read_index(&self.repository, deleted), HashSet::new());
+        // If the index is damaged, more data is read.
+        while let Ok(Some(value)) = index.try_next().await {
+            shared.extend(writer(&value));
+        }
+        let is_new = move |value: &SavedValue| writer(value).is_some_and(|id| !shared.contains(&id));
         let damaged = find_damaged(&self.repository, successor, is_new, &SnapshotProgress::default()).await?;
         Ok((damaged.count() > 0).then_some((successor, damaged)))
     }

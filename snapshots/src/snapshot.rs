@@ -229,6 +229,12 @@ impl UnfinishedSnapshot {
         self.encodings().is_some_and(|it| it.repository.encrypts_with(key))
     }
 
+    /// Returns `true` if that process is known to decrypt the values of the store.
+    #[doc(hidden)]
+    pub fn decrypts_source(&self) -> bool {
+        self.encodings().is_some_and(|it| it.source.encrypts())
+    }
+
     pub(crate) fn source_id(&self) -> Option<&str> {
         self.origin.as_ref()?.id.as_deref()
     }

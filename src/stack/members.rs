@@ -1,7 +1,7 @@
 //! Opens the underlying stores of a combined store, also while some of them are down or not
 //! mounted.
 
-use leasehold_composites::{Deferred, Partitioned, is_member};
+use leasehold_composites::{Deferred, Migration, Partitioned, is_member};
 use leasehold_core::{
     Capabilities, Capability, Error, ErrorKind, Limits, Result, Store,
     safety::{Membership, Role},
@@ -26,6 +26,24 @@ impl Stack {
             Source::Partitioned(_) => format!("store {}", index + 1),
         };
         self.source.members().into_iter().enumerate().map(|(index, stack)| (role(index), stack)).collect()
+    }
+
+    /// Returns the underlying stores, without an old store that was deleted after its migration.
+    #[doc(hidden)]
+    pub async fn members_in_use(&self) -> Vec<&Self> {
+        let members = self.source.members();
+        let (Source::Migration(_), &[old, new]) = (&self.source, &*members) else { return members };
+        let Ok(OpenStack { store, .. }) = new.open_as_member().await else { return members };
+        let is_deleted = match old.open_as_member().await {
+            Ok(old) => Migration::new(old.store, store).has_lost_old_store().await,
+            Err(error) => {
+                error.kind() == ErrorKind::StoreNotFound
+                    && Membership::read(&store)
+                        .await
+                        .is_ok_and(|it| it.is_some_and(|it| it.has_replaced_another()))
+            }
+        };
+        if is_deleted { vec![new] } else { members }
     }
 
     /// Returns `true` if this stack, or one of its underlying stores, has no single store with all

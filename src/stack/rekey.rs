@@ -302,7 +302,9 @@ impl EncryptedLevel<'_> {
     /// Searches each store below the layer, because a combined store hides its replicas.
     async fn find_remaining(&self, checked: &AtomicU64, report: &mut RekeyReport) -> Result<()> {
         let (below, has_old_keys) = (self.below(), !report.old_keys.is_empty());
-        for stack in below.with_descendants().into_iter().filter(|_| has_old_keys) {
+        let mut remaining = Vec::from_iter(has_old_keys.then_some(&below));
+        while let Some(stack) = remaining.pop() {
+            remaining.extend(stack.members_in_use().await.into_iter().rev());
             let prefix = stack.key_prefix();
             if !prefix.is_empty() {
                 report
@@ -326,7 +328,8 @@ impl EncryptedLevel<'_> {
                 // A store keeps these records from before it was combined, and nothing reads them.
                 let is_unused = !below.source.members().is_empty()
                     && Origin::folder_of(&key) == Some("_leasehold/encoded/");
-                if !is_unused {
+                // The cache of a tiered store is only read for values that the cold store has, too.
+                if !is_unused && !key.contains("_leasehold/promoted/") {
                     uses.entry((id, kind.unwrap_or(kind_of(&key)))).or_insert((0, key)).0 += 1;
                 }
             }

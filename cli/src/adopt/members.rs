@@ -56,7 +56,7 @@ pub(crate) fn inner_first(stack: &Stack) -> Vec<&Stack> {
 
 async fn open_members(stack: &Stack) -> Result<Vec<Store>, CliError> {
     let mut stores = Vec::new();
-    for (_, member) in stack.members() {
+    for member in stack.members_in_use().await {
         stores.push(open(member).await?);
     }
     Ok(stores)

@@ -104,19 +104,41 @@ pub(super) async fn is_lost(name: &str) -> bool {
     lacks_sign(name, Sign::Role).await
 }
 
-/// Returns `true` if one of the stores in `name` is gone. The name of a combined store has several.
+/// Returns `true` if all stores in `name` are gone, except those that the store `own` has, too.
+///
+/// An original with one store that is not mounted is still in use.
+pub(super) async fn is_wholly_lost(name: &str, own: &str) -> bool {
+    let is_own = |part: &&str| parts(own).iter().any(|it| first_url(it) == first_url(part));
+    for part in parts(name).into_iter().filter(|part| !is_own(part)) {
+        if !is_gone(part, Sign::Role).await {
+            return false;
+        }
+    }
+    is_lost(name).await
+}
+
+/// Returns `true` if one of the stores in `name` is gone.
 async fn lacks_sign(name: &str, sign: Sign) -> bool {
-    let words = name.match_indices(' ').map(|(space, _)| space + 1);
-    let starts =
-        Vec::from_iter([0].into_iter().chain(words).filter(|start| {
-            StoreUrl(name[*start..].split(' ').next().unwrap_or_default()).scheme().is_some()
-        }));
-    for (index, start) in starts.iter().enumerate() {
-        if is_gone(&name[*start..*starts.get(index + 1).unwrap_or(&name.len())], sign).await {
+    for part in parts(name) {
+        if is_gone(part, sign).await {
             return true;
         }
     }
     false
+}
+
+/// Splits the name of a combined store before each URL. Omits the old stores of migrations.
+fn parts(name: &str) -> Vec<&str> {
+    let words = name.match_indices(' ').map(|(space, _)| space + 1);
+    let is_url = |start: &usize| StoreUrl(first_url(&name[*start..])).scheme().is_some();
+    let starts = Vec::from_iter([0].into_iter().chain(words).filter(is_url));
+    let ends = starts.iter().skip(1).copied().chain([name.len()]);
+    let parts = starts.iter().zip(ends).filter(|(start, _)| !name[..**start].ends_with(" replacing "));
+    parts.map(|(start, end)| &name[*start..end]).collect()
+}
+
+fn first_url(text: &str) -> &str {
+    text.split(' ').next().unwrap_or_default().trim_end_matches(',')
 }
 
 /// Returns `true` if no store is in use whose name is a start of `text`.

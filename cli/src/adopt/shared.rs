@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::{
     members::inner_first,
     open,
-    previous::{is_alias, is_lost},
+    previous::{is_alias, is_lost, is_wholly_lost},
 };
 use crate::{exit::CliError, output};
 
@@ -31,7 +31,7 @@ pub(super) async fn check_shared(stack: &Stack, is_forced: bool) -> Result<Vec<S
         };
         for shared in found {
             if !is_forced {
-                shared.check().await?;
+                shared.check(combined).await?;
             }
             if !names.contains(&shared.name) {
                 names.push(shared.name);
@@ -154,10 +154,11 @@ enum Previous {
 }
 
 impl Shared {
-    async fn check(&self) -> Result<(), CliError> {
+    async fn check(&self, stack: &Stack) -> Result<(), CliError> {
+        let own = open(stack).await.map(|store| store.to_string()).unwrap_or_default();
         let (reason, after_move) = match &self.previous {
             Previous::Replaced => return Ok(()),
-            Previous::Named(previous) if is_lost(previous).await => return Ok(()),
+            Previous::Named(previous) if is_wholly_lost(previous, &own).await => return Ok(()),
             Previous::Named(previous) => (
                 format!("is shared with {previous}, which still exists or cannot be checked"),
                 "rename or remove the previous store first, or use --force",
@@ -223,7 +224,7 @@ async fn of_peers(stack: &Stack) -> Result<Vec<Shared>, CliError> {
 async fn find_originals(stack: &Stack) -> Result<(Vec<Shared>, bool), CliError> {
     let (mut originals, mut has_clone, mut remaining) = (Vec::new(), false, vec![stack]);
     while let Some(stack) = remaining.pop() {
-        let members = stack.members().into_iter().map(|(_, member)| member);
+        let members = stack.members_in_use().await.into_iter();
         match first_role(stack).as_deref() {
             None => match open(stack).await? {
                 store if Identity::is_clone(&store).await? => has_clone = true,

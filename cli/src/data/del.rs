@@ -5,7 +5,10 @@ use futures_util::{
     StreamExt, TryStreamExt,
     stream::{self, BoxStream},
 };
-use leasehold::{BatchOptions, DeleteOptions, Key, Operation, Store, Version};
+use leasehold::{
+    BatchOptions, DeleteOptions, Key, Operation, Store, Version,
+    safety::{Membership, Role},
+};
 use serde_json::json;
 
 use super::internal_keys::ForceArg;
@@ -65,6 +68,10 @@ impl DelArgs {
         }
         let targets = self.keys.iter().map(|key| self.parse(key)).collect::<Result<Vec<_>, _>>()?;
         let store = store::open_existing(url).await?;
+        if !self.force.is_set() && (self.recursive || self.keys.iter().any(|key| key.contains("/leasehold-")))
+        {
+            refuse_cold_store(&store).await?;
+        }
         for target in targets.iter().filter(|target| target.has_keys_below) {
             self.refuse_members(&store, &target.key).await?;
         }
@@ -161,5 +168,18 @@ impl DelArgs {
             true => output::print_json(&json!({"key": key.as_str(), "deleted": deleted})),
             false => output::print_line(key),
         }
+    }
+}
+
+/// Refuses a cold store. It has the only copy of its values.
+async fn refuse_cold_store(store: &Store) -> Result<(), CliError> {
+    match Membership::read_outermost(store).await {
+        Ok(Some(member)) if member.is_current() && *member.role() == Role::Cold => {
+            Err(CliError::usage(format!(
+                "{store} is {member}, so nothing was deleted; use the stack file of that store, or --force if it is \
+             never used again"
+            )))
+        }
+        _ => Ok(()),
     }
 }

@@ -8,8 +8,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use leasehold::{
     Clock, ErrorKind, Stack, Store, SystemClock,
-    layers::{Release, is_member},
-    safety::{Membership, Phase, Role},
+    layers::{Migration, Release, is_member},
+    safety::Membership,
 };
 
 use super::{Health, Section, within};
@@ -55,10 +55,14 @@ impl Survey {
         }
         let mut probes =
             join_all(members.iter().map(|(_, member)| within(self.timeout, probe(member)))).await;
-        if let [Err(_), Ok(new)] = &*probes
-            && let Ok(Some(record)) = Membership::read(&new.store).await
-            && (record.role(), record.phase()) == (&Role::New, Phase::Ended)
+        if let [old, Ok(new)] = &*probes
             && members[1].0 == "new"
+            && match old {
+                Ok(old) => Migration::new(old.store.clone(), new.store.clone()).has_lost_old_store().await,
+                Err(_) => Membership::read(&new.store)
+                    .await
+                    .is_ok_and(|it| it.is_some_and(|it| it.has_replaced_another())),
+            }
         {
             // The old store is not needed any more.
             return self.add_store(format!("{parent}new"), probes.remove(1), true);

@@ -19,12 +19,14 @@ pub(super) struct Report {
     pub(super) stats: CopyStats,
     pub(super) verified: Option<Verification>,
     pub(super) has_ended: bool,
+    /// The migration is an underlying store of another combined store.
+    pub(super) is_nested: bool,
 }
 
 impl Report {
     /// Prints the result. `is_complete` is `false` if an error follows.
     pub(super) fn print(&self, json: bool, plan: &MigrationPlan, is_complete: bool) -> Result<(), CliError> {
-        let Self { stats, verified, has_ended } = self;
+        let Self { stats, verified, has_ended, is_nested } = self;
         if json {
             output::print_json(&json!({
                 "copied": stats.copied,
@@ -65,6 +67,11 @@ impl Report {
             output::print_line(&format!("deleted {} from the new store", marks(stats.deleted_marks)))?;
         }
         match has_ended {
+            true if *is_nested => {
+                output::print_line(
+                    "the migration has ended; it is part of a combined store, so keep all stack files",
+                )?;
+            }
             true => _ = output::print_line("the migration has ended; use the new store from now on")?,
             false => {
                 output::print_note("to end the migration in 24 hours, run the command again with --finish")

@@ -337,3 +337,24 @@ fn values_of_two_files_with_one_key_id_are_rekeyed() {
         .run(&format!("{ENCRYPTED}; $LH rekey >&2; encrypted stack.toml fs:data 3; $LH get a; $LH get b"));
     assert_eq!(values.expect(0).stdout, "rightwrong");
 }
+
+#[test]
+fn cached_cold_values_need_no_old_key() {
+    // The command reads the value twice, and so caches it.
+    let workspace = Workspace::new(&format!(
+        r#"{ENCRYPTED}; keys() {{ encrypted stack.toml URL $@
+            sed -i "s/'URL'/{{ hot = 'hot', cold = 'cold', min-idle = '0s', promote = '64MiB' }}/" stack.toml; }}
+        keys 1; seq 30000 | $LH put a -; $LH maintain; keys 2 1; $LH put b 1"#
+    ));
+    assert!(!workspace.run("$LH rekey").expect(1).stdout.contains("promoted"));
+}
+
+#[test]
+fn unfinished_snapshot_by_url_needs_the_old_key() {
+    let workspace = Workspace::new(&format!(
+        "{ENCRYPTED}; encrypted stack.toml fs:data 1; $LH init backup; $LH put a 1; $LH --store data snapshot create backup
+        seq 99999 | $LH put b -; encrypted stack.toml fs:data 2 1"
+    ));
+    workspace.run("trap '' XFSZ; ulimit -f 100; $LH --store data snapshot create backup").expect(2);
+    assert!(workspace.run("$LH rekey backup").expect(1).stdout.contains("needed by unfinished snapshots"));
+}

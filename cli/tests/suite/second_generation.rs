@@ -549,3 +549,29 @@ fn cold_store_that_delays_writes_loses_no_value() {
     workspace.run("trap '' XFSZ; ulimit -f 100; $LH tier run").expect(4);
     workspace.run("$LH tier run; $LH check --read").expect(0);
 }
+
+#[test]
+fn original_with_an_unmounted_partition_keeps_its_replica() {
+    let workspace = workspace(
+        r#"stack parts.toml "{ partitions = ['one', 'two'] }"; stack stack.toml "{ home = 'parts.toml', copies = ['replica'] }"
+        $LH put a 1; $LH maintain; mkdir staging; cp -a one two parts.toml staging
+        sed "s/'replica/'..\/replica/" stack.toml > staging/stack.toml; mv two unmounted"#,
+    );
+    workspace.run("$LH adopt staging/stack.toml").expect_error(2, "still exists");
+}
+
+#[test]
+fn adoption_of_an_original_says_so() {
+    let outcome = workspace("$LH --store data put a 1; ln -s data staging").run("$LH adopt staging");
+    assert!(outcome.expect(0).stderr.contains("not known to be a clone"));
+}
+
+#[test]
+fn del_in_a_cold_store_is_refused() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ hot = 'hot', cold = 'cold', min-idle = '0s' }"; seq 99999 | $LH put a -; $LH maintain"#,
+    );
+    for keys in ["-r a", "$($LH --store cold ls a/)"] {
+        workspace.run(&format!("$LH --store cold del {keys}")).expect_error(2, "the cold store");
+    }
+}

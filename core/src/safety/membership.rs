@@ -2,6 +2,7 @@
 
 use std::{fmt, iter};
 
+use futures_util::stream::TryStreamExt;
 use serde::{Deserialize, Serialize};
 
 use super::{Encoding, FOLDER, Frame, InternalFolder, Kind, MAX_DEPTH, Role, find_record};
@@ -53,7 +54,7 @@ impl Membership {
     }
 
     /// Works like [`read`](Self::read), but a primary has the role of its mirror, if that mirror
-    /// lacks values.
+    /// lacks values. The new store of a finished migration has the role of that migration.
     ///
     /// Use it to decide whether `store` can be used alone.
     ///
@@ -61,22 +62,25 @@ impl Membership {
     /// The errors of [`read`](Self::read).
     ///
     /// # Cost
-    /// One read, and up to seven more for a primary.
+    /// One read, and up to seven more for a primary. One list more after a migration.
     pub async fn read_outermost(store: &Store) -> Result<Option<Self>> {
-        let own = Self::read(store).await;
-        let may_be_primary = match &own {
+        let mut own = Self::read(store).await;
+        let may_be_nested = match &own {
+            Ok(Some(member)) if member.has_replaced_another() => has_outer_records(store).await?,
             Ok(member) => {
                 member.as_ref().is_some_and(|member| member.is_current() && member.has_all_values())
             }
             // The layers above a mirror can read only the outer records.
             Err(error) => error.kind() == ErrorKind::Corrupt,
         };
-        if !may_be_primary {
-            return own;
-        }
-        for depth in 1..MAX_DEPTH {
+        for depth in (1..MAX_DEPTH).filter(|_| may_be_nested) {
             match Self::read_named(store, &(FOLDER.repeat(depth) + MEMBER_RECORD)).await {
                 Ok(Some(outer)) if !outer.has_all_values() => return Ok(Some(outer)),
+                Ok(Some(outer))
+                    if outer.is_current() && own.iter().flatten().any(Self::has_replaced_another) =>
+                {
+                    own = Ok(Some(outer));
+                }
                 Err(error) if error.is_retryable() => return Err(error),
                 _ => {}
             }
@@ -240,6 +244,11 @@ impl Membership {
         !matches!(self.role, Role::Home | Role::Cold) && self.kind() != Some(Kind::Route)
     }
 
+    /// Returns `true` for the new store of a migration that has ended.
+    pub fn has_replaced_another(&self) -> bool {
+        self.role == Role::New && self.phase == Phase::Ended
+    }
+
     /// Returns `true` if a migration has replaced the store, or is replacing it.
     pub fn is_replaced(&self) -> bool {
         matches!(self.role, Role::Old | Role::OldOffline) && self.phase != Phase::New
@@ -256,6 +265,15 @@ impl fmt::Display for Membership {
         self.changing
             .iter()
             .try_for_each(|command| write!(f, " (`{command}` has not ended; run it again first)"))
+    }
+}
+
+/// Returns `true` if `store` has records of a combined store around its own one.
+async fn has_outer_records(store: &Store) -> Result<bool> {
+    match store.list(FOLDER.repeat(2)).stream().try_next().await {
+        Err(error) if error.is_retryable() => Err(error),
+        // The caller may not be allowed to list keys.
+        listed => Ok(!matches!(listed, Ok(None))),
     }
 }
 

@@ -164,7 +164,12 @@ impl Migration {
     pub async fn open(self) -> Result<MigratingStore> {
         self.check_capabilities()?;
         let Self { old, new, end } = self;
-        let stores = match Records::read(&old, &new).await? {
+        let mut records = Records::read(&old, &new).await;
+        if !matches!(records, Ok(Some(_))) {
+            records =
+                Box::pin(Records::without_old(&old, &new)).await.map_or(records, |ended| Ok(Some(ended)));
+        }
+        let stores = match records? {
             Some(records) if records.has_ended() || (end.is_offline && records.offline().is_some()) => {
                 Stores::new(&old, &new, records.reserved_keys(), records.new)
             }
@@ -181,6 +186,12 @@ impl Migration {
         let stores = Arc::new(stores);
         let store = Store::new(MigrationAdapter(stores.clone())).with_environment(new.environment().clone());
         Ok(MigratingStore { store, stores, end, progress: Progress::default() })
+    }
+
+    /// Returns `true` if the migration has ended, and its old store was emptied or created again.
+    #[doc(hidden)]
+    pub async fn has_lost_old_store(&self) -> bool {
+        Records::without_old(&self.old, &self.new).await.is_some()
     }
 
     fn check_capabilities(&self) -> Result<()> {

@@ -172,3 +172,19 @@ async fn prune_does_not_count_a_snapshot_with_changed_bytes() {
     assert_eq!((report.deleted.len(), report.damaged.len()), (0, 2));
     assert_eq!(repository.list().await.unwrap()[0].id, good.id);
 }
+
+#[tokio::test]
+async fn prune_reads_data_of_a_snapshot_that_is_deleted_already() {
+    let [source, target, _] = stores();
+    let repository = repository(&target);
+    source.put("a", "1").await.unwrap();
+    let intact = repository.create(&source).await.unwrap();
+    let full = repository.create(&source).full().await.unwrap();
+    repository.create(&source).await.unwrap();
+    repository.delete(std::slice::from_ref(&full.id)).await.unwrap();
+    for entry in target.list(format!("_snapshots/data/{}/", full.id)).await.unwrap() {
+        target.put(entry.key, "2").await.unwrap();
+    }
+    repository.prune(1).await.unwrap();
+    assert_eq!(repository.list().await.unwrap(), [intact]);
+}

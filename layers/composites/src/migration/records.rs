@@ -7,7 +7,7 @@ use std::future::ready;
 use futures_util::stream::{StreamExt, TryStreamExt};
 use leasehold_core::{
     Error, Key, ListOptions, Result, Store,
-    safety::{Encoding, Frame, Phase, Role, StoreId},
+    safety::{Encoding, Frame, Membership, Phase, Role, StoreId},
 };
 
 use crate::{
@@ -23,7 +23,7 @@ const SAMPLES: usize = 3;
 
 /// The records of a migration that has started.
 pub(super) struct Records {
-    /// `None` if the old store cannot be reached.
+    /// `None` if the old store cannot be reached, or was deleted.
     pub(super) old: Option<PhaseRecord>,
     pub(super) new: PhaseRecord,
 }
@@ -38,6 +38,19 @@ impl Records {
             Err(error) if !error.is_retryable() => Self::read_once(old, new).await,
             result => result,
         }
+    }
+
+    /// Returns the records of a migration that has ended, if its old store has lost its record.
+    ///
+    /// A deleted prefix of a bucket looks empty, and a forgotten timer can create a directory
+    /// again. Its keys count as a mistake, unless an outer combined store needs the migration.
+    pub(super) async fn without_old(old: &Store, new: &Store) -> Option<Self> {
+        let record = PhaseRecord::open(new).await.ok()??;
+        let is_nested = async || Membership::read_outermost(new).await.ok()?.map(|outer| outer.is_current());
+        let is_deleted = (&record.role, record.last_known()) == (&Role::New, Phase::Ended)
+            && PhaseRecord::open(old).await.ok()?.is_none()
+            && (is_nested().await? || !has_unrelated_keys(old).await.ok()?);
+        is_deleted.then_some(Self { old: None, new: record })
     }
 
     async fn read_once(old: &Store, new: &Store) -> Result<Option<Self>> {
