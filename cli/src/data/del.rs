@@ -177,7 +177,7 @@ async fn refuse_cold_store(store: &Store) -> Result<(), CliError> {
         Ok(Some(member)) if member.is_current() && *member.role() == Role::Cold => {
             Err(CliError::usage(format!(
                 "{store} is {member}, so nothing was deleted; use the stack file of that store, or --force if it is \
-             never used again"
+                 never used again"
             )))
         }
         _ => Ok(()),

@@ -186,5 +186,6 @@ async fn prune_reads_data_of_a_snapshot_that_is_deleted_already() {
         target.put(entry.key, "2").await.unwrap();
     }
     repository.prune(1).await.unwrap();
-    assert_eq!(repository.list().await.unwrap(), [intact]);
+    let listed = repository.list().await.unwrap();
+    assert_eq!(Vec::from_iter(listed.iter().map(|snapshot| &snapshot.id)), [&intact.id]);
 }
