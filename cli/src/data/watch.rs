@@ -56,7 +56,7 @@ impl WatchArgs {
         let mut signals = Signals::receive()?;
         let open = Deadline::NEVER.retry(async || {
             store::shared(url)?;
-            store::open_existing(url).await
+            Box::pin(store::open_existing(url)).await
         });
         let store = signals.run_until_terminated(open).await?;
         let mut watch = start(&store, &key)?;
