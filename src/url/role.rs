@@ -38,7 +38,7 @@ enum Effect {
     WithTombstones,
     /// The same, and the store still lacks values of the old store of its migration.
     Unfilled,
-    /// A recovery is filling the store, which can have stubs.
+    /// A recovery is filling the store, which can have stubs, or a change of routes moves its keys.
     Recovering,
     /// A migration or a change of routes has replaced the store.
     Old,
@@ -128,6 +128,9 @@ impl Member {
         let role = match Box::pin(Membership::read_outermost(&self.store)).await {
             // This state ends with the recovery, so it is read again.
             Ok(Some(membership)) if Box::pin(self.is_recovering(&membership)).await? => {
+                if membership.kind() == Some(Kind::Route) && self.part.set(membership).is_ok() {
+                    self.must_warn.store(true, Ordering::Relaxed);
+                }
                 return Ok(Effect::Recovering);
             }
             Ok(membership) => {
@@ -155,13 +158,14 @@ impl Member {
         Ok(*self.role.get_or_init(|| role))
     }
 
-    /// Returns `true` if a new hot store or primary still lacks values of the lost one.
+    /// Returns `true` if a new hot store or primary still lacks values of the lost one, and during
+    /// a change of routes.
     async fn is_recovering(&self, membership: &Membership) -> Result<bool> {
         Ok(match membership.role() {
             _ if membership.unfinished_command().is_none() => false,
             Role::Hot => true,
             Role::Home => !self.store.list(UNFINISHED_RESTORE).await?.is_empty(),
-            _ => false,
+            _ => membership.kind() == Some(Kind::Route),
         })
     }
 
@@ -232,8 +236,8 @@ impl Member {
             }
             Ok(Effect::Recovering) if relies_on_absence || InternalFolder::is_coordination(key) => {
                 Error::invalid_input(
-                    "a recovery into the store has not ended, so this write could repeat an id or hide a value; wait \
-                     for its command, or run it again",
+                    "a recovery into the store, or a change of its routes, has not ended, so this write could repeat an \
+                     id or hide a value; wait for its command, or run it again",
                 )
             }
             Ok(_) if relies_on_absence && self.may_be_elsewhere(key) => Error::invalid_input(

@@ -260,3 +260,19 @@ fn primary_that_went_back_in_place_removes_no_snapshot() {
     workspace.run("$LH --store new snapshot restore repo.toml $(cat friday)").expect(0);
     assert_eq!(workspace.run("$LH --store new get a; $LH --store new get b").stdout, "12");
 }
+
+#[test]
+fn store_whose_route_change_was_interrupted_gives_no_ids() {
+    let workspace = workspace(
+        r#"stack stack.toml "[{ keys = 'hot/**', url = 'old' }, { url = 'new' }]"
+        seq 99999 | $LH --store old put a -; $LH --store old ids allocate s 1"#,
+    );
+    workspace.run("trap '' XFSZ; ulimit -f 100; $LH routes change old stack.toml").expect(2);
+    for command in ["ids allocate s 1", "incr n", "put b 1 --if-absent"] {
+        assert!(
+            workspace.run(&format!("$LH --store old {command}")).expect(2).stderr.contains("has not ended")
+        );
+    }
+    assert!(workspace.run("$LH --store old put c 1").expect(0).stderr.contains("has not ended"));
+    workspace.run("$LH routes change old stack.toml; $LH ids allocate s 1; $LH get c").expect(0);
+}

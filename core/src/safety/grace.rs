@@ -94,7 +94,8 @@ impl KeptValues {
 
     /// Stores a copy of the value of `key`, and waits until it is durable.
     pub(super) async fn keep(&self, key: &Key, object: Object) -> Result<()> {
-        let since = self.now();
+        // The clock of a restored machine can be behind, which would shorten the grace period.
+        let since = self.now().max(object.metadata.modified.map_or(0, seconds));
         let name = format!("{}{since:012}-{}", self.kept, &self.store.environment().random_id()[..16]);
         // The failure of a delayed write can reach the flush of another task. These are not delayed.
         let content = self.store.put(format!("{name}{CONTENT}"), object.body).if_absent();
@@ -161,9 +162,12 @@ impl KeptValues {
     }
 
     fn now(&self) -> u64 {
-        let now = self.store.environment().clock.wall();
-        now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
+        seconds(self.store.environment().clock.wall())
     }
+}
+
+fn seconds(time: SystemTime) -> u64 {
+    time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
 }
 
 fn time(seconds: u64) -> SystemTime {

@@ -1,9 +1,13 @@
 //! Two stores have the identity of home, or a copy has lost its attributes.
 
+use std::time::{Duration, SystemTime};
+
+use futures_util::stream::TryStreamExt;
 use leasehold_core::{
     BatchOptions, Key, Operation, Store,
     safety::{Identity, Refusal},
 };
+use leasehold_testkit::with_wall_time;
 
 use super::{copied, kept_texts, memory, mirror, open, text};
 use crate::{Geo, MirrorOptions, store_content::backup};
@@ -137,4 +141,17 @@ async fn regions_without_attributes_are_repaired_by_a_pass() {
     assert_eq!(text(&us, "changed").await.unwrap(), "new");
     // The other kept value is that of the deleted key.
     assert_eq!(kept_texts(&regions).await, ["old", "old"]);
+}
+
+#[tokio::test]
+async fn trash_entry_is_not_older_than_its_value() {
+    let (home, copy) = production().await;
+    let week = Duration::from_secs(7 * 24 * 3600);
+    let behind = with_wall_time(move || SystemTime::now() - 2 * week);
+    home.delete("a").await.unwrap();
+    open(&home, &copy.clone().with_environment(behind)).await.run().await.unwrap();
+    let mirror = open(&home, &copy).await;
+    mirror.run().await.unwrap();
+    let kept: Vec<_> = mirror.kept().try_collect().await.unwrap();
+    assert!(kept[0].removed > SystemTime::now() - week);
 }
