@@ -97,7 +97,7 @@ impl KeptValues {
         // The clock of a restored machine can be behind, which would shorten the grace period.
         let since = self.now().max(object.metadata.modified.map_or(0, seconds));
         let name = format!("{}{since:012}-{}", self.kept, &self.store.environment().random_id()[..16]);
-        // The failure of a delayed write can reach the flush of another task. These are not delayed.
+        // A conditional write is not delayed, so its failure cannot reach another task's flush.
         let content = self.store.put(format!("{name}{CONTENT}"), object.body).if_absent();
         content.attributes(object.metadata.attributes).await?;
         let note = Note { format: FORMAT, key: key.as_str().to_owned(), since };

@@ -69,7 +69,7 @@ impl OwnWrite {
         current: &Metadata,
         now: SystemTime,
     ) -> bool {
-        // Their writes are conditional. Other values can receive their time long before they appear.
+        // Their writes are conditional. Other values can have a time long before they appear.
         let is_record = InternalFolder::is_coordination(key) || InternalFolder::Snapshots.contains(key);
         let Self::Checked { previous: Some(previous), started } = self else { return false };
         let age = copied

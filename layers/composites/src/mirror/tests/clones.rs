@@ -1,6 +1,6 @@
 //! Two stores have the identity of home, or a copy has lost its attributes.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
@@ -146,12 +146,12 @@ async fn regions_without_attributes_are_repaired_by_a_pass() {
 #[tokio::test]
 async fn trash_entry_is_not_older_than_its_value() {
     let (home, copy) = production().await;
-    let week = Duration::from_secs(7 * 24 * 3600);
-    let behind = with_wall_time(move || SystemTime::now() - 2 * week);
+    let (now, week) = (home.environment().clock.wall(), Duration::from_secs(7 * 24 * 3600));
+    let behind = with_wall_time(move || now - 2 * week);
     home.delete("a").await.unwrap();
     open(&home, &copy.clone().with_environment(behind)).await.run().await.unwrap();
     let mirror = open(&home, &copy).await;
     mirror.run().await.unwrap();
     let kept: Vec<_> = mirror.kept().try_collect().await.unwrap();
-    assert!(kept[0].removed > SystemTime::now() - week);
+    assert!(kept[0].removed > now - week);
 }
