@@ -47,3 +47,19 @@ fn cloned_route_of_files_is_detached_from_its_mirror() {
     workspace.run("$LH detach live/mirror.toml").expect_error(2, "not known to be a clone");
     workspace.run("$LH detach clone/mirror.toml; $LH check live/mirror.toml").expect(0);
 }
+
+#[test]
+fn value_too_large_for_another_store_is_reported_at_once() {
+    let workspace = workspace(
+        r#"head -c 67108865 /dev/zero > large; $LH --store data put large @large
+        stack route.toml "[{ keys = 'large', url = 'sqlite:new.db' }, { url = 'data' }]"
+        stack stack.toml "{ home = 'primary', copies = ['sqlite:replica.db'] }"; $LH init"#,
+    );
+    for command in ["migrate data sqlite:new.db --offline", "routes change data route.toml"] {
+        workspace.run(&format!("$LH {command} --dry-run")).expect_error(2, "accepts at most 67108864");
+        workspace.run(&format!("$LH {command}")).expect_error(2, "accepts at most 67108864");
+        workspace.run("$LH --store data put small 1").expect(0);
+    }
+    let warning = workspace.run("$LH put large @large").expect(0).stderr;
+    assert_eq!(warning.matches("only the primary has \"large\"").count(), 1, "{warning}");
+}

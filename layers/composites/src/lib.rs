@@ -32,6 +32,7 @@ mod reserved_attributes;
 mod reserved_keys;
 mod route;
 mod same_value;
+mod size_limits;
 #[cfg(test)]
 mod store_content;
 mod tiered;

@@ -8,7 +8,7 @@ use super::{
     records::{Records, refuse_second_encoding},
     stores::Stores,
 };
-use crate::reserved_keys::FOLDER;
+use crate::{reserved_keys::FOLDER, size_limits::check_fits};
 
 /// The result of [`Migration::plan`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -28,7 +28,9 @@ impl Migration {
     /// Returns what remains to be done. Writes nothing, and does not start the migration.
     ///
     /// # Errors
-    /// The errors of [`open`](Self::open).
+    /// The errors of [`open`](Self::open). Before the start, also
+    /// [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if a value is too large for the
+    /// new store.
     ///
     /// # Cost
     /// One list of the old store, and two of the new one. Before the start, also a short read of
@@ -37,7 +39,8 @@ impl Migration {
         self.check_capabilities()?;
         let Some(records) = Records::read(&self.old, &self.new).await? else {
             refuse_second_encoding(&self.old, &self.new, usize::MAX).await?;
-            return Ok(MigrationPlan { remaining: all_values(&self.old).await?, ..MigrationPlan::default() });
+            let remaining = all_values(&self.old, &self.new).await?;
+            return Ok(MigrationPlan { remaining, ..MigrationPlan::default() });
         };
         let has_ended = records.has_ended();
         let stores = Stores::new(&self.old, &self.new, records.reserved_keys(), records.new);
@@ -46,7 +49,7 @@ impl Migration {
     }
 }
 
-async fn all_values(store: &Store) -> Result<RemainingValues> {
+async fn all_values(store: &Store, new: &Store) -> Result<RemainingValues> {
     let (omitted, mut sum) = (OmittedNames::default(), RemainingValues::default());
     let mut options = ListOptions::default();
     options.omitted = Some(omitted.clone());
@@ -54,6 +57,7 @@ async fn all_values(store: &Store) -> Result<RemainingValues> {
     while let Some(entry) = entries.try_next().await? {
         Membership::check_is_not_inside(store, &entry.key).await?;
         if !entry.key.starts_with(FOLDER) {
+            check_fits(store, &entry, new).await?;
             sum.values += 1;
             sum.bytes += entry.metadata.size;
         }

@@ -2,7 +2,7 @@
 
 use std::{
     fmt,
-    sync::{Arc, atomic::AtomicBool},
+    sync::{Arc, Once, atomic::AtomicBool},
     time::Duration,
 };
 
@@ -45,6 +45,8 @@ pub(crate) struct MirrorCopy {
     pub(super) is_complete: AtomicBool,
     /// Decides whether reads ask the replica.
     pub(super) breaker: CircuitBreaker,
+    /// Logs the first value that the replica does not accept. Each sync reports all of them.
+    rejection_warning: Once,
     pub(super) environment: Environment,
 }
 
@@ -152,6 +154,7 @@ impl MirrorCopy {
             due: DueKeys::default(),
             is_complete: AtomicBool::default(),
             breaker: CircuitBreaker::default(),
+            rejection_warning: Once::new(),
             environment: home.environment().clone(),
         }
     }
@@ -306,7 +309,13 @@ impl MirrorCopy {
             }
         };
         let options = PutOptions::from(condition).attributes(attributes);
-        rules.gate.put(key, body, options, evidence).await.map(|_| effect)
+        rules.gate.put(key, body, options, evidence).await.map(|_| effect).inspect_err(|error| {
+            if rules.own_write.is_some() && error.kind() == ErrorKind::InvalidInput {
+                let warn =
+                    || tracing::warn!("only the primary has {key:?}, because a replica refuses it: {error}");
+                self.rejection_warning.call_once(warn);
+            }
+        })
     }
 
     /// Interprets the metadata of a value in the replica.

@@ -19,6 +19,7 @@ use crate::{
     pass::visit_all,
     reserved_keys::{ReservedKeys, is_origin},
     same_value::has_same_content,
+    size_limits::check_fits,
 };
 
 /// A change from one [`Route`] to another, which moves each key to its new store.
@@ -86,7 +87,8 @@ impl RouteChange {
     ///
     /// # Errors
     /// - [`InvalidInput`](ErrorKind::InvalidInput) if the stores do not have the route `old`, if an
-    ///   added store has keys that `new` hides, or if a key has two different values.
+    ///   added store has keys that `new` hides, if a key has two different values, or if a value is
+    ///   too large for its new store.
     /// - The first error of a store.
     ///
     /// # Cost
@@ -179,16 +181,18 @@ impl RouteChange {
         for (index, store) in self.stores.all.iter().enumerate() {
             // In a route, such a prefix is used through the route, and so can move.
             let (mut entries, mut inner) = (store.adapter().list(ListOptions::default()), BTreeSet::new());
-            while let Some(Entry { key, metadata, .. }) = entries.try_next().await? {
+            while let Some(entry) = entries.try_next().await? {
+                let Entry { key, metadata, .. } = &entry;
                 if self.stores.stage == Stage::Before {
-                    Membership::check_is_not_inside(store, &key).await?;
+                    Membership::check_is_not_inside(store, key).await?;
                     if self.stores.old.is_plain() {
-                        inner.extend(inner_store(store, &key).await?.map(str::to_owned));
+                        inner.extend(inner_store(store, key).await?.map(str::to_owned));
                     }
                 }
-                match self.stores.places(&key) {
-                    _ if self.reserved.contains(&key) => {}
+                match self.stores.places(key) {
+                    _ if self.reserved.contains(key) => {}
                     (from, to) if from == index && to != index => {
+                        check_fits(store, &entry, &self.stores.all[to]).await?;
                         (plan.values, plan.bytes) = (plan.values + 1, plan.bytes + metadata.size);
                     }
                     (from, _) if from == index => {}
