@@ -575,3 +575,14 @@ fn del_in_a_cold_store_is_refused() {
         workspace.run(&format!("$LH --store cold del {keys}")).expect_error(2, "the cold store");
     }
 }
+
+#[test]
+fn replicas_of_two_restores_are_not_called_the_same_store() {
+    let workspace = workspace(
+        r#"mirror() { stack stack.toml "{ home = '$1', copies = [$2] }"; }
+        mirror data "'one', 'two'"; $LH init; $LH put a 1; $LH maintain
+        mirror data "'one'"; $LH mirror set-copies stack.toml; $LH maintain; rm -r data
+        mirror second "'two'"; $LH mirror restore stack.toml; mirror third "'two', 'one'""#,
+    );
+    workspace.run("$LH mirror restore stack.toml").expect_error(2, "follow different primaries");
+}

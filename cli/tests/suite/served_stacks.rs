@@ -49,3 +49,16 @@ fn snapshot_through_an_encrypting_server_makes_no_clone() {
     site.run_with_token("secret", &format!("--store leasehold://{address} snapshot create backup")).expect(0);
     site.run("check server.toml").expect(0);
 }
+
+#[test]
+fn replica_inside_its_primary_is_refused_through_a_server() {
+    let site = Site::new();
+    site.run("--store data put a 1").expect(0);
+    site.write("tokens.toml", &token("secret", "read-write"));
+    let (_server, address) = site.start("serve store --store data --listen 127.0.0.1:0 --tokens tokens.toml");
+    site.write(
+        "mirror.toml",
+        &format!("store = {{ home = 'data', copies = ['leasehold://{address}/replica'] }}"),
+    );
+    site.run_with_token("secret", "init mirror.toml").expect_error(2, "is inside of");
+}

@@ -193,7 +193,8 @@ impl MemberChange {
             }
             // A store that was removed keeps its role, with the ID of that time.
             let is_twin = |(other, twin): &&(&Member<'_>, Record)| {
-                other.role != member.role && twin.role == record.role && twin.id == record.id
+                other.role != member.role
+                    && (&twin.role, &twin.id, &twin.clone_id) == (&record.role, &record.id, &record.clone_id)
             };
             if let Some((other, _)) = records.iter().find(is_twin).filter(|_| interrupted.is_none()) {
                 return Err(same_store(member, other));

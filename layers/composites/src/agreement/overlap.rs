@@ -72,18 +72,24 @@ pub(super) fn warn_if_nested(members: &[Member<'_>]) {
 
 /// Returns `true` if the record of `inner` is one of the keys of `outer`.
 async fn contains_record(outer: &Store, inner: &Store, id: &str) -> Result<bool> {
-    let (outer_name, inner_name) = (outer.to_string(), inner.to_string());
-    let depth = split(&outer_name).0.split('/').count();
-    let Some(prefix) = split(&inner_name).0.splitn(depth + 1, '/').nth(depth) else { return Ok(false) };
-    let (key, _) = find(inner).await?;
-    match outer.get(format!("{prefix}/{key}")).await {
+    let ((key, _), name) = (find(inner).await?, inner.to_string());
+    let (path, is_below) = (split(&name).0, is_named_below(&name, &outer.to_string()));
+    // A server gives a store another name, so each end of the path can be the prefix.
+    for (slash, _) in path.match_indices('/') {
+        if has_record_at(outer, &format!("{}/{key}", &path[slash + 1..]), id, is_below).await? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Returns `true` if `key` has a record with `id`, and `if_unreadable` if it has another value.
+async fn has_record_at(outer: &Store, key: &str, id: &str, if_unreadable: bool) -> Result<bool> {
+    match outer.get(key).await {
         Ok(None) => Ok(false),
         // The layers of `inner` can have made the record unreadable.
-        Ok(Some(object)) => Ok(match object.json::<Record>().await {
-            Ok(record) => record.id == id,
-            Err(_) => is_named_below(&inner_name, &outer_name),
-        }),
-        Err(error) if error.kind() == ErrorKind::Corrupt => Ok(is_named_below(&inner_name, &outer_name)),
+        Ok(Some(object)) => Ok(object.json::<Record>().await.map_or(if_unreadable, |record| record.id == id)),
+        Err(error) if error.kind() == ErrorKind::Corrupt => Ok(if_unreadable),
         // The rest of the name is not a key of `outer`.
         Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported(_)) => {
             Ok(false)
