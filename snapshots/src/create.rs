@@ -15,7 +15,7 @@ use crate::{
     catalog::Catalog,
     data::StoredData,
     groups::MAX_CONCURRENT_VALUES,
-    index::INDEXES,
+    index::{INDEXES, deleted_while_created},
     origin::{Encodings, Origin, RecordedLayers, read_id, read_recovery},
     sharing::check_may_create,
     source::{Reopen, check_source, has_changed, if_readable},
@@ -344,9 +344,7 @@ impl CreateSnapshot {
         let id = &snapshot.id;
         let finish = |catalog: &mut Catalog| Ok(catalog.finish(snapshot) || catalog.abandon(id));
         let Some(snapshot) = Catalog::change(&self.repository, finish).await?.find(id).cloned() else {
-            return Err(Error::conflict(format!(
-                "snapshot {id} was deleted while it was created; create another one"
-            )));
+            return Err(deleted_while_created(id));
         };
         if snapshot.is_complete() || self.allows_incomplete {
             return Ok(snapshot);

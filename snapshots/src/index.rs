@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Missing, Snapshot,
+    catalog::Catalog,
     checksum::Checksum,
     format,
     groups::IS_TINY,
@@ -199,6 +200,11 @@ pub(crate) struct IndexWriter {
     last_write: Duration,
 }
 
+/// Returns the error for the job of a snapshot that another process has deleted.
+pub(crate) fn deleted_while_created(id: &str) -> Error {
+    Error::conflict(format!("snapshot {id} was deleted while it was created; create another one"))
+}
+
 impl IndexWriter {
     /// Continues after the last part that is stored.
     pub(crate) async fn open(store: &Store, snapshot: &str) -> Result<Self> {
@@ -271,6 +277,12 @@ impl IndexWriter {
         }
         let age = self.store.environment().clock.monotonic().saturating_sub(self.last_write);
         if self.lines.len() >= MAX_PART_BYTES || age >= MAX_PART_AGE && !self.lines.is_empty() {
+            // A part of a snapshot that a prune has forgotten would make the catalog look lost.
+            let abandon =
+                |catalog: &mut Catalog| Ok(*catalog != Catalog::default() && catalog.abandon(&self.snapshot));
+            if Catalog::change(&self.store, abandon).await?.deleted.contains(&self.snapshot) {
+                return Err(deleted_while_created(&self.snapshot));
+            }
             self.write_part(None).await?;
         }
         Ok(())

@@ -1,7 +1,7 @@
 use std::time::{Duration, SystemTime};
 
 use leasehold_conformance::ContentVersions;
-use leasehold_core::{ErrorKind, Store};
+use leasehold_core::{ErrorKind, Key, Store, Version};
 use leasehold_layers::{Fault, FaultInjection, OperationKind};
 use leasehold_memory::Memory;
 use leasehold_testkit::text;
@@ -11,6 +11,7 @@ use crate::{
     Snapshot, UnfinishedSnapshot,
     catalog::{CATALOG, Catalog},
     index::{IndexWriter, read_part},
+    logs::placeholder,
     origin::Origin,
 };
 
@@ -180,4 +181,14 @@ async fn repair_keeps_the_order_of_snapshots_with_a_wrong_clock() {
         Vec::from_iter(repository(&target).finished().await.unwrap().into_iter().map(|it| it.id)),
         ids
     );
+}
+
+#[tokio::test]
+async fn slow_job_of_a_forgotten_snapshot_writes_no_index() {
+    let [source, target, _] = stores();
+    repository(&target).create(&source).await.unwrap();
+    let mut index = IndexWriter::open(&target, "0123456789abcdef").await.unwrap();
+    let value = placeholder(Key::new("a").unwrap(), Version::new("1"));
+    assert!(index.add(vec![Ok(value)]).await.unwrap_err().is_conflict());
+    repository(&target).check_catalog().await.unwrap();
 }
