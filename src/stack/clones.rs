@@ -1,6 +1,6 @@
 //! Finds the clones in a stack, and protects the stores that they share with their originals.
 
-use std::{pin::pin, time::Duration};
+use std::{path::Path, pin::pin, time::Duration};
 
 use futures_util::future::{Either, join_all, select};
 use leasehold_core::{
@@ -219,6 +219,7 @@ impl Stack {
         let (is_adopted, own) = self.within(limit, read_role).await?;
         let has_same_role =
             match self.within(limit, self.compare_roles(&clone, own.as_ref(), &original)).await {
+                _ if may_exist_without_url(&original) => Some(own.is_some()),
                 // Layers or permissions can make the records of an existing store unreadable.
                 Err(error) if matches!(error.kind(), Corrupt | PermissionDenied) => Some(own.is_some()),
                 // The service has responded for the clone, so it would report a deleted bucket.
@@ -293,6 +294,13 @@ impl Stack {
 
 fn is_local(url: &str) -> bool {
     matches!(StoreUrl(url).scheme(), None | Some("fs" | "sqlite"))
+}
+
+/// Returns `true` if no URL can name the local store with this name, and it is not seen to be gone.
+fn may_exist_without_url(name: &str) -> bool {
+    is_local(name)
+        && (name.contains(char::REPLACEMENT_CHARACTER)
+            || name.contains('?') && name.split_once(':').is_some_and(|(_, path)| Path::new(path).exists()))
 }
 
 fn is_bucket(url: &str) -> bool {

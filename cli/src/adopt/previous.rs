@@ -144,6 +144,10 @@ fn first_url(text: &str) -> &str {
 /// Returns `true` if no store is in use whose name is a start of `text`.
 async fn is_gone(text: &str, sign: Sign) -> bool {
     use ErrorKind::{Corrupt, InvalidInput, PermissionDenied, Throttled, Timeout, Unavailable};
+    // The name of a path that is not UTF-8 leads to no store.
+    if text.contains(char::REPLACEMENT_CHARACTER) {
+        return false;
+    }
     for (index, (url, namespace)) in readings(text).into_iter().enumerate() {
         // Each process that can write to the shared store can choose the name.
         if check_address(url).is_err() || Stack::is_stack_file(url) {

@@ -169,6 +169,9 @@ pub(super) async fn recover(arguments: RecoverArgs, url: Option<String>) -> Resu
     }
     if !options.dry_run {
         let alone = (read_only && cold.is_none()).then(|| stack.with_member_alone(members[0]));
+        if alone.is_some() {
+            output::print_note("to use the new store, name it alone in a stack file, with the same layers");
+        }
         let recovered = alone.as_ref().unwrap_or(&stack);
         skip_ids.raise_in(recovered).await?;
         code = Box::pin(skip_ids.check_other_namespaces_in(recovered)).await.and(code);

@@ -172,6 +172,33 @@ fn partial_clone_changes_no_key_of_its_original() {
 }
 
 #[test]
+fn original_is_found_without_attributes_and_by_any_path() {
+    for (folder, copy) in
+        [("a", "cp -r"), ("münchen", "cp -a"), (&"long".repeat(60), "cp -a"), ("a?b", "cp -a")]
+    {
+        let workspace = Workspace::new(&format!(
+            r#"mkdir '{folder}'; cd '{folder}'
+            echo 'store = [{{ keys = "a", url = "fs:shared" }}, {{ url = "fs:data" }}]' > stack.toml
+            $LH put a old; {copy} data clone; sed s/data/clone/ stack.toml > clone.toml"#
+        ));
+        let run = |script: &str| workspace.run(&format!("cd '{folder}'; {script}"));
+        run("$LH --store clone.toml del a").expect_error(2, "which still exists");
+        run("rm -r data; $LH --store clone.toml del a").expect(0);
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn original_whose_path_is_not_utf8_counts_as_existing() {
+    let workspace = Workspace::new(
+        r#"folder=$(printf 'a\377'); mkdir $folder; ln -s $folder link; cd link
+        echo 'store = { home = "data", copies = ["replica"] }' > stack.toml
+        $LH put a old; $LH maintain; cp -a data clone; sed s/data/clone/ stack.toml > clone.toml"#,
+    );
+    workspace.run("cd link; $LH adopt clone.toml").expect_error(2, "cannot be checked");
+}
+
+#[test]
 fn clone_that_shares_no_store_accepts_writes() {
     let workspace = Workspace::new(
         r#"echo 'store = [{ keys = "a", url = "fs:one" }, { url = "fs:two" }]' > stack.toml

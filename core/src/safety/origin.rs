@@ -2,9 +2,11 @@
 
 use std::time::SystemTime;
 
+use serde::{Deserialize, Serialize};
+
 use super::{Frame, InternalFolder, grace::fnv1a, store_id::ENCODED};
 use crate::{
-    Attributes, Bytes, Capability, Error, ErrorKind, Metadata, Precondition, Result, Store,
+    Attributes, Bytes, Capability, Error, ErrorKind, Json, Metadata, Precondition, Result, Store,
     store_url::StoreUrl,
 };
 
@@ -12,20 +14,18 @@ use crate::{
 const WITNESS: &str = "origin";
 /// The name of the record with that version.
 const VERSION: &str = "origin-version";
+/// The name of the record with the [`Names`].
+const NAMES: &str = "origin-names";
 /// The start of the name of an empty value. The rest is a hash that identifies the witness.
 const STAMP: &str = "origin-stamp-";
-/// The attribute of the record with the inode of a store that is a file or a directory.
+/// The attribute of the record of the version with the inode of a store that is a file or a directory.
 const INODE: &str = "inode";
 /// The attribute of that record with the birth time of such a store, in nanoseconds since 1970.
 const BORN: &str = "born";
-/// The attribute of that record with the name of the store.
-const NAME: &str = "store";
-/// The attribute of that record with the name of the store from which an adopted one was copied.
-const PARENT: &str = "parent";
+/// The attribute of that record with a hash of the name of the store.
+const PLACE: &str = "place";
 /// The attribute of that record with the time of the witness in a bucket, in seconds since 1970.
 const WRITTEN: &str = "written";
-/// The length of the longest recorded name. Combined stores need space for their own attributes.
-const MAX_NAME_BYTES: usize = 256;
 /// The recorded version while the witness is rewritten. It matches all versions.
 const ANY_VERSION: &str = "any version";
 /// The length of the text that an adoption writes into the witness.
@@ -47,6 +47,18 @@ const TOKEN_BYTES: u64 = 32;
 pub struct Origin {
     store: Store,
     folder: String,
+}
+
+/// The names by which a clone finds its original.
+///
+/// They are no attributes, because many tools copy none, and attributes cannot have each name.
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct Names {
+    /// The name of the original.
+    store: Option<String>,
+    /// The name of the store from which an adopted original was copied.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    parent: Option<String>,
 }
 
 /// The result of a comparison of the two records.
@@ -76,7 +88,7 @@ impl Origin {
     pub fn folder_of(key: &str) -> Option<&str> {
         let (folder, name) = key.split_at(key.rfind('/')? + 1);
         let is_stamp = folder.ends_with(ENCODED) && name.starts_with(STAMP);
-        ((is_stamp || matches!(name, WITNESS | VERSION)) && InternalFolder::of(key).is_some())
+        ((is_stamp || matches!(name, WITNESS | VERSION | NAMES)) && InternalFolder::of(key).is_some())
             .then_some(folder)
     }
 
@@ -114,7 +126,7 @@ impl Origin {
     /// # Errors
     /// The error of the store.
     pub async fn record(&self) -> Result<()> {
-        self.write(self.attribute(PARENT).await.unwrap_or_default()).await
+        self.write(self.names().await.unwrap_or_default().parent).await
     }
 
     /// Lets the original accept a rewritten witness until the next [`record`](Self::record).
@@ -153,9 +165,9 @@ impl Origin {
 
     /// Makes the store count as a clone of `original` until the next [`record`](Self::record).
     pub(super) async fn derive(&self, original: Option<String>) -> Result<()> {
-        let name = self.accepted([original.map(|name| (NAME, name))]);
+        self.store.put(self.key(NAMES), Json(Names { store: original, parent: None })).await?;
         // No version is empty.
-        self.put_record(Bytes::new(), name, Precondition::None).await
+        self.put_record(Bytes::new(), Attributes::new(), Precondition::None).await
     }
 
     /// Returns `true` if the store [is derived](Self::derive), also through other layers.
@@ -170,12 +182,22 @@ impl Origin {
 
     /// Works like [`record`](Self::record), for a store that was copied from `parent`.
     async fn write(&self, parent: Option<String>) -> Result<()> {
-        let (version, location) = self.describe(parent).await?;
+        let (version, location) = self.describe().await?;
         self.put_record(version.into(), location, Precondition::None).await?;
+        self.put_own_name(parent).await?;
         if self.has_stamps() {
             self.store.delete(self.stamp_of_any_version()).await?;
         }
         Ok(())
+    }
+
+    async fn put_own_name(&self, parent: Option<String>) -> Result<()> {
+        // The origin of a log is found through that of its store.
+        if InternalFolder::Cluster.contains(&self.key(NAMES)) {
+            return Ok(());
+        }
+        self.store.put(self.key(NAMES), Json(Names { store: Some(self.store.to_string()), parent })).await?;
+        self.store.flush().await
     }
 
     async fn put_record(
@@ -223,7 +245,7 @@ impl Origin {
         // One bucket can have several URLs, so the name alone proves nothing.
         let times = location.get(WRITTEN).zip(time);
         if times.is_some_and(|(recorded, own)| recorded != own)
-            && location.get(NAME).is_some_and(|name| name != self.store.to_string())
+            && location.get(PLACE).is_some_and(|place| place != self.place())
         {
             return Ok(COPIED);
         }
@@ -233,10 +255,11 @@ impl Origin {
 
     /// Works like [`record`](Self::record), but leaves existing records as they are.
     pub(super) async fn record_if_absent(&self) -> Result<()> {
-        let (version, location) = self.describe(None).await?;
+        let (version, location) = self.describe().await?;
         match self.put_record(version.into(), location, Precondition::Absent).await {
+            Ok(()) => self.put_own_name(None).await,
             Err(error) if error.is_conflict() => self.store.flush().await,
-            written => written,
+            Err(error) => Err(error),
         }
     }
 
@@ -249,12 +272,9 @@ impl Origin {
     }
 
     pub(super) async fn name_of_original(&self) -> Result<Option<String>> {
-        let Some(Metadata { mut attributes, .. }) = self.store.head(self.key(VERSION)).await? else {
-            return Ok(None);
-        };
-        let (name, parent) = (attributes.remove(NAME), attributes.remove(PARENT));
+        let Names { store: name, parent } = self.names().await?;
         // Most stores have their recorded name. This saves each start of a process two requests.
-        if parent.is_none() && name == Some(self.store.to_string()) {
+        if parent.is_none() && name.as_ref().is_none_or(|name| *name == self.store.to_string()) {
             return Ok(None);
         }
         Ok(if self.is_copy().await? { name } else { parent })
@@ -266,18 +286,27 @@ impl Origin {
         if !matches!(StoreUrl(&name).scheme(), Some("fs" | "sqlite")) {
             return Ok(());
         }
-        let Some(record) = self.store.get(self.key(VERSION)).await? else { return Ok(()) };
-        let Metadata { mut attributes, version, .. } = record.metadata;
-        if attributes.get(NAME).is_none_or(|recorded| recorded == name) || self.is_copy().await? {
+        let Names { store: recorded, parent } = self.names().await?;
+        if recorded == Some(name) || !matches!(self.read().await?, Descent::Original { .. }) {
             return Ok(());
         }
-        let (_, location) = self.describe(attributes.remove(PARENT)).await?;
-        self.put_record(record.body.bytes().await?, location, Precondition::Matches(version)).await
+        self.put_own_name(parent).await
     }
 
-    async fn attribute(&self, name: &str) -> Result<Option<String>> {
-        let record = self.store.head(self.key(VERSION)).await?;
-        Ok(record.and_then(|mut record| record.attributes.remove(name)))
+    /// Returns the recorded names. Names that were written through other layers are unknown.
+    async fn names(&self) -> Result<Names> {
+        let read = async {
+            let Some(record) = self.store.get(self.key(NAMES)).await? else { return Ok(Names::default()) };
+            Ok(serde_json::from_slice(&record.bytes().await?).unwrap_or_default())
+        };
+        read.await.or_else(|error: Error| match error.kind() {
+            ErrorKind::Corrupt => Ok(Names::default()),
+            _ => Err(error),
+        })
+    }
+
+    fn place(&self) -> String {
+        format!("{:032x}", fnv1a(self.store.to_string().as_bytes()))
     }
 
     /// Returns the attributes that identify the file or directory of the store, if they are known.
@@ -291,24 +320,13 @@ impl Origin {
         self.file().into_iter().flatten().any(|(name, own)| location.get(name).is_some_and(|it| it != own))
     }
 
-    /// Returns the attributes that say where the original is.
-    fn location(&self, witness: &Metadata, parent: Option<String>) -> Attributes {
-        let [inode, born] = self.file();
-        self.accepted([
-            inode,
-            born,
-            Some((NAME, self.store.to_string())),
-            self.time_in_bucket(witness).map(|time| (WRITTEN, time)),
-            parent.map(|name| (PARENT, name)),
-        ])
-    }
-
-    /// Returns the `wanted` attributes, or none if the store cannot hold them.
-    fn accepted<const N: usize>(&self, wanted: [Option<(&str, String)>; N]) -> Attributes {
+    /// Returns the attributes that say where the original is, or none if the store cannot hold them.
+    fn location(&self, witness: &Metadata) -> Attributes {
         let (capabilities, mut attributes) = (self.store.capabilities(), Attributes::new());
-        for (name, value) in wanted.into_iter().flatten().filter(|(_, value)| value.len() <= MAX_NAME_BYTES) {
-            // A value that is not ASCII stays unknown.
-            _ = attributes.insert(name, &value);
+        let in_bucket =
+            [self.time_in_bucket(witness).map(|time| (WRITTEN, time)), Some((PLACE, self.place()))];
+        for (name, value) in self.file().into_iter().chain(in_bucket).flatten() {
+            attributes.insert(name, &value).expect("the values are short numbers");
         }
         let is_accepted = (capabilities.supports(Capability::Attributes)
             || capabilities.encoding().has(Frame::Atomic))
@@ -326,7 +344,7 @@ impl Origin {
     }
 
     /// Returns the content and the attributes of the record. Creates the witness if there is none.
-    async fn describe(&self, parent: Option<String>) -> Result<(String, Attributes)> {
+    async fn describe(&self) -> Result<(String, Attributes)> {
         let key = self.key(WITNESS);
         if self.store.head(&key).await?.is_none()
             && let Err(error) = self.store.put(&key, Bytes::new()).if_absent().await
@@ -341,7 +359,7 @@ impl Origin {
         if self.has_stamps() {
             self.store.put(self.stamp(&witness), Bytes::new()).await?;
         }
-        Ok((witness.version.as_str().to_owned(), self.location(&witness, parent)))
+        Ok((witness.version.as_str().to_owned(), self.location(&witness)))
     }
 
     fn has_stamps(&self) -> bool {
@@ -371,6 +389,13 @@ fn stamp_name(version: &str, inode: Option<u64>, time: Option<String>) -> String
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn names_match_the_sample() {
+        let sample = include_str!("../../../tests/samples/0.1.1/origin-names.json").trim_end();
+        let names = Names { store: Some("fs:/srv/büro".to_owned()), parent: Some("fs:/srv/old".to_owned()) };
+        assert_eq!(serde_json::to_string(&names).unwrap(), sample);
+    }
 
     #[test]
     fn name_of_the_stamp_matches_the_sample() {
