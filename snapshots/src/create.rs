@@ -199,7 +199,10 @@ impl CreateSnapshot {
 
     async fn run(self) -> Result<Snapshot> {
         let (catalog, unfinished) = self.start().await?;
-        let id = read_id(&self.source).await.unwrap_or_default();
+        let id = match unfinished.source_id() {
+            Some(_) => None,
+            None => read_id(&self.source).await.unwrap_or_default(),
+        };
         let base = unfinished.base.as_ref().and_then(|base| catalog.find(base));
         let base = Box::pin(self.if_intact(base)).await?;
         let writer = SnapshotWriter {

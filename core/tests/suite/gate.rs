@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use futures_util::TryStreamExt;
 use leasehold_core::{
-    Attributes, DeleteOptions, ErrorKind, Key, PutOptions, Result, Store,
+    Attributes, Body, DeleteOptions, ErrorKind, Key, Middleware, Precondition, PutOptions, Result,
+    StorageAdapter, Store, Version, async_trait,
     safety::{Evidence, Gate, GateOptions, Identity, KeptValues, Origin, Refusal, StoreId},
 };
 use leasehold_memory::Memory;
@@ -144,7 +145,11 @@ async fn identity_without_origin_is_original_at_first_use() {
     assert_eq!(Identity::ensure(copy).await.unwrap().id(), Some(&id));
 
     let version = copy.head("_leasehold/origin").await.unwrap().unwrap().version;
-    let records = [("_leasehold/origin", ""), ("_leasehold/origin-version", version.as_str())];
+    let records = [
+        ("_leasehold/origin", ""),
+        ("_leasehold/origin-names", r#"{"store":"mem:"}"#),
+        ("_leasehold/origin-version", version.as_str()),
+    ];
     assert_eq!(content(copy).await[1..], records.map(|(key, text)| (key.to_owned(), text.to_owned())));
     assert!(!Identity::read(copy).await.unwrap().is_copy());
     assert!(Identity::read(&copy_of(copy).await).await.unwrap().is_copy());
@@ -272,4 +277,33 @@ async fn suspended_original_is_no_clone_at_any_step() {
     assert_eq!(Identity::read(&store).await.unwrap(), adopted);
     rewrite().await;
     assert!(origin.is_copy().await.unwrap());
+}
+
+/// Loses each write to the trash that a layer can delay, as if another task had seen its failure.
+struct LosesDelayedWrites;
+
+#[async_trait]
+impl Middleware for LosesDelayedWrites {
+    async fn put(
+        &self,
+        inner: &dyn StorageAdapter,
+        key: &Key,
+        body: Body,
+        options: PutOptions,
+    ) -> Result<Version> {
+        if key.contains("/kept/") && options.precondition == Precondition::None {
+            return Ok(Version::new("delayed"));
+        }
+        inner.put(key, body, options).await
+    }
+}
+
+#[tokio::test]
+async fn trash_in_a_store_that_delays_writes_has_the_value() {
+    let [decider, stored] = &stores();
+    stored.put("a", "last copy").await.unwrap();
+    let gate = open(decider, &stored.clone().layer(LosesDelayedWrites.into_layer())).await.unwrap();
+    gate.delete(&key("a"), DeleteOptions::default(), Evidence::Unproven).await.unwrap();
+    let kept = Vec::from_iter(content(stored).await.into_iter().filter(|(key, _)| key.contains("/kept/")));
+    assert!(kept.len() == 2 && kept.iter().any(|(_, text)| text == "last copy"), "{kept:?}");
 }

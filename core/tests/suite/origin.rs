@@ -49,7 +49,7 @@ async fn bucket_with_another_name_and_time_is_a_clone() -> Result<()> {
     let record = original.head("_leasehold/origin-version").await?.expect("the record was written");
     assert_eq!(
         Vec::from_iter(record.attributes.iter()),
-        [("store", &*original.to_string()), ("written", "7")]
+        [("place", "befbfb6f67a97fb7f7894ec823994c56"), ("written", "7")]
     );
     for (name, second, is_copy) in [("staging", 8, true), ("alias", 7, false), ("original", 8, false)] {
         let identity = Identity::read(&Bucket { name, second }.over(&memory)?).await?;

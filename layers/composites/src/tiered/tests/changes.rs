@@ -132,10 +132,10 @@ async fn read_only_recovery_and_detach_only_read_the_cold_store() {
         }
         let attributes = store.head("typed").await.unwrap().unwrap().attributes;
         assert_eq!(attributes, Attributes::new().with("content-type", "text/plain").unwrap());
-        // A recovered store has only the record that makes it a clone.
+        // A recovered store has only the records that make it a clone.
         let is_clone = leasehold_core::safety::Identity::is_clone(store).await.unwrap();
         assert_eq!(is_clone, std::ptr::eq(store, &new));
-        assert_eq!(store.list("_leasehold/").await.unwrap().len(), usize::from(is_clone));
+        assert_eq!(store.list("_leasehold/").await.unwrap().len(), 2 * usize::from(is_clone));
     }
     assert_continues(&hot, &cold).await;
 }
