@@ -96,11 +96,14 @@ impl RestoreArgs {
         if self.dry_run {
             return Ok(0);
         }
-        restore_values(&plan).await?;
+        // After the takeover, an interrupted command cannot continue.
+        let mut raised = Ok(());
+        restore_values(&plan, async { raised = Box::pin(self.raise_ids(&first, &members[0])).await }).await?;
         let (code, has_whole_logs) = if self.read_only {
             // The store of a region has only a part of each log.
             let has_whole_logs =
                 !self.regions.is_empty() || Box::pin(self.repair(&first, members[0].clone())).await?;
+            raised?;
             let takeover = match self.copies.is_empty() {
                 true => "run this command again without --read-only",
                 false => {
@@ -112,6 +115,7 @@ impl RestoreArgs {
         } else {
             let mirror = stores.open().await?;
             let has_whole_logs = Box::pin(self.repair(&first, mirror.store().clone())).await?;
+            raised?;
             if mirror.kept().try_next().await?.is_some() {
                 output::print_note(
                     "the replicas also keep values that were deleted or overwritten; see leasehold mirror kept",
@@ -189,27 +193,41 @@ impl RestoreArgs {
         Ok(())
     }
 
-    /// Skips ids and cuts logs in the restored store. Returns `false` if a log may not be whole.
+    /// Returns `stored` with the layers of the programs, and the start of their keys.
+    async fn with_layers(&self, first: &Stack, stored: &Store) -> Result<(Store, String), CliError> {
+        Ok(match self.copies.is_empty() {
+            true => (opened_stores::add(first.open_over(stored.clone()).await?).store, first.key_prefix()),
+            false => (stored.clone(), String::new()),
+        })
+    }
+
+    async fn raise_ids(&self, first: &Stack, home: &Store) -> Result<(), CliError> {
+        // Regions cannot allocate ids, because their reads are not current.
+        if !self.regions.is_empty() {
+            return Ok(());
+        }
+        let (store, _) = self.with_layers(first, home).await?;
+        let raised = self.skip_ids.raise(&store).await;
+        store.flush().await?;
+        raised
+    }
+
+    /// Cuts logs in the restored store. Returns `false` if a log may not be whole.
     async fn repair(&self, first: &Stack, stored: Store) -> Result<bool, CliError> {
         if !first.has_atomic() && atomic::is_used(&stored).await {
             output::print_error(TRANSACTIONS_WARNING);
         }
-        let (store, prefix) = match self.copies.is_empty() {
-            true => (opened_stores::add(first.open_over(stored.clone()).await?).store, first.key_prefix()),
-            false => (stored.clone(), String::new()),
-        };
+        let (store, prefix) = self.with_layers(first, &stored).await?;
         if !self.read_only && self.regions.is_empty() {
             adopt_recovered(&stored).await?;
             adopt_recovered(&store).await?;
         }
-        // Regions cannot allocate ids, because their reads are not current.
-        let raised = if self.regions.is_empty() { self.skip_ids.raise(&store).await } else { Ok(()) };
         let has_whole_logs = cut_restored_logs(&stored, &store, &prefix).await?;
         if !self.read_only && self.regions.is_empty() {
             Box::pin(adopt_restored_blocks(&store)).await?;
         }
         store.flush().await?;
-        raised.map(|()| has_whole_logs)
+        Ok(has_whole_logs)
     }
 
     /// Opens the stores, and also returns each underlying store. `first` is the new primary if the
@@ -277,9 +295,9 @@ impl RestoreArgs {
     }
 }
 
-async fn restore_values(plan: &RestorePlan) -> Result<(), CliError> {
+async fn restore_values(plan: &RestorePlan, prepare: impl Future<Output = ()>) -> Result<(), CliError> {
     let progress = || format!("restored {} of {}", plan.progress().restored, output::values(plan.values));
-    let stats = with_progress(Box::pin(plan.run()), progress).await?;
+    let stats = with_progress(Box::pin(plan.run_with(prepare)), progress).await?;
     output::print_line(&match plan.is_filled {
         true => "the new store has the values of an earlier restore".to_owned(),
         false => format!("restored {}", output::values(stats.restored)),

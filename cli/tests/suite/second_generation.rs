@@ -586,3 +586,13 @@ fn replicas_of_two_restores_are_not_called_the_same_store() {
     );
     workspace.run("$LH mirror restore stack.toml").expect_error(2, "follow different primaries");
 }
+
+#[test]
+fn mirror_restore_raises_ids_before_programs_can_start() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH init; $LH ids allocate orders 5
+        $LH maintain; rm -r data; sed -i s/data/new/ stack.toml"#,
+    );
+    let output = workspace.run("$LH mirror restore stack.toml 2>&1").expect(0).stdout;
+    assert!(output.find("raised all sequences").unwrap() < output.find("\nrestored ").unwrap(), "{output}");
+}

@@ -226,6 +226,17 @@ impl RestorePlan {
     /// # Cost
     /// Reads all values in all replicas, and writes each one once.
     pub async fn run(&self) -> Result<RestoreStats> {
+        self.run_with(async {}).await
+    }
+
+    /// Works like [`run`](Self::run), and awaits `prepare` when the new primary has all values.
+    ///
+    /// Programs cannot use the stores until it has ended, so it can raise their ids.
+    ///
+    /// # Errors
+    /// The errors of [`run`](Self::run).
+    #[doc(hidden)]
+    pub async fn run_with(&self, prepare: impl Future<Output = ()>) -> Result<RestoreStats> {
         self.check()?;
         let members = as_members(&self.members);
         for (home, member) in self.homes.iter().zip(&members) {
@@ -246,6 +257,7 @@ impl RestorePlan {
                 stats.ambiguous
             )));
         }
+        prepare.await;
         if self.is_read_only {
             for home in &self.homes {
                 home.finish_alone().await?;

@@ -157,3 +157,18 @@ async fn restore_stopped_at_any_call_is_continued() {
         assert_eq!(keys(&new).await, ["a", "b", "c"], "call {call}");
     }
 }
+
+#[tokio::test]
+async fn restore_that_is_interrupted_while_it_prepares_continues() {
+    let ([_, first, _], new) = (complete_mirror().await, memory());
+    let (plan, prepares) =
+        (mirror(&new, &[&first]).plan_restore().await.unwrap(), tokio::sync::Notify::new());
+    let prepare = async {
+        prepares.notify_one();
+        std::future::pending().await
+    };
+    drop(futures_util::future::select(Box::pin(plan.run_with(prepare)), Box::pin(prepares.notified())).await);
+    assert_eq!(keys(&new).await, ["a", "b", "c"]);
+    mirror(&new, &[&first]).open().await.unwrap_err();
+    mirror(&new, &[&first]).restore().await.unwrap();
+}
