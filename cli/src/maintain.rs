@@ -100,7 +100,7 @@ pub(crate) async fn run(arguments: MaintainArgs, url: Option<String>) -> Result<
         printer.part("route", None, Err(error))?;
     }
     match arguments.dry_run {
-        true => Box::pin(arguments.run_parts(&opened, &mut printer)).await?,
+        true => Box::pin(arguments.run_parts(&stack, &opened, &mut printer)).await?,
         false => Box::pin(arguments.run_alone(&stack, &opened, &mut printer)).await?,
     }
     if store::has_server(&stack) {
@@ -128,16 +128,16 @@ impl MaintainArgs {
             }
             Ok(Turn::Unsupported) => {
                 output::print_note("the store has no leases, so other hosts may repeat this work");
-                return Box::pin(self.run_parts(opened, printer)).await;
+                return Box::pin(self.run_parts(stack, opened, printer)).await;
             }
             Err(error) => {
                 printer.part("lease", None, Err(error.into()))?;
-                return Box::pin(self.run_parts(opened, printer)).await;
+                return Box::pin(self.run_parts(stack, opened, printer)).await;
             }
         };
         let work = async {
             tokio::select! {
-                result = Box::pin(self.run_parts(opened, printer)) => result,
+                result = Box::pin(self.run_parts(stack, opened, printer)) => result,
                 _ = lease.ended() => Err(CliError::new(EXIT_LOST, "the lease has ended; the next run continues")),
             }
         };
@@ -148,13 +148,18 @@ impl MaintainArgs {
     }
 
     /// Runs all parts. Fails only if their results cannot be printed.
-    async fn run_parts(&self, opened: &OpenStack, printer: &mut Printer) -> Result<(), CliError> {
+    async fn run_parts(
+        &self,
+        stack: &Stack,
+        opened: &OpenStack,
+        printer: &mut Printer,
+    ) -> Result<(), CliError> {
         for error in &opened.failed_members {
             printer.part("store", None, Err(error.clone().into()))?;
         }
         // New segments would conflict with those of a recovery. Later parts report such a store.
         if !Box::pin(old_copy::ages_of_leaders(opened)).await.iter().any(old_copy::is_old) {
-            Box::pin(logs::run(&opened.store, self.dry_run, printer)).await?;
+            Box::pin(logs::run(stack, &opened.store, self.dry_run, printer)).await?;
         }
         for partitioned in &opened.partitioned {
             let result = partitions::run_moves(partitioned, MoveOptions::default(), self.dry_run).await;

@@ -21,7 +21,7 @@ use crate::{
     exit::{CliError, EXIT_FAILED, EXIT_NEGATIVE},
     layer_check, log, old_copy, output,
     progress::Progress,
-    store,
+    snapshot, store,
 };
 use findings::Findings;
 
@@ -171,10 +171,10 @@ fn explain_missing_store(error: Error) -> CliError {
 }
 
 /// Refuses a repository with snapshots of other stores, whose backup jobs may lack the new key.
-async fn refuse_shared(repository: &Stack, source: &Stack) -> Result<(), CliError> {
+async fn refuse_shared(repository: &Stack, stack: &Stack) -> Result<(), CliError> {
     // A host without the key saves the store by its URL.
-    let by_url = source.below_all_layers().open_existing().await?.store;
-    let (repository, source) = (repository.open_existing().await?.store, source.open_existing().await?.store);
+    let by_url = stack.below_all_layers().open_existing().await?.store;
+    let (repository, source) = (repository.open_existing().await?.store, stack.open_existing().await?.store);
     // A store that cannot be a repository has no snapshots.
     let Ok(snapshots) = SnapshotRepository::new(repository.clone()) else { return Ok(()) };
     for history in snapshots.by_source().await? {
@@ -191,21 +191,30 @@ async fn refuse_shared(repository: &Stack, source: &Stack) -> Result<(), CliErro
             )));
         }
     }
-    Ok(())
+    match snapshots.user_of_another_encoding(Some(&snapshot::name_of(stack, &source))).await? {
+        Some(other) => snapshot::refuse_successor(&other, stack, &source, "--force").await,
+        None => Ok(()),
+    }
 }
 
-/// Refuses a namespace above an encrypted underlying store, if other programs use that store, too.
+/// Refuses a namespace if `rekey` would also change what the programs of other namespaces read.
 async fn refuse_other_namespaces(stack: &Stack) -> Result<(), CliError> {
     let (prefix, below) = (stack.key_prefix(), stack.below_all_layers());
-    if prefix.is_empty() || !below.encrypts() {
-        return Ok(());
-    }
-    let is_outside = |entry: &Entry| ready(!entry.key.starts_with(&prefix) && !entry.key.starts_with(FOLDER));
+    let shared = match prefix.is_empty() {
+        false if below.encrypts() => "an underlying store also encrypts",
+        false if stack.encrypts_shared_records() => "the encrypted records of the layer atomic also serve",
+        _ => return Ok(()),
+    };
+    let is_outside = |Entry { key, .. }: &Entry| {
+        let is_record =
+            key.starts_with(FOLDER) || key.contains("_cluster/atomic/") || key.contains("_cluster/commits/");
+        ready(!key.starts_with(&prefix) && !is_record)
+    };
     let entries = below.open_as_member().await?.store.list("").stream();
     let Some(Entry { key, .. }) = entries.try_filter(is_outside).try_next().await? else { return Ok(()) };
     Err(CliError::usage(format!(
-        "an underlying store also encrypts the keys outside of {prefix:?}, such as {key:?}, so nothing was written; \
-         give the new key to the programs of all namespaces, and then add --force"
+        "{shared} the keys outside of {prefix:?}, such as {key:?}, so nothing was written; give the new key to the \
+         programs of all namespaces, and then add --force"
     )))
 }
 

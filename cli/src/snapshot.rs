@@ -23,6 +23,7 @@ use crate::{
     signals::Signals,
     store::{self, require_url},
 };
+pub(crate) use create::name_of;
 
 /// The record that each restore, recovery and adoption leaves in a namespace.
 const ID_FLOOR: &str = "_cluster/id-floor";
@@ -112,6 +113,22 @@ pub(crate) async fn may_lack_cold_data(repository: &Stack) -> Result<bool, CliEr
         }
     }
     Ok(false)
+}
+
+/// Refuses a new key or layer for the repository of `other`, if `source` can have its history.
+pub(crate) async fn refuse_successor(
+    other: &str,
+    stack: &Stack,
+    source: &Store,
+    flag: &str,
+) -> Result<(), CliError> {
+    if !has_predecessor(source).await && !Box::pin(has_original(stack)).await {
+        return Ok(());
+    }
+    Err(CliError::usage(format!(
+        "{other} uses this repository with another key or other layers, and this store was cloned, restored or \
+         migrated, so nothing was written; use another repository (if all its users have these, add {flag})"
+    )))
 }
 
 /// Warns that the catalog was written in a form that the backup of `other_user` may not read.

@@ -4,7 +4,7 @@ use std::{future::IntoFuture, sync::Arc};
 
 use leasehold_core::{
     BoxFuture, Error, ErrorKind, OmittedNames, Result, Store,
-    safety::{Encoding, Identity},
+    safety::{Encoding, Identity, Refusal},
 };
 use leasehold_log::Opener;
 use tokio::sync::Semaphore;
@@ -288,22 +288,14 @@ impl CreateSnapshot {
             // The attempt is in the list of snapshots even if the source never responds.
             catalog = Catalog::change(repository, |catalog| Ok(catalog.start(&new, true))).await?;
         }
-        if let Err(error) = Box::pin(check_source(&self.source)).await {
-            if error.kind() == ErrorKind::InvalidInput {
+        let seen = |id: &str| catalog.last_origin(id);
+        let origin = match Box::pin(self.origin(seen)).await {
+            Err(error) if error.kind() == ErrorKind::InvalidInput => {
                 Catalog::change(repository, |catalog| Ok(catalog.delete(std::slice::from_ref(&new.id))))
                     .await?;
+                return Err(error);
             }
-            return Err(error);
-        }
-        let seen = |id: &str| catalog.last_origin(id);
-        // A store that is read-only, full or partly down needs its snapshot most.
-        let origin = match Box::pin(Origin::advance(&self.source, seen)).await {
-            Ok(origin) => origin,
-            Err(_) => Origin {
-                is_copy: Identity::is_clone(&self.source).await.unwrap_or(false),
-                recovery: Box::pin(read_recovery(&self.source)).await.ok(),
-                ..Origin::default()
-            },
+            origin => origin?,
         };
         let encodings =
             Encodings { source: Encoding::of(&self.source), repository: Encoding::of(repository) };
@@ -341,6 +333,22 @@ impl CreateSnapshot {
             Error::conflict(format!("another process continues or has deleted snapshot {}", new.id))
         })?;
         Ok((catalog, started))
+    }
+
+    /// Checks the source, and returns its identity.
+    async fn origin<'a>(&self, seen: impl Fn(&str) -> Option<&'a Origin> + Sync) -> Result<Origin> {
+        Box::pin(check_source(&self.source)).await?;
+        match Box::pin(Origin::advance(&self.source, seen)).await {
+            // Without an identity, the snapshots of an older state would replace the later ones.
+            Err(error) if Refusal::of(&error) == Some(Refusal::RetiredKey) => Err(error),
+            // A store that is read-only, full or partly down needs its snapshot most.
+            Err(_) => Ok(Origin {
+                is_copy: Identity::is_clone(&self.source).await.unwrap_or(false),
+                recovery: Box::pin(read_recovery(&self.source)).await.ok(),
+                ..Origin::default()
+            }),
+            origin => origin,
+        }
     }
 
     async fn finish(&self, snapshot: &Snapshot) -> Result<Snapshot> {

@@ -135,8 +135,7 @@ impl Stack {
         checked: &AtomicU64,
     ) -> Result<RekeyReport> {
         let mut report = RekeyReport { old_keys: old_keys(stacks), ..RekeyReport::default() };
-        let mut levels = Vec::new();
-        self.find_encrypted(false, &mut levels);
+        let levels = self.encrypted_levels();
         if levels.is_empty() {
             return Ok(report);
         }
@@ -180,8 +179,7 @@ impl Stack {
     /// The errors of [`rekey`](Self::rekey).
     pub async fn reinstate_keys(&self) -> Result<()> {
         self.check_may_rekey(false).await?;
-        let mut levels = Vec::new();
-        self.find_encrypted(false, &mut levels);
+        let levels = self.encrypted_levels();
         for level in levels.iter().rev().filter(|level| !level.is_frozen) {
             level.rewriter(false, &AtomicU64::default()).await?.reinstate_current_key().await?;
         }
@@ -226,6 +224,30 @@ impl Stack {
     #[must_use]
     pub fn below_all_layers(&self) -> Self {
         Self { layers: Vec::new(), ..self.clone() }
+    }
+
+    /// Returns `true` if `rekey` rewrites records of the layer `atomic` outside of the namespace.
+    #[doc(hidden)]
+    pub fn encrypts_shared_records(&self) -> bool {
+        self.encrypted_levels().iter().any(|level| level.prefixes().1.is_some())
+    }
+
+    /// Refuses work in the namespace at `prefix` if its programs may lack the current key.
+    ///
+    /// # Errors
+    /// Returns [`InvalidInput`](ErrorKind::InvalidInput) if its values have only other keys.
+    #[doc(hidden)]
+    pub async fn check_key_of_namespace(&self, prefix: &str) -> Result<()> {
+        for level in self.encrypted_levels().iter().filter(|level| std::ptr::eq(level.stack, self)) {
+            level.rewriter(true, &AtomicU64::default()).await?.check_key_is_used_in(prefix).await?;
+        }
+        Ok(())
+    }
+
+    fn encrypted_levels(&self) -> Vec<EncryptedLevel<'_>> {
+        let mut levels = Vec::new();
+        self.find_encrypted(false, &mut levels);
+        levels
     }
 
     /// Adds the layers `encrypt` of this stack and its underlying stores to `found`, the outer ones
@@ -290,13 +312,19 @@ impl EncryptedLevel<'_> {
         let keys = self.settings.key_ring()?;
         let encrypted = below.clone().layer(Encrypt::new(keys.clone()));
         let current = KeyId::new(&self.settings.keys[0].id).expect("the layer has accepted the id");
+        let (prefix, atomic_prefix) = self.prefixes();
+        Ok(Rewriter { below, encrypted, keys, current, prefix, atomic_prefix, is_dry_run, checked })
+    }
+
+    /// Returns the start of the keys that the layer receives, and that of a layer `atomic` outside.
+    fn prefixes(&self) -> (String, Option<String>) {
         // Other programs can use the keys outside of a namespace, with other encryption keys.
         let above = &self.stack.layers[self.position..];
         let prefix_of = |layers: &[_]| Stack { layers: layers.to_vec(), ..self.stack.clone() }.key_prefix();
         let prefix = prefix_of(above);
         let atomic = above.iter().position(|(_, layer)| matches!(layer, LayerSettings::Atomic(_)));
         let atomic_prefix = atomic.map(|index| prefix_of(&above[..index])).filter(|outer| *outer != prefix);
-        Ok(Rewriter { below, encrypted, keys, current, prefix, atomic_prefix, is_dry_run, checked })
+        (prefix, atomic_prefix)
     }
 
     /// Searches each store below the layer, because a combined store hides its replicas.

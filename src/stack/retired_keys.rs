@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 use futures_util::future::try_join_all;
 use leasehold_core::{
     Bytes, Error, ErrorKind, Key, Result, Store, async_trait,
-    safety::{MissingKey, PutHook, find_record},
+    safety::{MissingKey, PutHook, Refusal, find_record},
 };
 use leasehold_layers::KeyRing;
 
@@ -36,7 +36,7 @@ impl Retirement {
 
     pub(super) async fn exists_in(&self, store: &Store) -> Result<bool> {
         match find_record(store, &self.name).await.1 {
-            Err(error) if MissingKey::of(&error).is_some() => Ok(true),
+            Err(error) if MissingKey::of(&error).is_some() && self.is_subject_of(&error) => Ok(true),
             record => Ok(record?.is_some()),
         }
     }
@@ -66,7 +66,12 @@ impl Retirement {
              has the new key at the start of `keys` (to return to this key, see `leasehold rekey --help`)",
             self.id
         );
-        Error::invalid_input(message).with_store(store)
+        Error::invalid_input(message).with_refusal(Refusal::RetiredKey).with_store(store)
+    }
+
+    /// Returns `false` if a layer has failed to read a record of its own.
+    fn is_subject_of(&self, error: &Error) -> bool {
+        error.key().is_none_or(|key| key.ends_with(&self.name))
     }
 
     async fn key_in(&self, store: &Store) -> String {
@@ -111,10 +116,8 @@ impl KeyCheck {
         match self.retirement.exists_in(store).await {
             // The caller may only write, or only use certain keys.
             Err(error) if matches!(error.kind(), PermissionDenied | InvalidInput) => Ok(false),
-            // The record was written through other layers, unless a layer has read one of its own.
-            Err(error) if error.kind() == Corrupt => {
-                Ok(error.key().is_none_or(|key| key.ends_with(&self.retirement.name)))
-            }
+            // The record was written through other layers.
+            Err(error) if error.kind() == Corrupt => Ok(self.retirement.is_subject_of(&error)),
             Err(_) if self.is_combined => Ok(false),
             exists => exists,
         }

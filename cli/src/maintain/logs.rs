@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use futures_util::TryStreamExt;
 use leasehold::{
-    Store,
+    Stack, Store,
     coordination::membership::{MemberState, MemberView, Members},
     log::Log,
     safety::Membership,
@@ -23,7 +23,12 @@ use crate::{
 /// The silence after which a worker is removed, in times to live. Running workers do the same.
 const LONG_DEAD: u32 = 10;
 
-pub(super) async fn run(store: &Store, is_dry_run: bool, printer: &mut Printer) -> Result<(), CliError> {
+pub(super) async fn run(
+    stack: &Stack,
+    store: &Store,
+    is_dry_run: bool,
+    printer: &mut Printer,
+) -> Result<(), CliError> {
     let (mut found, mut inner, keys) = (FoundLogs::default(), Vec::new(), Cell::new(0));
     let list = async {
         let mut entries = store.list("").stream();
@@ -44,6 +49,12 @@ pub(super) async fn run(store: &Store, is_dry_run: bool, printer: &mut Printer) 
     }
     // A write would bypass the combined store of such a prefix, which has its own timer.
     found.retain(|namespace| !inner.iter().any(|prefix| namespace.starts_with(prefix)));
+    for prefix in found.namespaces() {
+        if let Err(error) = Box::pin(stack.check_key_of_namespace(&prefix)).await {
+            printer.part("log", Some(&prefix), Err(error.into()))?;
+            found.retain(|namespace| !namespace.starts_with(&prefix));
+        }
+    }
     let opener = if is_dry_run { log::opener_without_writes() } else { log::opener() };
     for (name, opened) in found.open(store, &opener).await {
         let log = match opened {

@@ -13,9 +13,9 @@ use leasehold::{
 };
 
 use super::{
-    check_may_write, has_cloned_leader, has_original, has_predecessor, has_unfinished_restore,
-    list::snapshot_json, may_lack_cold_data, refuse_hidden_clone, require_complete, run_with_progress,
-    warn_if_outdated, warn_of_new_encoding,
+    check_may_write, has_cloned_leader, has_unfinished_restore, list::snapshot_json, may_lack_cold_data,
+    refuse_hidden_clone, refuse_successor, require_complete, run_with_progress, warn_if_outdated,
+    warn_of_new_encoding,
 };
 use crate::{
     adopt::refuse_cloned_follower,
@@ -115,21 +115,11 @@ impl CreateArgs {
             destination::warn_of_plain_text(&repository.to_string());
         }
         let (repository, progress) = (SnapshotRepository::new(repository)?, SnapshotProgress::default());
-        // Several machines can have a store at the same path.
-        let name = match stack.stores().into_iter().any(is_on_this_machine) {
-            true => format!("{source} on {}", node_name::host()),
-            false => source.to_string(),
-        };
+        let name = name_of(&stack, &source);
         let other_user =
             repository.user_of_another_encoding(Some(self.name.as_ref().unwrap_or(&name))).await?;
-        if let Some(other) = other_user.as_ref().filter(|_| !self.change_encoding)
-            && (has_predecessor(&source).await || Box::pin(has_original(&stack)).await)
-        {
-            return Err(CliError::usage(format!(
-                "{other} uses this repository with another key or other layers, and this store was cloned, \
-                 restored or migrated, so nothing was written; use another repository (if all its users have these, \
-                 add --change-encoding)"
-            )));
+        if let Some(other) = other_user.as_ref().filter(|_| !self.change_encoding) {
+            Box::pin(refuse_successor(other, &stack, &source, "--change-encoding")).await?;
         }
         if !self.change_encoding
             && let Ok(Some(id)) = repository_stack.find_differing_key(&stack)
@@ -302,6 +292,15 @@ async fn refuse_encoded_store(repository: &Store) -> Result<(), CliError> {
         "{repository} has values of programs with the layer {layer}, such as {key:?}, so nothing was written; use a \
          separate store for snapshots"
     )))
+}
+
+/// Returns the default name of `source` in its snapshots.
+pub(crate) fn name_of(stack: &Stack, source: &Store) -> String {
+    // Several machines can have a store at the same path.
+    match stack.stores().into_iter().any(is_on_this_machine) {
+        true => format!("{source} on {}", node_name::host()),
+        false => source.to_string(),
+    }
 }
 
 /// Returns `true` if the URL has another meaning on another machine.

@@ -358,3 +358,51 @@ fn unfinished_snapshot_by_url_needs_the_old_key() {
     workspace.run("trap '' XFSZ; ulimit -f 100; $LH --store data snapshot create backup").expect(2);
     assert!(workspace.run("$LH rekey backup").expect(1).stdout.contains("needed by unfinished snapshots"));
 }
+
+#[test]
+fn backup_job_with_a_retired_key_creates_no_snapshot() {
+    // Its snapshots would have no identity, so those of an older state could replace later ones.
+    let workspace = after_rekey("");
+    workspace.run("$LH init backup").expect(0);
+    workspace.run("$LH --store both.toml snapshot create backup").expect_error(2, "has replaced");
+    assert!(!workspace.run("$LH snapshot list backup").stdout.contains("data"));
+}
+
+#[test]
+fn rekey_below_a_shared_layer_atomic_needs_force() {
+    let workspace = Workspace::new(&format!(
+        r#"{ENCRYPTED}; encrypted old.toml fs:data 1; encrypted stack.toml fs:data 2 1; encrypted other.toml fs:data 3
+        sed -i 's/]$/, {{ atomic = {{}} }}, {{ namespace = {{ name = "blog" }} }}]/' *.toml
+        sed s/blog/shop/ old.toml > shop.toml; $LH --store old.toml put a 1; $LH --store shop.toml put a 2
+        $LH put b 1"#
+    ));
+    workspace.run("$LH rekey").expect_error(2, "add --force");
+    workspace.run("$LH --store shop.toml del a").expect(0);
+    workspace.run("$LH --store other.toml put a 3").expect_error(4, "which is missing");
+    workspace.run("rm -r data; $LH --store old.toml put a 1; $LH put b 1; $LH rekey").expect(0);
+}
+
+#[test]
+fn maintain_writes_no_unknown_key_to_a_namespace() {
+    let workspace = Workspace::new(&format!(
+        r#"{ENCRYPTED}; encrypted blog.toml fs:data 1; encrypted stack.toml fs:data 2 1
+        sed -i 's/]$/, {{ namespace = {{ name = "blog" }} }}]/' blog.toml
+        echo job | $LH --store blog.toml log append jobs; $LH put a 1"#
+    ));
+    let outcome = workspace.run("$LH maintain");
+    assert!(outcome.code != 0 && outcome.stderr.contains("none with key"), "{outcome:?}");
+    assert_eq!(workspace.run("$LH --store blog.toml log read jobs").stdout, "job\n");
+    workspace.run("$LH rekey; $LH maintain").expect(0);
+}
+
+#[test]
+fn migrated_store_needs_force_for_the_key_of_a_repository() {
+    let workspace = Workspace::new(&format!(
+        r#"{ENCRYPTED}; encrypted live.toml fs:live 1; encrypted stack.toml fs:staging 1; encrypted backup.toml fs:backup 1
+        $LH init backup.toml; $LH --store live.toml put a 1; $LH --store live.toml snapshot create backup.toml
+        $LH migrate live.toml stack.toml --offline; $LH migrate live.toml --release
+        encrypted stack.toml fs:staging 2 1; encrypted new.toml fs:backup 2 1"#
+    ));
+    workspace.run("$LH rekey new.toml").expect_error(2, "add --force");
+    workspace.run("$LH --store live.toml snapshot create backup.toml").expect(0);
+}

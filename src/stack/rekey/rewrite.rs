@@ -108,6 +108,24 @@ impl Rewriter<'_> {
         Retirement::of_first(&self.keys).delete(&self.namespace()?).await
     }
 
+    /// Refuses the current key if the values of the namespace at `prefix` have only other ones.
+    pub(super) async fn check_key_is_used_in(&self, prefix: &str) -> Result<()> {
+        let entries = self.below.list(format!("{}{prefix}", self.prefix)).stream();
+        let (mut values, mut other) = (encrypted_values(&self.below, entries, self.checked), None);
+        while let Some((_, id)) = values.try_next().await? {
+            if id == self.current {
+                return Ok(());
+            }
+            other = Some(id);
+        }
+        let Some(other) = other else { return Ok(()) };
+        Err(Error::invalid_input(format!(
+            "the namespace {prefix:?} has values with key {other:?} and none with key {:?}, so nothing was written; \
+             use its own stack file, or give the key to its programs and run `leasehold rekey`",
+            self.current
+        )))
+    }
+
     /// Refuses a stack file from before the programs have changed to another of its keys.
     pub(super) async fn check_direction(&self) -> Result<()> {
         let Some((later, _)) = self.find_later_key().await? else { return Ok(()) };
