@@ -22,6 +22,7 @@ mod internal_folder;
 mod lifetime;
 mod membership;
 mod origin;
+mod origin_names;
 mod put_hook;
 mod refusal;
 mod role;

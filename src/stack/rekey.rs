@@ -1,6 +1,7 @@
 //! Encrypts all values of a stack with the current key, and finds what still needs an old one.
 
 mod key_files;
+mod level;
 mod rewrite;
 mod scan;
 
@@ -14,16 +15,11 @@ use std::{
 use futures_util::stream::{StreamExt, TryStreamExt};
 use leasehold_core::{
     Error, ErrorKind, Key, Result, Store,
-    safety::{InternalFolder, KeyId, Membership, Origin},
+    safety::{InternalFolder, KeyId, Membership},
 };
-use leasehold_layers::Encrypt;
 
-use self::rewrite::Rewriter;
-use super::{
-    Stack,
-    settings::{EncryptSettings, LayerSettings},
-    source::Source,
-};
+use self::level::EncryptedLevel;
+use super::{Stack, settings::LayerSettings, source::Source};
 
 /// The result of [`Stack::rekey`].
 #[derive(Debug, Default)]
@@ -78,16 +74,6 @@ impl RekeyReport {
             }
         }
     }
-}
-
-/// A layer `encrypt` in a stack file.
-struct EncryptedLevel<'a> {
-    stack: &'a Stack,
-    /// The number of layers below it.
-    position: usize,
-    settings: &'a EncryptSettings,
-    /// The old store of a migration accepts no writes, and neither does one below `read-only`.
-    is_frozen: bool,
 }
 
 impl Stack {
@@ -299,91 +285,6 @@ impl Stack {
     }
 }
 
-impl EncryptedLevel<'_> {
-    /// Returns the stack below the layer. A cache could return values that were replaced.
-    fn below(&self) -> Stack {
-        let layers = self.stack.layers[..self.position].iter();
-        let layers = layers.filter(|(_, layer)| !matches!(layer, LayerSettings::Cache(_))).cloned().collect();
-        Stack { layers, ..self.stack.clone() }
-    }
-
-    async fn rewriter<'a>(&self, is_dry_run: bool, checked: &'a AtomicU64) -> Result<Rewriter<'a>> {
-        let below = self.below().open_as_member().await?.store;
-        let keys = self.settings.key_ring()?;
-        let encrypted = below.clone().layer(Encrypt::new(keys.clone()));
-        let current = KeyId::new(&self.settings.keys[0].id).expect("the layer has accepted the id");
-        let (prefix, atomic_prefix) = self.prefixes();
-        Ok(Rewriter { below, encrypted, keys, current, prefix, atomic_prefix, is_dry_run, checked })
-    }
-
-    /// Returns the start of the keys that the layer receives, and that of a layer `atomic` outside.
-    fn prefixes(&self) -> (String, Option<String>) {
-        // Other programs can use the keys outside of a namespace, with other encryption keys.
-        let above = &self.stack.layers[self.position..];
-        let prefix_of = |layers: &[_]| Stack { layers: layers.to_vec(), ..self.stack.clone() }.key_prefix();
-        let prefix = prefix_of(above);
-        let atomic = above.iter().position(|(_, layer)| matches!(layer, LayerSettings::Atomic(_)));
-        let atomic_prefix = atomic.map(|index| prefix_of(&above[..index])).filter(|outer| *outer != prefix);
-        (prefix, atomic_prefix)
-    }
-
-    /// Searches each store below the layer, because a combined store hides its replicas.
-    async fn find_remaining(&self, checked: &AtomicU64, report: &mut RekeyReport) -> Result<()> {
-        let (below, has_old_keys) = (self.below(), !report.old_keys.is_empty());
-        let mut remaining = Vec::from_iter(has_old_keys.then_some(&below));
-        while let Some(stack) = remaining.pop() {
-            remaining.extend(stack.members_in_use().await.into_iter().rev());
-            let prefix = stack.key_prefix();
-            if !prefix.is_empty() {
-                report
-                    .unchecked
-                    .push(format!("other namespaces than {prefix:?}; run it with their stack files"));
-            }
-            report.unchecked.extend(stack.hidden_values());
-            let opened = stack.open_as_member().await?;
-            let (store, mut uses) = (&opened.store, Uses::new());
-            let (mut values, kind) = match (&stack.source, opened.mirrors.last()) {
-                (Source::Copied(source), Some(regions)) if source.writes_anywhere() => {
-                    (scan::encrypted_siblings(regions), Some("siblings"))
-                }
-                (source, _) if source.members().is_empty() => {
-                    let values = scan::encrypted_values(store, store.list("").stream(), checked);
-                    (values.map_ok(|(entry, id)| (entry.key, id)).boxed(), None)
-                }
-                _ => continue,
-            };
-            while let Some((key, id)) = values.try_next().await? {
-                // A store keeps these records from before it was combined, and nothing reads them.
-                let is_unused = !below.source.members().is_empty()
-                    && Origin::folder_of(&key) == Some("_leasehold/encoded/");
-                // The cache of a tiered store is only read for values that the cold store has, too.
-                if !is_unused && !key.contains("_leasehold/promoted/") {
-                    uses.entry((id, kind.unwrap_or(kind_of(&key)))).or_insert((0, key)).0 += 1;
-                }
-            }
-            report.add_uses(store, uses);
-        }
-        Ok(())
-    }
-}
-
-impl Stack {
-    /// Names the values in the underlying stores of a combined store whose own encryption cannot be
-    /// seen.
-    fn hidden_values(&self) -> Option<String> {
-        let encrypts = |(_, layer): &(usize, LayerSettings)| matches!(layer, LayerSettings::Encrypt(_));
-        let what = match &self.source {
-            source if source.members().is_empty() => return None,
-            _ if self.layers.iter().any(encrypts) => "copies, cold values and kept values",
-            Source::Copied(source) if source.writes_anywhere() => {
-                "unsynced writes and kept values of write-anywhere keys"
-            }
-            _ => return None,
-        };
-        Some(format!("{what} in {}", self.stores().join(", ")))
-    }
-}
-
 /// Returns the ids of the keys that a layer in `stacks` has only to decrypt.
 fn old_keys(stacks: &[Stack]) -> Vec<String> {
     let mut levels = Vec::new();
@@ -391,15 +292,6 @@ fn old_keys(stacks: &[Stack]) -> Vec<String> {
     let keys = levels.iter().flat_map(|level| level.settings.keys.iter().skip(1));
     let ids = keys.map(|key| key.id.clone()).chain(key_files::renamed_old_keys(&levels));
     Vec::from_iter(ids.collect::<BTreeSet<_>>())
-}
-
-fn kind_of(key: &str) -> &'static str {
-    match InternalFolder::of(key) {
-        None => "values",
-        _ if is_in_trash(key) => "kept values",
-        Some(InternalFolder::Snapshots) if !key.ends_with("/source") => "snapshot objects",
-        Some(_) => "records",
-    }
 }
 
 fn is_in_trash(key: &str) -> bool {

@@ -364,7 +364,8 @@ fn backup_job_with_a_retired_key_creates_no_snapshot() {
     // Its snapshots would have no identity, so those of an older state could replace later ones.
     let workspace = after_rekey("");
     workspace.run("$LH init backup").expect(0);
-    workspace.run("$LH --store both.toml snapshot create backup").expect_error(2, "has replaced");
+    let refused = workspace.run("$LH --store both.toml snapshot create backup").expect(2);
+    assert!(refused.stderr.contains("has replaced"), "{refused:?}");
     assert!(!workspace.run("$LH snapshot list backup").stdout.contains("data"));
 }
 
@@ -378,7 +379,7 @@ fn rekey_below_a_shared_layer_atomic_needs_force() {
     ));
     workspace.run("$LH rekey").expect_error(2, "add --force");
     workspace.run("$LH --store shop.toml del a").expect(0);
-    workspace.run("$LH --store other.toml put a 3").expect_error(4, "which is missing");
+    assert!(workspace.run("$LH --store other.toml put a 3").expect(4).stderr.contains("which is missing"));
     workspace.run("rm -r data; $LH --store old.toml put a 1; $LH put b 1; $LH rekey").expect(0);
 }
 

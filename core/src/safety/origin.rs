@@ -2,9 +2,7 @@
 
 use std::time::SystemTime;
 
-use serde::{Deserialize, Serialize};
-
-use super::{Frame, InternalFolder, grace::fnv1a, store_id::ENCODED};
+use super::{Frame, InternalFolder, grace::fnv1a, origin_names::Names, store_id::ENCODED};
 use crate::{
     Attributes, Bytes, Capability, Error, ErrorKind, Json, Metadata, Precondition, Result, Store,
     store_url::StoreUrl,
@@ -18,7 +16,7 @@ const VERSION: &str = "origin-version";
 const NAMES: &str = "origin-names";
 /// The start of the name of an empty value. The rest is a hash that identifies the witness.
 const STAMP: &str = "origin-stamp-";
-/// The attribute of the record of the version with the inode of a store that is a file or a directory.
+/// The attribute of the version record with the inode of a store that is a file or a directory.
 const INODE: &str = "inode";
 /// The attribute of that record with the birth time of such a store, in nanoseconds since 1970.
 const BORN: &str = "born";
@@ -47,18 +45,6 @@ const TOKEN_BYTES: u64 = 32;
 pub struct Origin {
     store: Store,
     folder: String,
-}
-
-/// The names by which a clone finds its original.
-///
-/// They are no attributes, because many tools copy none, and attributes cannot have each name.
-#[derive(Debug, Default, Serialize, Deserialize)]
-struct Names {
-    /// The name of the original.
-    store: Option<String>,
-    /// The name of the store from which an adopted original was copied.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    parent: Option<String>,
 }
 
 /// The result of a comparison of the two records.
@@ -126,7 +112,7 @@ impl Origin {
     /// # Errors
     /// The error of the store.
     pub async fn record(&self) -> Result<()> {
-        self.write(self.names().await.unwrap_or_default().parent).await
+        self.write(Names::read(&self.store, &self.key(NAMES)).await.unwrap_or_default().parent).await
     }
 
     /// Lets the original accept a rewritten witness until the next [`record`](Self::record).
@@ -272,7 +258,7 @@ impl Origin {
     }
 
     pub(super) async fn name_of_original(&self) -> Result<Option<String>> {
-        let Names { store: name, parent } = self.names().await?;
+        let Names { store: name, parent } = Names::read(&self.store, &self.key(NAMES)).await?;
         // Most stores have their recorded name. This saves each start of a process two requests.
         if parent.is_none() && name.as_ref().is_none_or(|name| *name == self.store.to_string()) {
             return Ok(None);
@@ -286,23 +272,11 @@ impl Origin {
         if !matches!(StoreUrl(&name).scheme(), Some("fs" | "sqlite")) {
             return Ok(());
         }
-        let Names { store: recorded, parent } = self.names().await?;
+        let Names { store: recorded, parent } = Names::read(&self.store, &self.key(NAMES)).await?;
         if recorded == Some(name) || !matches!(self.read().await?, Descent::Original { .. }) {
             return Ok(());
         }
         self.put_own_name(parent).await
-    }
-
-    /// Returns the recorded names. Names that were written through other layers are unknown.
-    async fn names(&self) -> Result<Names> {
-        let read = async {
-            let Some(record) = self.store.get(self.key(NAMES)).await? else { return Ok(Names::default()) };
-            Ok(serde_json::from_slice(&record.bytes().await?).unwrap_or_default())
-        };
-        read.await.or_else(|error: Error| match error.kind() {
-            ErrorKind::Corrupt => Ok(Names::default()),
-            _ => Err(error),
-        })
     }
 
     fn place(&self) -> String {
@@ -320,12 +294,11 @@ impl Origin {
         self.file().into_iter().flatten().any(|(name, own)| location.get(name).is_some_and(|it| it != own))
     }
 
-    /// Returns the attributes that say where the original is, or none if the store cannot hold them.
+    /// Returns the attributes that say where the original is, if the store can hold them.
     fn location(&self, witness: &Metadata) -> Attributes {
         let (capabilities, mut attributes) = (self.store.capabilities(), Attributes::new());
-        let in_bucket =
-            [self.time_in_bucket(witness).map(|time| (WRITTEN, time)), Some((PLACE, self.place()))];
-        for (name, value) in self.file().into_iter().chain(in_bucket).flatten() {
+        let written = self.time_in_bucket(witness).map(|time| (WRITTEN, time));
+        for (name, value) in self.file().into_iter().flatten().chain(written).chain([(PLACE, self.place())]) {
             attributes.insert(name, &value).expect("the values are short numbers");
         }
         let is_accepted = (capabilities.supports(Capability::Attributes)
@@ -389,13 +362,6 @@ fn stamp_name(version: &str, inode: Option<u64>, time: Option<String>) -> String
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn names_match_the_sample() {
-        let sample = include_str!("../../../tests/samples/0.1.1/origin-names.json").trim_end();
-        let names = Names { store: Some("fs:/srv/büro".to_owned()), parent: Some("fs:/srv/old".to_owned()) };
-        assert_eq!(serde_json::to_string(&names).unwrap(), sample);
-    }
 
     #[test]
     fn name_of_the_stamp_matches_the_sample() {
