@@ -114,7 +114,13 @@ impl PruneArgs {
                 let ids = finished.iter().map(|snapshot| &snapshot.id);
                 let ids: Vec<&str> =
                     ids.chain(unfinished.iter().map(|snapshot| &snapshot.id)).map(|id| &**id).collect();
-                let find = |start: &String| Ok(ids[find_id(ids.iter().copied(), start)?].to_owned());
+                let find = |start: &String| match start.len() <= 2 && start.parse::<u8>().is_ok() {
+                    true => Err(CliError::usage(format!(
+                        "{start} can be a count or a name, so nothing was deleted; use --keep {start}, or more digits \
+                         of the name"
+                    ))),
+                    false => Ok(ids[find_id(ids.iter().copied(), start)?].to_owned()),
+                };
                 let mut deleted: Vec<String> =
                     self.snapshots.iter().map(find).collect::<Result<_, CliError>>()?;
                 for history in if self.with_older { repository.by_source().await? } else { Vec::new() } {
