@@ -19,7 +19,7 @@ use serde_json::json;
 pub(crate) use self::{
     detach::{DetachArgs, run_detach},
     members::inner_first,
-    previous::check_is_lost,
+    previous::{check_is_lost, is_other_user},
     records::warn_of_cloned_namespaces,
     shared::{check_follower, is_partial_clone, refuse_cloned_follower},
 };

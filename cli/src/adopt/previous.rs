@@ -65,6 +65,14 @@ pub(super) async fn check_owner_of_blocks(stack: &Stack, store: &Store, log: &Lo
     Ok(())
 }
 
+/// Returns `true` unless the `owner` of blocks is lost, or starts with one of `replaced`.
+pub(crate) async fn is_other_user(owner: &str, replaced: &[String]) -> bool {
+    let is_owner = |name: &String| {
+        owner.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with([' ', '/']))
+    };
+    !replaced.iter().any(is_owner) && !lacks_sign(owner, Sign::RoleOrBlocks).await
+}
+
 /// Returns `true` if `name` is a released store that has adopted its blocks again.
 async fn has_returned(name: &str) -> bool {
     // Each process that can write to a block store can choose the name.

@@ -16,6 +16,7 @@ use leasehold::{
 use super::{FoundLogs, addresses, blocks, open, opener};
 use crate::{
     adopt::check_may_take_blocks,
+    adopt::is_other_user,
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
     layer_check, old_copy, output, store,
@@ -171,18 +172,28 @@ pub(crate) async fn cut_restored_logs(stored: &Store, store: &Store, prefix: &st
 }
 
 /// Gives the block stores to a restored primary, so that no clone of the lost one can adopt them.
-pub(crate) async fn adopt_restored_blocks(store: &Store) -> Result<()> {
+pub(crate) async fn adopt_restored_blocks(store: &Store, old_homes: &[String]) -> Result<()> {
     if Membership::read_outermost(store).await.ok().flatten().is_some_and(|it| !it.has_all_values()) {
         return Ok(());
     }
     for (name, log) in FoundLogs::list(store, "").await?.open(store, &opener()).await {
-        if let Ok(log) = log
-            && log.has_block_stores()
-            && let Err(error) = log.adopt_blocks().await
-        {
-            output::print_error(&format!(
+        let Some(log) = log.ok().filter(|log| log.has_block_stores()) else { continue };
+        let adopt = async {
+            // The replicas can be those of a trial restore, or be left over from a recovery.
+            match log.other_owner_of_blocks().await? {
+                Some(owner) if is_other_user(&owner, old_homes).await => Ok(Some(owner)),
+                _ => log.adopt_blocks().await.map(|_| None),
+            }
+        };
+        match Box::pin(adopt).await {
+            Ok(None) => {}
+            Ok(Some(owner)) => output::print_error(&format!(
+                "warning: the blocks of log {name:?} stay those of {owner}, which still exists or cannot be checked; \
+                 for staging, restore a snapshot instead"
+            )),
+            Err(error) => output::print_error(&format!(
                 "warning: log {name:?} still needs `leasehold log repair --adopt`: {error}"
-            ));
+            )),
         }
     }
     Ok(())

@@ -102,7 +102,7 @@ impl RestoreArgs {
         let (code, has_whole_logs) = if self.read_only {
             // The store of a region has only a part of each log.
             let has_whole_logs =
-                !self.regions.is_empty() || Box::pin(self.repair(&first, members[0].clone())).await?;
+                !self.regions.is_empty() || Box::pin(self.repair(&first, members[0].clone(), &plan)).await?;
             raised?;
             let takeover = match self.copies.is_empty() {
                 true => "run this command again without --read-only",
@@ -114,7 +114,7 @@ impl RestoreArgs {
             (0, has_whole_logs)
         } else {
             let mirror = stores.open().await?;
-            let has_whole_logs = Box::pin(self.repair(&first, mirror.store().clone())).await?;
+            let has_whole_logs = Box::pin(self.repair(&first, mirror.store().clone(), &plan)).await?;
             raised?;
             if mirror.kept().try_next().await?.is_some() {
                 output::print_note(
@@ -213,7 +213,7 @@ impl RestoreArgs {
     }
 
     /// Cuts logs in the restored store. Returns `false` if a log may not be whole.
-    async fn repair(&self, first: &Stack, stored: Store) -> Result<bool, CliError> {
+    async fn repair(&self, first: &Stack, stored: Store, plan: &RestorePlan) -> Result<bool, CliError> {
         if !first.has_atomic() && atomic::is_used(&stored).await {
             output::print_error(TRANSACTIONS_WARNING);
         }
@@ -224,7 +224,7 @@ impl RestoreArgs {
         }
         let has_whole_logs = cut_restored_logs(&stored, &store, &prefix).await?;
         if !self.read_only && self.regions.is_empty() {
-            Box::pin(adopt_restored_blocks(&store)).await?;
+            Box::pin(adopt_restored_blocks(&store, &plan.old_homes)).await?;
         }
         store.flush().await?;
         Ok(has_whole_logs)

@@ -578,12 +578,11 @@ fn del_in_a_cold_store_is_refused() {
 
 #[test]
 fn replicas_of_two_restores_are_not_called_the_same_store() {
-    let workspace = workspace(
-        r#"mirror() { stack stack.toml "{ home = '$1', copies = [$2] }"; }
-        mirror data "'one', 'two'"; $LH init; $LH put a 1; $LH maintain
-        mirror data "'one'"; $LH mirror set-copies stack.toml; $LH maintain; rm -r data
-        mirror second "'two'"; $LH mirror restore stack.toml; mirror third "'two', 'one'""#,
-    );
+    let workspace = workspace(&format!(
+        r#"{MIRROR}; mirror stack.toml data "'one', 'two'"; $LH init; $LH put a 1; $LH maintain
+        mirror stack.toml data "'one'"; $LH mirror set-copies stack.toml; $LH maintain; rm -r data
+        mirror stack.toml second "'two'"; $LH mirror restore stack.toml; mirror stack.toml third "'two', 'one'""#
+    ));
     workspace.run("$LH mirror restore stack.toml").expect_error(2, "follow different primaries");
 }
 
@@ -595,4 +594,57 @@ fn mirror_restore_raises_ids_before_programs_can_start() {
     );
     let output = workspace.run("$LH mirror restore stack.toml 2>&1").expect(0).stdout;
     assert!(output.find("raised all sequences").unwrap() < output.find("\nrestored ").unwrap(), "{output}");
+}
+
+/// Defines `mirror FILE PRIMARY REPLICAS`.
+const MIRROR: &str = r#"mirror() { stack $1 "{ home = '$2', copies = [$3] }"; }"#;
+
+#[test]
+fn mirror_restore_in_staging_takes_no_blocks_of_production() {
+    let workspace = workspace(&format!(
+        r#"{MIRROR}; mirror stack.toml live "'replica'"; $LH init
+        $LH log create jobs --block-store blocks --remove-consumed; seq 3 | $LH log append jobs; $LH maintain
+        $LH mirror restore trial replica; mirror staging.toml trial "'own'"; $LH mirror set-copies staging.toml
+        rm -r trial; mirror staging.toml second "'own'""#
+    ));
+    assert!(workspace.run("$LH mirror restore staging.toml").expect(0).stderr.contains("stay those of"));
+    workspace.run("$LH --store staging.toml log consume jobs --group a --until-empty -- cat").expect(0);
+    workspace.run("$LH maintain staging.toml");
+    assert_eq!(workspace.run("$LH log read jobs").expect(0).stdout, "1\n2\n3\n");
+}
+
+#[test]
+fn mirror_restore_merges_no_replicas_of_two_clones() {
+    let workspace = workspace(&format!(
+        r#"{MIRROR}; mirror stack.toml live "'one', 'two'"; $LH init; $LH put a 1; $LH maintain
+        mkdir staging; cp -a live one two stack.toml staging; $LH adopt staging/stack.toml
+        rm -r live; mirror stack.toml new "'one', 'staging/two'""#
+    ));
+    workspace.run("$LH mirror restore stack.toml").expect_error(2, "follow different primaries");
+}
+
+#[test]
+fn mirror_restore_looks_for_the_primary_of_each_replica() {
+    let workspace = workspace(&format!(
+        r#"{MIRROR}; mirror stack.toml live "'one', 'two'"; $LH init; $LH put a 1; $LH maintain
+        mv live renamed; sed -i s/live/renamed/ stack.toml; mv one away; ! $LH maintain; mv away one
+        mirror stack.toml new "'one', 'two'""#
+    ));
+    workspace.run("$LH mirror restore stack.toml").expect_error(2, "still exists");
+}
+
+#[test]
+fn mirror_restore_keeps_the_mark_of_an_unfinished_restore() {
+    let workspace = workspace(&format!(
+        r#"{MIRROR}; mirror stack.toml live "'one'"; $LH init; $LH put a 1
+        $LH put _snapshots/restoring '' --force; $LH mirror run stack.toml
+        rm -r live; mirror stack.toml new "'one'"; $LH mirror restore stack.toml"#
+    ));
+    assert!(workspace.run("$LH snapshot create backup").expect(4).stderr.contains("has not ended"));
+}
+
+#[test]
+fn prune_takes_no_count_for_a_name() {
+    let workspace = workspace("$LH --store data put a 1; $LH --store data snapshot create backup");
+    workspace.run("$LH --store data snapshot prune backup 7").expect_error(2, "--keep 7");
 }

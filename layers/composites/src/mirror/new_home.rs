@@ -1,7 +1,7 @@
 //! The store that a restore fills, and its record of how far the restore has come.
 
 use leasehold_core::{
-    Error, Json, Result, Store,
+    Error, Json, Key, Result, Store,
     safety::{Identity, SNAPSHOT_HISTORY, UNFINISHED_RESTORE},
     versioned,
 };
@@ -75,7 +75,10 @@ impl NewHome {
         // The snapshots of the lost primary can have values that the replicas lack.
         self.store().delete(SNAPSHOT_HISTORY).await?;
         self.store().flush().await?;
-        self.store().delete(UNFINISHED_RESTORE).await?;
+        // The lost primary may itself have been filled only in part.
+        if !self.sources.has_value(&Key::new(UNFINISHED_RESTORE)?).await? {
+            self.store().delete(UNFINISHED_RESTORE).await?;
+        }
         self.store().flush().await
     }
 

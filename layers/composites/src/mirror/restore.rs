@@ -3,7 +3,7 @@
 //! A restore first fills the new store, and only reads the replicas for that. Unless it is
 //! read-only, it then takes them over.
 
-use std::{sync::Arc, time::SystemTime};
+use std::{collections::BTreeSet, sync::Arc, time::SystemTime};
 
 use leasehold_core::{
     Error, Key, Result, Store,
@@ -25,6 +25,9 @@ use crate::{
 
 /// The command that continues an interrupted restore.
 pub(super) const COMMAND: &str = "leasehold mirror restore";
+/// The error for replicas that must not be merged.
+const DIFFERENT_PRIMARIES: &str = "the replicas follow different primaries, so nothing was restored; name only the \
+                                   current ones, and keep the others, which can have the only copy of a write";
 
 /// A restore that was checked and has written nothing yet.
 ///
@@ -84,13 +87,20 @@ impl RestorePlan {
         if survivors.is_empty() {
             return Err(Error::invalid_input("there is no replica to restore from; add one"));
         }
-        let mut has_record = Vec::new();
+        let (mut has_record, mut settled) = (Vec::new(), Vec::<Record>::new());
         for member in &as_members(&survivors) {
             let record = active_record(member.store).await?;
             if let Some(record) = record.as_ref().filter(|record| !is_source(member, record)) {
                 return Err(wrong_source(member, record));
             }
             has_record.push(record.is_some());
+            // An interrupted restore has given only some replicas the new clone id.
+            if let Some(record) = record.filter(|record| record.changing.is_none()) {
+                if settled.iter().any(|other| other.is_other_clone(&record)) {
+                    return Err(Error::invalid_input(DIFFERENT_PRIMARIES).with_store(member.store));
+                }
+                settled.push(record);
+            }
         }
         let anchor = survivors[has_record.iter().position(|has_record| *has_record).unwrap_or(0)].1.clone();
         let sources = |index: usize, reserved: &ReservedKeys| {
@@ -328,10 +338,10 @@ async fn find_depth(
     Ok((least, None))
 }
 
-/// Checks that all sources are replicas of the same primary. Returns its name if they have recorded
-/// it.
-async fn check_sources(sources: &Sources, has_record: &[bool]) -> Result<Option<String>> {
-    let (mut first_home, mut address) = (None, None);
+/// Checks that all sources are replicas of the same primary. Returns the names that they
+/// have recorded for it, which differ if one has missed a rename.
+async fn check_sources(sources: &Sources, has_record: &[bool]) -> Result<BTreeSet<String>> {
+    let (mut first_home, mut addresses) = (None, BTreeSet::new());
     for (copy, has_record) in sources.0.iter().zip(has_record) {
         Box::pin(UsedLayers::check_source(&copy.link.copy)).await?;
         let message = match copy.link.pass_record().await? {
@@ -340,17 +350,14 @@ async fn check_sources(sources: &Sources, has_record: &[bool]) -> Result<Option<
             // An interrupted restore has made it follow the new primary.
             Some(record) if Some(&record.home) == copy.link.home_id().await?.as_ref() => continue,
             Some(record) if *first_home.get_or_insert(record.home.clone()) == record.home => {
-                address = address.or(record.address);
+                addresses.extend(record.address);
                 continue;
             }
-            Some(_) => {
-                "the replicas follow different primaries, so nothing was restored; name only the current ones, and keep \
-                 the others, which can have the only copy of a write"
-            }
+            Some(_) => DIFFERENT_PRIMARIES,
         };
         return Err(Error::invalid_input(message).with_store(&copy.link.copy));
     }
-    Ok(address)
+    Ok(addresses)
 }
 
 fn wrong_source(member: &Member<'_>, record: &Record) -> Error {

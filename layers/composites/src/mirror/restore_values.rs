@@ -207,6 +207,11 @@ impl Sources {
         Ok(())
     }
 
+    /// Returns `true` if the newest state of `key` is a value.
+    pub(super) async fn has_value(&self, key: &Key) -> Result<bool> {
+        Ok(self.source(0, key).await?.is_some())
+    }
+
     /// Returns the first key that was written or deleted in the primary after its restore.
     pub(super) async fn first_change(&self) -> Result<Option<Key>> {
         let (first, changed) = (&self.0[0], Mutex::new(None::<Key>));
