@@ -12,7 +12,9 @@ use futures_util::FutureExt;
 use tokio::time;
 
 pub(crate) use self::{
-    section::{Finding, Health, Row, Section, ago, rounded, since, verdict},
+    section::{
+        Finding, Health, MAX_CLOCK_DIFFERENCE, Row, Section, ago, is_in_future, rounded, since, verdict,
+    },
     survey::Survey,
 };
 use crate::exit::{CliError, EXIT_FAILED};

@@ -13,7 +13,7 @@ use leasehold::{
 use super::Part;
 use crate::{
     exit::CliError,
-    health::{self, snapshots::MAX_CLOCK_DIFFERENCE},
+    health::{self, MAX_CLOCK_DIFFERENCE},
     output,
     progress::Progress,
     snapshot::{has_predecessor, may_lack_cold_data},

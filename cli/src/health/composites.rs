@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use indicatif::HumanBytes;
 use leasehold::layers::{CopyStatus, MirrorStore, PartitionedStore, TieredStore};
 
-use super::{Health, Section, ago, since};
+use super::{Health, Section, ago, is_in_future, since};
 use crate::{exit::CliError, output};
 
 pub(crate) async fn mirrors(mirrors: &[MirrorStore], max_age: Duration) -> Result<Section, CliError> {
@@ -25,6 +25,9 @@ pub(crate) async fn mirrors(mirrors: &[MirrorStore], max_age: Duration) -> Resul
             }
             (.., None) => {
                 (section.warning(format!("Replica {copy} was never complete"), NEXT_STEP), "never complete")
+            }
+            _ if last_pass.is_some_and(is_in_future) => {
+                (section.unknown_age(&format!("The last sync of replica {copy}"), NEXT_STEP), "complete")
             }
             (.., Some(age)) if age > max_age => (
                 section.warning(format!("Replica {copy} was last compared {}", ago(age)), NEXT_STEP),
@@ -55,6 +58,8 @@ pub(crate) async fn tiers(tiers: &[TieredStore], max_age: Duration) -> Result<Se
                 unreadable => format!("{} of the tiers cannot be read", output::values(unreadable)),
             };
             (section.problem(fact, "see leasehold tier status"), "incomplete")
+        } else if is_in_future(pass.ended) {
+            (section.unknown_age("The last run of the tiers", NEXT_STEP), "complete")
         } else if age > max_age {
             (section.warning(format!("The last run of the tiers was {}", ago(age)), NEXT_STEP), "overdue")
         } else {

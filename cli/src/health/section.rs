@@ -6,6 +6,9 @@ use leasehold::{Clock, SystemClock};
 
 use crate::{exit::CliError, html::Html, output};
 
+/// The largest expected difference between the clocks of hosts and stores.
+pub(crate) const MAX_CLOCK_DIFFERENCE: Duration = Duration::from_secs(10 * 60);
+
 /// The state of a row or of a section, from the best to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Health {
@@ -87,6 +90,12 @@ impl Section {
         self.findings.push(Finding { health: Health::Warning, fact, detail: detail.into() });
         Health::Warning
     }
+
+    /// Reports an `event` with a time in the future, which would otherwise never become overdue.
+    pub(crate) fn unknown_age(&mut self, event: &str, next_step: &str) -> Health {
+        let fact = format!("{event} has a time in the future, so its age is unknown");
+        self.warning(fact, format!("check the clocks, and {next_step}"))
+    }
 }
 
 /// Returns a text such as `2 problems, 1 warning`.
@@ -120,4 +129,9 @@ pub(crate) fn ago(age: Duration) -> String {
 /// Returns the time since `time`, or zero if it is in the future.
 pub(crate) fn since(time: SystemTime) -> Duration {
     SystemClock.wall().duration_since(time).unwrap_or_default()
+}
+
+/// Returns `true` if only a wrong clock can explain `time`.
+pub(crate) fn is_in_future(time: SystemTime) -> bool {
+    time > SystemClock.wall() + MAX_CLOCK_DIFFERENCE
 }

@@ -3,16 +3,11 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use indicatif::HumanBytes;
-use leasehold::{
-    Clock, SystemClock,
-    snapshots::{Snapshot, UnfinishedSnapshot},
-};
+use leasehold::snapshots::{Snapshot, UnfinishedSnapshot};
 
-use super::{Health, Section, ago, since};
+use super::{Health, Section, ago, is_in_future, since};
 
 const NEXT_STEP: &str = "run leasehold snapshot create";
-/// The largest expected difference between the clocks of hosts and stores.
-pub(crate) const MAX_CLOCK_DIFFERENCE: Duration = Duration::from_secs(10 * 60);
 
 pub(crate) fn section(
     finished: &[Snapshot],
@@ -31,10 +26,8 @@ pub(crate) fn section(
         let (health, state) = if !snapshot.is_complete() {
             let fact = format!("The newest snapshot of {source} is incomplete");
             (section.problem(fact, format!("it lacks {}", snapshot.missing)), "incomplete")
-        } else if snapshot.started > SystemClock.wall() + MAX_CLOCK_DIFFERENCE {
-            let fact =
-                format!("The newest snapshot of {source} has a time in the future, so its age is unknown");
-            (section.warning(fact, "check the clocks, and run leasehold snapshot create"), "complete")
+        } else if is_in_future(snapshot.started) {
+            (section.unknown_age(&format!("The newest snapshot of {source}"), NEXT_STEP), "complete")
         } else if age > max_age {
             (
                 section.warning(format!("The newest snapshot of {source} is from {}", ago(age)), NEXT_STEP),

@@ -189,7 +189,7 @@ pub(crate) async fn adopt_restored_blocks(store: &Store, old_homes: &[String]) -
             Ok(None) => {}
             Ok(Some(owner)) => output::print_error(&format!(
                 "warning: the blocks of log {name:?} stay those of {owner}, which still exists or cannot be checked; \
-                 for staging, restore a snapshot instead"
+                 for staging, restore a snapshot instead; if that store is lost, see `leasehold log repair --help`"
             )),
             Err(error) => output::print_error(&format!(
                 "warning: log {name:?} still needs `leasehold log repair --adopt`: {error}"

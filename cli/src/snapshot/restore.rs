@@ -2,7 +2,7 @@
 
 use clap::Args;
 use leasehold::{
-    Capability, Clock, Stack, SystemClock,
+    Capability, Stack,
     safety::Identity,
     snapshots::{RestoreStats, SnapshotProgress},
 };
@@ -13,7 +13,7 @@ use crate::{
     adopt::{refuse_cloned_follower, warn_of_cloned_namespaces},
     data::destination,
     exit::{CliError, EXIT_NEGATIVE},
-    health::snapshots::MAX_CLOCK_DIFFERENCE,
+    health::is_in_future,
     ids,
     log::{FoundLogs, check_recovered_logs},
     old_copy, output, store,
@@ -88,12 +88,17 @@ impl RestoreArgs {
             Err(error) if error.kind() != leasehold::ErrorKind::StoreNotFound => return Err(error.into()),
             _ => {}
         }
-        if self.replace && self.snapshot.is_none() && snapshot.is_of_another_store(&destination).await? {
-            return Err(CliError::usage(format!(
-                "snapshot {} is not of {destination}, so nothing was overwritten; check both URLs, and name \
-                 the snapshot only if it is the right one",
-                snapshot.id
-            )));
+        if self.snapshot.is_none() && snapshot.is_of_another_store(&destination).await? {
+            let fact = format!("snapshot {} is not of {destination}", snapshot.id);
+            if self.replace {
+                return Err(CliError::usage(format!(
+                    "{fact}, so nothing was overwritten; check both URLs, and name the snapshot only if it is the \
+                     right one"
+                )));
+            }
+            output::print_error(&format!(
+                "warning: {fact}, so the values of two stores are mixed; check both URLs"
+            ));
         }
         if Stack::from_url(&self.repository)?.encrypts() && !Stack::from_url(url)?.encrypts() {
             destination::warn_of_plain_text(&destination.to_string());
@@ -142,7 +147,7 @@ impl RestoreArgs {
         if !self.dry_run {
             Box::pin(warn_of_cloned_namespaces(&destination)).await;
         }
-        if self.skip_ids.is_none() && snapshot.started > SystemClock.wall() + MAX_CLOCK_DIFFERENCE {
+        if self.skip_ids.is_none() && is_in_future(snapshot.started) {
             ids::warn_of_clock();
         }
         if stats.is_opaque {

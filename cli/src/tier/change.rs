@@ -178,9 +178,11 @@ pub(super) async fn recover(arguments: RecoverArgs, url: Option<String>) -> Resu
         output::print_note(
             "ids in a further namespace may repeat; to raise them, run leasehold adopt with that layer",
         );
-        if !read_only && let Ok(opened) = stack.open_as_member().await {
-            note_outer_store(&opened.store).await;
-            adopt_recovered(&opened.store).await?;
+        if let Ok(opened) = recovered.open_as_member().await {
+            if !read_only {
+                note_outer_store(&opened.store).await;
+                adopt_recovered(&opened.store).await?;
+            }
             if code.is_ok() && !is_member(&opened.store).await.unwrap_or(true) {
                 let logs = FoundLogs::list(&opened.store, "").await?;
                 code = Box::pin(check_recovered_logs(&opened.store, &logs)).await.and(code);

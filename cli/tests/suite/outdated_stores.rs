@@ -176,6 +176,29 @@ fn released_store_deletes_no_block_of_the_new_one() {
 
 #[test]
 #[cfg(target_os = "linux")]
+fn check_warns_of_a_sync_or_tier_run_in_the_future() {
+    let Some(library) = crate::faketime::faketime_library() else { return };
+    for store in ["{ home = 'data', copies = ['replica'] }", "{ hot = 'data', cold = 'cold' }"] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{store}"; $LH put a 1; LD_PRELOAD={library:?} FAKETIME=+400d $LH maintain"#
+        ));
+        assert!(workspace.run("$LH check").expect(1).stderr.contains("in the future"), "{store}");
+        workspace.run("$LH maintain; $LH check").expect(0);
+    }
+}
+
+#[test]
+fn restore_into_another_saved_store_warns() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; $LH put a 1; $LH snapshot create backup; $LH init other-backup
+        $LH init other; $LH --store other put b 1; $LH --store other snapshot create other-backup"#,
+    );
+    assert!(!workspace.run("$LH snapshot restore backup").expect(0).stderr.contains("warning"));
+    assert!(workspace.run("$LH snapshot restore other-backup").expect(0).stderr.contains("is not of"));
+}
+
+#[test]
+#[cfg(target_os = "linux")]
 fn check_follows_the_order_of_snapshots_and_not_their_times() {
     let Some(library) = crate::faketime::faketime_library() else { return };
     let workspace = workspace(&format!(
@@ -237,6 +260,7 @@ fn restore_over_the_cold_segments_of_a_log_needs_a_repair() {
             seq 3000 | $LH log append jobs; $LH maintain; $LH snapshot create backup
             {resize}; seq 3001 6000 | $LH log append jobs; $LH maintain; rm -r data"#
         ));
+        assert!(workspace.run("$LH tier recover trial cold").expect(0).stderr.contains("cannot be used"));
         assert!(workspace.run("$LH tier recover").expect(0).stderr.contains("cannot be used"));
         assert!(workspace.run("$LH snapshot restore backup").expect(4).stderr.contains("not whole: jobs"));
         workspace.run(&format!("{resize}; $LH log repair jobs --cut; seq 6000 > all")).expect(0);
