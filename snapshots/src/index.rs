@@ -140,14 +140,7 @@ pub(crate) async fn read_part(
         let message = format!("the index of snapshot {snapshot} is damaged; use another snapshot");
         Error::new(ErrorKind::Corrupt, message).with_context("get", &Key::new(&key).expect("a valid key"))
     };
-    let Some(object) = store.get(&key).await? else {
-        if Catalog::read(store).await.is_ok_and(|catalog| catalog.deleted.iter().any(|id| id == snapshot)) {
-            return Err(Error::conflict(format!(
-                "another process has deleted snapshot {snapshot}; try again"
-            )));
-        }
-        return Err(damaged());
-    };
+    let object = store.get(&key).await?.ok_or_else(damaged)?;
     let part = object.bytes().await?;
     let end = part.iter().position(|byte| *byte == b'\n').ok_or_else(damaged)?;
     let (header, lines) = (&part[..end], &part[end + 1..]);

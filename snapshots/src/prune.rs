@@ -87,7 +87,8 @@ impl Prune {
     /// # Errors
     /// The errors of that method.
     pub async fn keep(self, count: usize) -> Result<PruneReport> {
-        self.keep_with_retries(&[(KeepRule::Last, count)]).await
+        let rules = &[(KeepRule::Last, count)];
+        self.with_retries(|catalog| self.keep_in(catalog, rules)).await
     }
 
     /// Works like [`keep`](Self::keep), but keeps each snapshot that one of `rules` chooses.
@@ -105,7 +106,7 @@ impl Prune {
                 "the rules would keep no snapshot; give one of them a number above 0",
             ));
         }
-        self.keep_with_retries(rules).await
+        self.with_retries(|catalog| self.keep_in(catalog, rules)).await
     }
 
     /// Works like [`SnapshotRepository::delete`](crate::SnapshotRepository::delete).
@@ -113,7 +114,10 @@ impl Prune {
     /// # Errors
     /// The errors of that method.
     pub async fn delete(self, ids: &[String]) -> Result<PruneReport> {
-        let catalog = read_current(&self.repository).await?;
+        self.with_retries(|catalog| self.delete_in(catalog, ids)).await
+    }
+
+    async fn delete_in(&self, catalog: Catalog, ids: &[String]) -> Result<PruneReport> {
         let delete = |catalog: &mut Catalog| {
             let is_changed = catalog.delete(ids);
             match ids.iter().find(|id| catalog.find(id).is_some()) {
@@ -126,11 +130,14 @@ impl Prune {
         self.apply(&catalog, ids, delete, PruneReport::default()).await
     }
 
-    async fn keep_with_retries(&self, rules: &[(KeepRule, usize)]) -> Result<PruneReport> {
+    async fn with_retries<F>(&self, prune: impl Fn(Catalog) -> F) -> Result<PruneReport>
+    where
+        F: Future<Output = Result<PruneReport>>,
+    {
         let mut attempt = 1;
         loop {
             let catalog = read_current(&self.repository).await?;
-            match self.keep_in(&catalog, rules).await {
+            match prune(catalog.clone()).await {
                 // Another process may have deleted a snapshot that this one was reading.
                 Err(error)
                     if matches!(error.kind(), ErrorKind::Conflict | ErrorKind::Corrupt)
@@ -144,7 +151,7 @@ impl Prune {
         }
     }
 
-    async fn keep_in(&self, catalog: &Catalog, rules: &[(KeepRule, usize)]) -> Result<PruneReport> {
+    async fn keep_in(&self, catalog: Catalog, rules: &[(KeepRule, usize)]) -> Result<PruneReport> {
         let stored = StoredData::list(&self.repository).await?;
         let histories = histories(&self.repository, catalog.snapshots.clone()).await?;
         let mut report = PruneReport { shared_names: shared_names(&histories), ..PruneReport::default() };
@@ -162,7 +169,8 @@ impl Prune {
                 let reasons = self.choose(&history, rules, &stored, &mut report.damaged).await?;
                 match self.verify_successor(&history, &reasons).await? {
                     Some((successor, keys)) => {
-                        let mut found = with_same_damage(&self.repository, catalog, successor, &keys).await?;
+                        let mut found =
+                            with_same_damage(&self.repository, &catalog, successor, &keys).await?;
                         found.retain(|(id, _)| report.damaged.iter().all(|(known, _)| known != id));
                         report.damaged.extend(found);
                     }
@@ -194,7 +202,7 @@ impl Prune {
             }
             Ok(catalog.set_all_damaged(&damaged) | catalog.delete(&old))
         };
-        let mut report = self.apply(catalog, &old, delete, report).await?;
+        let mut report = self.apply(&catalog, &old, delete, report).await?;
         report
             .kept
             .retain(|(snapshot, reasons)| !reasons.is_empty() && !report.deleted.contains(&snapshot.id));

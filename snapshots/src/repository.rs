@@ -233,7 +233,6 @@ impl SnapshotRepository {
     ///
     /// # Errors
     /// - [`Corrupt`](leasehold_core::ErrorKind::Corrupt) if the index of the snapshot is damaged.
-    /// - [`Conflict`](leasehold_core::ErrorKind::Conflict) if the snapshot was just deleted.
     /// - [`PermissionDenied`](leasehold_core::ErrorKind::PermissionDenied) if the repository lacks
     ///   an encryption key that the snapshot needs.
     /// - The error of the store.

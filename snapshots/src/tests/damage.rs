@@ -33,19 +33,6 @@ async fn incomplete_snapshot_is_stored_and_not_counted() {
 }
 
 #[tokio::test]
-async fn snapshot_that_was_deleted_meanwhile_is_not_damaged() {
-    let [source, target, _] = stores();
-    source.put("a", "1").await.unwrap();
-    let repository = repository(&target);
-    let old = repository.create(&source).await.unwrap();
-    let new = repository.create(&source).await.unwrap();
-    repository.prune(1).await.unwrap();
-    assert_eq!(repository.verify(&old).await.unwrap_err().kind(), ErrorKind::Conflict);
-    delete_below(&target, crate::index::INDEXES).await;
-    assert_eq!(repository.verify(&new).await.unwrap_err().kind(), ErrorKind::Corrupt);
-}
-
-#[tokio::test]
 async fn new_snapshot_copies_values_whose_data_is_missing() {
     let [source, target, _] = stores();
     source.put("small", "1").await.unwrap();

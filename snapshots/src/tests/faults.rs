@@ -192,6 +192,30 @@ async fn prune_keeps_the_data_of_a_snapshot_that_started_later() {
 }
 
 #[tokio::test]
+async fn deletion_beside_another_one_finds_no_damage() {
+    let [source, target, _] = stores();
+    source.put("a", "1").await.unwrap();
+    let mut ids = Vec::new();
+    for _ in 0..3 {
+        ids.push(repository(&target).create(&source).await.unwrap().id);
+    }
+    let faults = FaultInjection::new();
+    // Two reads are of the catalog, and the third one is of the index of the second snapshot.
+    for _ in 0..2 {
+        faults.hold(OperationKind::Get).open();
+    }
+    let gate = faults.hold(OperationKind::Get);
+    let slower = repository(&target.clone().layer(faults));
+    let delete_second = async {
+        gate.arrived().await;
+        repository(&target).delete(&ids[1..2]).await.unwrap();
+        gate.open();
+    };
+    let (report, ()) = tokio::join!(slower.pruning().delete(&ids[..1]), delete_second);
+    assert_eq!(report.unwrap().deleted, ids[..1]);
+}
+
+#[tokio::test]
 async fn slower_process_that_continues_the_same_snapshot_stops() {
     let [source, target, _] = stores();
     for key in 0..9 {
