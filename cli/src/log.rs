@@ -25,7 +25,9 @@ pub(crate) use addresses::{absolute, check as check_address, opener, opener_with
 pub(crate) use blocks::{ENCRYPT_ADVICE, block_problems, unencrypted_store};
 pub(crate) use found::{FoundLogs, block_stores};
 pub(crate) use manage::compact;
-pub(crate) use repair::{adopt_restored_blocks, check_recovered_logs, cut_restored_logs};
+pub(crate) use repair::{
+    adopt_restored_blocks, check_recovered_logs, cut_new_gaps, cut_restored_logs, find_whole_logs,
+};
 pub(crate) use show::describe_retention;
 
 use self::place::Place;

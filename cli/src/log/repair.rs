@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use clap::{ArgAction, Args};
 use futures_util::TryStreamExt;
 use leasehold::{
-    Error, Result, Stack, Store,
+    Error, ErrorKind, Result, Stack, Store,
     log::{
         Cut, Log,
         backup::{self, LogKey},
@@ -197,6 +197,40 @@ pub(crate) async fn adopt_restored_blocks(store: &Store, old_homes: &[String]) -
         }
     }
     Ok(())
+}
+
+/// Returns those of the `logs` that have no gaps, each with its name.
+pub(crate) async fn find_whole_logs(store: &Store, logs: &FoundLogs) -> Vec<(String, Log)> {
+    let mut whole = Vec::new();
+    for (name, log) in logs.open(store, &opener()).await {
+        if let Ok(log) = log
+            && log.find_gaps().await.is_ok_and(|gaps| gaps.is_empty())
+        {
+            whole.push((name, log));
+        }
+    }
+    whole
+}
+
+/// Repairs `logs` that were whole before they received old keys. Returns `false` if any was cut off.
+///
+/// Writers would otherwise append behind the gap, where no reader arrives.
+pub(crate) async fn cut_new_gaps(logs: &[(String, Log)]) -> Result<bool> {
+    let mut is_lossless = true;
+    for (name, log) in logs {
+        let has_gaps = match log.find_gaps().await {
+            // The keys of a lost resize have returned.
+            Err(error) if error.kind() == ErrorKind::Corrupt => true,
+            gaps => !gaps?.is_empty(),
+        };
+        if has_gaps {
+            for cut in log.cut_at_gaps().await? {
+                report(name, &cut, false);
+                is_lossless &= cut.is_lossless;
+            }
+        }
+    }
+    Ok(is_lossless)
 }
 
 /// Fails if a recovery has mixed old and new keys of one of the `logs`, so that it needs a repair.

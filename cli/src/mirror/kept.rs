@@ -21,7 +21,7 @@ use super::StackArgs;
 use crate::{
     duration,
     exit::{CliError, EXIT_FAILED, EXIT_NEGATIVE},
-    log::diverged,
+    log::{FoundLogs, cut_new_gaps, diverged, find_whole_logs},
     output,
 };
 
@@ -78,7 +78,7 @@ impl KeptArgs {
 
 impl RecoverArgs {
     pub(super) async fn run(self, url: Option<String>) -> Result<u8, CliError> {
-        let (stack, OpenStack { mirrors, .. }) = self.stack.open_stack(url).await?;
+        let (stack, OpenStack { store, mirrors, .. }) = self.stack.open_stack(url).await?;
         let mut chosen = Vec::new();
         for mirror in &mirrors {
             chosen.extend(self.choose(mirror).await?.into_iter().map(|value| (mirror, value)));
@@ -109,6 +109,11 @@ impl RecoverArgs {
                  with leasehold mirror kept --get ID"
             ));
         }
+        let mut logs = FoundLogs::default();
+        for (_, value) in chosen.iter().filter(|_| !self.dry_run) {
+            logs.add(value.key.strip_prefix(&stack.key_prefix()).unwrap_or_default());
+        }
+        let whole_logs = Box::pin(find_whole_logs(&store, &logs)).await;
         for (mirror, value) in &chosen {
             if Box::pin(diverged::is_compacted_slot(&stack, mirror.store(), value)).await? {
                 skipped_slots += 1;
@@ -125,9 +130,15 @@ impl RecoverArgs {
                     "{:?} was not replaced, because it is intact, and its value in the trash is damaged",
                     value.key
                 ));
-            } else if self.dry_run || Box::pin(mirror.recover(value)).await? {
+            } else if !value.is_refused().await? && (self.dry_run || Box::pin(mirror.recover(value)).await?) {
                 recovered += 1;
                 print(value, self.stack.json)?;
+            } else if LogKey::parse(&value.key).is_some() {
+                code = EXIT_FAILED;
+                output::print_error(&format!(
+                    "{:?} was not replaced, because its log has a later state; see `leasehold log show`",
+                    value.key
+                ));
             } else {
                 code = EXIT_FAILED;
                 output::print_error(&format!(
@@ -136,6 +147,9 @@ impl RecoverArgs {
                     value.key
                 ));
             }
+        }
+        if !Box::pin(cut_new_gaps(&whole_logs)).await? {
+            code = EXIT_FAILED;
         }
         if skipped_slots > 0 {
             // Each compaction puts slots into the trash, so only a chosen one is a failure.

@@ -13,7 +13,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Identity, Refusal,
-    identity::COPY_ADVICE,
     origin::Descent,
     store_id::{Records, StoreId},
 };
@@ -65,7 +64,7 @@ impl Pair {
             Descent::Copy { .. } if is_old => {
                 let message = format!(
                     "{decider} is an old copy of another store, so nothing was deleted or overwritten in \
-                     {target}; use the current store, or {COPY_ADVICE}"
+                     {target}; use the current store, or see `leasehold adopt --help`"
                 );
                 return Err(Error::invalid_input(message).with_refusal(Refusal::Copy));
             }

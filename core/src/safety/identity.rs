@@ -176,15 +176,12 @@ impl Identity {
     /// Returns the error with which work in a `shared` store refuses `copy`.
     pub fn refuse_copy(copy: &Store, shared: &Store) -> Error {
         let message = format!(
-            "{copy} is a clone of another store, so nothing was deleted or overwritten in {shared}; {COPY_ADVICE}"
+            "{copy} is a clone of another store, so nothing was deleted or overwritten in {shared}; run `leasehold \
+             adopt` if the original is never used again, or `leasehold detach` to use both"
         );
         Error::invalid_input(message).with_refusal(Refusal::Copy)
     }
 }
-
-/// The next step for a clone.
-pub(super) const COPY_ADVICE: &str =
-    "run `leasehold adopt` if the original is never used again, or `leasehold detach` to use both";
 
 impl Records {
     pub(super) fn origin(&self) -> Origin {

@@ -48,6 +48,20 @@ impl KeptCopy {
         let attributes = self.source.original(&object)?.attributes;
         Ok((object.body, attributes))
     }
+
+    /// Returns `true` if [`recover`](super::MirrorStore::recover) would return `false`.
+    ///
+    /// # Errors
+    /// The error of the primary.
+    #[doc(hidden)]
+    pub async fn is_refused(&self) -> Result<bool> {
+        Ok(self.is_refused_by(self.source.home.head(&self.key).await?.as_ref()))
+    }
+
+    fn is_refused_by(&self, current: Option<&Metadata>) -> bool {
+        // A repair has kept the same write with other bytes. That is no older state.
+        InternalFolder::is_coordination(&self.key) && current.is_some_and(|it| it.version != self.version)
+    }
 }
 
 impl MirrorCopy {
@@ -73,9 +87,7 @@ impl MirrorCopy {
     pub(super) async fn recover(&self, value: &KeptCopy) -> Result<bool> {
         let key = &value.key;
         let current = self.home.head(key).await?;
-        // A repair has kept the same write with other bytes. That is no older state.
-        let is_other_write = current.as_ref().is_some_and(|current| current.version != value.version);
-        if is_other_write && InternalFolder::is_coordination(key) {
+        if value.is_refused_by(current.as_ref()) {
             return Ok(false);
         }
         // The replica must have the current value, so that it can move it to the trash in turn.

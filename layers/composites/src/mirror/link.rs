@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use leasehold_core::{
-    Change, Error, Json, Key, Result, Store,
+    Change, Error, Json, Result, Store,
     safety::{Frame, Gate, GateOptions, Identity, KeptValues, Refusal, StoreId},
 };
 use serde::{Deserialize, Serialize};
@@ -74,6 +74,15 @@ impl Link {
             false => Box::pin(self.gates().open(options.gate)).await,
         };
         self.tie(gate, is_tied).await
+    }
+
+    /// Works like [`open_gate`](Self::open_gate), and repeats the refusal of an earlier sync.
+    pub(super) async fn open_gate_of_sync(&self, options: MirrorOptions) -> Result<Gate> {
+        let gate = self.open_gate(options).await?;
+        if !options.accepts_older_home {
+            self.check_was_not_older().await?;
+        }
+        Ok(gate)
     }
 
     /// Works like [`open_gate`](Self::open_gate), but writes only if the stores meet for the first
@@ -161,12 +170,13 @@ impl Link {
     }
 
     /// Returns the error for a key whose value in the primary is older than its copy.
-    pub(super) fn older_home(&self, key: &Key) -> Error {
+    pub(super) fn older_home(&self, key: &str) -> Error {
         let Self { home, copy, .. } = self;
         Error::invalid_input(format!(
-            "{home} has an older value of {key:?} than its replica {copy}, so the replica was not changed further; \
-             {OLDER_HOME_ADVICE}"
+            "{home} has an older value of {key:?} than its replica {copy}, or had one in the last sync, so the \
+             replica was not changed further; {OLDER_HOME_ADVICE}"
         ))
+        .with_refusal(Refusal::OldCopy)
     }
 
     /// Returns the key of the random ID of the primary.

@@ -6,6 +6,8 @@ use leasehold_core::{Capability, Clock, Key, Metadata, StorageAdapter, safety::I
 
 /// The largest error of the difference between two times of one store.
 const TIME_RESOLUTION: Duration = Duration::from_secs(2);
+/// The folders with the records of sequences and of counters.
+const SEQUENCES: [&str; 2] = ["_cluster/ids/", "_cluster/counters/"];
 
 /// A write of this process that the primary has acknowledged.
 ///
@@ -15,6 +17,8 @@ const TIME_RESOLUTION: Duration = Duration::from_secs(2);
 pub(crate) enum OwnWrite {
     /// Nothing is known about the previous value.
     Unchecked,
+    /// The key did not exist when the write started.
+    Created { started: SystemTime },
     /// The primary had no write of the key between these two times.
     Checked {
         /// The time of the previous value, or `None` if the key did not exist.
@@ -34,7 +38,7 @@ impl OwnWrite {
     ) -> Self {
         let started = clock.wall();
         if if_absent {
-            return Self::Checked { previous: None, started };
+            return Self::Created { started };
         }
         // On a bucket, the read would double the time of the write, and times are only seconds.
         if !home.capabilities().supports(Capability::UniqueVersions) {
@@ -52,6 +56,7 @@ impl OwnWrite {
     pub(super) fn supersedes(self, copied: &Metadata) -> bool {
         match self {
             Self::Unchecked => true,
+            Self::Created { started } => copied.modified >= Some(started),
             Self::Checked { previous, started } => {
                 copied.modified.is_some_and(|written| Some(written) <= previous || written >= started)
             }
@@ -71,10 +76,17 @@ impl OwnWrite {
     ) -> bool {
         // Their writes are conditional. Other values can have a time long before they appear.
         let is_record = InternalFolder::is_coordination(key) || InternalFolder::Snapshots.contains(key);
-        let Self::Checked { previous: Some(previous), started } = self else { return false };
+        let (previous, started) = match self {
+            Self::Checked { previous: previous @ Some(_), started } => (previous, started),
+            // The replica can have missed the deletion of any key, but sequences are never deleted.
+            Self::Created { started } if SEQUENCES.iter().any(|folder| key.contains(folder)) => {
+                (None, started)
+            }
+            _ => return false,
+        };
         let age = copied
             .modified
-            .filter(|time| *time > previous)
+            .filter(|time| Some(*time) > previous)
             .and_then(|time| current.modified?.duration_since(time).ok());
         is_record
             && age

@@ -77,7 +77,7 @@ impl MirrorCopy {
         unmerged: u64,
         stats: &Mutex<MirrorStats>,
     ) -> Result<()> {
-        let gate = self.link.open_gate(options).await.inspect_err(|_| self.gate.close())?;
+        let gate = self.link.open_gate_of_sync(options).await.inspect_err(|_| self.gate.close())?;
         let passes = self.link.pass_record().await?.map_or(0, |record| record.passes);
         let previous = self.link.report().await?.index;
         let (overflows, omitted) = (self.due.overflows(), OmittedNames::default());
@@ -99,7 +99,8 @@ impl MirrorCopy {
         let report = PassReport {
             passes,
             omitted: omitted.count(),
-            error: result.as_ref().err().map(ToString::to_string),
+            // A contested replica mixes the values of two states, so it is no complete backup.
+            error: result.clone().and_then(|()| gate.check_uncontested()).err().map(|it| it.to_string()),
             index: if result.is_ok() { index.next } else { previous },
             ..pass.report.into_inner()
         };
@@ -144,7 +145,11 @@ impl Pass<'_> {
         let mut stats = self.stats.lock();
         stats.compared += 1;
         match result {
-            Ok((Copied::HomeIsOlder, _)) => return Err(self.copy.link.older_home(&pair.key)),
+            Ok((Copied::HomeIsOlder, _)) => {
+                // In a bucket, a slow upload has the time of its start, so the next sync decides again.
+                self.report.lock().older = self.copy.has_unique_versions().then(|| pair.key.to_string());
+                return Err(self.copy.link.older_home(&pair.key));
+            }
             Ok((copied, stored)) => {
                 stats.copied += u64::from(matches!(copied, Copied::Written { .. }));
                 stats.deleted += u64::from(matches!(copied, Copied::Deleted { .. }));

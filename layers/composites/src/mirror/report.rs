@@ -21,6 +21,9 @@ pub(super) struct PassReport {
     /// The error that ended the sync before the last key.
     pub(super) error: Option<String>,
     pub(super) index: IndexLocation,
+    /// A key whose value was older in the primary. A later write of it would hide that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) older: Option<String>,
 }
 
 impl PassReport {
@@ -49,6 +52,11 @@ impl Link {
             }
             report => report.map_err(|error| error.with_store(&self.copy)),
         }
+    }
+
+    /// Refuses a primary in which the last sync has found an older value.
+    pub(super) async fn check_was_not_older(&self) -> Result<()> {
+        self.report().await?.older.map_or(Ok(()), |key| Err(self.older_home(&key)))
     }
 
     pub(super) async fn put_report(&self, content: &PassReport) -> Result<()> {

@@ -152,9 +152,13 @@ impl MirrorStore {
     ///
     /// # Errors
     /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if a replica has seen a
-    /// later sync than the primary, or another primary.
+    /// later sync than the primary, or another primary, or if the last sync has found an older value.
     pub async fn check_age(&self) -> Result<()> {
-        try_join_all(self.copies.iter().map(|copy| copy.link.check_age())).await.map(drop)
+        let checks = self.copies.iter().map(|copy| async {
+            copy.link.check_age().await?;
+            copy.link.check_was_not_older().await
+        });
+        try_join_all(checks).await.map(drop)
     }
 
     /// Makes a clone of the primary the original, as after a move to another disk.

@@ -74,7 +74,7 @@ impl MirrorCopy {
         check: &Mutex<MirrorCheck>,
     ) -> Result<()> {
         let gate = match mode {
-            CheckMode::Heal(options) => Some((self.link.open_gate(options).await?, options)),
+            CheckMode::Heal(options) => Some((self.link.open_gate_of_sync(options).await?, options)),
             CheckMode::Versions | CheckMode::Contents => None,
         };
         let rules = gate.as_ref().map(|(gate, options)| CopyRules::of_repair(gate, *options));
