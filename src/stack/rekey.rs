@@ -167,7 +167,7 @@ impl Stack {
         self.check_may_rekey(false).await?;
         let levels = self.encrypted_levels();
         for level in levels.iter().rev().filter(|level| !level.is_frozen) {
-            level.rewriter(false, &AtomicU64::default()).await?.reinstate_current_key().await?;
+            level.reinstate_current_key().await?;
         }
         Ok(())
     }

@@ -8,12 +8,14 @@ use std::sync::OnceLock;
 use futures_util::future::try_join_all;
 use leasehold_core::{
     Bytes, Error, ErrorKind, Key, Result, Store, async_trait,
-    safety::{MissingKey, PutHook, Refusal, find_record},
+    safety::{FOLDER, MissingKey, PutHook, Refusal, find_record},
 };
 use leasehold_layers::KeyRing;
 
 /// The key of the list of snapshots in a repository.
 pub(super) const CATALOG: &str = "_snapshots/catalog";
+/// The folder of these records, in the one with all records of a store.
+const RECORDS: &str = "retired-keys/";
 
 /// The record for one key. It exists in a store that has retired the key.
 #[derive(Clone, Debug)]
@@ -26,12 +28,17 @@ pub(super) struct Retirement {
 impl Retirement {
     /// Returns the record for the key `id`, or `None` if `keys` lacks it.
     pub(super) fn of(keys: &KeyRing, id: &str) -> Option<Self> {
-        Some(Self { id: id.to_owned(), name: format!("retired-keys/{id}-{:016x}", keys.fingerprint(id)?) })
+        Some(Self { id: id.to_owned(), name: format!("{RECORDS}{id}-{:016x}", keys.fingerprint(id)?) })
     }
 
     /// Returns the record for the key that encrypts.
     pub(super) fn of_first(keys: &KeyRing) -> Self {
         keys.ids().next().and_then(|id| Self::of(keys, id)).expect("a ring has a key")
+    }
+
+    /// Returns `true` if `key` is such a record. Its content is never needed.
+    pub(super) fn is_record(key: &str) -> bool {
+        key.split_once(RECORDS).is_some_and(|(folder, _)| folder.ends_with(FOLDER))
     }
 
     pub(super) async fn exists_in(&self, store: &Store) -> Result<bool> {
@@ -42,12 +49,16 @@ impl Retirement {
     }
 
     pub(super) async fn write(&self, store: &Store) -> Result<()> {
-        store.put(self.key_in(store).await, Bytes::new()).await?;
+        store.put(find_record(store, &self.name).await.0 + &self.name, Bytes::new()).await?;
         store.flush().await
     }
 
     pub(super) async fn delete(&self, store: &Store) -> Result<()> {
-        store.delete(self.key_in(store).await).await?;
+        let folder = find_record(store, &self.name).await.0;
+        // A combined store that the store has left, and can form again, has used the deeper folder.
+        for folder in [folder.clone(), folder + FOLDER] {
+            store.delete(folder + &self.name).await?;
+        }
         store.flush().await
     }
 
@@ -72,10 +83,6 @@ impl Retirement {
     /// Returns `false` if a layer has failed to read a record of its own.
     fn is_subject_of(&self, error: &Error) -> bool {
         error.key().is_none_or(|key| key.ends_with(&self.name))
-    }
-
-    async fn key_in(&self, store: &Store) -> String {
-        find_record(store, &self.name).await.0 + &self.name
     }
 }
 

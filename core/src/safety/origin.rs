@@ -253,6 +253,11 @@ impl Origin {
     pub(super) async fn renew(&self) -> Result<()> {
         // An adoption also replaces records that cannot be read.
         let parent = self.name_of_original().await.unwrap_or_default();
+        if self.has_stamps() {
+            for stamp in self.store.list(self.key(STAMP)).await? {
+                self.store.delete(stamp.key).await?;
+            }
+        }
         self.store.put(self.key(WITNESS), self.store.environment().random_id()).await?;
         self.write(parent).await
     }

@@ -12,6 +12,7 @@ use leasehold_layers::Encrypt;
 use super::{RekeyReport, Uses, is_in_trash, rewrite::Rewriter, scan};
 use crate::stack::{
     Stack,
+    retired_keys::Retirement,
     settings::{EncryptSettings, LayerSettings},
     source::Source,
 };
@@ -45,6 +46,18 @@ impl EncryptedLevel<'_> {
         let current = KeyId::new(&self.settings.keys[0].id).expect("the layer has accepted the id");
         let (prefix, atomic_prefix) = self.prefixes();
         Ok(Rewriter { below, encrypted, keys, current, prefix, atomic_prefix, is_dry_run, checked })
+    }
+
+    /// Allows the current key again, also in the stores that can leave a combined store below.
+    pub(super) async fn reinstate_current_key(&self) -> Result<()> {
+        self.rewriter(false, &AtomicU64::default()).await?.reinstate_current_key().await?;
+        let (below, retirement) = (self.below(), Retirement::of_first(&self.settings.key_ring()?));
+        let mut remaining = below.members_in_use().await;
+        while let Some(stack) = remaining.pop() {
+            remaining.extend(stack.members_in_use().await);
+            retirement.delete(&stack.open_as_member().await?.store).await?;
+        }
+        Ok(())
     }
 
     /// Returns the start of the keys that the layer receives, and that of a layer `atomic` outside.
@@ -88,7 +101,7 @@ impl EncryptedLevel<'_> {
                 let is_unused = !below.source.members().is_empty()
                     && Origin::folder_of(&key) == Some("_leasehold/encoded/");
                 // The cache of a tiered store is only read for values that the cold store has, too.
-                if !is_unused && !key.contains("_leasehold/promoted/") {
+                if !is_unused && !Retirement::is_record(&key) && !key.contains("_leasehold/promoted/") {
                     uses.entry((id, kind.unwrap_or(kind_of(&key)))).or_insert((0, key)).0 += 1;
                 }
             }

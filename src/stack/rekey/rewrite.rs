@@ -72,6 +72,7 @@ impl Rewriter<'_> {
                     Some(_) if Origin::is_record(&key) => origins.push((key, id)),
                     _ if id == self.current => {}
                     Some(_) => origins.push((key, id)),
+                    None if Retirement::is_record(&key) && self.keys.fingerprint(id.as_str()).is_none() => {}
                     None => writes.push(self.rewrite(key)),
                 }
             }
