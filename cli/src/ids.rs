@@ -28,7 +28,7 @@ write, and then uses them without access to the store.
 A range is printed as NAME:START-END:RECEIPT:CHECK, where END is the first id after the range. Pass \
 a range to `split` and `release` exactly as it was printed. Each range can be split or released \
 once. Ids that are neither used nor released, or are released in another store, are never allocated \
-again.
+again. A clone counts as another store only after `leasehold detach`.
 
 Example:
   leasehold ids allocate orders 1000")]

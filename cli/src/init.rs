@@ -8,7 +8,7 @@ use leasehold::{ErrorKind, OmittedNames, OpenStack, Stack, Store, store_url::Sto
 use serde_json::json;
 use tokio::time;
 
-use crate::{adopt::inner_first, exit::CliError, output, store};
+use crate::{adopt::inner_first, data::destination::warn_of_plain_followers, exit::CliError, output, store};
 
 /// The time for which an underlying store may delay the command.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -60,6 +60,7 @@ pub(crate) async fn run(arguments: InitArgs, url: String) -> Result<u8, CliError
         }
     }
     Box::pin(warn_of_missing_stores(&stack)).await;
+    warn_of_plain_followers(&stack);
     if arguments.json {
         output::print_json(&json!({"store": store.to_string(), "created": created}))?;
     } else if created {

@@ -7,7 +7,7 @@ use indicatif::HumanBytes;
 use leasehold::{
     Stack,
     layers::{RoutePlan, RouteStats},
-    safety::Frame,
+    safety::{Frame, Identity, MissingKey},
 };
 use serde_json::json;
 
@@ -75,7 +75,8 @@ pub(crate) async fn run(arguments: RoutesArgs) -> Result<u8, CliError> {
     }
     Box::pin(refuse_cloned_follower(&old)).await?;
     Box::pin(old_copy::refuse(&old)).await?;
-    if old.members().is_empty() && Box::pin(old.has_copy()).await.unwrap_or(false) {
+    let is_clone = Box::pin(old.has_copy()).await.ok();
+    if old.members().is_empty() && is_clone == Some(true) {
         return Err(CliError::usage(
             "the old store is a clone, so nothing was moved; run `leasehold adopt` if its original is never used \
              again, or `leasehold detach` to use both",
@@ -105,6 +106,9 @@ pub(crate) async fn run(arguments: RoutesArgs) -> Result<u8, CliError> {
             Progress::of_keys("values copied or deleted").follow(Box::pin(change.apply()), done).await?
         }
     };
+    if !dry_run && !plan.is_done && is_clone == Some(false) {
+        Box::pin(renew_origin(&new)).await?;
+    }
     if json {
         output::print_json(&json!({
             "values": plan.values,
@@ -121,6 +125,18 @@ pub(crate) async fn run(arguments: RoutesArgs) -> Result<u8, CliError> {
         output::print_line("the route has changed; start the processes with the new stack file")?;
     }
     Ok(0)
+}
+
+/// Keeps the store of `stack` an original, after a change of the route of one.
+///
+/// A route and a single store have separate records. Those that apply again have missed each move
+/// to another disk, and each new key.
+async fn renew_origin(stack: &Stack) -> Result<(), CliError> {
+    let store = stack.open_as_member().await?.store;
+    if Identity::is_clone(&store).await.unwrap_or_else(|error| MissingKey::of(&error).is_some()) {
+        Identity::adopt(&store).await?;
+    }
+    Ok(())
 }
 
 fn print_plan(plan: &RoutePlan, verb: &str) -> Result<(), CliError> {
@@ -144,19 +160,27 @@ fn print_plan(plan: &RoutePlan, verb: &str) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Fails if a route in `stack` hides keys, which a copy of the store lacks. Only warns with
+/// Fails if a route or partitions hide keys, which a copy of the store lacks. Only warns with
 /// `--skip-foreign`.
 pub(crate) async fn check_hidden_keys(stack: &Stack, skip_foreign: bool) -> Result<(), CliError> {
     // The route can be a replica that is down, and that the copy does not need.
-    let hidden = Box::pin(stack.keys_hidden_by_routes()).await.unwrap_or_default();
+    let mut hidden = Box::pin(stack.keys_hidden_by_routes()).await.unwrap_or_default();
+    let what = if hidden.is_empty() { "table of partitions" } else { "route" };
+    if !stack.members().is_empty()
+        && let Ok(opened) = Box::pin(stack.clone().without_writes().open_as_member()).await
+    {
+        for partitioned in &opened.partitioned {
+            hidden.extend(partitioned.find_hidden_key().await.unwrap_or_default());
+        }
+    }
     let Some((store, key)) = hidden.first() else { return Ok(()) };
-    let fact = format!("the route hides keys of {store}, such as {key:?}, so they are not copied");
+    let fact = format!("the {what} hides keys of {store}, such as {key:?}, so they are not copied");
     if skip_foreign {
         output::print_error(&format!("warning: {fact}"));
         return Ok(());
     }
     let message = format!(
-        "{fact}; move them from the URL of that store into the route, or add --skip-foreign if they are not needed"
+        "{fact}; move them from the URL of that store into the combined store, or add --skip-foreign if they are not needed"
     );
     Err(CliError::new(EXIT_FAILED, message))
 }

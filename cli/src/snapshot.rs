@@ -91,10 +91,12 @@ async fn warn_if_outdated(repository: &Stack) {
 
 /// Refuses an underlying store of a combined repository, in which intact snapshots look damaged.
 ///
-/// Also refuses a clone that may share some of these stores with its original, and a wrong key.
+/// Also refuses a missing layer of such a store, a wrong key, and a clone that may share some of
+/// these stores with its original.
 async fn check_may_write(url: &str) -> Result<(), CliError> {
     let repository = Stack::from_url(url)?;
     Box::pin(repository.check_is_whole()).await?;
+    Box::pin(repository.check_needed_layers()).await?;
     layer_check::for_key(&repository).await?;
     Box::pin(store::refuse_partial_copy(&repository)).await
 }

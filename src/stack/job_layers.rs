@@ -1,7 +1,7 @@
 //! Compares the layers of a job with those of the programs.
 
 use futures_util::stream::TryStreamExt;
-use leasehold_composites::check_layers;
+use leasehold_composites::{check_layers, check_needed_layers};
 use leasehold_core::{
     Entry, Error, Result, Store,
     safety::{FOLDER, Frame, InternalFolder},
@@ -18,15 +18,36 @@ impl Stack {
     /// The errors of [`check_layers`]. Also [`InvalidInput`](crate::ErrorKind::InvalidInput) if the
     /// stack has the layer `verify`, and no value has passed it.
     pub async fn check_layers(&self) -> Result<()> {
-        // The inner stacks come first, so that the error names a single store.
+        for stores in self.open_members_of_all().await {
+            check_layers(&stores).await?;
+        }
+        Box::pin(self.check_verify_is_used()).await
+    }
+
+    /// Refuses an underlying store without a layer that its values need. They would look damaged.
+    ///
+    /// # Errors
+    /// The errors of [`check_layers`].
+    #[doc(hidden)]
+    pub async fn check_needed_layers(&self) -> Result<()> {
+        for stores in self.open_members_of_all().await {
+            check_needed_layers(&stores).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the underlying stores of each combined store, without those that do not open.
+    async fn open_members_of_all(&self) -> Vec<Vec<Store>> {
+        let mut all = Vec::new();
+        // The inner stacks come first, so that an error names a single store.
         for stack in self.clone().without_writes().with_descendants().into_iter().rev() {
             let mut stores = Vec::new();
             for member in stack.source.members() {
                 stores.extend(member.open_as_member().await.map(|opened| opened.store));
             }
-            check_layers(&stores).await?;
+            all.push(stores);
         }
-        Box::pin(self.check_verify_is_used()).await
+        all
     }
 
     /// Refuses the layer `verify` of this stack file, if its store has only values without it.

@@ -112,6 +112,18 @@ pub(crate) fn warn_of_plain_text(destination: &str) {
     ));
 }
 
+/// Warns of each replica or cold store that lacks the layer `encrypt` of the store that it follows.
+pub(crate) fn warn_of_plain_followers(stack: &Stack) {
+    if let [(role, first), followers @ ..] = &stack.members()[..]
+        && matches!(role.as_str(), "home" | "hot")
+        && first.encrypts()
+    {
+        for (_, plain) in followers.iter().filter(|(_, follower)| !follower.encrypts()) {
+            warn_of_plain_text(&plain.stores().join(", "));
+        }
+    }
+}
+
 /// Warns that keys which started with `old` in their store start with `new` in the destination.
 pub(crate) fn warn_of_other_namespace(old: &str, new: &str) {
     let describe = |prefix: &str| match prefix.strip_suffix('/') {

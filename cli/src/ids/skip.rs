@@ -120,7 +120,7 @@ impl SkipIds {
         let store = stack.open_as_member().await.map_err(failed)?.store;
         match Frame::find(&store, Frame::changes_records).await {
             Ok(None) if !self.skips() => {
-                SequenceRecord::unknown_in("").raise(&store, None, 0).await.map_err(failed)?
+                _ = Box::pin(raise_readable(&store, IdSkip::by(0))).await.map_err(failed)?
             }
             // The programs could not read that record, but they need not read those of an adoption.
             Ok(Some(_)) => _ = Identity::adopt(&store).await?,

@@ -5,6 +5,7 @@ use leasehold::{CopiedStores, ErrorKind, Stack, Store, layers::MirrorOptions, sa
 
 use super::pass::run_pass;
 use crate::{
+    data::destination::warn_of_plain_followers,
     exit::CliError,
     opened_stores, output,
     store::{self, StackArg, check_job, is_trial},
@@ -52,6 +53,7 @@ impl SetCopiesArgs {
             let name = if is_stand_in(store) { "a new store".to_owned() } else { store.to_string() };
             output::print_line(&format!("{} {name} as {role}", if *is_new { "add" } else { "keep" }))?;
         }
+        warn_of_plain_followers(&stack);
         output::print_line("stop copying to all other stores, and leave their values in place")?;
         if self.dry_run {
             return Ok(0);

@@ -46,6 +46,9 @@ impl VerifyArgs {
             }
             false => repository.verify(&snapshot).await?,
         };
+        if damaged.count() > 0 {
+            Box::pin(Stack::from_url(&self.repository)?.check_needed_layers()).await?;
+        }
         // Without --read, an earlier result cannot be disproved.
         if damaged.count() > snapshot.missing.damaged
             || self.read && damaged.count() < snapshot.missing.damaged

@@ -6,6 +6,8 @@
 mod access;
 mod adopt;
 mod cert;
+#[cfg(all(feature = "raft", target_os = "linux"))]
+mod changed_shapes;
 mod check;
 #[cfg(all(feature = "azure", feature = "gcs"))]
 mod cloud_credentials;
@@ -60,6 +62,7 @@ mod network;
 mod network_faults;
 #[cfg(feature = "raft")]
 mod node;
+mod older_primaries;
 mod other_layers;
 #[cfg(feature = "raft")]
 mod outage_table;
@@ -70,7 +73,6 @@ mod overlapping_backups;
 mod partial_clones;
 mod partitions;
 mod prefixes;
-#[cfg(all(feature = "raft", target_os = "linux"))]
 mod rekey;
 mod released;
 mod released_output;

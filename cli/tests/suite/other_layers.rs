@@ -365,3 +365,17 @@ fn job_with_another_key_leaves_no_identity() {
     workspace.run("$LH --store job.toml snapshot create backup").expect(4);
     workspace.run("$LH snapshot create backup; $LH check --repository backup").expect(0);
 }
+
+#[test]
+fn forgotten_layer_of_a_cold_store_marks_no_snapshot() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; stack cold.toml "'cold'" "$lz4"
+        stack tiers.toml "{ hot = 'hot', cold = 'cold.toml', min-idle = '0s', min-bytes = '100KiB' }"
+        sed s/cold.toml/cold/ tiers.toml > job.toml; $LH init tiers.toml; yes | head -c 300000 > value
+        $LH put a @value; $LH snapshot create tiers.toml; $LH maintain tiers.toml"#,
+    );
+    for command in ["verify job.toml --read", "create job.toml", "prune job.toml --keep 1"] {
+        workspace.run(&format!("$LH snapshot {command}")).expect_error(2, "lacks the layer compress");
+    }
+    workspace.run("$LH --store new snapshot restore tiers.toml").expect(0);
+}

@@ -276,3 +276,29 @@ fn store_whose_route_change_was_interrupted_gives_no_ids() {
     assert!(workspace.run("$LH --store old put c 1").expect(0).stderr.contains("has not ended"));
     workspace.run("$LH routes change old stack.toml; $LH ids allocate s 1; $LH get c").expect(0);
 }
+
+#[test]
+fn range_of_a_detached_clone_is_foreign_in_its_original() {
+    for margin in [0, 5] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "'data'"; $LH init; $LH ids allocate a 10; $LH maintain; cp -a data clone
+            $LH detach clone --skip-ids {margin}; $LH ids allocate a 100
+            $LH ids release a "$($LH --store clone ids allocate a 10)""#
+        ));
+        assert!(workspace.run("$LH ids allocate a 10").stdout.starts_with("a:110-"), "{margin}");
+    }
+}
+
+#[test]
+fn key_in_the_wrong_partition_fails_a_copy() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ partitions = ['one', 'two'] }"; $LH put a 1
+        for name in one two; do $LH --store $name put stray 1; done"#,
+    );
+    for command in ["snapshot create backup", "migrate stack.toml new --offline"] {
+        assert!(
+            workspace.run(&format!("$LH {command}")).expect(4).stderr.contains("hides keys"),
+            "{command}"
+        );
+    }
+}

@@ -119,6 +119,8 @@ impl SequenceRecord {
                 let saved = parse::<Pool>(saved)?;
                 let raise = |pool: &mut Pool| {
                     let first = skip.after(pool.next().max(saved.next()));
+                    // The original of a clone would take the ranges of the clone for its own.
+                    pool.tag = None;
                     Ok(Transition::Write(pool.skip(first)))
                 };
                 let first = CasRecord::new(store.clone(), key).change(raise).await?;

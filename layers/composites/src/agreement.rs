@@ -32,8 +32,8 @@ use record::{locate, replaced};
 
 pub(crate) use change::{MemberChange, begin_alone, release, settle};
 pub use clone_id::{check_clone_ids, renew_clone_id};
-pub use layers::check_layers;
 pub(crate) use layers::{MAX_SAMPLED_VALUES, UsedLayers};
+pub use layers::{check_layers, check_needed_layers};
 pub(crate) use overlap::{inner_store, refuse_inner_store};
 pub(crate) use record::{Member, Record, find, raise_format};
 

@@ -42,6 +42,21 @@ const MARKERS: &str = "layers/";
 /// # Cost
 /// A read and a short list for each store. If a layer is missing, a short read of each value.
 pub async fn check_layers(stores: &[Store]) -> Result<()> {
+    let members = read_members(stores).await?;
+    members.iter().try_for_each(UsedLayers::check_has_no_other)?;
+    UsedLayers::check_none_is_missing(&members, usize::MAX).await
+}
+
+/// Works like [`check_layers`], but accepts further layers.
+///
+/// # Errors
+/// The errors of that function.
+#[doc(hidden)]
+pub async fn check_needed_layers(stores: &[Store]) -> Result<()> {
+    UsedLayers::check_none_is_missing(&read_members(stores).await?, usize::MAX).await
+}
+
+async fn read_members(stores: &[Store]) -> Result<Vec<UsedLayers<'_>>> {
     let (mut members, mut origin) = (Vec::new(), None);
     for store in stores {
         let read = async {
@@ -58,8 +73,7 @@ pub async fn check_layers(stores: &[Store]) -> Result<()> {
             layers => members.extend(layers?),
         }
     }
-    members.iter().try_for_each(UsedLayers::check_has_no_other)?;
-    UsedLayers::check_none_is_missing(&members, usize::MAX).await
+    Ok(members)
 }
 
 /// A handle of an underlying store, and the layers through which programs use that store.

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
-    Error, ErrorKind, Result, Store,
+    Error, ErrorKind, Key, Result, Store,
     safety::{Gate, GateOptions, Identity, Refusal, StoreId},
 };
 use parking_lot::Mutex;
@@ -227,21 +227,36 @@ impl PartitionedStore {
 
     /// Checks that each key is in a store in which the table expects it.
     async fn check_nothing_is_hidden(&self) -> Result<()> {
-        let table = self.tables.read().await?;
+        let Some((store, key)) = self.find_hidden_key().await? else { return Ok(()) };
+        let message = format!(
+            "the table does not expect the key {key:?} in this store; if a program has written it by this URL, move \
+             it into the combined store; if partitions have moved since the backup of a restored store, export each \
+             store alone, with the layers of the programs, and import into new stores"
+        );
+        Err(Error::invalid_input(message).with_store(&store))
+    }
+
+    /// Returns a key that is in another store than the table expects, and that store.
+    ///
+    /// # Errors
+    /// The first error of a store.
+    #[doc(hidden)]
+    pub async fn find_hidden_key(&self) -> Result<Option<(Store, Key)>> {
+        let mut table = self.tables.read().await?;
         for (index, store) in self.tables.stores.iter().enumerate() {
             let mut entries = self.entries(index);
             while let Some(entry) = entries.try_next().await? {
-                if table.hides(&entry.key, index) {
-                    let message = format!(
-                        "the table does not expect the key {:?} in this store, so partitions have moved since \
-                         the backup; export each store alone, with the layers of the programs, and import into new stores",
-                        entry.key
-                    );
-                    return Err(Error::invalid_input(message).with_store(store));
+                if !table.hides(&entry.key, index) {
+                    continue;
+                }
+                // A move may have started since.
+                table = self.tables.read().await?;
+                if table.hides(&entry.key, index) && store.head(&entry.key).await?.is_some() {
+                    return Ok(Some((store.clone(), entry.key)));
                 }
             }
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Counts the keys that the interrupted moves and `moves` would copy and delete.
