@@ -7,7 +7,7 @@ use indicatif::HumanBytes;
 use leasehold::{
     Stack,
     layers::{RoutePlan, RouteStats},
-    safety::{Frame, Identity, MissingKey},
+    safety::{Frame, Identity, InternalFolder, MissingKey},
 };
 use serde_json::json;
 
@@ -169,8 +169,10 @@ pub(crate) async fn check_hidden_keys(stack: &Stack, skip_foreign: bool) -> Resu
     if !stack.members().is_empty()
         && let Ok(opened) = Box::pin(stack.clone().without_writes().open_as_member()).await
     {
+        // Each store has Leasehold's other records for itself.
+        let is_copied = |key: &str| matches!(InternalFolder::of(key), None | Some(InternalFolder::Cluster));
         for partitioned in &opened.partitioned {
-            hidden.extend(partitioned.find_hidden_key().await.unwrap_or_default());
+            hidden.extend(partitioned.find_hidden_key(is_copied).await.unwrap_or_default());
         }
     }
     let Some((store, key)) = hidden.first() else { return Ok(()) };

@@ -120,9 +120,10 @@ fn ids_that_were_not_raised_fail_the_command() {
 fn trial_recovery_takes_no_blocks() {
     let workspace = workspace(
         r#"stack stack.toml "{ hot = 'data', cold = 'cold', min-idle = '0s', min-bytes = '100' }"; $LH init
-        $LH log create jobs --block-store blocks; seq 12 | $LH log append jobs; $LH maintain
-        $LH tier recover trial cold"#,
+        $LH log create jobs --block-store blocks; seq 12 | $LH log append jobs; $LH maintain"#,
     );
+    // Only the hot store had the name of the block.
+    assert!(workspace.run("$LH tier recover trial cold").expect(4).stderr.contains("not whole: jobs"));
     for command in ["adopt trial", "--store trial log repair jobs --adopt"] {
         workspace.run(&format!("$LH {command}")).expect_error(2, "the same block stores");
     }

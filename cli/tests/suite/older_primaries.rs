@@ -48,7 +48,9 @@ fn refused_primary_compacts_no_log() {
 fn lost_sequence_contests_the_replica() {
     // Writes that are closer to each other can be concurrent ones.
     let workspace = set_back("true", "$LH ids allocate a 5; sleep 4");
-    assert!(workspace.run("$LH ids allocate a 5").expect(0).stderr.contains("ids can repeat"));
+    for _ in 0..2 {
+        assert!(workspace.run("$LH ids allocate a 5").expect(0).stderr.contains("ids can repeat"));
+    }
     workspace.run("$LH maintain").expect(4);
     assert!(workspace.run("$LH mirror restore trial replica").expect(2).stderr.contains("have both used"));
 }

@@ -227,7 +227,7 @@ impl PartitionedStore {
 
     /// Checks that each key is in a store in which the table expects it.
     async fn check_nothing_is_hidden(&self) -> Result<()> {
-        let Some((store, key)) = self.find_hidden_key().await? else { return Ok(()) };
+        let Some((store, key)) = self.find_hidden_key(|_| true).await? else { return Ok(()) };
         let message = format!(
             "the table does not expect the key {key:?} in this store; if a program has written it by this URL, move \
              it into the combined store; if partitions have moved since the backup of a restored store, export each \
@@ -236,17 +236,17 @@ impl PartitionedStore {
         Err(Error::invalid_input(message).with_store(&store))
     }
 
-    /// Returns a key that is in another store than the table expects, and that store.
+    /// Returns a chosen key that is in another store than the table expects, and that store.
     ///
     /// # Errors
     /// The first error of a store.
     #[doc(hidden)]
-    pub async fn find_hidden_key(&self) -> Result<Option<(Store, Key)>> {
+    pub async fn find_hidden_key(&self, is_chosen: fn(&str) -> bool) -> Result<Option<(Store, Key)>> {
         let mut table = self.tables.read().await?;
         for (index, store) in self.tables.stores.iter().enumerate() {
             let mut entries = self.entries(index);
             while let Some(entry) = entries.try_next().await? {
-                if !table.hides(&entry.key, index) {
+                if !is_chosen(&entry.key) || !table.hides(&entry.key, index) {
                     continue;
                 }
                 // A move may have started since.
