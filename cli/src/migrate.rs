@@ -8,7 +8,6 @@ use futures_util::{StreamExt, TryStreamExt, future::ready};
 use leasehold::{
     ErrorKind, Key, Stack, Store,
     layers::{MigratingStore, Migration, MigrationPlan, check_layers, is_member},
-    memory::Memory,
     safety::{Encoding, Frame},
 };
 
@@ -117,7 +116,7 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
                     "{path:?} is inside of the old store; use another directory"
                 )));
             }
-            (new_stack.open_over(Store::new(Memory::stand_in())).await?.store, true)
+            (new_stack.open_stand_in().await?, true)
         }
         opened => (opened_stores::add(opened?).store, false),
     };

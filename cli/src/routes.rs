@@ -76,7 +76,7 @@ pub(crate) async fn run(arguments: RoutesArgs) -> Result<u8, CliError> {
     Box::pin(refuse_cloned_follower(&old)).await?;
     Box::pin(old_copy::refuse(&old)).await?;
     let is_clone = Box::pin(old.has_copy()).await.ok();
-    if old.members().is_empty() && is_clone == Some(true) {
+    if is_clone == Some(true) {
         return Err(CliError::usage(
             "the old store is a clone, so nothing was moved; run `leasehold adopt` if its original is never used \
              again, or `leasehold detach` to use both",

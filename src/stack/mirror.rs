@@ -3,8 +3,9 @@
 use std::{sync::OnceLock, time::Duration};
 
 use leasehold_composites::{Geo, Mirror, MirrorStore};
-use leasehold_core::{Error, ErrorKind, KeyPattern, Result, Store};
+use leasehold_core::{Error, ErrorKind, KeyPattern, Limits, Result, Store, store_url::StoreUrl};
 use leasehold_layers::Compress;
+use leasehold_memory::Memory;
 use serde::Deserialize;
 
 use super::{
@@ -100,6 +101,20 @@ impl Stack {
     /// Returns [`InvalidInput`](ErrorKind::InvalidInput) if a setting is not valid.
     pub async fn open_over(&self, store: Store) -> Result<OpenStack> {
         Ok(self.build().await?.over(store))
+    }
+
+    /// Returns an empty store in memory with these layers, in place of one that does not exist yet.
+    ///
+    /// # Errors
+    /// The errors of [`open_over`](Self::open_over).
+    #[doc(hidden)]
+    pub async fn open_stand_in(&self) -> Result<Store> {
+        // SQLite has the same limit for a value as memory, and directories and buckets have none.
+        let memory = match self.stores().iter().any(|url| StoreUrl(url).scheme() == Some("sqlite")) {
+            true => Memory::stand_in(),
+            false => Memory::stand_in().limits(Limits::default()),
+        };
+        Ok(self.open_over(Store::new(memory)).await?.store)
     }
 
     /// Returns the text that the layers of this stack put before each key. It is empty, or ends

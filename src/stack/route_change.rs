@@ -8,7 +8,6 @@ use std::{
 use futures_util::stream::TryStreamExt;
 use leasehold_composites::{Route, RouteChange};
 use leasehold_core::{Entry, Error, ErrorKind, Key, Result, Store, safety::InternalFolder};
-use leasehold_memory::Memory;
 
 use super::{Stack, source::Source};
 
@@ -78,7 +77,7 @@ impl Stack {
         let open_or_stand_in = async |stack: &Self| match stack.open_used().await {
             Err(error) if error.kind() == ErrorKind::StoreNotFound => {
                 is_missing.store(true, Ordering::Relaxed);
-                Ok(stack.open_over(Store::new(Memory::stand_in())).await?.store)
+                stack.open_stand_in().await
             }
             opened => opened,
         };

@@ -4,7 +4,7 @@ use std::future::ready;
 
 use futures_util::stream::TryStreamExt;
 use leasehold::{
-    Error, ErrorKind, Limits, OpenStack, Stack, Store,
+    Error, ErrorKind, OpenStack, Stack, Store,
     layers::{Release, is_member},
     memory::Memory,
     safety::{Encoding, Frame},
@@ -98,8 +98,7 @@ async fn open_or_create(url: &str, is_dry_run: bool) -> Result<Store, CliError> 
     match stack.open_existing().await {
         Err(error) if error.kind() == ErrorKind::StoreNotFound => {
             output::print_note("the store does not exist, and would be created");
-            // Only the limits of the layers are known.
-            Ok(stack.open_over(Store::new(Memory::new().limits(Limits::default()))).await?.store)
+            Ok(stack.open_stand_in().await?)
         }
         opened => Ok(opened?.store),
     }

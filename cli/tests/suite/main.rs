@@ -4,6 +4,7 @@
 
 #[cfg(feature = "raft")]
 mod access;
+mod added_stores;
 mod adopt;
 mod cert;
 #[cfg(all(feature = "raft", target_os = "linux"))]

@@ -33,3 +33,14 @@ fn namespace_follows_the_migration_of_an_outer_one() {
         workspace.run("$LH migrate old.toml --release; $LH put a 2").expect(0);
     }
 }
+
+#[test]
+fn route_moves_no_repository_out_of_its_bucket() {
+    let bucket = Bucket::start();
+    let workspace = Workspace::new("$LH --store other put a 1");
+    let run = |script: &str| workspace.run(&format!("{}; {script}", bucket.shell_settings()));
+    run(r#"echo 'store = [{ keys = "wal/**", url = "fast" }, { url = "s3://tests/all" }]' > stack.toml
+        $LH init; $LH --store other snapshot create s3://tests/all/backup; sed s/all/new/ stack.toml > new.toml"#)
+    .expect(0);
+    run("$LH routes change stack.toml new.toml").expect_error(2, "is a repository");
+}

@@ -6,7 +6,7 @@ use futures_util::stream::{Stream, TryStreamExt};
 use leasehold_core::{
     Capability, DeleteOptions, Entry, Error, ErrorKind, GetOptions, Key, ListOptions, Precondition,
     PutOptions, Result, Store,
-    safety::{Evidence, Gate, GateOptions, Identity, Membership, Origin},
+    safety::{Evidence, Gate, GateOptions, Identity, InternalFolder, Membership, Origin},
 };
 use parking_lot::Mutex;
 
@@ -15,9 +15,9 @@ use super::{
     change_stores::{ChangeStores, Stage},
 };
 use crate::{
-    agreement::{MemberChange, inner_store, refuse_inner_store},
+    agreement::{MemberChange, find, inner_store, refuse_inner_store},
     pass::visit_all,
-    reserved_keys::{ReservedKeys, is_origin},
+    reserved_keys::{FOLDER, ReservedKeys, is_origin},
     same_value::has_same_content,
     size_limits::check_fits,
 };
@@ -87,8 +87,8 @@ impl RouteChange {
     ///
     /// # Errors
     /// - [`InvalidInput`](ErrorKind::InvalidInput) if the stores do not have the route `old`, if an
-    ///   added store has keys that `new` hides, if a key has two different values, or if a value is
-    ///   too large for its new store.
+    ///   added store has keys that `new` hides or has backups of its own, if a key has two different
+    ///   values, or if a value is too large for its new store.
     /// - The first error of a store.
     ///
     /// # Cost
@@ -179,13 +179,15 @@ impl RouteChange {
     async fn count(&self) -> Result<RoutePlan> {
         let mut plan = RoutePlan::default();
         for (index, store) in self.stores.all.iter().enumerate() {
-            // In a route, such a prefix is used through the route, and so can move.
             let (mut entries, mut inner) = (store.adapter().list(ListOptions::default()), BTreeSet::new());
+            let revealed_before = plan.revealed;
             while let Some(entry) = entries.try_next().await? {
                 let Entry { key, metadata, .. } = &entry;
                 if self.stores.stage == Stage::Before {
                     Membership::check_is_not_inside(store, key).await?;
-                    if self.stores.old.is_plain() {
+                    // Programs can name a prefix of a bucket by its own URL. In the other stores of
+                    // a route, it is used through the route, and so can move.
+                    if self.stores.old.is_plain() || is_on_server(store) {
                         inner.extend(inner_store(store, key).await?.map(str::to_owned));
                     }
                 }
@@ -198,7 +200,12 @@ impl RouteChange {
                     (from, _) if from == index => {}
                     // An interrupted change has copied it.
                     (_, to) if to == index && self.stores.stage == Stage::Changing => {}
-                    (_, to) if to == index => plan.revealed += 1,
+                    (_, to) if to == index => {
+                        if self.stores.as_old(index).is_none() {
+                            check_is_unused(store, key, plan.revealed == revealed_before).await?;
+                        }
+                        plan.revealed += 1;
+                    }
                     _ if self.stores.as_old(index).is_some() || self.stores.stage == Stage::Changing => {
                         plan.hidden += 1
                     }
@@ -294,4 +301,32 @@ impl RouteChange {
         self.progress.lock().deleted += 1;
         Ok(())
     }
+}
+
+fn is_on_server(store: &Store) -> bool {
+    let name = store.to_string();
+    name.contains("://") && !name.contains(' ')
+}
+
+/// Refuses an added store if `key`, which the route would show, is seen to be of other programs.
+///
+/// The next change would move their values away, also one that only corrects a mistyped URL.
+async fn check_is_unused(store: &Store, key: &Key, is_first_key: bool) -> Result<()> {
+    let has_own_identity =
+        is_first_key && find(store).await?.1.is_none() && Identity::read(store).await?.is_original();
+    let is_of_a_job =
+        InternalFolder::Snapshots.contains(key) || key.contains(FOLDER) || key.contains("_cluster/blocks/");
+    if has_own_identity || is_of_a_job {
+        let message = format!(
+            "the added store has keys such as {key:?}, and is in use by itself, so nothing was moved; \
+             check its URL; to merge two stores, use `leasehold export` and `leasehold import`"
+        );
+        return Err(Error::invalid_input(message).with_store(store));
+    }
+    if is_first_key {
+        tracing::warn!(
+            "the added store {store} has keys such as {key:?}, which join the route; check its URL"
+        );
+    }
+    Ok(())
 }

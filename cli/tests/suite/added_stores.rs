@@ -1,0 +1,40 @@
+//! Stores that `routes change` or `migrate` adds, and that may belong to other programs.
+
+use crate::second_generation::workspace;
+
+const ROUTE: &str = r#"stack new.toml "[{ keys = 'a', url = 'data' }, { url = 'other' }]"
+$LH --store data put a 1; $LH --store other put b 1"#;
+
+#[test]
+fn store_with_its_own_timers_joins_no_route() {
+    for timer in
+        ["maintain other", "--store other snapshot create backup", "--store data snapshot create other"]
+    {
+        let workspace = workspace(&format!("{ROUTE}; $LH {timer}"));
+        let change = workspace.run("$LH routes change data new.toml").expect(2);
+        assert!(change.stderr.contains("is in use by itself"), "{timer}: {}", change.stderr);
+        workspace.run("$LH --store other put b 2").expect(0);
+    }
+}
+
+#[test]
+fn store_with_values_joins_a_route_with_a_warning() {
+    let change = workspace(ROUTE).run("$LH routes change data new.toml").expect(0);
+    assert!(change.stderr.contains("which join the route"), "{}", change.stderr);
+}
+
+#[test]
+fn clone_of_a_hot_store_joins_no_route() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ hot = 'data', cold = 'cold' }"; $LH put a 1; $LH maintain; cp -a data clone
+        sed s/data/clone/ stack.toml > old.toml; stack new.toml "[{ keys = 'a', url = 'one' }, { url = 'old.toml' }]""#,
+    );
+    workspace.run("$LH routes change old.toml new.toml").expect_error(2, "is a clone");
+}
+
+#[test]
+fn missing_directory_accepts_a_large_value() {
+    let workspace =
+        workspace(&format!("{ROUTE}; rm -r other; head -c 68000000 /dev/zero | $LH --store data put b -"));
+    workspace.run("$LH routes change data new.toml --dry-run; $LH migrate data new --dry-run").expect(0);
+}
