@@ -159,7 +159,7 @@ impl MaintainArgs {
         }
         // New segments would conflict with those of a recovery. Later parts report such a store.
         if !Box::pin(old_copy::ages_of_leaders(opened)).await.iter().any(old_copy::is_old) {
-            Box::pin(logs::run(stack, &opened.store, self.dry_run, printer)).await?;
+            Box::pin(logs::run(stack, opened, self.dry_run, printer)).await?;
         }
         for partitioned in &opened.partitioned {
             let result = partitions::run_moves(partitioned, MoveOptions::default(), self.dry_run).await;

@@ -1,7 +1,7 @@
 //! Finds a store that has gone back in time, for commands that open no deletion guard.
 
-use futures_util::future::join_all;
-use leasehold::{OpenStack, Result, Stack, safety::Refusal};
+use futures_util::future::{join_all, try_join_all};
+use leasehold::{Key, OpenStack, Result, Stack, safety::Refusal};
 
 use crate::{exit::CliError, routes};
 
@@ -30,4 +30,11 @@ pub(crate) async fn ages_of_leaders(opened: &OpenStack) -> Vec<Result<()>> {
     let mut ages = join_all(opened.tiered.iter().map(|tiered| tiered.check_age())).await;
     ages.extend(join_all(opened.mirrors.iter().map(|mirror| mirror.check_age())).await);
     ages
+}
+
+/// Refuses a primary that was set back after its last sync, before a job writes one of `keys`.
+pub(crate) async fn refuse_older_keys(stack: &Stack, opened: &OpenStack, keys: &[Key]) -> Result<()> {
+    let stored = |key: &Key| Key::from_stored(stack.key_prefix() + key.as_str());
+    let keys = keys.iter().map(stored).collect::<Result<Vec<_>>>()?;
+    try_join_all(opened.mirrors.iter().map(|mirror| mirror.check_age_of(&keys))).await.map(drop)
 }

@@ -12,7 +12,7 @@ use clap::Args;
 use futures_util::stream::TryStreamExt;
 use leasehold::{
     Entry, Error, ErrorKind, Stack, Store,
-    safety::{FOLDER, Frame, Gate, InternalFolder},
+    safety::{FOLDER, Frame, Gate, InternalFolder, SNAPSHOT_CATALOG},
     snapshots::SnapshotRepository,
 };
 use serde_json::json;
@@ -136,7 +136,7 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
 async fn refuse_empty(stack: &Stack, is_repository: bool) -> Result<(), CliError> {
     let store = stack.open_existing().await?.store;
     let is_repository = is_repository && owners_of_blocks(&store).await.is_empty();
-    let (prefix, content) = if is_repository { ("_snapshots/catalog", "snapshots") } else { ("", "keys") };
+    let (prefix, content) = if is_repository { (SNAPSHOT_CATALOG, "snapshots") } else { ("", "keys") };
     match store.list(prefix).stream().try_any(|entry| ready(!store::is_trace_of_job(&entry.key))).await? {
         true => Ok(()),
         false => Err(CliError::usage(format!(

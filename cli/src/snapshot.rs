@@ -10,9 +10,9 @@ mod verify;
 
 use clap::{Args, Subcommand};
 use leasehold::{
-    ErrorKind, Stack, Store,
+    ErrorKind, Key, Stack, Store,
     layers::TierPassOptions,
-    safety::{Identity, Membership, Role},
+    safety::{Identity, Membership, Role, SNAPSHOT_CATALOG},
     snapshots::{AffectedKeys, Snapshot, SnapshotProgress, SnapshotRepository},
 };
 
@@ -98,6 +98,12 @@ async fn check_may_write(url: &str) -> Result<(), CliError> {
     Box::pin(repository.check_is_whole()).await?;
     Box::pin(repository.check_needed_layers()).await?;
     layer_check::for_key(&repository).await?;
+    // A prune would delete data that the later snapshots in the replicas need.
+    if !repository.members().is_empty()
+        && let Ok(opened) = Box::pin(repository.clone().without_writes().open_as_member()).await
+    {
+        Box::pin(old_copy::refuse_older_keys(&repository, &opened, &[Key::new(SNAPSHOT_CATALOG)?])).await?;
+    }
     Box::pin(store::refuse_partial_copy(&repository)).await
 }
 

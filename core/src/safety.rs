@@ -34,7 +34,7 @@ pub use folder::{FOLDER, MAX_DEPTH, find_record};
 pub use frame::{Frame, KeyId, MissingKey};
 pub use gate::{DEFAULT_GRACE, Evidence, Gate, GateOptions};
 pub use grace::{Deferred, Kept, KeptValues};
-pub use identity::{Identity, SNAPSHOT_HISTORY, UNFINISHED_RESTORE};
+pub use identity::{Identity, SNAPSHOT_CATALOG, SNAPSHOT_HISTORY, UNFINISHED_RESTORE};
 pub use internal_folder::InternalFolder;
 pub use lifetime::check_outlasts;
 pub use membership::{MARK_BYTES, MEMBER_RECORD, Membership, Phase, is_mark_content};

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::{Snapshot, UnfinishedSnapshot, format, origin::Origin};
 
 /// The key of the catalog. Its name sorts before those of the other keys of a repository.
-pub(crate) const CATALOG: &str = "_snapshots/catalog";
+pub(crate) const CATALOG: &str = leasehold_core::safety::SNAPSHOT_CATALOG;
 /// The number of times that a change with an unknown outcome is retried.
 const MAX_REPEATS: u32 = 5;
 /// The number of incremental snapshots after which a full one follows.

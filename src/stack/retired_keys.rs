@@ -8,12 +8,10 @@ use std::sync::OnceLock;
 use futures_util::future::try_join_all;
 use leasehold_core::{
     Bytes, Error, ErrorKind, Key, Result, Store, async_trait,
-    safety::{FOLDER, MissingKey, PutHook, Refusal, find_record},
+    safety::{FOLDER, MissingKey, PutHook, Refusal, SNAPSHOT_CATALOG, find_record},
 };
 use leasehold_layers::KeyRing;
 
-/// The key of the list of snapshots in a repository.
-pub(super) const CATALOG: &str = "_snapshots/catalog";
 /// The folder of these records, in the one with all records of a store.
 const RECORDS: &str = "retired-keys/";
 
@@ -102,7 +100,7 @@ struct KeyCheck {
 impl PutHook for KeyCheck {
     async fn before_put(&self, key: &Key) -> Result<()> {
         // `rekey` sees a backup job only from its first write of the catalog on.
-        let known = &self.is_retired[usize::from(key.as_str() == CATALOG)];
+        let known = &self.is_retired[usize::from(key.as_str() == SNAPSHOT_CATALOG)];
         let is_retired = match known.get() {
             Some(is_retired) => *is_retired,
             None => {
@@ -149,6 +147,6 @@ mod tests {
         let job = retirement.clone().enforce(&store, Vec::new(), false);
         job.put("probe", "").await.unwrap();
         retirement.write(&store).await.unwrap();
-        assert_eq!(job.put(CATALOG, "").await.unwrap_err().kind(), ErrorKind::InvalidInput);
+        assert_eq!(job.put(SNAPSHOT_CATALOG, "").await.unwrap_err().kind(), ErrorKind::InvalidInput);
     }
 }

@@ -4,9 +4,9 @@ use std::cell::Cell;
 
 use futures_util::TryStreamExt;
 use leasehold::{
-    Stack, Store,
+    OpenStack, Stack, Store,
     coordination::membership::{MemberState, MemberView, Members},
-    log::Log,
+    log::{Log, backup::LogKey},
     safety::Membership,
 };
 use serde_json::json;
@@ -15,7 +15,7 @@ use super::Printer;
 use crate::{
     exit::CliError,
     log::{self, FoundLogs},
-    output,
+    old_copy, output,
     pass_report::PassReport,
     progress::Progress,
 };
@@ -25,10 +25,11 @@ const LONG_DEAD: u32 = 10;
 
 pub(super) async fn run(
     stack: &Stack,
-    store: &Store,
+    opened: &OpenStack,
     is_dry_run: bool,
     printer: &mut Printer,
 ) -> Result<(), CliError> {
+    let (store, mut roots) = (&opened.store, Vec::new());
     let (mut found, mut inner, keys) = (FoundLogs::default(), Vec::new(), Cell::new(0));
     let list = async {
         let mut entries = store.list("").stream();
@@ -41,11 +42,17 @@ pub(super) async fn run(
                 inner.extend(is_current.then(|| format!("{prefix}/")));
             }
             keys.set(keys.get() + 1);
+            if entry.key.ends_with("/root") && LogKey::parse(&entry.key).is_some() {
+                roots.push(entry.key);
+            }
         }
         Ok::<_, CliError>(())
     };
     if let Err(error) = Progress::of_keys("keys searched for logs").follow(list, || keys.get()).await {
         printer.part("list", None, Err(error))?;
+    }
+    if let Err(error) = Box::pin(old_copy::refuse_older_keys(stack, opened, &roots)).await {
+        return printer.part("log", None, Err(error.into()));
     }
     // A write would bypass the combined store of such a prefix, which has its own timer.
     found.retain(|namespace| !inner.iter().any(|prefix| namespace.starts_with(prefix)));

@@ -134,6 +134,11 @@ impl RestoreArgs {
                            ones; use the new store of that migration, or see --release in `leasehold migrate --help`";
             return Err(CliError::new(EXIT_FAILED, message));
         }
+        if self.regions.is_empty() {
+            output::print_note(
+                "if the replicas lack all ids of a namespace, run `leasehold adopt` with its stack file",
+            );
+        }
         if self.copies.is_empty() && self.regions.is_empty() {
             self.skip_ids.check_other_namespaces(&first, &members[0]).await?;
         }

@@ -7,7 +7,7 @@ use indicatif::HumanBytes;
 use leasehold::{
     Capability, OmittedNames, OpenStack, Stack, Store,
     adapter::is_loopback,
-    safety::{Frame, Identity, Membership, MissingKey, SNAPSHOT_HISTORY, check_outlasts},
+    safety::{Frame, Identity, Membership, MissingKey, SNAPSHOT_CATALOG, SNAPSHOT_HISTORY, check_outlasts},
     snapshots::{SnapshotProgress, SnapshotRepository},
     store_url::StoreUrl,
 };
@@ -280,7 +280,7 @@ async fn check_may_continue_history(stack: &Stack) -> Result<(), CliError> {
 
 /// Refuses to start a repository in a store whose programs could not read its objects.
 async fn refuse_encoded_store(repository: &Store) -> Result<(), CliError> {
-    if !repository.list("_snapshots/catalog").await?.is_empty() {
+    if !repository.list(SNAPSHOT_CATALOG).await?.is_empty() {
         return Ok(());
     }
     let Some((key, layer)) = Frame::find(repository, Frame::changes_records).await? else { return Ok(()) };

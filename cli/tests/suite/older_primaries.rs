@@ -45,6 +45,27 @@ fn refused_primary_compacts_no_log() {
 
 #[test]
 #[cfg(feature = "sqlite")]
+fn maintenance_finds_the_later_root_of_a_log() {
+    let workspace = set_back("$LH log create jobs", "seq 9 | $LH log append jobs; $LH log compact jobs");
+    let maintain =
+        workspace.run("echo new | $LH --store sqlite:data.db log append jobs; $LH maintain").expect(4);
+    assert!(maintain.stderr.contains("older value"), "{}", maintain.stderr);
+    workspace.run("$LH --store replica ls --all | grep jobs/0/0/root; $LH mirror run").expect(2);
+}
+
+#[test]
+#[cfg(feature = "sqlite")]
+fn repository_that_was_set_back_prunes_nothing() {
+    let save = "$LH --store source put a $((n += 1)); $LH --store source snapshot create stack.toml";
+    let workspace = set_back(&format!("{save}; {save}"), save);
+    for command in ["prune stack.toml --keep 1", "create stack.toml"] {
+        workspace.run(&format!("$LH --store source snapshot {command}")).expect_error(2, "older value");
+    }
+    assert_eq!(workspace.run("$LH snapshot list replica --json").stdout.lines().count(), 3);
+}
+
+#[test]
+#[cfg(feature = "sqlite")]
 fn lost_sequence_contests_the_replica() {
     // Writes that are closer to each other can be concurrent ones.
     let workspace = set_back("true", "$LH ids allocate a 5; sleep 4");

@@ -15,7 +15,7 @@ use futures_util::{
 };
 use leasehold_core::{
     BoxStream, Capability, Entry, Error, ErrorKind, Key, Result, Store,
-    safety::{FOLDER, Frame, KeyId, Origin, find_record},
+    safety::{FOLDER, Frame, KeyId, Origin, SNAPSHOT_CATALOG, find_record},
 };
 use leasehold_layers::{KeyRing, Verify};
 
@@ -24,7 +24,7 @@ use super::{
     key_files::KeyMisfit,
     scan::{MAX_CONCURRENT_VALUES, encrypted_values, is_unreadable, key_id, read_start},
 };
-use crate::stack::retired_keys::{CATALOG, Retirement};
+use crate::stack::retired_keys::Retirement;
 
 /// The number of attempts for a value that other programs write at the same time.
 const MAX_ATTEMPTS: usize = 4;
@@ -203,7 +203,7 @@ impl Rewriter<'_> {
     /// Returns `true` for a retired key and for a repository, which refuse a write by themselves.
     pub(super) async fn has_own_check_of_key(&self) -> bool {
         let Ok(store) = self.namespace() else { return false };
-        self.is_retired().await || store.list(CATALOG).await.is_ok_and(|catalog| !catalog.is_empty())
+        self.is_retired().await || store.list(SNAPSHOT_CATALOG).await.is_ok_and(|catalog| !catalog.is_empty())
     }
 
     /// Returns `true` if the current key is known to be retired.

@@ -27,7 +27,7 @@ use crate::{marks::mark_body, reserved_attributes::ReservedAttributes, reserved_
 /// The number of times that copying a key starts over because another process copied it.
 const MAX_ATTEMPTS: usize = 16;
 /// The time for which a sync waits until the writer of a value with an earlier time has copied it.
-const WRITER_DELAY: Duration = Duration::from_secs(1);
+pub(super) const WRITER_DELAY: Duration = Duration::from_secs(1);
 
 /// A store that follows a primary.
 ///

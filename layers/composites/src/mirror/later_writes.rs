@@ -1,14 +1,20 @@
 //! Finds the writes that a replica has received, and that a restored primary lacks.
 
-use std::{sync::Arc, time::SystemTime};
+use std::sync::Arc;
 
-use futures_util::stream::TryStreamExt;
+use futures_util::{future::join_all, stream::TryStreamExt};
 use leasehold_core::{
-    Error, Key, OmittedNames, Result,
+    Error, Key, Metadata, OmittedNames, Result,
     safety::{InternalFolder, Refusal, SNAPSHOT_HISTORY},
 };
 
-use super::{copy::MirrorCopy, link::Link, pairs::visit_pairs, source_mark::Stored, store::MirrorStore};
+use super::{
+    copy::{MirrorCopy, WRITER_DELAY},
+    link::Link,
+    pairs::visit_pairs,
+    source_mark::Stored,
+    store::MirrorStore,
+};
 use crate::{reserved_keys::FOLDER, same_value::read_digest};
 
 impl MirrorStore {
@@ -29,13 +35,46 @@ impl MirrorStore {
         }
         Ok(())
     }
+
+    /// Checks that no replica has a later value of `keys` than the primary. Writes nothing.
+    ///
+    /// A job calls it before it writes these keys, because no sync could see that afterwards.
+    ///
+    /// # Errors
+    /// Returns [`Refusal::OldCopy`] for such a key. A replica that fails is skipped.
+    ///
+    /// # Cost
+    /// Two `head` requests for each key and replica.
+    #[doc(hidden)]
+    pub async fn check_age_of(&self, keys: &[Key]) -> Result<()> {
+        let found = join_all(self.copies.iter().map(|copy| copy.find_later_value(keys))).await;
+        let older =
+            |(copy, key): (&Arc<MirrorCopy>, Result<Option<&Key>>)| Some(copy.link.older_home(key.ok()??));
+        self.copies.iter().zip(found).find_map(older).map_or(Ok(()), Err)
+    }
 }
 
 impl MirrorCopy {
+    async fn find_later_value<'a>(&self, keys: &'a [Key]) -> Result<Option<&'a Key>> {
+        for key in keys.iter().filter(|key| self.scope.contains(key)) {
+            if self.has_later_write(key, |_| false).await? {
+                // The times of two concurrent writes can be in the wrong order.
+                self.environment.clock.sleep(WRITER_DELAY).await;
+                if self.has_later_write(key, |_| false).await? {
+                    // A primary that the deletion guard refuses changes no replica anyway.
+                    return self.link.check_gate().await.map(|_| Some(key));
+                }
+            }
+        }
+        Ok(None)
+    }
+
     async fn check_has_no_later_write(self: &Arc<Self>) -> Result<()> {
         let synced = self.link.time_of_record().await?;
         let check = |key: Key| async move {
-            if key.starts_with(FOLDER) || !self.has_later_write(&key, synced).await? {
+            // A later time in the primary proves nothing then. A restore or a program may have set it.
+            let is_unconfirmed = |stored: &Metadata| stored.modified >= synced && !is_replaceable(&key);
+            if key.starts_with(FOLDER) || !self.has_later_write(&key, is_unconfirmed).await? {
                 return Ok(());
             }
             let Link { home, copy, .. } = &self.link;
@@ -49,11 +88,10 @@ impl MirrorCopy {
         Ok(())
     }
 
-    /// `synced` is the time of the last sync on the clock of the replica.
-    async fn has_later_write(&self, key: &Key, synced: Option<SystemTime>) -> Result<bool> {
+    /// A value in the replica that `is_unconfirmed` counts as later if it differs, whatever its time.
+    async fn has_later_write(&self, key: &Key, is_unconfirmed: impl Fn(&Metadata) -> bool) -> Result<bool> {
         let Some(stored) = self.store.head(key).await? else { return Ok(false) };
-        // A later time in the primary proves nothing then. A restore or a program may have set it.
-        let is_unconfirmed = stored.modified >= synced && !is_replaceable(key);
+        let is_unconfirmed = is_unconfirmed(&stored);
         let (size, stored) = (stored.size, self.read_stored(stored)?);
         let (copied, home) = match (stored, self.head_at_home(key).await?) {
             (Stored::Copy(copied), Some(home)) => (copied, home),
