@@ -127,7 +127,7 @@ pub(crate) async fn run(arguments: RoutesArgs) -> Result<u8, CliError> {
     Ok(0)
 }
 
-/// Keeps the store of `stack` an original, after a change of the route of one.
+/// Adopts the store of `stack` if only the change of its route has made it look like a clone.
 ///
 /// A route and a single store have separate records. Those that apply again have missed each move
 /// to another disk, and each new key.

@@ -212,7 +212,7 @@ pub(crate) async fn find_whole_logs(store: &Store, logs: &FoundLogs) -> Vec<(Str
     whole
 }
 
-/// Repairs `logs` that were whole before they received old keys. Returns `false` if any was cut off.
+/// Repairs `logs` that were whole before they received old keys. Returns `false` if any was cut.
 ///
 /// Writers would otherwise append behind the gap, where no reader arrives.
 pub(crate) async fn cut_new_gaps(logs: &[(String, Log)]) -> Result<bool> {

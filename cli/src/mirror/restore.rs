@@ -134,7 +134,7 @@ impl RestoreArgs {
                            ones; use the new store of that migration, or see --release in `leasehold migrate --help`";
             return Err(CliError::new(EXIT_FAILED, message));
         }
-        if self.regions.is_empty() {
+        if self.regions.is_empty() && !self.read_only {
             output::print_note(
                 "if the replicas lack all ids of a namespace, run `leasehold adopt` with its stack file",
             );

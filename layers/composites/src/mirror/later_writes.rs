@@ -72,7 +72,7 @@ impl MirrorCopy {
     async fn check_has_no_later_write(self: &Arc<Self>) -> Result<()> {
         let synced = self.link.time_of_record().await?;
         let check = |key: Key| async move {
-            // A later time in the primary proves nothing then. A restore or a program may have set it.
+            // A later time in the primary proves nothing then. A restore may have set it.
             let is_unconfirmed = |stored: &Metadata| stored.modified >= synced && !is_replaceable(&key);
             if key.starts_with(FOLDER) || !self.has_later_write(&key, is_unconfirmed).await? {
                 return Ok(());
@@ -88,7 +88,7 @@ impl MirrorCopy {
         Ok(())
     }
 
-    /// A value in the replica that `is_unconfirmed` counts as later if it differs, whatever its time.
+    /// A replicated value that `is_unconfirmed` counts as later if it differs, whatever its time.
     async fn has_later_write(&self, key: &Key, is_unconfirmed: impl Fn(&Metadata) -> bool) -> Result<bool> {
         let Some(stored) = self.store.head(key).await? else { return Ok(false) };
         let is_unconfirmed = is_unconfirmed(&stored);

@@ -146,7 +146,7 @@ impl Pass<'_> {
         stats.compared += 1;
         match result {
             Ok((Copied::HomeIsOlder, _)) => {
-                // In a bucket, a slow upload has the time of its start, so the next sync decides again.
+                // In a bucket, a slow upload has the time of its start, so each sync decides again.
                 self.report.lock().older = self.copy.has_unique_versions().then(|| pair.key.to_string());
                 return Err(self.copy.link.older_home(&pair.key));
             }

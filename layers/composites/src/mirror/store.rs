@@ -152,7 +152,7 @@ impl MirrorStore {
     ///
     /// # Errors
     /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if a replica has seen a
-    /// later sync than the primary, or another primary, or if the last sync has found an older value.
+    /// later sync than the primary, or another primary, or if a sync has found an older value.
     pub async fn check_age(&self) -> Result<()> {
         let checks = self.copies.iter().map(|copy| async {
             copy.link.check_age().await?;

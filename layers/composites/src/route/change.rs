@@ -87,7 +87,7 @@ impl RouteChange {
     ///
     /// # Errors
     /// - [`InvalidInput`](ErrorKind::InvalidInput) if the stores do not have the route `old`, if an
-    ///   added store has keys that `new` hides or has backups of its own, if a key has two different
+    ///   added store has keys that `new` hides or is in use by itself, if a key has two different
     ///   values, or if a value is too large for its new store.
     /// - The first error of a store.
     ///
