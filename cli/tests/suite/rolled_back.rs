@@ -245,20 +245,19 @@ fn adopt_fails_while_a_group_would_skip_new_messages() {
 
 #[cfg(feature = "sqlite")]
 #[test]
-fn primary_that_went_back_in_place_removes_no_snapshot() {
+fn primary_that_went_back_in_place_removes_no_value() {
     // The mirror needs 2 s between the lost write and the next one to exclude a concurrent writer.
     let workspace = workspace(
-        r#"stack stack.toml "'data'"; stack repo.toml "{ home = 'sqlite:repo.db', copies = ['offsite'] }"
-        $LH put a 1; $LH init repo.toml; $LH snapshot create repo.toml; $LH maintain repo.toml; cp repo.db monday.db
-        $LH put b 2; $LH snapshot create repo.toml | cut -c1-16 > friday; cat monday.db > repo.db; sleep 2.1; $LH put a 3"#,
+        r#"stack stack.toml "{ home = 'sqlite:data.db', copies = ['replica'] }"
+        $LH put a 1; $LH put b 1; $LH del b; $LH ids allocate s 1; $LH maintain; cp data.db monday.db
+        $LH ids allocate s 1; cat monday.db > data.db; sleep 2.1"#,
     );
-    let next = workspace.run("$LH snapshot create repo.toml; $LH snapshot prune repo.toml --keep 1");
+    let next = workspace.run("$LH ids allocate s 1; $LH del a; $LH put b 2");
     assert!(next.expect(0).stderr.contains("has a later state"));
-    assert!(workspace.run("$LH maintain repo.toml").stderr.contains("have both used"));
-    let recover = "$LH mirror recover repo.toml --since 1h; $LH snapshot repair repo.toml";
-    assert!(!workspace.run(recover).expect(0).stdout.contains(" 42 "), "no tombstone is recovered");
-    workspace.run("$LH --store new snapshot restore repo.toml $(cat friday)").expect(0);
-    assert_eq!(workspace.run("$LH --store new get a; $LH --store new get b").stdout, "12");
+    assert!(workspace.run("$LH maintain").stderr.contains("have both used"));
+    workspace.run("$LH mirror recover --since 1h");
+    // The tombstone of `b` is no value to recover.
+    assert_eq!(workspace.run("$LH get a; $LH get b").stdout, "12");
 }
 
 #[test]
