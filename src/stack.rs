@@ -10,6 +10,7 @@ mod error;
 mod hidden_keys;
 mod job_layers;
 mod key_source;
+mod layer_order;
 mod members;
 mod mirror;
 mod open;

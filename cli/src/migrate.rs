@@ -122,6 +122,10 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
     };
     Box::pin(new_stack.check_layers()).await?;
     Box::pin(check_layers(&[old.clone(), target.clone()])).await?;
+    // A migration that has started must be able to end.
+    if is_member(&old).await.is_ok_and(|is_member| !is_member) {
+        Box::pin(old_stack.check_order_of_layers()).await?;
+    }
     let adds_layer = Encoding::of(&target).needs_more_than(Encoding::of(&old));
     let mut migration = describe(&arguments, &old, target.clone());
     let plan = migration.plan().await?;

@@ -210,7 +210,9 @@ impl Origin {
     ///
     /// It may have a wrong encryption key. With the right one, it could never be read or replaced.
     pub(crate) async fn withdraw_if_new(&self, source: &Store) {
-        if self.generation == 1 && source.delete(SOURCE).await.is_ok() {
+        // That record has replaced a readable one, and is the only evidence of the lost writes.
+        let went_back = async || read_record(source).await.is_ok_and(|it| it.is_some_and(|it| it.went_back));
+        if self.generation == 1 && !went_back().await && source.delete(SOURCE).await.is_ok() {
             // The caller reports the unreadable values, which is the more important error.
             let _ = source.flush().await;
         }

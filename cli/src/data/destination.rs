@@ -89,6 +89,7 @@ pub(crate) async fn refuse_repeated_layer(source: &Store, new: &Stack) -> Result
 async fn open_or_create(url: &str, is_dry_run: bool) -> Result<Store, CliError> {
     // An outdated replica would make a changed value look equal.
     let stack = Stack::from_url(url)?.without_replica_reads();
+    Box::pin(stack.check_order_of_layers()).await?;
     if !is_dry_run {
         let store = store::open_or_create_stack(&stack).await?;
         geo::merge_regions(&stack).await;

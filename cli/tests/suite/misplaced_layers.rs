@@ -122,3 +122,22 @@ fn error_does_not_advise_to_encrypt_a_record() {
     );
     workspace.run("$LH get a").expect_error(4, "use the stack file of its programs");
 }
+
+#[test]
+fn swapped_layers_restore_and_migrate_nothing() {
+    let (atomic, verify, lz4) = ("atomic = {}", "verify = {}", "compress = { codec = 'lz4' }");
+    for (first, second) in [(atomic, verify), (atomic, lz4), (lz4, verify)] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "'data'" "{{ {first} }}, {{ {second} }}"; stack job.toml "'data'" "{{ {second} }}, {{ {first} }}"
+            yes | head -c 5000 > value; $LH put a @value; $LH snapshot create backup"#
+        ));
+        for command in
+            ["--store job.toml snapshot restore backup --replace", "migrate job.toml new --offline"]
+        {
+            workspace.run(&format!("$LH {command}")).expect(2);
+        }
+        workspace
+            .run("$LH snapshot restore backup --replace; $LH get a | cmp - value; $LH put b 1")
+            .expect(0);
+    }
+}

@@ -235,7 +235,9 @@ fn restore_through_swapped_layers_replaces_nothing() {
         r#"stack stack.toml "'data'" "{ verify = {} }, $lz4"; stack swapped.toml "'data'" "$lz4, { verify = {} }"
         yes | head -c 9000 > value; $LH put a @value; $LH snapshot create backup"#,
     );
-    workspace.run("$LH --store swapped.toml snapshot restore backup --replace").expect_error(2, "same place");
+    workspace
+        .run("$LH --store swapped.toml snapshot restore backup --replace")
+        .expect_error(2, "another position");
     workspace.run("$LH get a | cmp - value").expect(0);
 }
 

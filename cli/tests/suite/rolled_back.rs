@@ -301,3 +301,15 @@ fn key_in_the_wrong_partition_fails_a_copy() {
         );
     }
 }
+
+#[cfg(feature = "sqlite")]
+#[test]
+fn incomplete_snapshot_does_not_hide_a_rollback() {
+    let workspace = workspace(
+        r#"stack stack.toml "'sqlite:data.db'" "$lz4"; yes | head -c 5000 | $LH put a -; $LH snapshot create backup
+        cp data.db monday.db; $LH put b 1; $LH snapshot create backup; cat monday.db > data.db"#,
+    );
+    workspace.run("$LH --store sqlite:data.db snapshot create backup").expect(4);
+    let check = workspace.run("$LH snapshot create backup; $LH check --repository backup").expect(4);
+    assert!(check.stderr.contains("has gone back"), "{}", check.stderr);
+}

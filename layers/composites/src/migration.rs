@@ -197,8 +197,8 @@ impl Migration {
     fn check_capabilities(&self) -> Result<()> {
         check_outlasts(&self.new, &self.old)?;
         self.old.require(Capability::Linearizable).map_err(|error| {
-            let message = "the old store is not linearizable, so its reads can be outdated; remove its cache, or \
-                           restore a snapshot of it into the new store";
+            let message = "the old store is not linearizable, so its reads can be outdated; remove its cache and \
+                           `failover-reads`, or restore a snapshot of it into the new store";
             Error::new(error.kind(), message).with_store(&self.old)
         })?;
         let required = [Capability::Linearizable, Capability::ConditionalPut, Capability::Attributes];
