@@ -130,7 +130,7 @@ impl RecoverArgs {
                     "{:?} was not replaced, because it is intact, and its value in the trash is damaged",
                     value.key
                 ));
-            } else if !value.is_refused().await? && (self.dry_run || Box::pin(mirror.recover(value)).await?) {
+            } else if Box::pin(self.recover(mirror, value)).await? {
                 recovered += 1;
                 print(value, self.stack.json)?;
             } else if LogKey::parse(&value.key).is_some() {
@@ -163,6 +163,11 @@ impl RecoverArgs {
         let verb = if self.dry_run { "would recover" } else { "recovered" };
         output::print_note(&format!("{verb} {}", output::values(recovered)));
         Ok(code)
+    }
+
+    /// Works like [`MirrorStore::recover`], but writes nothing in a dry run.
+    async fn recover(&self, mirror: &MirrorStore, value: &KeptCopy) -> Result<bool, CliError> {
+        Ok(if self.dry_run { !value.is_refused().await? } else { mirror.recover(value).await? })
     }
 
     /// Returns the values in the trash of `mirror` that the arguments select.

@@ -67,3 +67,13 @@ fn plain_replica_of_an_encrypted_primary_warns() {
         );
     }
 }
+
+#[test]
+fn reinstatement_leaves_the_old_store_of_a_migration() {
+    let workspace = workspace(
+        r#"encrypted stack.toml data 2 1; $LH put b 1; $LH rekey; $LH migrate data new --offline
+        combined moved.toml "{ old = 'data', new = 'new' }" 1 2"#,
+    );
+    workspace.run("$LH --store moved.toml rekey --reinstate");
+    assert!(workspace.run("$LH --store data ls --all").expect(0).stdout.contains("retired-keys/1-"));
+}

@@ -52,9 +52,9 @@ impl EncryptedLevel<'_> {
     pub(super) async fn reinstate_current_key(&self) -> Result<()> {
         self.rewriter(false, &AtomicU64::default()).await?.reinstate_current_key().await?;
         let (below, retirement) = (self.below(), Retirement::of_first(&self.settings.key_ring()?));
-        let mut remaining = below.members_in_use().await;
+        let mut remaining = below.possible_successors();
         while let Some(stack) = remaining.pop() {
-            remaining.extend(stack.members_in_use().await);
+            remaining.extend(stack.possible_successors());
             retirement.delete(&stack.open_as_member().await?.store).await?;
         }
         Ok(())
@@ -112,6 +112,18 @@ impl EncryptedLevel<'_> {
 }
 
 impl Stack {
+    /// Returns the underlying stores that programs can use alone after this combined store ends.
+    ///
+    /// A replica or a cold store may be down, or belong to another store.
+    fn possible_successors(&self) -> Vec<&Self> {
+        let members = self.source.members().into_iter();
+        match self.source {
+            Source::Route(_) => members.collect(),
+            Source::Migration(_) => members.skip(1).collect(),
+            _ => members.take(1).collect(),
+        }
+    }
+
     /// Names the values in the underlying stores of a combined store whose own encryption cannot be
     /// seen.
     fn hidden_values(&self) -> Option<String> {

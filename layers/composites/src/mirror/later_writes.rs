@@ -88,7 +88,9 @@ impl MirrorCopy {
         Ok(())
     }
 
-    /// A replicated value that `is_unconfirmed` counts as later if it differs, whatever its time.
+    /// Returns `true` if the replica has a write of `key` that the primary lacks.
+    ///
+    /// If `is_unconfirmed` accepts the value in the replica, any difference counts as such a write.
     async fn has_later_write(&self, key: &Key, is_unconfirmed: impl Fn(&Metadata) -> bool) -> Result<bool> {
         let Some(stored) = self.store.head(key).await? else { return Ok(false) };
         let is_unconfirmed = is_unconfirmed(&stored);
