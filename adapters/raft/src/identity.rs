@@ -39,9 +39,13 @@ impl Identity {
         let json = file.bytes().await?;
         let damaged = || Error::new(ErrorKind::Corrupt, "state/identity has invalid content");
         let header: Header = serde_json::from_slice(&json).map_err(|_| damaged())?;
-        format::check("the directory of the member", header.format)?;
-        let identity: Self = serde_json::from_slice(&json).map_err(|_| damaged())?;
-        let is_possible = identity.group.is_some() || !identity.has_log;
+        // The checksum does not cover the format. But an identity of a later format lacks
+        // `has_log`, so a later number in a complete identity is damage.
+        let Ok(identity) = serde_json::from_slice::<Self>(&json) else {
+            format::check("the directory of the member", header.format)?;
+            return Err(damaged());
+        };
+        let is_possible = header.format <= format::FIRST && (identity.group.is_some() || !identity.has_log);
         match is_possible && header.checksum.is_none_or(|checksum| checksum == identity.checksum()) {
             true => Ok(Some(identity)),
             false => Err(damaged()),

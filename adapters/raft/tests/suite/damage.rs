@@ -100,9 +100,7 @@ async fn damage_each_file(cluster: &mut Cluster, others: &[usize], offsets: impl
             let case = format!("{damage:?} in {file:?}");
             damage.apply(&path);
             if let Err(error) = cluster.try_restart(0).await {
-                let is_explained =
-                    ["node remove FILE node-0", "newer"].map(|text| error.message().contains(text));
-                assert!(is_explained.contains(&true), "{case}: {error}");
+                assert!(error.message().contains("node remove FILE node-0"), "{case}: {error}");
                 // Only this file is restored, so later cases fail if the member has changed others.
                 fs::write(&path, &content).unwrap();
                 continue;
@@ -135,6 +133,27 @@ async fn only_member_refuses_to_start_or_has_all_values() {
         _ => 5,
     };
     damage_each_file(&mut cluster, &[], offsets).await;
+}
+
+/// The file has random numbers of varying length, so a sample of offsets misses some fields.
+#[tokio::test(flavor = "multi_thread")]
+async fn each_flipped_bit_of_the_identity_is_damage_or_harmless() {
+    let mut cluster = Cluster::start(1).await;
+    cluster.store(0).put("key", "value").await.unwrap();
+    cluster.stop(0).await;
+    let path = cluster.path(0).join("state/identity");
+    let content = fs::read(&path).unwrap();
+    for bit in 0..8 * content.len() {
+        Damage::Flip { bit }.apply(&path);
+        match cluster.try_restart(0).await {
+            Ok(()) => {
+                assert!(cluster.store(0).get("key").await.unwrap().is_some(), "bit {bit}");
+                cluster.stop(0).await;
+            }
+            Err(error) => assert!(error.message().contains("is damaged"), "bit {bit}: {error}"),
+        }
+        fs::write(&path, &content).unwrap();
+    }
 }
 
 /// Returns a stopped group whose last member lacks all values.
