@@ -284,8 +284,7 @@ impl Stack {
 
     /// Returns `true` if values are encrypted on their way to a store.
     pub fn encrypts(&self) -> bool {
-        self.layers.iter().any(|(_, layer)| layer.name() == "encrypt")
-            || self.source.members().into_iter().any(Self::encrypts)
+        self.has_own_encryption() || self.source.members().into_iter().any(Self::encrypts)
     }
 
     /// Returns `true` if the stack, or a stack file in it, has the layer `atomic`.

@@ -14,7 +14,7 @@ use leasehold::{
 use crate::{data::stored_form::frame_of, exit::CliError, output};
 
 /// The number of keys that show the layers of the programs.
-const MAX_SAMPLED_KEYS: usize = 100;
+pub(crate) const MAX_SAMPLED_KEYS: usize = 100;
 /// A record that `maintain` and the first snapshot write through `encrypt` or `verify`.
 const ORIGIN: &str = "_leasehold/encoded/origin";
 

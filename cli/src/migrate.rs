@@ -6,9 +6,9 @@ mod report;
 use clap::Args;
 use futures_util::{StreamExt, TryStreamExt, future::ready};
 use leasehold::{
-    ErrorKind, Key, Stack, Store,
+    Entry, ErrorKind, Key, Stack, Store,
     layers::{MigratingStore, Migration, MigrationPlan, check_layers, is_member},
-    safety::{Encoding, Frame},
+    safety::{Encoding, FOLDER, Frame, Identity},
 };
 
 use crate::{
@@ -16,6 +16,7 @@ use crate::{
     data::{destination, stored_form::frame_of},
     exit::{CliError, EXIT_FAILED, EXIT_NEGATIVE},
     ids::SkipIds,
+    layer_check::MAX_SAMPLED_KEYS,
     old_copy, opened_stores, output,
     progress::Progress,
     routes,
@@ -172,6 +173,9 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
         migration = describe(&arguments, &old, open_or_create(new).await?);
     }
     let opened = Box::pin(migration.clone().open()).await?;
+    if is_clone && !old_stack.members().is_empty() {
+        Box::pin(mark_as_clone(&old_stack, &new_stack)).await?;
+    }
     let is_nested = is_member(opened.store()).await.unwrap_or(false);
     let mut report = Report { has_ended: plan.has_ended, is_nested, ..Report::default() };
     let result = Box::pin(migrate(&arguments, &opened, &plan, &mut report)).await;
@@ -225,19 +229,51 @@ async fn open_old(arguments: &MigrateArgs, old_stack: &Stack, new_stack: &Stack)
 ///
 /// The programs could not read the record that stops their writes, or the copied values.
 async fn refuse_some_layers(stack: &Stack, old: &Store) -> Result<(), CliError> {
-    let Ok(Some((key, layer))) = Frame::find(old, |_| true).await else { return Ok(()) };
-    let (prefix, below) =
-        (stack.key_prefix(), stack.below_all_layers().without_writes().open_as_member().await?.store);
-    // Such a value has passed all layers of the stack unchanged, so the missing one is below them.
-    let is_below = Encoding::of(old) != Encoding::of(&below)
-        && frame_of(&below, &Key::new(format!("{prefix}{key}"))?).await? == Some(layer);
-    if !is_below && (prefix.is_empty() || !layer.changes_records()) {
-        return Ok(());
+    let mut missing = find_layer_below(stack, old).await?;
+    if missing.is_none() && !stack.key_prefix().is_empty() {
+        missing = Frame::find(old, Frame::changes_records).await.unwrap_or_default();
     }
+    let Some((key, layer)) = missing else { return Ok(()) };
     Err(CliError::usage(format!(
         "{key:?} was written through the layer {layer}, so nothing was copied; name both stores with all layers of \
          the programs, or both by their URLs"
     )))
+}
+
+/// Returns one of the first values that has passed a layer below those of `stack`.
+async fn find_layer_below(stack: &Stack, old: &Store) -> Result<Option<(Key, Frame)>, CliError> {
+    let below = stack.below_all_layers().without_writes().open_as_member().await?.store;
+    let (layers, prefix) = (Encoding::of(old), stack.key_prefix());
+    if layers == Encoding::of(&below) {
+        return Ok(None);
+    }
+    let values = old.list("").stream().try_filter(|entry| ready(!entry.key.starts_with(FOLDER)));
+    let mut values = values.take(MAX_SAMPLED_KEYS);
+    while let Some(Entry { key, .. }) = values.try_next().await? {
+        // The copy reports a value that cannot be read.
+        if let Ok(Some(frame)) = frame_of(&below, &format!("{prefix}{key}")).await
+            && !layers.has(frame)
+        {
+            return Ok(Some((key, frame)));
+        }
+    }
+    Ok(None)
+}
+
+/// Makes the new store a clone, too. The migration does not see a clone inside of a combined store.
+async fn mark_as_clone(old_stack: &Stack, new_stack: &Stack) -> Result<(), CliError> {
+    let new = new_stack.open_as_member().await?.store;
+    let identity = Identity::read(&new).await?;
+    if identity.is_copy() || identity.adoption().is_some() {
+        return Ok(());
+    }
+    let mut original = None;
+    for member in adopt::inner_first(old_stack) {
+        if let Ok(opened) = member.open_as_member().await {
+            original = original.or(Identity::name_of_original(&opened.store).await.unwrap_or_default());
+        }
+    }
+    Ok(Identity::derive(&new, original).await?)
 }
 
 fn describe(arguments: &MigrateArgs, old: &Store, new: Store) -> Migration {

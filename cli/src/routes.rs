@@ -7,7 +7,7 @@ use indicatif::HumanBytes;
 use leasehold::{
     Stack,
     layers::{RoutePlan, RouteStats},
-    safety::{Frame, Identity, InternalFolder, MissingKey},
+    safety::{Frame, Identity, MissingKey},
 };
 use serde_json::json;
 
@@ -164,18 +164,12 @@ fn print_plan(plan: &RoutePlan, verb: &str) -> Result<(), CliError> {
 /// `--skip-foreign`.
 pub(crate) async fn check_hidden_keys(stack: &Stack, skip_foreign: bool) -> Result<(), CliError> {
     // The route can be a replica that is down, and that the copy does not need.
-    let mut hidden = Box::pin(stack.keys_hidden_by_routes()).await.unwrap_or_default();
-    let what = if hidden.is_empty() { "table of partitions" } else { "route" };
-    if !stack.members().is_empty()
-        && let Ok(opened) = Box::pin(stack.clone().without_writes().open_as_member()).await
-    {
-        // Each store has Leasehold's other records for itself.
-        let is_copied = |key: &str| matches!(InternalFolder::of(key), None | Some(InternalFolder::Cluster));
-        for partitioned in &opened.partitioned {
-            hidden.extend(partitioned.find_hidden_key(is_copied).await.unwrap_or_default());
-        }
-    }
-    let Some((store, key)) = hidden.first() else { return Ok(()) };
+    let (what, hidden) =
+        match Box::pin(stack.keys_hidden_by_routes()).await.unwrap_or_default().into_iter().next() {
+            None => ("table of partitions", Box::pin(stack.key_hidden_by_partitions()).await),
+            hidden => ("route", hidden),
+        };
+    let Some((store, key)) = hidden else { return Ok(()) };
     let fact = format!("the {what} hides keys of {store}, such as {key:?}, so they are not copied");
     if skip_foreign {
         output::print_error(&format!("warning: {fact}"));

@@ -64,6 +64,12 @@ impl Stack {
         self.layers.iter().any(|(_, layer)| matches!(layer, LayerSettings::ReadOnly(_)))
     }
 
+    /// Returns `true` if this stack file has the layer `encrypt`, and not only one that it names.
+    #[doc(hidden)]
+    pub fn has_own_encryption(&self) -> bool {
+        self.layers.iter().any(|(_, layer)| layer.name() == "encrypt")
+    }
+
     /// Makes an open `store` refuse the writes of callers, and keeps its capabilities.
     #[doc(hidden)]
     pub fn for_observers(store: Store) -> Store {

@@ -1,4 +1,4 @@
-//! Finds values that were written to a store of a route, and that the route does not show.
+//! Finds values that were written to an underlying store, and that its route or table hides.
 
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{Key, KeyPattern, PatternMap, Result, Store, safety::InternalFolder};
@@ -28,10 +28,7 @@ impl Stack {
                 let mut listed = store.list("").stream();
                 while let Some(entry) = listed.try_next().await? {
                     let owner = owners.get(&entry.key).copied().unwrap_or(stores.len() - 1);
-                    // Each store has Leasehold's other records for itself.
-                    let is_routed =
-                        matches!(InternalFolder::of(&entry.key), None | Some(InternalFolder::Cluster));
-                    if names[owner] != *name && is_routed {
+                    if names[owner] != *name && has_one_owner(&entry.key) {
                         found.push((store.clone(), entry.key));
                         break;
                     }
@@ -40,4 +37,25 @@ impl Stack {
         }
         Ok(found)
     }
+
+    /// Returns a key that is in another store than the table of partitions expects, and that store.
+    ///
+    /// A store that cannot be read is skipped.
+    #[doc(hidden)]
+    pub async fn key_hidden_by_partitions(&self) -> Option<(Store, Key)> {
+        if self.members().is_empty() {
+            return None;
+        }
+        for partitioned in self.clone().without_writes().open_as_member().await.ok()?.partitioned {
+            if let Ok(Some(found)) = partitioned.find_hidden_key(has_one_owner).await {
+                return Some(found);
+            }
+        }
+        None
+    }
+}
+
+/// Returns `false` for the records that each underlying store has for itself.
+fn has_one_owner(key: &str) -> bool {
+    matches!(InternalFolder::of(key), None | Some(InternalFolder::Cluster))
 }

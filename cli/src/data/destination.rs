@@ -117,9 +117,14 @@ pub(crate) fn warn_of_plain_followers(stack: &Stack) {
     if let [(role, first), followers @ ..] = &stack.members()[..]
         && matches!(role.as_str(), "home" | "hot")
         && first.encrypts()
+        && !stack.has_own_encryption()
     {
         for (_, plain) in followers.iter().filter(|(_, follower)| !follower.encrypts()) {
-            warn_of_plain_text(&plain.stores().join(", "));
+            output::print_error(&format!(
+                "warning: the values are encrypted, but are written to {} as plain text; to keep them encrypted, \
+                 give it a stack file with the layer encrypt",
+                plain.stores().join(", ")
+            ));
         }
     }
 }

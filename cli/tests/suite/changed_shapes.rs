@@ -69,6 +69,25 @@ fn plain_replica_of_an_encrypted_primary_warns() {
 }
 
 #[test]
+fn replica_below_two_encryptions_does_not_warn() {
+    let workspace = workspace(
+        r#"encrypted home.toml home 1; combined stack.toml "{ home = 'home.toml', copies = ['replica'] }" 2"#,
+    );
+    assert!(!workspace.run("$LH init").expect(0).stderr.contains("plain text"));
+}
+
+#[test]
+fn migrated_clone_of_a_primary_stays_a_clone() {
+    let workspace = workspace(
+        r#"combined stack.toml "{ home = 'data', copies = ['replica'] }" 1; $LH init; $LH maintain; cp -a data clone
+        echo "store = { home = 'clone', copies = ['replica'] }" > clone.toml; $LH migrate clone.toml new --offline
+        encrypted new.toml new 1"#,
+    );
+    workspace.run("$LH check new.toml").expect(1);
+    workspace.run("$LH detach new.toml; $LH check new.toml; $LH check").expect(0);
+}
+
+#[test]
 fn reinstatement_leaves_the_old_store_of_a_migration() {
     let workspace = workspace(
         r#"encrypted stack.toml data 2 1; $LH put b 1; $LH rekey; $LH migrate data new --offline

@@ -129,15 +129,40 @@ fn swapped_layers_restore_and_migrate_nothing() {
     for (first, second) in [(atomic, verify), (atomic, lz4), (lz4, verify)] {
         let workspace = workspace(&format!(
             r#"stack stack.toml "'data'" "{{ {first} }}, {{ {second} }}"; stack job.toml "'data'" "{{ {second} }}, {{ {first} }}"
-            yes | head -c 5000 > value; $LH put a @value; $LH snapshot create backup"#
+            yes | head -c 5000 > value; $LH put a @value; $LH snapshot create backup
+            mkdir files; echo 1 > files/c"#
         ));
-        for command in
-            ["--store job.toml snapshot restore backup --replace", "migrate job.toml new --offline"]
-        {
+        for command in [
+            "--store job.toml snapshot restore backup --replace",
+            "--store job.toml import files",
+            "migrate job.toml new --offline",
+        ] {
             workspace.run(&format!("$LH {command}")).expect(2);
         }
         workspace
             .run("$LH snapshot restore backup --replace; $LH get a | cmp - value; $LH put b 1")
             .expect(0);
     }
+}
+
+#[test]
+fn migration_without_a_lower_layer_stops_no_writes() {
+    for (lower, upper) in
+        [("{ atomic = {} }", "{ verify = {} }"), ("{ atomic = {} }", "$secret"), ("$secret", "$lz4")]
+    {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "'data'" "{lower}, {upper}"; $LH put a 1; $LH maintain
+            stack old.toml "'data'" "{upper}"; stack new.toml "'new'" "{upper}""#
+        ));
+        workspace.run("$LH migrate old.toml new.toml --offline --dry-run").expect(2);
+        workspace.run("$LH migrate old.toml new.toml --offline").expect(2);
+        workspace.run("$LH put b 1").expect(0);
+    }
+}
+
+#[test]
+fn refused_snapshot_leaves_no_unfinished_one() {
+    let workspace = workspace(r#"stack stack.toml "'data'" "{ atomic = {} }"; $LH put a 1"#);
+    workspace.run("$LH --store data snapshot create backup").expect_error(2, "Atomic");
+    assert!(!workspace.run("$LH snapshot list backup").stdout.contains("unfinished"));
 }
