@@ -218,12 +218,7 @@ impl CreateSnapshot {
             checked_log: Default::default(),
         };
         let is_unfilled = if_readable(SnapshotRepository::has_unfinished_restore(&self.source).await)?;
-        let index = match writer.write(base).await {
-            Err(error) if !self.resumes && self.progress.values() == 0 => {
-                return self.withdraw_if_refused(&unfinished, error).await;
-            }
-            index => index?,
-        };
+        let index = writer.write(base).await?;
         let mut snapshot = unfinished.to_snapshot();
         snapshot.missing.is_truncated = is_unfilled == Some(true)
             || Box::pin(has_changed(&self.source, unfinished.origin.as_ref(), id, self.reopen.as_ref()))
@@ -295,8 +290,12 @@ impl CreateSnapshot {
         }
         let seen = |id: &str| catalog.last_origin(id);
         let origin = match Box::pin(self.origin(seen)).await {
-            Ok(origin) => origin,
-            Err(error) => return self.withdraw_if_refused(&new, error).await,
+            Err(error) if error.kind() == ErrorKind::InvalidInput => {
+                Catalog::change(repository, |catalog| Ok(catalog.delete(std::slice::from_ref(&new.id))))
+                    .await?;
+                return Err(error);
+            }
+            origin => origin?,
         };
         let encodings =
             Encodings { source: Encoding::of(&self.source), repository: Encoding::of(repository) };
@@ -334,15 +333,6 @@ impl CreateSnapshot {
             Error::conflict(format!("another process continues or has deleted snapshot {}", new.id))
         })?;
         Ok((catalog, started))
-    }
-
-    /// Returns `error`. If it is a refusal, first deletes `attempt`, which cannot be continued.
-    async fn withdraw_if_refused<T>(&self, attempt: &UnfinishedSnapshot, error: Error) -> Result<T> {
-        if error.kind() == ErrorKind::InvalidInput {
-            let ids = std::slice::from_ref(&attempt.id);
-            Catalog::change(&self.repository, |catalog| Ok(catalog.delete(ids))).await?;
-        }
-        Err(error)
     }
 
     /// Checks the source, and returns its identity.

@@ -85,7 +85,7 @@ impl Blocks {
             check_outlasts(&store, &self.home)?;
             // The mark of a fork would stop the retention of the original.
             if Identity::is_clone(&self.home).await? {
-                return Err(Identity::refuse_copy(&self.home, &store));
+                return Err(self.refuse_clone(&store));
             }
             let put = async { store.put(key, bytes.clone()).await.and(store.flush().await) };
             put.await.map_err(|error| member.unusable(error)).map(|()| store)

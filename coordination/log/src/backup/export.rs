@@ -79,6 +79,7 @@ async fn export_partition(
 ) -> Result<BoxStream<'static, Result<Bytes>>> {
     let tail = Tail::at_end(&partition).await?;
     let (end, first) = (Cursor { closed: is_closed, ..tail.cursor }, tail.root.first);
+    groups.check_end(partition.position(end.offset))?;
     copied.sort_by_key(|name| name.offsets.start);
     let extend = |end: u64, name: &SegmentName| {
         if name.offsets.start <= end { end.max(name.offsets.end) } else { end }

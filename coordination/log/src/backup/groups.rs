@@ -13,6 +13,7 @@ use crate::{
     Log, Position,
     progress::{FencedProgress, Offsets, Progress, progress_key, read_groups},
     settings::{LOGS, Settings},
+    wire::needs_cut,
 };
 
 /// The offsets of the groups of one log, by their names.
@@ -68,6 +69,19 @@ impl SavedGroups {
     pub(super) async fn read(log: &Log, settings: &Settings, early: &EarlyOffsets) -> Result<Self> {
         let early = early.by_log_id.get(&settings.id).cloned().unwrap_or_default();
         Ok(Self { log: log.clone(), early, current: read_groups(log, settings).await? })
+    }
+
+    /// Checks that no group has committed messages after `end`. The log has lost these.
+    pub(super) fn check_end(&self, end: Position) -> Result<()> {
+        let place = (end.generation, end.partition);
+        let is_ahead =
+            |offsets: &Offsets| offsets.get(&place).is_some_and(|it| it.progress.offset > end.offset);
+        match self.current.iter().find(|(_, offsets)| is_ahead(offsets)) {
+            Some((group, _)) => {
+                Err(needs_cut(format!("group {group:?} is ahead of the end {end} of its log")))
+            }
+            None => Ok(()),
+        }
     }
 
     /// Returns the frames for the partition whose first saved message is at `first`.

@@ -123,9 +123,13 @@ impl Import {
     /// Restores the archive, which is read from its start again, and makes the log usable.
     pub async fn finish(self, archive: BoxStream<'static, Result<Bytes>>) -> Result<()> {
         let (mut archive, _) = Archive::open(archive).await?;
+        // The offsets of the groups follow their partition.
+        let mut end = 0;
         loop {
             match archive.next().await? {
-                Item::Frame(Frame::Progress { generation, partition, group, stored }) => {
+                Item::Frame(Frame::Progress { generation, partition, group, mut stored }) => {
+                    // Previews save a group that is ahead of its log. It would skip new messages.
+                    stored.progress.offset = stored.progress.offset.min(end);
                     let generation = self.partition(generation, partition)?.position(0).generation;
                     let (store, key) =
                         (self.log.store(), progress_key(&self.log, generation, &group, partition));
@@ -133,7 +137,7 @@ impl Import {
                 }
                 Item::Frame(Frame::Partition { generation, partition }) => {
                     let partition = self.partition(generation, partition)?;
-                    restore_partition(&partition, &mut archive).await?;
+                    end = restore_partition(&partition, &mut archive).await?;
                 }
                 Item::Frame(Frame::End) => break,
                 _ => return Err(invalid()),
@@ -176,7 +180,8 @@ async fn checksum(store: &Store, folder: &str, reads_segments: bool) -> Result<u
     Ok(digest.finalize() as u32)
 }
 
-async fn restore_partition(partition: &Partition, archive: &mut Archive) -> Result<()> {
+/// Restores the messages and the root of a partition. Returns the offset of its end.
+async fn restore_partition(partition: &Partition, archive: &mut Archive) -> Result<u64> {
     let mut segment = partition.new_segment();
     let saved = loop {
         match archive.next().await? {
@@ -192,7 +197,7 @@ async fn restore_partition(partition: &Partition, archive: &mut Archive) -> Resu
             root.clone_from(&saved);
         }
     };
-    partition.update_root(restore).await.map(drop)
+    partition.update_root(restore).await.map(|_| saved.floor.offset)
 }
 
 async fn replace_settings(log: &Log, old: Option<&Settings>, new: &Settings) -> Result<()> {

@@ -130,8 +130,21 @@ impl Blocks {
     /// clone is newer.
     pub(super) async fn gate_of_original(&self, store: &Store, options: GateOptions) -> Result<Gate> {
         if self.origin().is_copy().await? {
-            return Err(Identity::refuse_copy(&self.home, store));
+            return Err(self.refuse_clone(store));
         }
-        Gate::open(&self.home, store, &self.gate_name(), options).await
+        match Gate::open(&self.home, store, &self.gate_name(), options).await {
+            Err(error) if Refusal::of(&error) == Some(Refusal::Copy) => Err(self.refuse_clone(store)),
+            gate => gate,
+        }
+    }
+
+    /// Works like [`Identity::refuse_copy`], but a store with blocks cannot be detached.
+    pub(super) fn refuse_clone(&self, store: &Store) -> Error {
+        let message = format!(
+            "{} is a clone of another store, so nothing was deleted or overwritten in {store}; for staging, restore \
+             a snapshot instead; if the original is never used again, see `leasehold adopt --help`",
+            self.home
+        );
+        Error::invalid_input(message).with_refusal(Refusal::Copy)
     }
 }

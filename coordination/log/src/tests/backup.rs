@@ -12,7 +12,7 @@ use super::{
     numbers,
 };
 use crate::{
-    Log, Opener, Position,
+    Log, Opener, Position, Start,
     backup::{EarlyOffsets, Import, ImportStart, LogKey, SegmentName, export},
 };
 
@@ -114,4 +114,17 @@ async fn restore_replaces_only_a_deleted_or_partly_restored_log() {
     assert_eq!(numbers(restored.read(Position::new(2, 0, 0))).await.unwrap(), Vec::from_iter(0..300));
     assert!(matches!(backup.start(&store, "backup").await, ImportStart::Restored));
     assert!(matches!(backup.start(&store, "other").await, ImportStart::Exists));
+}
+
+#[tokio::test(start_paused = true)]
+async fn restore_moves_a_group_that_is_ahead_to_the_end() {
+    let source = store();
+    log_with(&source, 3).await.move_group("g", Start::End).await.unwrap();
+    let mut backup = save(&source).await;
+    let mut archive = backup.archive.to_vec();
+    let offset = br#""progress":{"offset":3"#;
+    let start = archive.windows(offset.len()).position(|bytes| bytes == offset).unwrap();
+    archive[start + offset.len() - 1] = b'9';
+    backup.archive = archive.into();
+    assert_eq!(backup.restore(&store()).await.find_gaps().await.unwrap(), []);
 }
