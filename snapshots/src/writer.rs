@@ -4,8 +4,8 @@ use std::{future::ready, mem, pin::pin, sync::Mutex};
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use leasehold_core::{
-    Attributes, Body, Bytes, Capability, Entry, Error, GetResult, Key, Metadata, OmittedNames, Result, Store,
-    pair_lists,
+    Attributes, Body, Bytes, Capability, Entry, Error, ErrorKind, GetResult, Key, Metadata, OmittedNames,
+    Result, Store, pair_lists,
     safety::{Encoding, Frame, MEMBER_RECORD},
 };
 use leasehold_log::{
@@ -188,17 +188,30 @@ impl SnapshotWriter {
             None => object.body,
         };
         let (frame, body) = Frame::peek(body).await?;
-        let saved =
-            |crc64, data| SavedValue { key, version, size, attributes, crc64, data, offset: 0, stamp, frame };
+        let saved = |key, crc64, data| SavedValue {
+            key,
+            version,
+            size,
+            attributes,
+            crc64,
+            data,
+            offset: 0,
+            stamp,
+            frame,
+        };
         if size <= MAX_SMALL_BYTES {
             let content = body.bytes().await?;
+            // A later release can restore a record of a later format.
+            if matches!(KeyKind::of(&key), KeyKind::Sequence(record) if is_damaged(&record.check(&content))) {
+                return Ok(Some(ReadValue::Damaged(key)));
+            }
             self.progress.add_bytes(content.len() as u64);
-            return Ok(Some(ReadValue::Small(saved(Checksum::of(&content), String::new()), content)));
+            return Ok(Some(ReadValue::Small(saved(key, Checksum::of(&content), String::new()), content)));
         }
         let (content, checksum) = ChecksumReader::read(body, &self.progress);
         let data = self.new_data();
         self.repository.put(data_key(&data), content).await?;
-        Ok(Some(ReadValue::Saved(saved(checksum.get(), data))))
+        Ok(Some(ReadValue::Saved(saved(key, checksum.get(), data))))
     }
 
     /// Checks that the log of `key`, if it has one, will be saved. Returns the name of a segment.
@@ -261,14 +274,19 @@ impl SnapshotWriter {
     }
 
     /// Checks that `key` of the source is not the catalog of this repository.
+    ///
+    /// A refused snapshot is deleted, because it cannot be continued.
     async fn check_not_inside(&self, key: &Key) -> Result<()> {
-        if !self.is_own_catalog(key).await? {
-            return Ok(());
-        }
+        let message = "the snapshots would be stored in the store that they save; use another store for them";
+        let refusal = match self.is_own_catalog(key).await {
+            Ok(true) => Error::invalid_input(message).with_store(&self.source),
+            // The source refuses a handle that lacks the layer `Atomic`.
+            Err(error) if error.kind() == ErrorKind::InvalidInput => error,
+            other => return other.map(drop),
+        };
         Catalog::change(&self.repository, |catalog| Ok(catalog.delete(std::slice::from_ref(&self.id))))
             .await?;
-        let message = "the snapshots would be stored in the store that they save; use another store for them";
-        Err(Error::invalid_input(message).with_store(&self.source))
+        Err(refusal)
     }
 
     /// Writes an object to the repository, and looks for it beside `catalog` in the source.

@@ -79,6 +79,19 @@ impl SequenceRecord {
         self.kind == SequenceKind::Unknown
     }
 
+    /// Checks that a restore could [raise](Self::raise) this record with the `saved` value.
+    ///
+    /// # Errors
+    /// Those of [`raise`](Self::raise) for the saved value.
+    #[doc(hidden)]
+    pub fn check(&self, saved: &[u8]) -> Result<()> {
+        match self.kind {
+            SequenceKind::Ids => parse::<Pool>(Some(saved)).map(drop),
+            SequenceKind::Counter => parse::<CounterState>(Some(saved)).map(drop),
+            SequenceKind::Unknown => parse::<Floor>(Some(saved)).map(drop),
+        }
+    }
+
     /// Skips `margin` numbers after the last one that `store` or the `saved` record knows.
     ///
     /// Released ranges are dropped. Ranges that were allocated before are not allocated again if
