@@ -33,7 +33,7 @@ use crate::{
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
     layer_check,
-    log::{FoundLogs, check_recovered_logs},
+    log::check_all_logs,
     mirror::copy_keys,
     old_copy, opened_stores, output, routes,
     store::{is_clone, is_trial, require_url},
@@ -181,9 +181,7 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
         }
         raised?;
         skip_ids.warn_of_other_namespaces(&stack).await;
-        // After a recovery, or in an old clone, a group can be ahead, and would skip new messages.
-        let logs = FoundLogs::list(&opened.store, "").await?;
-        Box::pin(check_recovered_logs(&opened.store, &logs)).await?;
+        Box::pin(check_all_logs(&opened.store)).await?;
     }
     Box::pin(warn_of_cloned_namespaces(&opened.store)).await;
     if copies.is_empty() && !has_clone && !accept_older {

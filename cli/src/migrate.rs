@@ -17,6 +17,7 @@ use crate::{
     exit::{CliError, EXIT_FAILED, EXIT_NEGATIVE},
     ids::SkipIds,
     layer_check::MAX_SAMPLED_KEYS,
+    log::check_all_logs,
     old_copy, opened_stores, output,
     progress::Progress,
     routes,
@@ -198,6 +199,10 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
             "the store has blocks, or logs with block stores; if it replaces the old one, see --replace and --adopt \
              in `leasehold log repair --help`",
         );
+    }
+    // The new store may not be adopted before its first append.
+    if is_clone && arguments.offline {
+        Box::pin(check_all_logs(opened.store())).await?;
     }
     Ok(0)
 }

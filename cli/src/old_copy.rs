@@ -1,7 +1,7 @@
 //! Finds a store that has gone back in time, for commands that open no deletion guard.
 
 use futures_util::future::{join_all, try_join_all};
-use leasehold::{Key, OpenStack, Result, Stack, safety::Refusal};
+use leasehold::{Key, OpenStack, Result, Stack, layers::MirrorOptions, safety::Refusal};
 
 use crate::{exit::CliError, routes};
 
@@ -18,6 +18,18 @@ pub(crate) async fn refuse(stack: &Stack) -> Result<(), CliError> {
     let mut ages = ages_of_leaders(&opened).await;
     ages.extend(join_all(opened.partitioned.iter().map(|partitioned| partitioned.check_age())).await);
     Ok(ages.into_iter().find(is_old).unwrap_or(Ok(()))?)
+}
+
+/// Refuses a primary that was set back after its last sync, before a job rewrites all its values.
+pub(crate) async fn refuse_older_values(stack: &Stack) -> Result<()> {
+    let Ok(opened) = Box::pin(stack.clone().without_writes().open_as_member()).await else { return Ok(()) };
+    for mirror in &opened.mirrors {
+        let synced = Box::pin(mirror.run_with(MirrorOptions::default().dry_run())).await.map(drop);
+        if is_old(&synced) {
+            return synced;
+        }
+    }
+    Ok(())
 }
 
 /// Returns `true` if the check of an age has found an old copy, and has not only failed.

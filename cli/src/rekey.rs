@@ -80,6 +80,7 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
         Box::pin(old_copy::refuse(stack)).await?;
         Box::pin(refuse_empty(stack, (index > 0 || url.is_none()) && !is_blocks(index))).await?;
         Box::pin(refuse_missing_layer(stack)).await?;
+        Box::pin(old_copy::refuse_older_values(stack)).await?;
     }
     if !dry_run && !force {
         // The store itself can be a repository.

@@ -21,7 +21,9 @@ use crate::{
     data::destination::refuse_uncombined,
     exit::CliError,
     ids::SkipIds,
-    layer_check, output,
+    layer_check,
+    log::check_all_logs,
+    output,
     progress::with_progress,
     store::{find_membership, hidden_member, require_url},
 };
@@ -155,6 +157,7 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
         // The store may be a backup that replaces its original.
         Box::pin(arguments.skip_ids.raise_in_clone(&rest)).await?;
         Box::pin(arguments.skip_ids.check_other_namespaces_in(&rest)).await?;
+        Box::pin(check_all_logs(&whole)).await?;
     }
     Ok(0)
 }

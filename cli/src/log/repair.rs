@@ -233,6 +233,13 @@ pub(crate) async fn cut_new_gaps(logs: &[(String, Log)]) -> Result<bool> {
     Ok(is_lossless)
 }
 
+/// Fails if a log of `store` needs a repair, as in a clone that was made while it was in use.
+///
+/// A group that is ahead of its log would skip new messages.
+pub(crate) async fn check_all_logs(store: &Store) -> Result<(), CliError> {
+    check_recovered_logs(store, &FoundLogs::list(store, "").await?).await
+}
+
 /// Fails if a recovery has mixed old and new keys of one of the `logs`, so that it needs a repair.
 pub(crate) async fn check_recovered_logs(store: &Store, logs: &FoundLogs) -> Result<(), CliError> {
     let mut names = Vec::new();
@@ -248,7 +255,7 @@ pub(crate) async fn check_recovered_logs(store: &Store, logs: &FoundLogs) -> Res
         return Ok(());
     }
     let message = format!(
-        "the store was recovered, but these logs are not whole: {}; see `leasehold log repair NAME --cut --dry-run`",
+        "the command has finished, but these logs are not whole: {}; see `leasehold log repair NAME --cut --dry-run`",
         names.join(", ")
     );
     Err(CliError::new(EXIT_FAILED, message))

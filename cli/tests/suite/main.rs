@@ -33,6 +33,7 @@ mod full_disk;
 mod geo;
 #[cfg(feature = "gossip")]
 mod gossip;
+mod groups_ahead;
 mod ids;
 mod layer_matrix;
 mod lock;

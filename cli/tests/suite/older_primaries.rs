@@ -96,3 +96,17 @@ fn recovered_log_has_all_messages() {
         workspace.run("seq 9 > all; $LH log read jobs | sort -n | cmp - all; $LH check --read").expect(0);
     }
 }
+
+#[test]
+#[cfg(feature = "sqlite")]
+fn rekey_does_not_hide_an_older_primary() {
+    let workspace = Workspace::new(&format!(
+        r#"{}; keys() {{ encrypted home.toml sqlite:data.db "$@"; encrypted copy.toml replica "$@"; }}
+        echo "store = {{ home = 'home.toml', copies = ['copy.toml'] }}" > stack.toml
+        keys 1; $LH init; $LH put a old; $LH maintain; sqlite3 data.db '.backup old.db'
+        $LH put a new; sqlite3 data.db '.restore old.db'; keys 2 1; $LH put b 1"#,
+        crate::workspace::ENCRYPTED
+    ));
+    workspace.run("$LH rekey").expect_error(2, "older value");
+    assert_eq!(workspace.run("$LH --store copy.toml get a").expect(0).stdout, "new");
+}

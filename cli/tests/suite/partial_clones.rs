@@ -351,3 +351,15 @@ fn cloned_primary_receives_new_replicas_after_detach() {
         .run("$LH detach clone; $LH init; $LH maintain; $LH check --read; $LH maintain live.toml")
         .expect(0);
 }
+
+#[test]
+fn clone_with_blocks_is_not_advised_to_detach() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; $LH log create jobs --block-store $PWD/blocks; seq 3 | $LH log append jobs
+        $LH maintain; cp -a data clone; seq 3 | $LH --store clone log append jobs"#,
+    );
+    for command in ["log compact jobs", "maintain"] {
+        let refused = workspace.run(&format!("$LH --store clone {command}"));
+        assert!(refused.stderr.contains("is a clone") && !refused.stderr.contains("detach"), "{refused:?}");
+    }
+}
