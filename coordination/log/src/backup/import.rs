@@ -1,6 +1,6 @@
 //! Restores a log from its archive and its segments. The log is unusable until that is complete.
 
-use std::mem;
+use std::{collections::HashMap, mem};
 
 use crc_fast::{CrcAlgorithm, Digest};
 use futures_util::TryStreamExt;
@@ -123,25 +123,26 @@ impl Import {
     /// Restores the archive, which is read from its start again, and makes the log usable.
     pub async fn finish(self, archive: BoxStream<'static, Result<Bytes>>) -> Result<()> {
         let (mut archive, _) = Archive::open(archive).await?;
-        // The offsets of the groups follow their partition.
-        let mut end = 0;
+        // An archive of a preview has the offsets of the groups before the partitions.
+        let (mut ends, mut offsets) = (HashMap::new(), Vec::new());
         loop {
             match archive.next().await? {
-                Item::Frame(Frame::Progress { generation, partition, group, mut stored }) => {
-                    // Previews save a group that is ahead of its log. It would skip new messages.
-                    stored.progress.offset = stored.progress.offset.min(end);
-                    let generation = self.partition(generation, partition)?.position(0).generation;
-                    let (store, key) =
-                        (self.log.store(), progress_key(&self.log, generation, &group, partition));
-                    stored.restore(store, &key).await?;
+                Item::Frame(Frame::Progress { generation, partition, group, stored }) => {
+                    offsets.push((self.partition(generation, partition)?.position(0), group, stored));
                 }
                 Item::Frame(Frame::Partition { generation, partition }) => {
                     let partition = self.partition(generation, partition)?;
-                    end = restore_partition(&partition, &mut archive).await?;
+                    ends.insert(partition.position(0), restore_partition(&partition, &mut archive).await?);
                 }
                 Item::Frame(Frame::End) => break,
                 _ => return Err(invalid()),
             }
+        }
+        for (start, group, mut stored) in offsets {
+            // Previews save a group that is ahead of its log. It would skip new messages.
+            stored.progress.offset = stored.progress.offset.min(*ends.get(&start).ok_or_else(invalid)?);
+            let key = progress_key(&self.log, start.generation, &group, start.partition);
+            stored.restore(self.log.store(), &key).await?;
         }
         // The stream may verify a checksum at its end.
         while archive.chunks.try_next().await?.is_some() {}
