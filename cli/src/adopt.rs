@@ -184,6 +184,12 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
         Box::pin(check_all_logs(&opened.store)).await?;
     }
     Box::pin(warn_of_cloned_namespaces(&opened.store)).await;
+    if !dry_run && !stack.key_prefix().is_empty() && Box::pin(stack.has_copy()).await.unwrap_or(false) {
+        output::print_error(
+            "warning: the store around the namespace stays a clone; also run `leasehold adopt` without the layer \
+             namespace",
+        );
+    }
     if copies.is_empty() && !has_clone && !accept_older {
         output::print_note(&format!(
             "{} is not known to be a clone; if it is meant for staging, check that these URLs and their symbolic \

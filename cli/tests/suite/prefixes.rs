@@ -44,3 +44,15 @@ fn route_moves_no_repository_out_of_its_bucket() {
     .expect(0);
     run("$LH routes change stack.toml new.toml").expect_error(2, "is a repository");
 }
+
+#[test]
+fn adopted_namespace_names_the_clone_around_it() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'" "$app"; $LH put a 1; $LH maintain; $LH maintain data
+        cp -a data moved; rm -r data; stack stack.toml "'moved'" "$app""#,
+    );
+    assert!(workspace.run("$LH adopt").expect(0).stderr.contains("without the layer namespace"));
+    assert!(
+        !workspace.run("$LH adopt moved; $LH adopt; $LH check").expect(0).stderr.contains("stays a clone")
+    );
+}
