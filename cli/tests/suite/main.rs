@@ -79,6 +79,7 @@ mod rekey;
 mod released;
 mod released_output;
 mod renamed_originals;
+mod replication_order;
 mod retired_keys;
 mod rolled_back;
 mod round_trips;

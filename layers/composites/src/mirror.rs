@@ -13,6 +13,7 @@ mod kept;
 mod later_writes;
 mod layers_above;
 mod link;
+mod manifest;
 mod members;
 mod new_home;
 mod options;
@@ -114,6 +115,9 @@ const SETTINGS: &str = Kind::Mirror.as_str();
 /// two more if the versions of the replica are not unique, as on S3. Before a process copies its
 /// first write, it checks the primary with about ten reads.
 ///
+/// The root of a log and the catalog of a repository also cost a list of their data in both stores.
+/// A removal of that data costs two more reads.
+///
 /// # Examples
 ///
 /// ```
@@ -175,7 +179,8 @@ impl Mirror {
     ///
     /// If a replica fails, the error of the write is
     /// [indeterminate](leasehold_core::Error::is_indeterminate): the value is stored in the
-    /// primary, and is copied later.
+    /// primary, and is copied later. Until then, this handle cannot read a record of Leasehold that
+    /// it has written in this way. So logs, ids, leases and transactions fail, too.
     #[doc(alias = "wait_for_replicas")]
     pub fn wait_for_copies(mut self) -> Self {
         self.waits_for_copies = true;

@@ -3,14 +3,14 @@
 use std::{fmt, future::ready, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::{
-    future::{join_all, select, try_join_all},
+    future::{Either, join_all, select, try_join_all},
     stream::{self, StreamExt},
 };
 use leasehold_core::{
     BatchOptions, Body, BoxFuture, BoxStream, Capabilities, Capability, ChangeStream, DeleteOptions, Entry,
     Environment, Error, ErrorKind, GetOptions, GetResult, Key, Limits, ListOptions, Metadata, Operation,
     Outcome, Precondition, PutOptions, Result, StorageAdapter, Version, WatchScope, async_trait,
-    batch_by_key, forward_calls,
+    batch_by_key, forward_calls, safety::InternalFolder,
 };
 
 use super::{copy_task::CopyTask, own_write::OwnWrite, read_copy::ReadRequest, read_order::ReadOrder};
@@ -101,6 +101,35 @@ impl MirrorAdapter {
         try_join_all(copies).await.map(drop)
     }
 
+    /// Returns `true` if `key` is a record of Leasehold whose last write may lack a replica.
+    ///
+    /// The writer of such a record resolves an unknown outcome with a read. If that read returned
+    /// the value, the writer would acknowledge a message or an id that only the primary has.
+    fn is_unconfirmed(&self, key: &Key) -> bool {
+        self.waits_for_copies
+            && self.copies.iter().any(|task| task.copy.due.remembers(key))
+            && InternalFolder::of(key).is_some()
+    }
+
+    /// Copies an [unconfirmed](Self::is_unconfirmed) key to all replicas.
+    async fn confirm(&self, key: &Key) -> Result<()> {
+        let copies = self.copies.iter().map(|CopyTask { copy, .. }| async {
+            copy.copy_key(key, copy.due.own_write(key)).await.map_err(|error| {
+                let message =
+                    format!("the last write is not yet in the replica {}; check that replica", *copy);
+                Error::new(ErrorKind::Unavailable, message).with_source(error).with_context("get", key)
+            })
+        });
+        try_join_all(copies).await.map(drop)
+    }
+
+    fn read<'a>(&'a self, key: &'a Key, options: GetOptions) -> BoxFuture<'a, Result<GetResult>> {
+        match &self.reads {
+            None => self.home.get(key, options),
+            Some(order) => Box::pin(order.read(key, ReadRequest::Get(options))),
+        }
+    }
+
     fn check(&self, operation: &Operation) -> Result<()> {
         self.reserved.check(operation.key())?;
         match operation {
@@ -139,6 +168,9 @@ impl StorageAdapter for MirrorAdapter {
 
     async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
         self.reserved.check(key)?;
+        if self.is_unconfirmed(key) {
+            Box::pin(self.confirm(key)).await?;
+        }
         match &self.reads {
             None => self.home.head(key).await,
             Some(order) => {
@@ -155,10 +187,13 @@ impl StorageAdapter for MirrorAdapter {
         'b: 'c,
         Self: 'c,
     {
-        match (self.reserved.check(key), &self.reads) {
-            (Err(error), _) => Box::pin(ready(Err(error))),
-            (Ok(()), None) => self.home.get(key, options),
-            (Ok(()), Some(order)) => Box::pin(order.read(key, ReadRequest::Get(options))),
+        match self.reserved.check(key) {
+            Err(error) => Box::pin(ready(Err(error))),
+            Ok(()) if self.is_unconfirmed(key) => Box::pin(async move {
+                self.confirm(key).await?;
+                self.read(key, options).await
+            }),
+            Ok(()) => self.read(key, options),
         }
     }
 
@@ -202,8 +237,9 @@ impl StorageAdapter for MirrorAdapter {
             };
         }
         let keys: Vec<_> = operations.iter().map(written_key).collect();
-        if self.reads.is_some() && !options.atomic && keys.iter().all(Option::is_none) {
-            // Each value can come from another store.
+        // Each value can come from another store, or must reach the replicas first.
+        let reads_singly = self.reads.is_some() || operations.iter().any(|it| self.is_unconfirmed(it.key()));
+        if reads_singly && !options.atomic && keys.iter().all(Option::is_none) {
             return batch_by_key(self, operations, options, MAX_CONCURRENT_KEYS).await;
         }
         let prepare = |(key, if_absent): (Key, bool)| self.prepare(key, if_absent);
@@ -245,7 +281,11 @@ impl StorageAdapter for MirrorAdapter {
             keys.buffer_unordered(MAX_CONCURRENT_KEYS).collect::<()>().await;
         });
         let timeout = self.environment.clock.sleep(FLUSH_TIMEOUT);
-        select(pin!(join_all(copied)), timeout).await;
+        if let Either::Right(_) = select(pin!(join_all(copied)), timeout).await {
+            tracing::warn!(
+                "a replica has not received all writes within {FLUSH_TIMEOUT:?}; run a sync of {self}"
+            );
+        }
         Ok(())
     }
 

@@ -11,12 +11,14 @@ use leasehold_core::{
     Precondition, PutOptions, Result, StorageAdapter, Store,
     safety::{Evidence, Gate},
 };
+use tokio::sync::Semaphore;
 
 use super::{
     circuit_breaker::CircuitBreaker,
     due_keys::{Claim, DueKeys},
     layers_above::LayersAbove,
     link::Link,
+    manifest::Order,
     options::MirrorOptions,
     own_write::OwnWrite,
     shared_gate::SharedGate,
@@ -45,6 +47,8 @@ pub(crate) struct MirrorCopy {
     pub(super) is_complete: AtomicBool,
     /// Decides whether reads ask the replica.
     pub(super) breaker: CircuitBreaker,
+    /// Lets one removal at a time copy a [manifest](Order::Manifest).
+    pub(super) manifest_turn: Semaphore,
     /// Logs the first value that the replica does not accept. Each sync reports all of them.
     rejection_warning: Once,
     pub(super) environment: Environment,
@@ -110,7 +114,7 @@ impl<'a> CopyRules<'a> {
 
 /// The content of a key in the replica before a write.
 #[derive(Debug, PartialEq, Eq)]
-enum Replaced {
+pub(super) enum Replaced {
     /// No value, or a tombstone.
     Nothing,
     /// The copy of a value that had this metadata in the primary.
@@ -154,6 +158,7 @@ impl MirrorCopy {
             due: DueKeys::default(),
             is_complete: AtomicBool::default(),
             breaker: CircuitBreaker::default(),
+            manifest_turn: Semaphore::new(1),
             rejection_warning: Once::new(),
             environment: home.environment().clone(),
         }
@@ -255,7 +260,7 @@ impl MirrorCopy {
     }
 
     /// Writes the value of `home` or a tombstone.
-    async fn replace(
+    pub(super) async fn replace(
         &self,
         key: &Key,
         condition: Precondition,
@@ -277,6 +282,11 @@ impl MirrorCopy {
             (Replaced::Copy(_), None) => Evidence::Superseded,
             (Replaced::Nothing, _) => Evidence::NoValue,
         };
+        if let Some(order) = Order::of(key).filter(|_| !rules.gate.is_dry_run())
+            && !self.copy_earlier_keys(order, &replaced, rules).await?
+        {
+            return Ok(Copied::HomeIsOlder);
+        }
         let is_kept = evidence == Evidence::Unproven;
         if is_kept {
             self.check_is_not_nested(key).await?;

@@ -121,6 +121,11 @@ impl DueKeys {
         state.overflows != state.covered_overflows || state.keys.contains_key(key)
     }
 
+    /// Works like [`contains`](Self::contains), but ignores the keys that were forgotten.
+    pub(super) fn remembers(&self, key: &Key) -> bool {
+        self.has_keys.load(Ordering::Acquire) && self.state.lock().keys.contains_key(key)
+    }
+
     /// Returns the write of `key` by this process that the primary has just acknowledged, if there
     /// is one.
     pub(super) fn own_write(&self, key: &Key) -> Option<OwnWrite> {

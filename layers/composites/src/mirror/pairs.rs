@@ -10,7 +10,7 @@ use leasehold_core::{
     BoxStream, Entry, Key, ListOptions, Metadata, OmittedNames, Prefix, Result, pair_lists,
 };
 
-use super::copy::MirrorCopy;
+use super::{copy::MirrorCopy, manifest::Order};
 use crate::{merge_lists::merge_lists, pass::visit_all, reserved_keys::FOLDER};
 
 /// The number of keys that are in memory at the same time. Each batch is one part of the index.
@@ -62,13 +62,15 @@ impl MirrorCopy {
 /// Calls `visit` for several pairs at a time, until the first error.
 ///
 /// The keys that the primary lacks are last. Only the others can show that the primary has gone
-/// back in time.
+/// back in time. Manifests follow the other values, or both would copy the same content.
 pub(super) async fn visit_pairs<F: Future<Output = Result<()>>>(
     pairs: Vec<Pair>,
     visit: impl Fn(Pair) -> F,
 ) -> Result<()> {
     let (at_home, others): (Vec<_>, Vec<_>) = pairs.into_iter().partition(|pair| pair.home.is_some());
-    for pairs in [at_home, others] {
+    let is_manifest = |pair: &Pair| matches!(Order::of(&pair.key), Some(Order::Manifest { .. }));
+    let (manifests, values) = at_home.into_iter().partition(is_manifest);
+    for pairs in [values, manifests, others] {
         visit_all(stream::iter(pairs).map(Ok), &visit).await?;
     }
     Ok(())

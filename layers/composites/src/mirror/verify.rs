@@ -119,7 +119,7 @@ impl MirrorCopy {
         Ok(())
     }
 
-    async fn is_same(&self, key: &Key, compares_contents: bool) -> Result<bool> {
+    pub(super) async fn is_same(&self, key: &Key, compares_contents: bool) -> Result<bool> {
         let stored = self.store.head(key).await?.map(|stored| self.read_stored(stored)).transpose()?;
         let copied = match (stored, self.head_at_home(key).await?) {
             (None | Some(Stored::Tombstone(_)), None) => return Ok(true),
