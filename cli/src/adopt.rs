@@ -99,7 +99,7 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
     refuse_read_only(&stack)?;
     Box::pin(refuse_empty(&stack)).await?;
     Box::pin(refuse_uncombined(&stack)).await?;
-    layer_check::for_key(&stack).await?;
+    layer_check::for_takeover(&stack).await?;
     // Accepting stores of different clones already locks the original out.
     let shared = if accept_older { Box::pin(check_shared(&stack, force)).await? } else { Vec::new() };
     if accept_older && Box::pin(accept_mixed_clones(&stack, dry_run)).await? && dry_run {

@@ -111,6 +111,14 @@ pub(crate) async fn for_key(stack: &Stack) -> Result<(), CliError> {
     Ok(())
 }
 
+/// Works like [`for_key`], and also refuses a retired key.
+///
+/// Only some writes of a takeover would notice it, so the store would remain half changed.
+pub(crate) async fn for_takeover(stack: &Stack) -> Result<(), CliError> {
+    Box::pin(stack.check_keys_are_current()).await?;
+    for_key(stack).await
+}
+
 /// Refuses a wrong key file for a command that encrypts the values of the programs again.
 pub(crate) async fn for_key_of_job(stack: &Stack) -> Result<(), CliError> {
     if let Some(key) = Box::pin(stack.check_keys_of_job()).await? {

@@ -46,6 +46,15 @@ impl Retirement {
         }
     }
 
+    /// Returns `true` if `replica` has the record of its mirror. A tombstone is unreadable.
+    pub(super) async fn exists_in_mirror_of(&self, replica: &Store) -> bool {
+        let folder = find_record(replica, &self.name).await.0;
+        match replica.head(format!("{folder}{FOLDER}{}", self.name)).await {
+            Ok(record) => record.is_some(),
+            Err(error) => MissingKey::of(&error).is_some() && self.is_subject_of(&error),
+        }
+    }
+
     pub(super) async fn write(&self, store: &Store) -> Result<()> {
         store.put(find_record(store, &self.name).await.0 + &self.name, Bytes::new()).await?;
         store.flush().await

@@ -54,7 +54,7 @@ pub(crate) struct DetachArgs {
 pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Result<u8, CliError> {
     let CopyArgs { url: own_url, dry_run, json } = arguments.copy;
     let stack = Stack::from_url(&require_url(own_url.or(url))?)?;
-    layer_check::for_key(&stack).await?;
+    layer_check::for_takeover(&stack).await?;
     refuse_read_only(&stack)?;
     Box::pin(refuse_empty(&stack)).await?;
     Box::pin(refuse_uncombined(&stack)).await?;
@@ -64,6 +64,7 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
             "no program has written through the layer atomic, so nothing was changed; use a stack file without it",
         ));
     }
+    layer_check::for_checksums(&stack).await?;
     let members = stack.members();
     let roles: Vec<_> = members.iter().map(|(role, _)| role.as_str()).collect();
     let mut copied_members = Vec::new();

@@ -7,7 +7,11 @@ use leasehold::{
 use serde_json::json;
 
 use super::MigrateArgs;
-use crate::{exit::CliError, output, store::open_existing};
+use crate::{
+    exit::CliError,
+    output,
+    store::{is_replaced, open_existing},
+};
 
 pub(super) async fn run(arguments: &MigrateArgs) -> Result<u8, CliError> {
     let old = open_existing(&arguments.old).await?;
@@ -15,6 +19,12 @@ pub(super) async fn run(arguments: &MigrateArgs) -> Result<u8, CliError> {
         Some(new) => Migration::new(old.clone(), open_existing(new).await?).plan_release().await?,
         None => Release::plan(&old, arguments.new_store_lost).await?,
     };
+    if release.is_none() && arguments.new.is_none() && is_replaced(&Stack::from_url(&arguments.old)?).await {
+        return Err(CliError::usage(
+            "the store was migrated below the layers of this stack file, so nothing was changed; name it as in that \
+             migration, such as by its URL",
+        ));
+    }
     let (releases, cancels) = (release.is_some(), release.as_ref().is_some_and(Release::cancels));
     if let Some(release) = release.filter(|_| !arguments.dry_run) {
         release.apply().await?;

@@ -185,7 +185,7 @@ impl RestoreArgs {
         Ok(true)
     }
 
-    /// Refuses a restore after which ids would repeat, for lack of a layer such as `encrypt`.
+    /// Refuses a restore that lacks a layer or the current key, and so cannot raise the ids.
     async fn check_layers(&self, first: &Stack, members: &[Store]) -> Result<(), CliError> {
         for copy in members.iter().skip(1).filter(|_| self.regions.is_empty()) {
             let has_ids =
@@ -193,6 +193,9 @@ impl RestoreArgs {
             // A host without the key can still try a restore of a store that has no ids.
             if !self.read_only || has_ids.await? {
                 self.skip_ids.check(copy, self.copies.is_empty().then_some(first)).await?;
+            }
+            if self.copies.is_empty() && !self.read_only {
+                Box::pin(first.check_keys_are_current_in(copy)).await?;
             }
         }
         Ok(())

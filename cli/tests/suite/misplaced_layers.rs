@@ -166,3 +166,13 @@ fn refused_snapshot_leaves_no_unfinished_one() {
     workspace.run("$LH --store data snapshot create backup").expect_error(2, "Atomic");
     assert!(!workspace.run("$LH snapshot list backup").stdout.contains("unfinished"));
 }
+
+#[test]
+fn detach_refuses_checksums_that_the_programs_lack() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; stack job.toml "'clone'" "{ verify = {} }"
+        $LH put a 1; $LH ids allocate a 5; $LH maintain; cp -a data clone"#,
+    );
+    workspace.run("$LH detach job.toml").expect_error(2, "layer verify");
+    workspace.run("$LH detach clone; $LH --store clone ids allocate a 5").expect(0);
+}

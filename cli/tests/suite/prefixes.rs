@@ -56,3 +56,11 @@ fn adopted_namespace_names_the_clone_around_it() {
         !workspace.run("$LH adopt moved; $LH adopt; $LH check").expect(0).stderr.contains("stays a clone")
     );
 }
+
+#[test]
+fn release_through_a_namespace_names_the_whole_store() {
+    let workspace =
+        workspace(r#"stack stack.toml "'data'" "$app"; $LH put a 1; $LH migrate data new --offline"#);
+    workspace.run("$LH migrate stack.toml --release").expect_error(2, "by its URL");
+    workspace.run("$LH migrate data --release; $LH migrate stack.toml --release; $LH put a 2").expect(0);
+}

@@ -407,3 +407,29 @@ fn migrated_store_needs_force_for_the_key_of_a_repository() {
     workspace.run("$LH rekey new.toml").expect_error(2, "add --force");
     workspace.run("$LH --store live.toml snapshot create backup.toml").expect(0);
 }
+
+#[test]
+fn takeover_with_a_retired_key_changes_nothing() {
+    for edit in ["", r#"1s/=.*/= { partitions = ["fs:one", "fs:two"] }/"#] {
+        let workspace = after_rekey(edit);
+        workspace.run("$LH maintain").expect(0);
+        workspace.run("$LH adopt both.toml").expect_error(2, "has replaced");
+        workspace.run("$LH check").expect(0);
+    }
+}
+
+#[test]
+fn detach_and_restore_of_a_mirror_refuse_a_retired_key() {
+    let workspace = Workspace::new(&format!(
+        r#"{ENCRYPTED}; encrypted old.toml URL 1 2; encrypted stack.toml URL 2 1
+        sed -i '1s/=.*/= {{ home = "data", copies = ["replica"] }}/' *.toml; sed s/data/clone/ old.toml > clone.toml
+        $LH --store old.toml put a 1; $LH maintain old.toml; $LH put b 1; $LH rekey || true; $LH maintain
+        cp -a data clone"#
+    ));
+    workspace.run("$LH detach clone.toml").expect_error(2, "has replaced");
+    workspace.run("rm -r data; $LH mirror restore old.toml").expect_error(2, "has replaced");
+    workspace
+        .run("$LH mirror restore; $LH --store old.toml rekey --reinstate || true; $LH maintain old.toml")
+        .expect(0);
+    workspace.run("rm -r data; $LH mirror restore old.toml").expect(0);
+}

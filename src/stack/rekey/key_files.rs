@@ -2,10 +2,10 @@
 
 use std::{fmt, ptr, sync::atomic::AtomicU64};
 
-use leasehold_core::{Error, Result, safety::KeyId};
+use leasehold_core::{Error, Result, Store, safety::KeyId};
 
 use super::EncryptedLevel;
-use crate::stack::Stack;
+use crate::stack::{LayerSettings, Stack, retired_keys::Retirement};
 
 /// The number of values with which a job checks its key.
 const SAMPLE_OF_JOBS: usize = 1_000;
@@ -41,6 +41,43 @@ impl fmt::Display for KeyMisfit {
 }
 
 impl Stack {
+    /// Refuses a first key that `rekey` has retired, before a command with several steps starts.
+    ///
+    /// # Errors
+    /// Returns [`Refusal::RetiredKey`](leasehold_core::safety::Refusal::RetiredKey) for such a key.
+    #[doc(hidden)]
+    pub async fn check_keys_are_current(&self) -> Result<()> {
+        let (stack, checked, mut levels) = (self.clone().without_writes(), AtomicU64::default(), Vec::new());
+        stack.find_encrypted(false, &mut levels);
+        for level in &levels {
+            // The command itself reports a store that has failed.
+            if let Ok(rewriter) = level.rewriter(true, &checked).await
+                && rewriter.is_retired().await
+            {
+                return Err(Retirement::of_first(&rewriter.keys).refusal(&rewriter.below));
+            }
+        }
+        Ok(())
+    }
+
+    /// Works like [`check_keys_are_current`](Self::check_keys_are_current) for a mirror of which
+    /// only a `replica` remains.
+    ///
+    /// # Errors
+    /// Also the errors of [`open_over`](Self::open_over).
+    #[doc(hidden)]
+    pub async fn check_keys_are_current_in(&self, replica: &Store) -> Result<()> {
+        let store = self.open_over(replica.clone()).await?.store;
+        for (_, layer) in &self.layers {
+            let LayerSettings::Encrypt(settings) = layer else { continue };
+            let retirement = Retirement::of_first(&settings.key_ring()?);
+            if retirement.exists_in_mirror_of(&store).await {
+                return Err(retirement.refusal(replica));
+            }
+        }
+        Ok(())
+    }
+
     /// Checks with a small sample that the programs have the first key of each layer `encrypt`.
     ///
     /// Returns warnings for the doubts that a correct command can cause, too.
