@@ -200,7 +200,7 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
              in `leasehold log repair --help`",
         );
     }
-    // The new store may not be adopted before its first append.
+    // Programs can append before the new store is adopted.
     if is_clone && arguments.offline {
         Box::pin(check_all_logs(opened.store())).await?;
     }

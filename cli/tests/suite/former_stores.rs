@@ -244,3 +244,20 @@ fn change_of_routes_moves_no_key_with_a_conflict() {
     workspace.run("$LH routes change stack.toml k.toml --dry-run").expect(0);
     workspace.run("$LH geo conflicts --keep-current; $LH routes change stack.toml m.toml").expect(0);
 }
+
+#[test]
+fn old_store_of_a_migration_is_combined_only_after_release() {
+    for store in [
+        "{ home = 'data', copies = ['other'] }",
+        "{ hot = 'data', cold = 'other' }",
+        "[{ keys = 'b', url = 'other' }, { url = 'data' }]",
+    ] {
+        let workspace = workspace(&format!(
+            r#"$LH --store data put a 1; $LH migrate data new --offline; $LH init other; stack stack.toml "{store}""#
+        ));
+        for command in ["ls", "init", "--store data put a 2"] {
+            workspace.run(&format!("$LH {command}")).expect_error(2, "old store of a migration");
+        }
+        workspace.run("$LH migrate data --release; $LH init; $LH put a 2").expect(0);
+    }
+}

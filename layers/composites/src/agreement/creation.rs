@@ -32,6 +32,7 @@ impl<'a> Creation<'a> {
         let first = match &found[0] {
             Some(record) => record.clone(),
             None => {
+                refuse_replaced(members).await?;
                 refuse_clones(members).await?;
                 let id = members[0].store.environment().random_id();
                 self.add(&members[0], Record::new(id, &members[0].role, settings, Phase::New)).await?
@@ -112,6 +113,21 @@ impl<'a> Creation<'a> {
         }
         refusal
     }
+}
+
+/// Refuses to let the old store of a migration decide keys. Its new record would release it.
+async fn refuse_replaced(members: &[Member<'_>]) -> Result<()> {
+    for Member { role, store, .. } in members {
+        if matches!(role, Role::Hot | Role::Home | Role::Store(_) | Role::Region(_))
+            && Membership::read(store).await?.is_some_and(|member| member.is_replaced())
+        {
+            return Err(Error::invalid_input(format!(
+                "{store} is the old store of a migration or of a change of routes, so it was not combined; name the \
+                 new store in its place, or see `leasehold migrate --help` for --release"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Refuses to combine a clone. The combined store would pass for an original.
