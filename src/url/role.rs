@@ -93,6 +93,7 @@ impl RoleChecks {
             inner: store.adapter().clone(),
             store: store.clone(),
             role: OnceLock::new(),
+            enclosing: OnceLock::new(),
             must_warn: AtomicBool::new(false),
             part: OnceLock::new(),
             is_ended: self.is_ended.clone(),
@@ -108,6 +109,8 @@ struct Member {
     /// The adapter of `store`.
     inner: Arc<dyn StorageAdapter>,
     role: OnceLock<Effect>,
+    /// The role that decides about writes, if the combined store is part of another one.
+    enclosing: OnceLock<Effect>,
     /// Programs use other stores for some or all keys, and no write has reported that yet.
     must_warn: AtomicBool,
     /// The record, if this is a replica, or a store of a route or of partitions.
@@ -137,7 +140,11 @@ impl Member {
                 let is_part =
                     |it: &Membership| it.is_current() && matches!(it.role(), Role::Store(_) | Role::Copy(_));
                 let effect = membership.as_ref().map_or(Effect::Plain, Effect::of);
-                if let Some(part) = membership.filter(is_part) {
+                let enclosing = match membership.as_ref().is_some_and(Membership::is_current) {
+                    true => Box::pin(self.read_enclosing()).await?,
+                    false => None,
+                };
+                if let Some(part) = membership.into_iter().chain(enclosing).find(is_part) {
                     self.must_warn.store(true, Ordering::Relaxed);
                     self.part.get_or_init(|| part);
                 }
@@ -156,6 +163,18 @@ impl Member {
             Err(error) => return Err(error),
         };
         Ok(*self.role.get_or_init(|| role))
+    }
+
+    /// Reads the role of the combined store of which this store is a part.
+    async fn read_enclosing(&self) -> Result<Option<Membership>> {
+        let enclosing = match Membership::read_enclosing(&self.store).await {
+            Err(_) if self.is_combined => None,
+            read => read?,
+        };
+        if let Some(effect @ (Effect::Old | Effect::Unfilled)) = enclosing.as_ref().map(Effect::of) {
+            self.enclosing.get_or_init(|| effect);
+        }
+        Ok(enclosing)
     }
 
     /// Returns `true` if a new hot store or primary still lacks values of the lost one, and during
@@ -223,7 +242,8 @@ impl Member {
             None => (self.role().await, Ok(())),
             Some(_) => Box::pin(join(self.role(), self.check_access(operation, key))).await,
         };
-        let error = match role {
+        let enclosing = self.enclosing.get().copied().filter(|_| !self.is_ended.load(Ordering::Relaxed));
+        let error = match role.map(|role| enclosing.unwrap_or(role)) {
             Ok(Effect::Old) => Error::invalid_input(
                 "the store is the old store of a migration or of a change of routes, and accepts no writes; use the \
                  new store, or see `leasehold migrate --help` for --release",

@@ -251,6 +251,8 @@ fn old_store_of_a_migration_is_combined_only_after_release() {
         "{ home = 'data', copies = ['other'] }",
         "{ hot = 'data', cold = 'other' }",
         "[{ keys = 'b', url = 'other' }, { url = 'data' }]",
+        "{ partitions = ['data', 'other'] }",
+        "{ regions = [{ name = 'a', url = 'data' }, { name = 'b', url = 'other', keys = 'b' }], region = 'a' }",
     ] {
         let workspace = workspace(&format!(
             r#"$LH --store data put a 1; $LH migrate data new --offline; $LH init other; stack stack.toml "{store}""#
@@ -260,4 +262,52 @@ fn old_store_of_a_migration_is_combined_only_after_release() {
         }
         workspace.run("$LH migrate data --release; $LH init; $LH put a 2").expect(0);
     }
+}
+
+#[test]
+fn part_of_a_migrated_store_accepts_no_writes() {
+    for store in ["{ hot = 'data', cold = 'other' }", "[{ keys = 'b', url = 'other' }, { url = 'data' }]"] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{store}"; $LH init; $LH --store data put a 1; $LH migrate stack.toml new --offline"#
+        ));
+        for command in ["put a 2", "ids allocate a 1"] {
+            workspace.run(&format!("$LH --store data {command}")).expect_error(2, "old store of a migration");
+        }
+        workspace.run("$LH migrate stack.toml --release; $LH --store data put a 2").expect(0);
+    }
+}
+
+#[test]
+fn hot_store_in_a_route_starts_no_sequence_again() {
+    let workspace = workspace(
+        r#"stack tier.toml "{ hot = 'data', cold = 'cold' }"; $LH init tier.toml; $LH --store data ids allocate a 1
+        stack stack.toml "[{ keys = 'b', url = 'tier.toml' }, { url = 'rest' }]"; $LH routes change tier.toml stack.toml"#,
+    );
+    assert!(workspace.run("$LH --store data ids allocate a 1").expect(2).stderr.contains("part of a route"));
+    assert!(workspace.run("$LH --store data put a 1").expect(0).stderr.contains("store 2 of a route"));
+}
+
+#[test]
+fn stack_file_of_an_ended_migration_names_its_successor() {
+    for (command, warning) in [
+        ("migrate new newer --offline", "need the other stores"),
+        ("init mirror.toml", "does not open any more"),
+    ] {
+        let workspace = workspace(
+            r#"stack stack.toml "{ old = 'old', new = 'new' }"; stack mirror.toml "{ home = 'new', copies = ['replica'] }"
+            $LH --store old put a 1; $LH migrate old new --offline; $LH put a 2"#,
+        );
+        assert!(workspace.run(&format!("$LH {command}")).expect(0).stderr.contains(warning));
+        workspace.run("$LH get a").expect_error(2, "use the current stack file");
+    }
+}
+
+#[test]
+fn store_that_a_migration_has_encrypted_is_tiered_by_another() {
+    let workspace = workspace(
+        r#"stack new.toml "'new'" "$secret"; stack wrong.toml "{ hot = 'new', cold = 'cold' }" "$secret"
+        sed s/new/hot/ wrong.toml > stack.toml; $LH --store old put a 1; $LH migrate old new.toml --offline"#,
+    );
+    workspace.run("$LH init wrong.toml").expect_error(4, "into new stores with `leasehold migrate`");
+    workspace.run("$LH migrate new.toml stack.toml --offline; $LH get a; $LH maintain").expect(0);
 }

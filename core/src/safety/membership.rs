@@ -73,24 +73,58 @@ impl Membership {
             // The layers above a mirror can read only the outer records.
             Err(error) => error.kind() == ErrorKind::Corrupt,
         };
-        for depth in (1..MAX_DEPTH).filter(|_| may_be_nested) {
-            match Self::read_named(store, &(FOLDER.repeat(depth) + MEMBER_RECORD)).await {
-                Ok(Some(outer)) if !outer.has_all_values() => return Ok(Some(outer)),
-                Ok(Some(outer))
-                    if outer.is_current() && own.iter().flatten().any(Self::has_replaced_another) =>
-                {
-                    own = Ok(Some(outer));
-                }
-                Err(error) if error.is_retryable() => return Err(error),
-                _ => {}
+        for outer in if may_be_nested { Self::read_outer_records(store).await? } else { Vec::new() } {
+            if !outer.has_all_values() {
+                return Ok(Some(outer));
+            }
+            if outer.is_current() && own.iter().flatten().any(Self::has_replaced_another) {
+                own = Ok(Some(outer));
             }
         }
         own
     }
 
+    /// Returns the role of the combined store that `store` is part of, if it lacks values itself.
+    ///
+    /// A hot store has this record. Of several stores that divide the keys, only one has it.
+    ///
+    /// # Errors
+    /// Returns an error of the store that is retryable.
+    ///
+    /// # Cost
+    /// One list, and seven reads if the combined store has records of its own.
+    pub async fn read_enclosing(store: &Store) -> Result<Option<Self>> {
+        if !has_outer_records(store).await? {
+            return Ok(None);
+        }
+        let outer = Self::read_outer_records(store).await?.into_iter().filter(|it| !it.has_all_values());
+        Ok(outer.min_by_key(|it| !it.is_replaced()))
+    }
+
+    /// Returns the readable records of the combined stores around `store`, from the inside out.
+    async fn read_outer_records(store: &Store) -> Result<Vec<Self>> {
+        let mut records = Vec::new();
+        for depth in 1..MAX_DEPTH {
+            match Self::read_named(store, &(FOLDER.repeat(depth) + MEMBER_RECORD)).await {
+                Ok(record) => records.extend(record),
+                Err(error) if error.is_retryable() => return Err(error),
+                Err(_) => {}
+            }
+        }
+        Ok(records)
+    }
+
     async fn read_named(store: &Store, name: &str) -> Result<Option<Self>> {
         let Some(object) = find_record(store, name).await.1? else { return Ok(None) };
-        Json::from_bytes(&object.bytes().await?).map(Some).map_err(|error| error.with_store(store))
+        let record = object.bytes().await?;
+        if let Some(layer) = Frame::of(&record).filter(|layer| layer.changes_records()) {
+            let message = format!(
+                "the store has had a role in a migration or a combined store through the layer {layer}; name it \
+                 through a stack file with that layer, or copy its keys into new stores with `leasehold migrate`"
+            );
+            return Err(Error::new(ErrorKind::Corrupt, message).with_store(store));
+        }
+        Json::from_bytes(&record).map(Some).map_err(|error| error.with_store(store))
     }
 
     /// Shows to processes without the layers of `store` whether it lacks values.

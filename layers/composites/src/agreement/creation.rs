@@ -89,6 +89,13 @@ impl<'a> Creation<'a> {
                 }
             }
             ended => {
+                if ended.as_ref().is_some_and(|ended| ended.role == Role::New) && member.role == Role::Home {
+                    tracing::warn!(
+                        "{} becomes a primary, so the stack file of its migration does not open any more; give its \
+                         programs the stack file of the mirror",
+                        member.store
+                    );
+                }
                 self.written.push((member, ended));
                 Ok(wanted)
             }

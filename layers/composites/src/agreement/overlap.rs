@@ -54,7 +54,8 @@ pub(crate) async fn inner_store<'a>(store: &Store, key: &'a str) -> Result<Optio
 pub(crate) fn refuse_inner_store(store: &Store, prefix: &str) -> Error {
     let message = format!(
         "the prefix {prefix:?} is a repository, a block store or a part of a combined store, whose users would not \
-         find the keys that move; give it a separate store first, or copy all keys with `leasehold migrate`"
+         find the keys that move; give it a separate store first, or combine empty stores, and copy all keys into \
+         them with `leasehold migrate`"
     );
     Error::invalid_input(message).with_store(store)
 }

@@ -74,6 +74,18 @@ impl Records {
                 }
                 return Ok(Some(Self { old: Some(in_old), new: in_new }));
             }
+            (Ok(Some(in_old)), Some(in_new))
+                if in_old.last_known() == Phase::Ended
+                    && in_old.role == Role::Old
+                    && (in_new.last_known() != Phase::Ended || in_new.role != Role::New) =>
+            {
+                let message = format!(
+                    "the migration of the old store has ended, and this store is {} of another combined store; \
+                     check both URLs, and use the current stack file of the programs",
+                    in_new.role
+                );
+                return Err(Error::invalid_input(message).with_store(new));
+            }
             (in_old, Some(in_new)) if in_new.last_known() != Phase::Ended => {
                 in_old?;
                 let message = "the new store is combined with another store than this old one; check both \
