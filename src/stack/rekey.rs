@@ -287,8 +287,7 @@ impl Stack {
 
 /// Returns the ids of the keys that a layer in `stacks` has only to decrypt.
 fn old_keys(stacks: &[Stack]) -> Vec<String> {
-    let mut levels = Vec::new();
-    stacks.iter().for_each(|stack| stack.find_encrypted(false, &mut levels));
+    let levels = Vec::from_iter(stacks.iter().flat_map(Stack::encrypted_levels));
     let keys = levels.iter().flat_map(|level| level.settings.keys.iter().skip(1));
     let ids = keys.map(|key| key.id.clone()).chain(key_files::renamed_old_keys(&levels));
     Vec::from_iter(ids.collect::<BTreeSet<_>>())

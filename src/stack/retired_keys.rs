@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 use futures_util::future::try_join_all;
 use leasehold_core::{
     Bytes, Error, ErrorKind, Key, Result, Store, async_trait,
-    safety::{FOLDER, MissingKey, PutHook, Refusal, SNAPSHOT_CATALOG, find_record},
+    safety::{FOLDER, MAX_DEPTH, MissingKey, PutHook, Refusal, SNAPSHOT_CATALOG, find_record},
 };
 use leasehold_layers::KeyRing;
 
@@ -49,10 +49,15 @@ impl Retirement {
     /// Returns `true` if `replica` has the record of its mirror. A tombstone is unreadable.
     pub(super) async fn exists_in_mirror_of(&self, replica: &Store) -> bool {
         let folder = find_record(replica, &self.name).await.0;
-        match replica.head(format!("{folder}{FOLDER}{}", self.name)).await {
-            Ok(record) => record.is_some(),
-            Err(error) => MissingKey::of(&error).is_some() && self.is_subject_of(&error),
+        // The folder of the mirror is deeper if its primary combines other stores.
+        for depth in 1..MAX_DEPTH {
+            match replica.head(format!("{folder}{}{}", FOLDER.repeat(depth), self.name)).await {
+                Ok(Some(_)) => return true,
+                Err(error) if MissingKey::of(&error).is_some() && self.is_subject_of(&error) => return true,
+                _ => {}
+            }
         }
+        false
     }
 
     pub(super) async fn write(&self, store: &Store) -> Result<()> {

@@ -433,3 +433,14 @@ fn detach_and_restore_of_a_mirror_refuse_a_retired_key() {
         .expect(0);
     workspace.run("rm -r data; $LH mirror restore old.toml").expect(0);
 }
+
+#[test]
+fn restore_of_a_combined_primary_refuses_a_retired_key() {
+    let workspace = Workspace::new(&format!(
+        r#"{ENCRYPTED}; encrypted old.toml URL 1 2; encrypted stack.toml URL 2 1
+        sed -i '1s/=.*/= {{ home = "parts.toml", copies = ["replica"] }}/' *.toml; sed s/parts.toml/new/ old.toml > new.toml
+        echo 'store = [{{ keys = "a", url = "one" }}, {{ url = "two" }}]' > parts.toml
+        $LH --store old.toml put a 1; $LH maintain old.toml; $LH put b 1; $LH rekey || true; $LH maintain; rm -r one two"#
+    ));
+    workspace.run("$LH mirror restore new.toml").expect_error(2, "has replaced");
+}

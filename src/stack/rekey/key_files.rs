@@ -47,9 +47,8 @@ impl Stack {
     /// Returns [`Refusal::RetiredKey`](leasehold_core::safety::Refusal::RetiredKey) for such a key.
     #[doc(hidden)]
     pub async fn check_keys_are_current(&self) -> Result<()> {
-        let (stack, checked, mut levels) = (self.clone().without_writes(), AtomicU64::default(), Vec::new());
-        stack.find_encrypted(false, &mut levels);
-        for level in &levels {
+        let (stack, checked) = (self.clone().without_writes(), AtomicU64::default());
+        for level in &stack.encrypted_levels() {
             // The command itself reports a store that has failed.
             if let Ok(rewriter) = level.rewriter(true, &checked).await
                 && rewriter.is_retired().await
@@ -86,10 +85,9 @@ impl Stack {
     /// Returns [`InvalidInput`](crate::ErrorKind::InvalidInput) for a wrong key file.
     #[doc(hidden)]
     pub async fn check_keys_of_write(&self) -> Result<Vec<String>> {
-        let (stack, checked, mut levels) = (self.clone().without_writes(), AtomicU64::default(), Vec::new());
-        stack.find_encrypted(false, &mut levels);
+        let (stack, checked) = (self.clone().without_writes(), AtomicU64::default());
         let mut warnings = Vec::new();
-        for level in &levels {
+        for level in &stack.encrypted_levels() {
             let Ok(rewriter) = level.rewriter(true, &checked).await else { continue };
             match rewriter.sample_current_key(SAMPLE_OF_WRITES).await {
                 Some(KeyMisfit::OtherBytes { is_repeated: true, error }) => {
@@ -124,10 +122,9 @@ impl Stack {
     /// Returns [`InvalidInput`](crate::ErrorKind::InvalidInput) for such a key.
     #[doc(hidden)]
     pub async fn check_keys_of_job(&self) -> Result<Option<KeyId>> {
-        let (stack, checked, mut levels) = (self.clone().without_writes(), AtomicU64::default(), Vec::new());
-        stack.find_encrypted(false, &mut levels);
+        let (stack, checked) = (self.clone().without_writes(), AtomicU64::default());
         let mut unused = None;
-        for level in levels.iter().filter(|level| level.settings.keys.len() > 1) {
+        for level in stack.encrypted_levels().iter().filter(|level| level.settings.keys.len() > 1) {
             // The job itself reports a store that has failed.
             let Ok(rewriter) = level.rewriter(true, &checked).await else { continue };
             match rewriter.sample_current_key(SAMPLE_OF_JOBS).await {
@@ -152,9 +149,7 @@ impl Stack {
     /// The error of a key that cannot be read.
     #[doc(hidden)]
     pub fn find_differing_key(&self, other: &Self) -> Result<Option<String>> {
-        let (mut own_levels, mut other_levels) = (Vec::new(), Vec::new());
-        self.find_encrypted(false, &mut own_levels);
-        other.find_encrypted(false, &mut other_levels);
+        let (own_levels, other_levels) = (self.encrypted_levels(), other.encrypted_levels());
         for (own, other) in own_levels.iter().flat_map(|own| other_levels.iter().map(move |it| (own, it))) {
             let (first, own, other) =
                 (&own.settings.keys[0].id, own.settings.key_ring()?, other.settings.key_ring()?);
