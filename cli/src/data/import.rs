@@ -2,7 +2,7 @@
 
 mod unchanged_file;
 
-use std::{iter, path::Path};
+use std::{iter, path::Path, sync::Once};
 
 use clap::Args;
 use futures_util::{StreamExt, stream};
@@ -30,6 +30,9 @@ const IS_STORE: &str = "is a store; copy its values with leasehold export or lea
 
 /// The reason why the directory `.leasehold` of a store is not copied.
 const HAS_LOCK_FILES: &str = "has the lock files of a store, which are not values";
+
+/// Limits the warnings of files in the stored form of a layer to one.
+static STORED_FORM_WARNING: Once = Once::new();
 
 #[derive(Args, Debug)]
 #[command(after_help = format!("\
@@ -150,13 +153,21 @@ impl ImportArgs {
             Err(error) => return Err(error),
         };
         let mut body = unchanged_file::body(path).await?;
-        if is_replaced && !self.force.is_set() && Encoding::of(store) != Encoding::PLAIN {
+        if !self.force.is_set() && Encoding::of(store) != Encoding::PLAIN {
             let frame;
             (frame, body) = Frame::peek(body).await?;
             if let Some(layer) = frame {
                 let reason =
                     format!("the file was exported without the layer {layer}; export it with the stack file");
-                return Ok(Transferred::skipped(key, reason));
+                if is_replaced {
+                    return Ok(Transferred::skipped(key, reason));
+                }
+                // A program can store such files on purpose.
+                STORED_FORM_WARNING.call_once(|| {
+                    output::print_error(&format!(
+                        "warning: reads of {key:?} return it as it is, but {reason}"
+                    ));
+                });
             }
         }
         let bytes = body.size().unwrap_or(0);

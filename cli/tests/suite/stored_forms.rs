@@ -191,3 +191,12 @@ fn transfer_replaces_nothing_with_its_stored_form() {
         workspace.run("cmp decoded/a value").expect(0);
     }
 }
+
+#[test]
+fn import_of_a_new_key_in_its_stored_form_warns() {
+    let workspace = workspace(
+        r#"stack old.toml "'old'" "$lz4"; stack stack.toml "'new'" "$lz4"
+        seq 2000 > value; $LH --store old.toml put a @value; $LH --store old export files || true"#,
+    );
+    assert!(workspace.run("$LH import files").expect(0).stderr.contains("without the layer compress"));
+}
