@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use indicatif::HumanBytes;
 use leasehold::{
     Stack,
-    layers::{RoutePlan, RouteStats},
+    layers::{MirrorOptions, RoutePlan, RouteStats},
     safety::{Frame, Identity, MissingKey},
 };
 use serde_json::json;
@@ -15,6 +15,7 @@ pub(crate) use self::ages::{accept_ages, check_ages, checkpoint};
 use crate::{
     adopt::refuse_cloned_follower,
     exit::{CliError, EXIT_FAILED},
+    mirror::copy_keys,
     old_copy, output,
     progress::Progress,
     store::refuse_released,
@@ -109,6 +110,14 @@ pub(crate) async fn run(arguments: RoutesArgs) -> Result<u8, CliError> {
     if !dry_run && !plan.is_done && is_clone == Some(false) {
         Box::pin(renew_origin(&new)).await?;
     }
+    if stats.copied > 0
+        && let Err(error) = Box::pin(sync_mirrors(&new)).await
+    {
+        output::print_error(&format!(
+            "warning: replicas can lack the moved values, so run `leasehold maintain` with the new stack file: {}",
+            error.message
+        ));
+    }
     if json {
         output::print_json(&json!({
             "values": plan.values,
@@ -125,6 +134,16 @@ pub(crate) async fn run(arguments: RoutesArgs) -> Result<u8, CliError> {
         output::print_line("the route has changed; start the processes with the new stack file")?;
     }
     Ok(0)
+}
+
+/// Syncs all mirrors of `stack`. The replicas of the former stores have lost the moved values.
+async fn sync_mirrors(stack: &Stack) -> Result<(), CliError> {
+    for mirror in &stack.open_existing().await?.mirrors {
+        if let Some(problem) = copy_keys(mirror, MirrorOptions::default(), false).await?.problems.pop() {
+            return Err(CliError::new(EXIT_FAILED, problem));
+        }
+    }
+    Ok(())
 }
 
 /// Adopts the store of `stack` if only the change of its route has made it look like a clone.

@@ -44,6 +44,8 @@ fn waiting_writer_acknowledges_nothing_that_a_replica_lacks() {
     for (layers, keys, command) in [
         ("", "%/slots/%", "echo 1 | $LH log append jobs"),
         ("", "%/pool", "$LH ids allocate a 1"),
+        ("", "%locks/a", "$LH lock -n a -- true"),
+        ("", "%/catalog", "$LH --store source put a 1; $LH --store source snapshot create stack.toml"),
         ("{ atomic = {} }", "%/commits/%", "$LH transact --put a 1 --put b 2"),
     ] {
         let workspace = workspace(&format!(
@@ -54,6 +56,28 @@ fn waiting_writer_acknowledges_nothing_that_a_replica_lacks() {
         let outcome = workspace.run(command);
         assert!(outcome.code >= 3 && outcome.stderr.contains("replica"), "{outcome:?}");
     }
+}
+
+#[test]
+fn replica_of_a_replica_receives_the_writes_of_a_command() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['inner.toml'] }"
+        stack inner.toml "{ home = 'first', copies = ['second'] }"; $LH init; $LH maintain
+        for key in 1 2 3 4 5; do $LH put $key 1; done"#,
+    );
+    assert_eq!(workspace.run("$LH --store second ls").expect(0).stdout, "1\n2\n3\n4\n5\n");
+}
+
+#[test]
+#[cfg(feature = "sqlite")]
+fn change_of_routes_reports_a_replica_without_the_moved_values() {
+    let workspace = workspace(&format!(
+        r#"stack mirror.toml "{{ home = 'added', copies = ['sqlite:replica.db'] }}"; $LH init mirror.toml; {}
+        stack stack.toml "[{{ keys = 'moved', url = 'mirror.toml' }}, {{ url = 'data' }}]"; $LH --store data put moved 1"#,
+        refuse("moved")
+    ));
+    let outcome = workspace.run("$LH routes change data stack.toml").expect(0);
+    assert!(outcome.stderr.contains("replicas can lack the moved values"), "{outcome:?}");
 }
 
 /// Returns a command after which the replica refuses new keys that match `pattern`.

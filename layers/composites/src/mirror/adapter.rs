@@ -279,6 +279,10 @@ impl StorageAdapter for MirrorAdapter {
             let keys = stream::iter(copy.due.untried());
             let keys = keys.map(async |(key, own_write)| _ = copy.copy_key(&key, own_write).await);
             keys.buffer_unordered(MAX_CONCURRENT_KEYS).collect::<()>().await;
+            // The replica can be a mirror itself, which copies in the background, too.
+            if copy.gate.is_open() {
+                _ = copy.store.flush().await;
+            }
         });
         let timeout = self.environment.clock.sleep(FLUSH_TIMEOUT);
         if let Either::Right(_) = select(pin!(join_all(copied)), timeout).await {

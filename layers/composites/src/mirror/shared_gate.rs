@@ -47,6 +47,11 @@ impl SharedGate {
         gate.await
     }
 
+    /// Returns `true` if this process may have written to the replica.
+    pub(super) fn is_open(&self) -> bool {
+        self.0.lock().as_ref().is_some_and(|opening| matches!(opening.gate.peek(), Some(Ok(_))))
+    }
+
     /// Makes the next call check the primary again.
     pub(super) fn close(&self) {
         *self.0.lock() = None;
