@@ -2,9 +2,11 @@
 
 mod detach;
 mod members;
+mod moved;
 mod previous;
 mod records;
 mod shared;
+mod unfinished;
 
 use clap::Args;
 use futures_util::future::join_all;
@@ -19,9 +21,11 @@ use serde_json::json;
 pub(crate) use self::{
     detach::{DetachArgs, run_detach},
     members::inner_first,
+    moved::follow_move,
     previous::{check_is_lost, is_other_user},
     records::warn_of_cloned_namespaces,
     shared::{check_follower, is_partial_clone, refuse_cloned_follower},
+    unfinished::Adoption,
 };
 use self::{
     members::{accept_mixed_clones, refuse_empty, refuse_read_only, renew_clone_ids},
@@ -100,8 +104,10 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
     Box::pin(refuse_empty(&stack)).await?;
     Box::pin(refuse_uncombined(&stack)).await?;
     layer_check::for_takeover(&stack).await?;
+    let adoption = Box::pin(Adoption::read(&stack)).await;
+    let may_take_over = force || adoption.as_ref().is_some_and(|adoption| adoption.is_unfinished);
     // Accepting stores of different clones already locks the original out.
-    let shared = if accept_older { Box::pin(check_shared(&stack, force)).await? } else { Vec::new() };
+    let shared = if accept_older { Box::pin(check_shared(&stack, may_take_over)).await? } else { Vec::new() };
     if accept_older && Box::pin(accept_mixed_clones(&stack, dry_run)).await? && dry_run {
         // The stack does not open yet, so the rest of the plan is unknown.
         match json {
@@ -127,7 +133,7 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
         checked => checked.is_err(),
     };
     let is_older = Box::pin(check_ages(&opened, &logs, accept_older)).await?;
-    let shared = Box::pin(check_shared(&stack, force)).await?;
+    let shared = Box::pin(check_shared(&stack, may_take_over)).await?;
     if !logs.is_empty() && !force {
         Box::pin(check_may_take_blocks(&stack)).await?;
         // An original that is not found may have moved, or may be on another machine.
@@ -146,6 +152,9 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
         refusal => refusal.is_some(),
     };
     if !dry_run {
+        if let Some(adoption) = &adoption {
+            adoption.begin().await?;
+        }
         Box::pin(renew_clone_ids(&stack)).await?;
     }
     let mut copies = Vec::new();
@@ -176,6 +185,9 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
             true => Box::pin(sync_older(&stack, skip_ids)).await,
             false => Box::pin(skip_ids.raise_in_clone(&stack)).await,
         };
+        if let Some(adoption) = &adoption {
+            adoption.end().await?;
+        }
         for tiered in &opened.tiered {
             Box::pin(check_cold_values(tiered, accept_older)).await?;
         }

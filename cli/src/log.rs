@@ -26,8 +26,8 @@ pub(crate) use blocks::{ENCRYPT_ADVICE, block_problems, unencrypted_store};
 pub(crate) use found::{FoundLogs, block_stores};
 pub(crate) use manage::compact;
 pub(crate) use repair::{
-    adopt_restored_blocks, check_all_logs, check_recovered_logs, cut_new_gaps, cut_restored_logs,
-    find_whole_logs,
+    adopt_blocks_if, adopt_restored_blocks, check_all_logs, check_recovered_logs, cut_new_gaps,
+    cut_restored_logs, find_whole_logs,
 };
 pub(crate) use show::describe_retention;
 

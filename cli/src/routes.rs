@@ -13,7 +13,7 @@ use serde_json::json;
 
 pub(crate) use self::ages::{accept_ages, check_ages, checkpoint};
 use crate::{
-    adopt::refuse_cloned_follower,
+    adopt::{follow_move, refuse_cloned_follower},
     exit::{CliError, EXIT_FAILED},
     mirror::copy_keys,
     old_copy, output,
@@ -85,8 +85,10 @@ pub(crate) async fn run(arguments: RoutesArgs) -> Result<u8, CliError> {
     }
     let change = Box::pin(old.plan_route_change(&new, dry_run)).await?;
     // The old stack does not open while an interrupted change is continued.
-    if let Ok(opened) = old.clone().without_writes().open_existing().await
-        && let Ok(Some((key, layer))) = Frame::find(&opened.store, |_| true).await
+    let previous = old.clone().without_writes().open_existing().await.map(|opened| opened.store);
+    let retired = Box::pin(old.retired_keys()).await;
+    if let Ok(store) = &previous
+        && let Ok(Some((key, layer))) = Frame::find(store, |_| true).await
     {
         output::print_error(&format!(
             "warning: values such as {key:?} are moved as the layer {layer} has stored them, so the programs need \
@@ -109,6 +111,10 @@ pub(crate) async fn run(arguments: RoutesArgs) -> Result<u8, CliError> {
     };
     if !dry_run && !plan.is_done && is_clone == Some(false) {
         Box::pin(renew_origin(&new)).await?;
+        Box::pin(new.retire_keys(&retired)).await?;
+        if let Ok(previous) = previous {
+            Box::pin(follow_move(&new, &previous.to_string())).await?;
+        }
     }
     if stats.copied > 0
         && let Err(error) = Box::pin(sync_mirrors(&new)).await

@@ -3,7 +3,7 @@
 use std::{sync::OnceLock, time::Duration};
 
 use leasehold_composites::{Geo, Mirror, MirrorStore};
-use leasehold_core::{Error, ErrorKind, KeyPattern, Limits, Result, Store, store_url::StoreUrl};
+use leasehold_core::{Error, ErrorKind, Key, KeyPattern, Limits, Result, Store, store_url::StoreUrl};
 use leasehold_layers::Compress;
 use leasehold_memory::Memory;
 use serde::Deserialize;
@@ -294,6 +294,12 @@ impl CopiedSource {
     /// Returns `true` for regions, and `false` for a mirror.
     pub(super) fn has_regions(&self) -> bool {
         matches!(self.kind, Kind::Geo { .. })
+    }
+
+    /// Returns `true` if `key` is a multi-primary key.
+    pub(super) fn writes_anywhere_to(&self, key: &str) -> bool {
+        let (Kind::Geo { anywhere, .. }, Ok(key)) = (&self.kind, Key::from_stored(key)) else { return false };
+        anywhere.iter().any(|pattern| KeyPattern::new(pattern).is_ok_and(|it| it.matches(&key)))
     }
 
     /// Returns `true` if the regions have multi-primary keys.

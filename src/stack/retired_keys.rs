@@ -12,8 +12,37 @@ use leasehold_core::{
 };
 use leasehold_layers::KeyRing;
 
+use super::Stack;
+
 /// The folder of these records, in the one with all records of a store.
 const RECORDS: &str = "retired-keys/";
+
+impl Stack {
+    /// Returns the names of the records of retired keys. A store that fails has none.
+    #[doc(hidden)]
+    pub async fn retired_keys(&self) -> Vec<String> {
+        let list = async {
+            let store = self.clone().without_writes().open_as_member().await?.store;
+            let folder = find_record(&store, "id").await.0;
+            let entries = store.list(format!("{folder}{RECORDS}")).await?;
+            Ok::<_, Error>(entries.iter().map(|entry| entry.key[folder.len()..].to_owned()).collect())
+        };
+        if self.has_own_encryption() { list.await.unwrap_or_default() } else { Vec::new() }
+    }
+
+    /// Retires the [keys](Self::retired_keys) of the store that this one has replaced.
+    ///
+    /// # Errors
+    /// The errors of [`open_existing`](Self::open_existing), and those of the store.
+    #[doc(hidden)]
+    pub async fn retire_keys(&self, names: &[String]) -> Result<()> {
+        for name in names.iter().filter(|_| self.has_own_encryption()) {
+            let retirement = Retirement { id: String::new(), name: name.clone() };
+            retirement.write(&self.open_as_member().await?.store).await?;
+        }
+        Ok(())
+    }
+}
 
 /// The record for one key. It exists in a store that has retired the key.
 #[derive(Clone, Debug)]

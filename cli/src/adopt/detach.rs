@@ -10,7 +10,7 @@ use leasehold::{
 use serde_json::json;
 
 use super::{
-    CopyArgs, is_partial_clone,
+    Adoption, CopyArgs, follow_move, is_partial_clone,
     members::{refuse_empty, refuse_read_only, renew_clone_ids},
     open,
     records::refuse_shared_blocks,
@@ -117,9 +117,13 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
         // A hot store lacks the cold sequences until it is detached.
         Box::pin(arguments.skip_ids.raise_early(if fetch.is_some() { &stack } else { &rest })).await;
     }
-    if !dry_run && !copied_members.is_empty() {
+    let adoption = Box::pin(Adoption::read(&stack)).await.filter(|_| !dry_run && !copied_members.is_empty());
+    if let Some(adoption) = &adoption {
+        adoption.begin().await?;
         Box::pin(renew_clone_ids(&stack)).await?;
     }
+    let (retired, is_original) =
+        (Box::pin(stack.retired_keys()).await, stack.has_copy().await.is_ok_and(|it| !it));
     match &fetch {
         _ if dry_run => {}
         Some(fetch) => {
@@ -132,6 +136,9 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
     }
     for member in copied_members.iter().filter(|_| !dry_run) {
         Identity::adopt(member).await?;
+    }
+    if let Some(adoption) = &adoption {
+        adoption.end().await?;
     }
     if json {
         output::print_json(&json!({
@@ -154,6 +161,10 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
         let whole = open(&rest).await?;
         if Identity::is_clone(&whole).await.unwrap_or(false) {
             Identity::detach(&whole).await?;
+        }
+        Box::pin(rest.retire_keys(&retired)).await?;
+        if is_original {
+            Box::pin(follow_move(&rest, &store.to_string())).await?;
         }
         // The store may be a backup that replaces its original.
         Box::pin(arguments.skip_ids.raise_in_clone(&rest)).await?;

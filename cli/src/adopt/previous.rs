@@ -67,10 +67,12 @@ pub(super) async fn check_owner_of_blocks(stack: &Stack, store: &Store, log: &Lo
 
 /// Returns `true` unless the `owner` of blocks is lost, or starts with one of `replaced`.
 pub(crate) async fn is_other_user(owner: &str, replaced: &[String]) -> bool {
-    let is_owner = |name: &String| {
-        owner.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with([' ', '/']))
-    };
-    !replaced.iter().any(is_owner) && !lacks_sign(owner, Sign::RoleOrBlocks).await
+    !replaced.iter().any(|name| is_named(owner, name)) && !lacks_sign(owner, Sign::RoleOrBlocks).await
+}
+
+/// Returns `true` if `owner` is the store `name`, a namespace of it, or starts with it.
+pub(super) fn is_named(owner: &str, name: &str) -> bool {
+    owner.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with([' ', '/']))
 }
 
 /// Returns `true` if `name` is a released store that has adopted its blocks again.

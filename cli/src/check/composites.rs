@@ -9,7 +9,15 @@ use leasehold::{
 use tokio::time;
 
 use super::Part;
-use crate::{exit::CliError, health::composites, output, progress::Progress, routes, store::is_trial};
+use crate::{
+    adopt::{Adoption, refuse_cloned_follower},
+    exit::CliError,
+    health::composites,
+    output,
+    progress::Progress,
+    routes,
+    store::is_trial,
+};
 
 /// The time in which a running program has copied its write.
 const COPY_DELAY: Duration = Duration::from_secs(2);
@@ -29,6 +37,11 @@ pub(super) async fn divided(part: &mut Part, stack: &Stack) -> Result<(), CliErr
             "The store is a clone, so it may lack later writes, and repeat ids".to_owned(),
             "run leasehold adopt if it replaces the original, or leasehold detach to use both",
         );
+    }
+    if Box::pin(Adoption::read(stack)).await.is_some_and(|adoption| adoption.is_unfinished) {
+        part.problem("An adoption has not ended, so ids can repeat".to_owned(), "run leasehold adopt again");
+    } else if let Err(error) = Box::pin(refuse_cloned_follower(stack)).await {
+        part.problem("The stack file names an original and a clone".to_owned(), error.message);
     }
     if let Err(error) = Box::pin(stack.check_layers()).await {
         part.problem("The programs have other layers".to_owned(), CliError::from(error).message);

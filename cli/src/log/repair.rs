@@ -176,13 +176,26 @@ pub(crate) async fn adopt_restored_blocks(store: &Store, old_homes: &[String]) -
     if Membership::read_outermost(store).await.ok().flatten().is_some_and(|it| !it.has_all_values()) {
         return Ok(());
     }
+    // The replicas can be those of a trial restore, or be left over from a recovery.
+    let is_free = async |_: &Log, owner: Option<&str>| match owner {
+        Some(owner) => !is_other_user(owner, old_homes).await,
+        None => true,
+    };
+    adopt_blocks_if(store, is_free).await
+}
+
+/// Adopts the blocks of each log whose other owner `may_replace` accepts. Warns of the others.
+pub(crate) async fn adopt_blocks_if(
+    store: &Store,
+    may_replace: impl AsyncFn(&Log, Option<&str>) -> bool,
+) -> Result<()> {
     for (name, log) in FoundLogs::list(store, "").await?.open(store, &opener()).await {
         let Some(log) = log.ok().filter(|log| log.has_block_stores()) else { continue };
         let adopt = async {
-            // The replicas can be those of a trial restore, or be left over from a recovery.
-            match log.other_owner_of_blocks().await? {
-                Some(owner) if is_other_user(&owner, old_homes).await => Ok(Some(owner)),
-                _ => log.adopt_blocks().await.map(|_| None),
+            let owner = log.other_owner_of_blocks().await?;
+            match may_replace(&log, owner.as_deref()).await {
+                true => log.adopt_blocks().await.map(|()| None),
+                false => Ok(owner),
             }
         };
         match Box::pin(adopt).await {

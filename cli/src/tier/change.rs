@@ -15,7 +15,9 @@ use serde_json::json;
 
 use super::TierOptions;
 use crate::{
-    adopt::{adopt_recovered, check_follower, check_is_lost, note_outer_store, refuse_cloned_follower},
+    adopt::{
+        adopt_recovered, check_follower, check_is_lost, follow_move, note_outer_store, refuse_cloned_follower,
+    },
     data::destination::refuse_repeated_layer,
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
@@ -206,8 +208,12 @@ pub(super) async fn move_hot(arguments: MoveArgs, url: Option<String>) -> Result
     {
         Box::pin(check_follower(&old, &cold.store)).await?;
     }
+    let is_original = Identity::is_clone(&old).await.is_ok_and(|is_clone| !is_clone);
     let report =
         pair.run(&arguments.change, None, |tiered| TierChange::move_hot(tiered, old.clone())).await?;
+    if is_original && !arguments.change.dry_run {
+        Box::pin(follow_move(&stack, &old.to_string())).await?;
+    }
     print_result(&report, &arguments.change)
 }
 

@@ -56,6 +56,7 @@ mod misplaced_layers;
 mod mistakes;
 #[cfg(feature = "raft")]
 mod monitoring;
+mod moved_originals;
 mod nested_migration;
 mod nested_stores;
 #[cfg(all(feature = "raft", target_os = "linux"))]

@@ -363,3 +363,42 @@ fn clone_with_blocks_is_not_advised_to_detach() {
         assert!(refused.stderr.contains("is a clone") && !refused.stderr.contains("detach"), "{refused:?}");
     }
 }
+
+#[test]
+#[cfg(feature = "sqlite")]
+fn interrupted_adoption_of_a_full_clone_continues() {
+    for (store, record) in [
+        ("{ hot = 'sqlite:a.db', cold = 'sqlite:b.db' }", "%/cold-store"),
+        ("{ partitions = ['sqlite:b.db', 'sqlite:a.db'] }", "%/origin"),
+    ] {
+        let workspace = workspace(&format!(
+            r#"mkdir live; stack live/stack.toml "{store}"; $LH --store live/stack.toml put a 1; $LH maintain live/stack.toml
+            cp -a live/* .; sqlite3 b.db "create trigger refuse before update on leasehold
+            when cast(new.key as text) like '{record}' begin select raise(fail, 'refused'); end""#
+        ));
+        assert_ne!(workspace.run("$LH adopt").code, 0);
+        workspace.run("sqlite3 b.db 'drop trigger refuse'").expect(0);
+        assert!(workspace.run("$LH check").expect(4).stderr.contains("adoption has not ended"));
+        workspace.run("$LH adopt; $LH maintain; $LH check; $LH maintain live/stack.toml").expect(0);
+    }
+}
+
+#[test]
+fn check_reports_an_original_with_a_cloned_follower() {
+    for store in ["{ hot = 'data', cold = 'other' }", "{ home = 'data', copies = ['other'] }"] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{store}"; $LH put a 1; $LH maintain; cp -a other clone; sed -i s/other/clone/ stack.toml"#
+        ));
+        assert!(workspace.run("$LH check").expect(4).stderr.contains("an original and a clone"));
+    }
+}
+
+#[test]
+fn lock_in_a_clone_that_waits_for_replicas_is_refused() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'], wait-for-copies = true }"
+        $LH put a 1; $LH maintain; cp -a data clone; sed -i s/data/clone/ stack.toml"#,
+    );
+    let outcome = workspace.run("timeout 60 $LH lock a -- true");
+    assert!(outcome.stderr.lines().last().is_some_and(|line| line.contains("is a clone")), "{outcome:?}");
+}

@@ -444,3 +444,14 @@ fn restore_of_a_combined_primary_refuses_a_retired_key() {
     ));
     workspace.run("$LH mirror restore new.toml").expect_error(2, "has replaced");
 }
+
+#[test]
+fn dry_run_finds_the_old_key_of_a_multi_primary_key() {
+    let workspace = Workspace::new(&format!(
+        r#"{ENCRYPTED}; encrypted old.toml URL 1; encrypted stack.toml URL 2 1
+        regions="[{{ name = 'a', url = 'a' }}, {{ name = 'b', url = 'b', keys = 'b' }}]"
+        sed -i "1s/=.*/= {{ region = 'a', write-anywhere = 'cart', regions = $regions }}/" *.toml
+        $LH --store old.toml put cart 1; $LH maintain old.toml; $LH put c 1"#
+    ));
+    assert!(workspace.run("$LH rekey --dry-run").expect(1).stdout.contains(r#"1, such as "cart""#));
+}

@@ -1,6 +1,6 @@
 //! One layer `encrypt` of a stack, and the search for old keys in the stores below it.
 
-use std::sync::atomic::AtomicU64;
+use std::{future::ready, sync::atomic::AtomicU64};
 
 use futures_util::stream::{StreamExt, TryStreamExt};
 use leasehold_core::{
@@ -86,17 +86,25 @@ impl EncryptedLevel<'_> {
             report.unchecked.extend(stack.hidden_values());
             let opened = stack.open_as_member().await?;
             let (store, mut uses) = (&opened.store, Uses::new());
-            let (mut values, kind) = match (&stack.source, opened.mirrors.last()) {
+            let mut values = match (&stack.source, opened.mirrors.last()) {
                 (Source::Copied(source), Some(regions)) if source.writes_anywhere() => {
-                    (scan::encrypted_siblings(regions), Some("siblings"))
+                    // In the underlying stores, a header hides the frame of such a value.
+                    let entries = store
+                        .list("")
+                        .stream()
+                        .try_filter(|it| ready(source.writes_anywhere_to(&format!("{prefix}{}", it.key))));
+                    let values = scan::encrypted_values(store, entries.boxed(), checked);
+                    let siblings =
+                        scan::encrypted_siblings(regions).map_ok(|(key, id)| (key, id, Some("siblings")));
+                    values.map_ok(|(entry, id)| (entry.key, id, None)).chain(siblings).boxed()
                 }
                 (source, _) if source.members().is_empty() => {
                     let values = scan::encrypted_values(store, store.list("").stream(), checked);
-                    (values.map_ok(|(entry, id)| (entry.key, id)).boxed(), None)
+                    values.map_ok(|(entry, id)| (entry.key, id, None)).boxed()
                 }
                 _ => continue,
             };
-            while let Some((key, id)) = values.try_next().await? {
+            while let Some((key, id, kind)) = values.try_next().await? {
                 // A store keeps these records from before it was combined, and nothing reads them.
                 let is_unused = !below.source.members().is_empty()
                     && Origin::folder_of(&key) == Some("_leasehold/encoded/");

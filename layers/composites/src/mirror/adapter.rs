@@ -66,6 +66,10 @@ impl MirrorAdapter {
         if_absent: bool,
         call: impl FnOnce() -> BoxFuture<'a, Result<T>>,
     ) -> Result<T> {
+        // The caller would take the unknown outcome for an outage, and wait for its end.
+        for CopyTask { copy, .. } in self.copies.iter().filter(|_| self.waits_for_copies) {
+            Box::pin(copy.gate.check_is_not_refused(&copy.link)).await?;
+        }
         let keys = [self.prepare(key.clone(), if_absent).await];
         let mut written = WrittenKeys { keys: &keys, copies: &self.copies, is_acknowledged: false };
         let result = call().await;

@@ -52,6 +52,16 @@ impl SharedGate {
         self.0.lock().as_ref().is_some_and(|opening| matches!(opening.gate.peek(), Some(Ok(_))))
     }
 
+    /// Repeats the refusal of the last opening, if it still holds. Sends no request otherwise.
+    pub(super) async fn check_is_not_refused(&self, link: &Link) -> Result<()> {
+        let is_refused =
+            |opening: &Opening| opening.gate.peek().is_some_and(|it| it.as_ref().is_err_and(is_refusal));
+        if !self.0.lock().as_ref().is_some_and(is_refused) {
+            return Ok(());
+        }
+        self.get(link).await.err().filter(is_refusal).map_or(Ok(()), Err)
+    }
+
     /// Makes the next call check the primary again.
     pub(super) fn close(&self) {
         *self.0.lock() = None;

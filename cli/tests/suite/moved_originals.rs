@@ -1,0 +1,77 @@
+//! Originals that `tier move`, `routes change` or `detach` have given another name.
+
+use crate::{
+    second_generation::workspace,
+    workspace::{ENCRYPTED, Workspace},
+};
+
+/// Each old store, with the new one and the command between them.
+const MOVES: [(&str, &str, &str); 3] = [
+    ("{ hot = 'data', cold = 'cold' }", "{ hot = 'new', cold = 'cold' }", "tier move --from data"),
+    ("[{ keys = 'a', url = 'one' }, { url = 'data' }]", "'data'", "routes change old.toml stack.toml"),
+    ("{ home = 'data', copies = ['replica'] }", "'data'", "detach old.toml --force"),
+];
+
+const LOG: &str = "$LH --store old.toml log create jobs --block-store $PWD/blocks
+    seq 3 | $LH --store old.toml log append jobs; $LH maintain old.toml";
+
+#[test]
+fn moved_original_keeps_its_blocks() {
+    for (old, new, command) in MOVES {
+        let workspace = workspace(&format!(
+            r#"stack old.toml "{old}"; stack stack.toml "{new}"; $LH init old.toml; {LOG}; $LH {command}"#
+        ));
+        workspace.run("seq 3 | $LH log append jobs; $LH maintain; $LH check").expect(0);
+    }
+}
+
+#[test]
+fn moved_clone_takes_no_blocks() {
+    let (old, new, command) = MOVES[0];
+    let workspace = workspace(&format!(
+        r#"mkdir live; cd live; stack old.toml "{old}"; stack stack.toml "{new}"; $LH init old.toml; $LH init blocks
+        {LOG}; cd ..; cp -a live clone; cd clone; $LH {command} || true"#
+    ));
+    workspace.run("cd live; seq 3 | $LH --store old.toml log append jobs; $LH maintain old.toml").expect(0);
+}
+
+#[test]
+fn earlier_clone_takes_no_blocks_of_a_moved_original() {
+    let (old, new, command) = MOVES[0];
+    let workspace = workspace(&format!(
+        r#"stack old.toml "{old}"; stack stack.toml "{new}"; $LH init old.toml; {LOG}
+        mkdir clone; cp -a data cold old.toml clone; $LH {command}; rm -r data"#
+    ));
+    workspace.run("$LH --store clone/old.toml log repair jobs --adopt").expect_error(2, "same block stores");
+}
+
+#[test]
+fn moved_original_keeps_its_retired_keys() {
+    for (old, new, command) in MOVES {
+        let workspace = Workspace::new(&format!(
+            r#"{ENCRYPTED}; keys() {{ file=$1 store=$2; shift 2; encrypted $file URL $@; sed -i "1s/=.*/= $store/" $file; }}
+            keys old.toml "{old}" 1; $LH --store old.toml put a 1; $LH maintain old.toml
+            keys old.toml "{old}" 2 1; $LH --store old.toml put b 1; $LH --store old.toml rekey || true
+            keys stack.toml "{new}" 2 1; keys timer.toml "{new}" 1 2; $LH {command}"#
+        ));
+        let outcome = workspace.run("$LH --store timer.toml put a 2").expect(2);
+        assert!(outcome.stderr.contains("has replaced the key"), "{outcome:?}");
+    }
+}
+
+#[test]
+fn move_inside_of_a_primary_names_the_next_step() {
+    let workspace = workspace(
+        r#"stack tier.toml "{ hot = 'data', cold = 'cold' }"; stack stack.toml "{ home = 'tier.toml', copies = ['replica'] }"
+        $LH put a 1; $LH maintain; sed -i s/data/new/ tier.toml; sed s/tier.toml/drill/ stack.toml > drill.toml"#,
+    );
+    assert!(
+        workspace
+            .run("$LH tier move tier.toml --from data")
+            .expect(0)
+            .stderr
+            .contains("`leasehold maintain`")
+    );
+    workspace.run("$LH maintain; rm -r data").expect(0);
+    workspace.run("$LH mirror restore drill.toml").expect_error(2, "still exists");
+}
