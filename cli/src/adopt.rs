@@ -321,7 +321,7 @@ async fn check_ages(opened: &OpenStack, logs: &[Log], accepts_older: bool) -> Re
 /// Makes the replicas follow older primaries, which an ordinary sync refuses. Then raises the ids.
 async fn sync_older(stack: &Stack, skip_ids: SkipIds) -> Result<(), CliError> {
     let opened = opened_stores::add(stack.open_as_member().await?);
-    let options = MirrorOptions::default().accept_older_home();
+    let options = MirrorOptions::default().keep_trash().accept_older_home();
     let mut synced = Ok(());
     for mirror in &opened.mirrors {
         match copy_keys(mirror, options, false).await {

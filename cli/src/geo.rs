@@ -81,7 +81,7 @@ impl SetPatternsArgs {
             ));
         }
         let regions = Box::pin(change.run()).await?;
-        let code = run_pass(&regions, MirrorOptions::default(), false, false).await?;
+        let code = run_pass(&regions, MirrorOptions::default().keep_trash(), false, false).await?;
         output::print_note("start the programs of all regions with these patterns");
         Ok(code)
     }

@@ -22,7 +22,7 @@ use crate::{
     progress::Progress,
     routes,
     store::{
-        check_job, directory_inside, is_clone, is_trace_of_job, open_existing, open_or_create,
+        check_job, is_clone, is_trace_of_job, open_existing, open_or_create, refuse_nesting,
         refuse_partial_copy, refuse_released,
     },
 };
@@ -112,12 +112,7 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
     // A refused command must not leave an empty store behind.
     let (target, is_missing) = match new_stack.open_existing().await {
         Err(error) if error.kind() == ErrorKind::StoreNotFound => {
-            // The snapshots of the old store would be incomplete.
-            if let Some(path) = directory_inside(&old_stack, &new_stack) {
-                return Err(CliError::usage(format!(
-                    "{path:?} is inside of the old store; use another directory"
-                )));
-            }
+            refuse_nesting(&new_stack)?;
             (new_stack.open_stand_in().await?, true)
         }
         opened => (opened_stores::add(opened?).store, false),

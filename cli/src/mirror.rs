@@ -15,7 +15,7 @@ use leasehold::{
 
 use crate::{adopt::adopt_recovered, exit::CliError, ids::SkipIds, opened_stores, output, store::StackArg};
 pub(crate) use members::open_members;
-pub(crate) use pass::{copy_keys, run_pass};
+pub(crate) use pass::{copy_keys, run_pass, sync_mirrors};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -117,7 +117,7 @@ impl ChangeArgs {
             options = options.dry_run();
         }
         if self.accept_older_home {
-            options = options.accept_older_home();
+            options = options.accept_older_home().keep_trash();
         }
         if self.replace_foreign {
             options = options.replace_foreign();

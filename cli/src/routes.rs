@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use indicatif::HumanBytes;
 use leasehold::{
     Stack,
-    layers::{MirrorOptions, RoutePlan, RouteStats},
+    layers::{RoutePlan, RouteStats},
     safety::{Frame, Identity, MissingKey},
 };
 use serde_json::json;
@@ -15,7 +15,7 @@ pub(crate) use self::ages::{accept_ages, check_ages, checkpoint};
 use crate::{
     adopt::{follow_move, refuse_cloned_follower},
     exit::{CliError, EXIT_FAILED},
-    mirror::copy_keys,
+    mirror::sync_mirrors,
     old_copy, output,
     progress::Progress,
     store::refuse_released,
@@ -116,6 +116,7 @@ pub(crate) async fn run(arguments: RoutesArgs) -> Result<u8, CliError> {
             Box::pin(follow_move(&new, &previous.to_string())).await?;
         }
     }
+    // The replicas of the former stores have lost the moved values.
     if stats.copied > 0
         && let Err(error) = Box::pin(sync_mirrors(&new)).await
     {
@@ -140,16 +141,6 @@ pub(crate) async fn run(arguments: RoutesArgs) -> Result<u8, CliError> {
         output::print_line("the route has changed; start the processes with the new stack file")?;
     }
     Ok(0)
-}
-
-/// Syncs all mirrors of `stack`. The replicas of the former stores have lost the moved values.
-async fn sync_mirrors(stack: &Stack) -> Result<(), CliError> {
-    for mirror in &stack.open_existing().await?.mirrors {
-        if let Some(problem) = copy_keys(mirror, MirrorOptions::default(), false).await?.problems.pop() {
-            return Err(CliError::new(EXIT_FAILED, problem));
-        }
-    }
-    Ok(())
 }
 
 /// Adopts the store of `stack` if only the change of its route has made it look like a clone.

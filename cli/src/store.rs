@@ -1,6 +1,8 @@
 //! Opens the store that the command line names.
 
-use std::path::{self, Path, PathBuf};
+mod paths;
+
+use std::path::Path;
 
 use clap::Args;
 use leasehold::{
@@ -10,6 +12,10 @@ use leasehold::{
 };
 use serde_json::Value;
 
+pub(crate) use self::paths::{
+    databases, directory_inside, enclosing_store, is_store, refuse_database_inside, refuse_nesting,
+    refuse_other_files, resolve,
+};
 use crate::{
     adopt::refuse_cloned_follower,
     atomic,
@@ -121,56 +127,9 @@ pub(crate) async fn create_in_empty_directories(stack: &Stack) -> Result<Store, 
     Ok(store)
 }
 
-/// Checks that no directory of a stack that is about to be created contains files.
-pub(crate) fn refuse_other_files(stack: &Stack) -> Result<(), CliError> {
-    // The directories of underlying stores that exist already are stores.
-    for path in stack.directories().into_iter().filter(|path| !is_store(path)) {
-        let mut names =
-            std::fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.file_name());
-        // An interrupted creation leaves `.leasehold` without the format file.
-        if let Some(name) = names.find(|name| name != "lost+found" && name != ".leasehold") {
-            return Err(CliError::usage(format!(
-                "{path:?} is not a store, and contains other files, such as {name:?}; use another directory, or run \
-                 `leasehold init` to make its files values"
-            )));
-        }
-    }
-    Ok(())
-}
-
-/// Returns a directory or a file of `inner` in a directory of `outer`. They may not exist yet.
-pub(crate) fn directory_inside(outer: &Stack, inner: &Stack) -> Option<PathBuf> {
-    let canonical = |path: &Path| {
-        let path = path::absolute(path).ok()?;
-        path.canonicalize().ok().or_else(|| Some(path.parent()?.canonicalize().ok()?.join(path.file_name()?)))
-    };
-    let outer = Vec::from_iter(outer.directories().into_iter().filter_map(canonical));
-    let mut inner = inner.directories().into_iter().chain(databases(inner)).filter_map(canonical);
-    inner.find(|inner| outer.iter().any(|outer| inner.starts_with(outer)))
-}
-
-/// Refuses an SQLite file of `inner` in a directory of `outer`, which takes it for a value.
-pub(crate) fn refuse_database_inside(outer: &Stack, inner: &Stack) -> Result<(), CliError> {
-    let Some(path) = directory_inside(outer, inner).filter(|path| path.is_file()) else { return Ok(()) };
-    Err(CliError::usage(format!(
-        "{path:?} is inside of the store, which can move or replace it as a value; move it to another directory"
-    )))
-}
-
-/// Returns the files of all SQLite stores of `stack`.
-pub(crate) fn databases(stack: &Stack) -> impl Iterator<Item = &Path> {
-    let urls = stack.stores().into_iter().map(StoreUrl);
-    urls.filter(|url| url.scheme() == Some("sqlite")).map(|url| Path::new(url.file_path()))
-}
-
 /// Returns `true` if `stack` has a store on a server, whose own stores and layers are unknown.
 pub(crate) fn has_server(stack: &Stack) -> bool {
     stack.stores().into_iter().any(|url| StoreUrl(url).scheme() == Some("leasehold"))
-}
-
-/// Returns `true` if `directory` is a store.
-pub(crate) fn is_store(directory: &Path) -> bool {
-    directory.join(".leasehold/format").exists()
 }
 
 /// Returns `true` if `maintain` or `snapshot create` also writes `key` below a mistyped prefix.
@@ -186,6 +145,10 @@ pub(crate) async fn create(stack: &Stack) -> Result<Store, CliError> {
             "{file:?} would be a value of the store in that directory, which can move or replace it; use another \
              directory"
         )));
+    }
+    // The outer store may have no backups, so only commands that copy a store refuse this.
+    if let Err(nested) = refuse_nesting(stack) {
+        output::print_error(&format!("warning: {}", nested.message));
     }
     // A directory without write permission is opened, too, but it does not become a store.
     let opened = stack.create().await?.store;

@@ -67,6 +67,12 @@ impl Stack {
         matches!(&self.source, Source::Copied(source) if source.has_regions())
     }
 
+    /// Returns `true` if this stack is a mirror with the setting `wait-for-copies`.
+    #[doc(hidden)]
+    pub fn waits_for_copies(&self) -> bool {
+        matches!(&self.source, Source::Copied(source) if source.waits_for_copies())
+    }
+
     /// Returns this stack with `member` in place of its combined store, below the same layers.
     #[must_use]
     pub fn with_member_alone(&self, member: &Self) -> Self {

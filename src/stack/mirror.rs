@@ -291,6 +291,11 @@ impl CopiedSource {
         !matches!(self.kind, Kind::Mirror { failover_reads: false, .. })
     }
 
+    /// Returns `true` if a write returns only after all replicas have it.
+    pub(super) fn waits_for_copies(&self) -> bool {
+        matches!(self.kind, Kind::Mirror { wait_for_copies: true, .. })
+    }
+
     /// Returns `true` for regions, and `false` for a mirror.
     pub(super) fn has_regions(&self) -> bool {
         matches!(self.kind, Kind::Geo { .. })

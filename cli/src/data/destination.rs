@@ -10,7 +10,13 @@ use leasehold::{
     safety::{Encoding, Frame},
 };
 
-use crate::{adopt::inner_first, exit::CliError, geo, layer_check, output, store};
+use crate::{
+    adopt::inner_first,
+    exit::{CliError, EXIT_FAILED},
+    geo, layer_check,
+    mirror::sync_mirrors,
+    output, store,
+};
 
 /// Opens a store, and creates it if it is missing. A dry run receives an empty store instead.
 ///
@@ -18,6 +24,19 @@ use crate::{adopt::inner_first, exit::CliError, geo, layer_check, output, store}
 pub(crate) async fn open(url: &str, is_dry_run: bool) -> Result<Store, CliError> {
     let store = open_or_create(url, is_dry_run).await?;
     layer_check::for_job(&store).await.map(|()| store)
+}
+
+/// Checks that a copy has reached the stores that programs use, also with its `unchanged` values.
+pub(crate) async fn confirm(url: &str, unchanged: u64) -> Result<(), CliError> {
+    store::check_still_in_use(url).await?;
+    let stack = Stack::from_url(url)?;
+    // A failed run can have stored a value only in the primary, where this run has compared it.
+    if unchanged == 0 || !inner_first(&stack).into_iter().any(Stack::waits_for_copies) {
+        return Ok(());
+    }
+    Box::pin(sync_mirrors(&stack)).await.map_err(|error| {
+        CliError::new(EXIT_FAILED, format!("a replica can lack the equal values: {}", error.message))
+    })
 }
 
 /// Refuses a stack that is not combined yet, if one of its stores has values. Writes nothing.

@@ -19,7 +19,7 @@ use tokio::io::AsyncWriteExt;
 
 use super::{
     destination, partial_file,
-    transfer::{EXCLUDE_HELP, TransferArgs, Transferred, is_equal, resolve},
+    transfer::{EXCLUDE_HELP, TransferArgs, Transferred, is_equal},
 };
 use crate::{exit::CliError, output, store};
 
@@ -51,7 +51,7 @@ impl ExportArgs {
         let stack = Stack::from_url(url)?;
         self.transfer.check_apart(&stack)?;
         let TransferArgs { directory, prefix, dry_run, .. } = &self.transfer;
-        if let Some(other) = resolve(directory).ancestors().find(|path| store::is_store(path)) {
+        if let Some(other) = store::enclosing_store(directory) {
             return Err(CliError::usage(format!(
                 "{other:?} is a store, whose files must not be written directly; use another directory, and copy its \
                  files with `leasehold import`"

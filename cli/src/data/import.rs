@@ -17,7 +17,7 @@ use super::{
     internal_keys::ForceArg,
     partial_file,
     stored_form::frame_of,
-    transfer::{EXCLUDE_HELP, TransferArgs, Transferred, is_equal, resolve},
+    transfer::{EXCLUDE_HELP, TransferArgs, Transferred, is_equal},
 };
 use crate::{
     exit::CliError,
@@ -77,7 +77,7 @@ impl ImportArgs {
         let totals = copied?;
         flushed?;
         if !dry_run {
-            store::check_still_in_use(url).await?;
+            destination::confirm(url, totals.unchanged).await?;
         }
         self.transfer.report(&totals)
     }
@@ -215,11 +215,10 @@ fn check_outside_of_stores(directory: &Path) -> Result<(), CliError> {
     if is_store(directory) {
         return Err(CliError::usage(format!("{directory:?} {IS_STORE}")));
     }
-    let resolved = resolve(directory);
-    if let Some(internal) = resolved.ancestors().find(|path| has_lock_files(path)) {
+    if let Some(internal) = store::resolve(directory).ancestors().find(|path| has_lock_files(path)) {
         return Err(CliError::usage(format!("{internal:?} {HAS_LOCK_FILES}; use another directory")));
     }
-    if let Some(store) = resolved.ancestors().find(|path| is_store(path)) {
+    if let Some(store) = store::enclosing_store(directory) {
         output::print_error(&format!(
             "warning: the files may differ from the values, because {store:?} {IS_STORE}"
         ));

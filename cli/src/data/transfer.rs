@@ -6,7 +6,7 @@ use std::{
     error::Error as _,
     fmt::Display,
     io, iter,
-    path::{self, Path, PathBuf},
+    path::{Path, PathBuf},
 };
 
 use clap::Args;
@@ -23,7 +23,7 @@ use crate::{
     output,
     progress::Progress,
     signals::Signals,
-    store,
+    store::{self, resolve},
 };
 
 /// The number of files that are copied at the same time.
@@ -94,7 +94,7 @@ pub(super) struct Totals {
     copied: u64,
     replaced: u64,
     bytes: u64,
-    unchanged: u64,
+    pub(super) unchanged: u64,
     pub(super) skipped: u64,
 }
 
@@ -203,13 +203,6 @@ impl TransferArgs {
         };
         if skipped == 0 { Ok(()) } else { Err(CliError::silent(EXIT_NEGATIVE)) }
     }
-}
-
-/// Returns the absolute path without symbolic links, also if its end does not exist.
-pub(super) fn resolve(path: &Path) -> PathBuf {
-    let path = path::absolute(path).unwrap_or_else(|_| path.to_owned());
-    let resolved = |start: &Path| Some(start.canonicalize().ok()?.join(path.strip_prefix(start).ok()?));
-    path.ancestors().find_map(resolved).unwrap_or(path)
 }
 
 /// Returns `true` if a file has the content of a value.

@@ -3,12 +3,19 @@
 use std::time::Duration;
 
 use clap::Args;
-use leasehold::layers::{MirrorOptions, MirrorStats, MirrorStore};
+use leasehold::{
+    Stack,
+    layers::{MirrorOptions, MirrorStats, MirrorStore},
+};
 use serde_json::json;
 
 use super::{ChangeArgs, StackArgs, describe_kept, describe_omitted, keys, print_kept};
 use crate::{
-    duration, exit::CliError, layer_check, output, pass_report::PassReport, progress::with_progress,
+    duration,
+    exit::{CliError, EXIT_FAILED},
+    layer_check, output,
+    pass_report::PassReport,
+    progress::with_progress,
     store::check_job,
 };
 
@@ -45,6 +52,19 @@ impl RunArgs {
         self.change.finish(&stack, &opened).await?;
         Ok(code)
     }
+}
+
+/// Syncs all mirrors of `stack`. Fails if a replica lacks a key afterwards.
+pub(crate) async fn sync_mirrors(stack: &Stack) -> Result<(), CliError> {
+    check_job(stack).await?;
+    for mirror in &stack.open_existing().await?.mirrors {
+        if let Some(problem) =
+            copy_keys(mirror, MirrorOptions::default().keep_trash(), false).await?.problems.pop()
+        {
+            return Err(CliError::new(EXIT_FAILED, problem));
+        }
+    }
+    Ok(())
 }
 
 /// Copies the keys of one mirror. Returns the exit code.

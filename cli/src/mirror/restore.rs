@@ -123,7 +123,7 @@ impl RestoreArgs {
             }
             note_outer_store(mirror.store()).await;
             // The clock of the new store can be behind that of the lost one.
-            let options = MirrorOptions::default().accept_older_home();
+            let options = MirrorOptions::default().keep_trash().accept_older_home();
             (run_pass(&mirror, options, false, false).await?, has_whole_logs)
         };
         if let Ok(Some(outer)) = Membership::read_outermost(&members[0]).await

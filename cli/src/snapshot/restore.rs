@@ -76,6 +76,7 @@ impl RestoreArgs {
                 snapshot.id
             )));
         }
+        store::refuse_nesting(&stack)?;
         store::refuse_database_inside(&stack, &Stack::from_url(&self.repository)?)?;
         Box::pin(store::refuse_partial_copy(&stack)).await?;
         Box::pin(refuse_cloned_follower(&stack)).await?;
@@ -163,7 +164,7 @@ impl RestoreArgs {
         }
         require_complete(&snapshot)?;
         if !self.dry_run {
-            store::check_still_in_use(url).await?;
+            destination::confirm(url, stats.unchanged).await?;
         }
         Box::pin(check_recovered_logs(&destination, &mixed_logs)).await?;
         if stats.foreign_clusters.count() > 0 {

@@ -27,7 +27,7 @@ use crate::{
     },
     output,
     progress::with_progress,
-    store::refuse_other_files,
+    store::{refuse_nesting, refuse_other_files},
 };
 
 /// The options of a recovery that have no meaning if it only reads.
@@ -343,7 +343,7 @@ async fn open(stack: &Stack, may_create: bool) -> Result<Option<OpenStack>, CliE
     match opened.await {
         Ok(opened) => Ok(Some(opened)),
         Err(error) if error.kind() != ErrorKind::StoreNotFound => Err(error.into()),
-        Err(_) if may_create => refuse_other_files(stack).map(|()| None),
+        Err(_) if may_create => refuse_other_files(stack).and(refuse_nesting(stack)).map(|()| None),
         Err(_) => Err(CliError::usage(format!(
             "there is no store in {}; check the URL, and that its file system is mounted (if it is lost, see \
              leasehold tier recover --help)",

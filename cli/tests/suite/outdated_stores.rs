@@ -229,6 +229,30 @@ fn recovery_warns_of_a_clock_that_is_behind() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn only_a_regular_sync_empties_the_trash() {
+    let Some(library) = crate::faketime::faketime_library() else { return };
+    let later = format!("export LD_PRELOAD={library:?} FAKETIME=+10d NO_FAKE_STAT=1");
+    for command in [
+        "rm -r data; $LH mirror restore",
+        r#"sed -i "s/'replica'/&, 'second'/" stack.toml; $LH mirror set-copies"#,
+        "rm -r data; mv old data; $LH adopt --accept-older",
+        "rm -r data; mv old data; $LH mirror run --accept-older-home",
+    ] {
+        let workspace = workspace(
+            r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a 1; $LH put lost 1; $LH maintain
+            rm data/lost; cp -a data old; $LH maintain --grace 30d"#,
+        );
+        let is_kept_after = |command: &str| {
+            workspace.run(&format!("{later}; {command}")).expect(0);
+            workspace.run("$LH mirror kept").stdout.contains("lost")
+        };
+        assert!(is_kept_after(command), "{command}");
+        assert!(!is_kept_after("$LH maintain"), "{command}");
+    }
+}
+
+#[test]
 fn old_store_of_a_route_replaces_no_snapshot() {
     for name in ["one", "two"] {
         let workspace = workspace(&format!(

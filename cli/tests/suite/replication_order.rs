@@ -59,6 +59,23 @@ fn waiting_writer_acknowledges_nothing_that_a_replica_lacks() {
 }
 
 #[test]
+#[cfg(feature = "sqlite")]
+fn repeated_copy_waits_for_the_replica_of_an_equal_value() {
+    for command in ["$LH import files", "$LH snapshot restore backup"] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{{ home = 'data', copies = ['sqlite:replica.db'], wait-for-copies = true }}"
+            $LH --store old put a 1; $LH --store old export files; $LH --store old snapshot create backup
+            $LH init; {}"#,
+            refuse("a")
+        ));
+        assert_ne!(workspace.run(command).code, 0);
+        assert!(workspace.run(command).expect(4).stderr.contains("a replica can lack"));
+        workspace.run(&format!("sqlite3 replica.db 'drop trigger refuse'; {command}")).expect(0);
+        assert_eq!(workspace.run("$LH --store sqlite:replica.db get a").expect(0).stdout, "1");
+    }
+}
+
+#[test]
 fn replica_of_a_replica_receives_the_writes_of_a_command() {
     let workspace = workspace(
         r#"stack stack.toml "{ home = 'data', copies = ['inner.toml'] }"

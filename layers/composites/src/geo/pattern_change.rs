@@ -17,6 +17,7 @@ use super::{
     stored_patterns::{COMMAND, split_settings},
 };
 use crate::{
+    MirrorOptions,
     agreement::{MemberChange, find},
     anywhere::{Regions, Replicas},
     mirror::MirrorStore,
@@ -121,7 +122,7 @@ impl GeoPatternChange {
         // Records replace the replicated values of added keys. So the primary must have all that
         // the replicas have, and the deletion guards of this sync refuse a primary that is an old
         // clone. Single keys may fail.
-        Box::pin(self.previous.run()).await?;
+        Box::pin(self.previous.run_with(MirrorOptions::default().keep_trash())).await?;
         // Conflicts must be found while the store can still be opened to resolve them.
         self.check_removed(true).await?;
         let (members, settings, homes) = self.geo.layout()?;

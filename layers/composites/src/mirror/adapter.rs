@@ -66,10 +66,7 @@ impl MirrorAdapter {
         if_absent: bool,
         call: impl FnOnce() -> BoxFuture<'a, Result<T>>,
     ) -> Result<T> {
-        // The caller would take the unknown outcome for an outage, and wait for its end.
-        for CopyTask { copy, .. } in self.copies.iter().filter(|_| self.waits_for_copies) {
-            Box::pin(copy.gate.check_is_not_refused(&copy.link)).await?;
-        }
+        self.check_may_write().await?;
         let keys = [self.prepare(key.clone(), if_absent).await];
         let mut written = WrittenKeys { keys: &keys, copies: &self.copies, is_acknowledged: false };
         let result = call().await;
@@ -84,6 +81,16 @@ impl MirrorAdapter {
             written.keys = &[];
         }
         result
+    }
+
+    /// Refuses a write that would wait for a replica which has refused this primary.
+    ///
+    /// The caller would take the unknown outcome for an outage, and wait for its end.
+    async fn check_may_write(&self) -> Result<()> {
+        for CopyTask { copy, .. } in self.copies.iter().filter(|_| self.waits_for_copies) {
+            Box::pin(copy.gate.check_is_not_refused(&copy.link)).await?;
+        }
+        Ok(())
     }
 
     async fn prepare(&self, key: Key, if_absent: bool) -> (Key, OwnWrite) {
@@ -232,7 +239,11 @@ impl StorageAdapter for MirrorAdapter {
     }
 
     async fn batch(&self, operations: Vec<Operation>, options: BatchOptions) -> Vec<Result<Outcome>> {
-        let refused = operations.iter().find_map(|operation| self.check(operation).err());
+        let keys: Vec<_> = operations.iter().map(written_key).collect();
+        let mut refused = operations.iter().find_map(|operation| self.check(operation).err());
+        if refused.is_none() && keys.iter().any(Option::is_some) {
+            refused = self.check_may_write().await.err();
+        }
         if let Some(refused) = refused {
             return match options.atomic {
                 true => operations.iter().map(|_| Err(refused.clone().with_operation("batch"))).collect(),
@@ -240,7 +251,6 @@ impl StorageAdapter for MirrorAdapter {
                 false => batch_by_key(self, operations, options, MAX_CONCURRENT_KEYS).await,
             };
         }
-        let keys: Vec<_> = operations.iter().map(written_key).collect();
         // Each value can come from another store, or must reach the replicas first.
         let reads_singly = self.reads.is_some() || operations.iter().any(|it| self.is_unconfirmed(it.key()));
         if reads_singly && !options.atomic && keys.iter().all(Option::is_none) {

@@ -58,7 +58,9 @@ async fn copy_forgotten_keys(copy: Arc<MirrorCopy>) {
     loop {
         copy.due.wait_until_pass_is_needed().await;
         while copy.due.has_overflowed() {
-            if let Err(error) = copy.clone().run_pass(MirrorOptions::default(), 0, &Mutex::default()).await {
+            if let Err(error) =
+                copy.clone().run_pass(MirrorOptions::default().keep_trash(), 0, &Mutex::default()).await
+            {
                 tracing::warn!(%error, "a sync of a mirror has failed");
             }
             if copy.due.has_overflowed() {

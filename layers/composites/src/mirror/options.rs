@@ -28,6 +28,13 @@ impl MirrorOptions {
         self
     }
 
+    /// Deletes no value from the [trash](super::MirrorStore::kept).
+    ///
+    /// Use it for a sync outside of the regular ones, whose [grace period](Self::grace) is unknown.
+    pub fn keep_trash(self) -> Self {
+        self.grace(Duration::MAX)
+    }
+
     /// Makes the replicas follow a primary that was replaced by an older state of itself.
     ///
     /// The replicas keep their newer values in the [trash](super::MirrorStore::kept) for the grace

@@ -51,6 +51,20 @@ async fn clone_of_home_works_and_changes_no_copy() {
 }
 
 #[tokio::test]
+async fn refused_clone_that_waits_accepts_no_further_write() {
+    let (home, copy) = production().await;
+    let staging = mirror(&backup(&home).await, &[&copy]).wait_for_copies().open().await.unwrap();
+    let (store, key) = (staging.store(), Key::new("b").unwrap());
+    assert!(store.put("a", "scrubbed").await.unwrap_err().is_indeterminate());
+    let operations =
+        vec![Operation::Delete(key.clone(), Default::default()), Operation::Get(key, Default::default())];
+    let results = store.batch(operations, BatchOptions::default()).await;
+    assert_eq!(Refusal::of(results[0].as_ref().unwrap_err()), Some(Refusal::Copy));
+    results[1].as_ref().unwrap();
+    assert_eq!(text(store, "b").await.unwrap(), "first");
+}
+
+#[tokio::test]
 async fn clone_of_an_unused_home_does_not_take_the_copy() {
     let (home, copy) = (memory(), memory());
     let original = open(&home, &copy).await;

@@ -1,0 +1,76 @@
+//! Checks where the directories and SQLite files of stores are.
+
+use std::path::{self, Path, PathBuf};
+
+use leasehold::{Stack, store_url::StoreUrl};
+
+use crate::exit::CliError;
+
+/// Checks that no directory of a stack that is about to be created contains files.
+pub(crate) fn refuse_other_files(stack: &Stack) -> Result<(), CliError> {
+    // The directories of underlying stores that exist already are stores.
+    for path in stack.directories().into_iter().filter(|path| !is_store(path)) {
+        let mut names =
+            std::fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.file_name());
+        // An interrupted creation leaves `.leasehold` without the format file.
+        if let Some(name) = names.find(|name| name != "lost+found" && name != ".leasehold") {
+            return Err(CliError::usage(format!(
+                "{path:?} is not a store, and contains other files, such as {name:?}; use another directory, or run \
+                 `leasehold init` to make its files values"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a store that would be created in the directory of another one.
+pub(crate) fn refuse_nesting(stack: &Stack) -> Result<(), CliError> {
+    let directories = stack.directories().into_iter().filter(|path| !is_store(path));
+    for path in directories.chain(databases(stack).filter(|file| !file.exists())) {
+        if let Some(outer) = enclosing_store(path) {
+            return Err(CliError::usage(format!(
+                "{path:?} is inside of the store {outer:?}, whose snapshots and syncs are incomplete with other files \
+                 in it; use another directory"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the directory of the store that is at `path` or contains it.
+pub(crate) fn enclosing_store(path: &Path) -> Option<PathBuf> {
+    resolve(path).ancestors().find(|path| is_store(path)).map(Path::to_owned)
+}
+
+/// Returns a directory or a file of `inner` in a directory of `outer`. They may not exist yet.
+pub(crate) fn directory_inside(outer: &Stack, inner: &Stack) -> Option<PathBuf> {
+    let outer = Vec::from_iter(outer.directories().into_iter().map(resolve));
+    let mut inner = inner.directories().into_iter().chain(databases(inner)).map(resolve);
+    inner.find(|inner| outer.iter().any(|outer| inner.starts_with(outer)))
+}
+
+/// Refuses an SQLite file of `inner` in a directory of `outer`, which takes it for a value.
+pub(crate) fn refuse_database_inside(outer: &Stack, inner: &Stack) -> Result<(), CliError> {
+    let Some(path) = directory_inside(outer, inner).filter(|path| path.is_file()) else { return Ok(()) };
+    Err(CliError::usage(format!(
+        "{path:?} is inside of the store, which can move or replace it as a value; move it to another directory"
+    )))
+}
+
+/// Returns the files of all SQLite stores of `stack`.
+pub(crate) fn databases(stack: &Stack) -> impl Iterator<Item = &Path> {
+    let urls = stack.stores().into_iter().map(StoreUrl);
+    urls.filter(|url| url.scheme() == Some("sqlite")).map(|url| Path::new(url.file_path()))
+}
+
+/// Returns `true` if `directory` is a store.
+pub(crate) fn is_store(directory: &Path) -> bool {
+    directory.join(".leasehold/format").exists()
+}
+
+/// Returns the absolute path without symbolic links, also if its end does not exist.
+pub(crate) fn resolve(path: &Path) -> PathBuf {
+    let path = path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    let resolved = |start: &Path| Some(start.canonicalize().ok()?.join(path.strip_prefix(start).ok()?));
+    path.ancestors().find_map(resolved).unwrap_or(path)
+}
