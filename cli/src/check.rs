@@ -11,6 +11,7 @@ use std::time::Duration;
 use clap::Args;
 use leasehold::{Entry, OpenStack, Stack};
 
+pub(crate) use self::values::require_readable;
 use self::{
     backup::Backup,
     report::{Part, Report},

@@ -111,12 +111,28 @@ pub(crate) async fn for_key(stack: &Stack) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Works like [`for_key`], and also refuses a retired key.
+/// Works like [`for_key`], and also refuses a retired or an unused key.
 ///
 /// Only some writes of a takeover would notice it, so the store would remain half changed.
 pub(crate) async fn for_takeover(stack: &Stack) -> Result<(), CliError> {
     Box::pin(stack.check_keys_are_current()).await?;
+    for_raised_ids(stack).await?;
     for_key(stack).await
+}
+
+/// Refuses to raise the ids of an original with a key that none of its programs has used.
+///
+/// A clone may receive a key of its own, or be a backup from before a rotation.
+pub(crate) async fn for_raised_ids(stack: &Stack) -> Result<(), CliError> {
+    if let Ok(Some(key)) = Box::pin(stack.check_keys_of_job()).await
+        && Box::pin(stack.has_copy()).await.is_ok_and(|has_clone| !has_clone)
+    {
+        return Err(CliError::usage(format!(
+            "no program has written with the key {key:?}, and the store is no clone, so nothing was changed; check \
+             its URL, and run this command with that key at the end of `keys`"
+        )));
+    }
+    Ok(())
 }
 
 /// Refuses a wrong key file for a command that encrypts the values of the programs again.

@@ -32,6 +32,16 @@ pub(crate) async fn refuse_older_values(stack: &Stack) -> Result<()> {
     Ok(())
 }
 
+/// Makes [`refuse`] find each store with a part of the keys that goes back behind this moment.
+///
+/// Only one of them has the record that shows this to a repository. Ignores all errors, because a
+/// backup job can be read-only.
+pub(crate) async fn checkpoint_parts(opened: &OpenStack) {
+    join_all(opened.partitioned.iter().map(|partitioned| partitioned.checkpoint())).await;
+    join_all(opened.tiered.iter().map(|tiered| tiered.checkpoint_parts())).await;
+    join_all(opened.mirrors.iter().map(|mirror| mirror.checkpoint_parts())).await;
+}
+
 /// Returns `true` if the check of an age has found an old copy, and has not only failed.
 pub(crate) fn is_old(age: &Result<()>) -> bool {
     age.as_ref().is_err_and(|error| Refusal::of(error) == Some(Refusal::OldCopy))

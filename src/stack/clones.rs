@@ -3,6 +3,7 @@
 use std::{path::Path, pin::pin, time::Duration};
 
 use futures_util::future::{Either, join_all, select};
+use leasehold_composites::check_clone_ids;
 use leasehold_core::{
     BoxFuture, Clock, Error, ErrorKind, Result, Store, SystemClock,
     safety::{Encoding, Gate, Identity, Membership},
@@ -141,6 +142,15 @@ impl Stack {
             let members = self.source.members_mut().into_iter();
             let clones = join_all(members.map(|member| member.protect_peers(whole))).await;
             let Some(found) = clones.into_iter().flatten().next_back() else {
+                if let Some(name) = Box::pin(self.find_misnamed_peer()).await {
+                    let message = format!(
+                        "an underlying store is missing, and the others are used with {name}, so nothing was written; \
+                         check all URLs, and restart this process"
+                    );
+                    for member in self.source.members_mut() {
+                        member.refuse_writes(ErrorKind::InvalidInput, &message);
+                    }
+                }
                 // If the store fails or hangs, the keys of other stores must stay available.
                 let found = self.find_original(whole, Some(MAX_SERVER_WAIT)).await.unwrap_or_default();
                 return found.filter(|found| found.has_same_role && !found.is_adopted);
@@ -159,6 +169,40 @@ impl Stack {
             }
             Some(found)
         })
+    }
+
+    /// Returns the name of an original on this machine, if a missing path has taken its place.
+    ///
+    /// That is no outage. The path can be that of a clone, whose peers must refuse writes.
+    async fn find_misnamed_peer(&self) -> Option<String> {
+        let is_missing = |url: &str| is_local(url) && !Path::new(StoreUrl(url).file_path()).exists();
+        let (missing, peers): (Vec<_>, Vec<_>) = (self.source.members().into_iter())
+            .partition(|member| matches!(&member.source, Source::Url(url) if is_missing(url)));
+        let missing = missing.first().filter(|_| self.has_peers())?;
+        let role_of_original = async |stack: &Self| {
+            let read = async {
+                let store = stack.with_changing_layers().open_as_member().await?.store;
+                let is_clone = Identity::is_clone(&store).await?;
+                Ok(Membership::read(&store).await?.filter(|it| it.is_current() && !is_clone).zip(Some(store)))
+            };
+            stack.within(Some(MAX_SERVER_WAIT), read).await.ok().flatten()
+        };
+        let mut named = Vec::new();
+        for peer in peers {
+            named.push(role_of_original(peer).await?);
+        }
+        let (first, peer) = named.first()?;
+        for name in self.last_deciders().await.into_iter().filter(|name| is_local(name)) {
+            let recorded = Self { source: Source::Url(name.clone()), ..(*missing).clone() };
+            if let Some((role, store)) = role_of_original(&recorded).await
+                && role.id() == first.id()
+                && !named.iter().any(|(other, _)| other.has_role_of(&role))
+                && check_clone_ids(&[peer.clone(), store]).await.is_ok()
+            {
+                return Some(name);
+            }
+        }
+        None
     }
 
     /// Returns `true` if callers write to other underlying stores than the first one.

@@ -10,7 +10,12 @@ use leasehold::{
 };
 
 use super::Part;
-use crate::{exit::CliError, output, progress::Progress, store};
+use crate::{
+    exit::{CliError, EXIT_FAILED},
+    output,
+    progress::Progress,
+    store,
+};
 
 const MAX_CONCURRENT_READS: usize = 16;
 /// The number of failures after which no more values are read. Each can take as long as a timeout.
@@ -113,6 +118,21 @@ pub(super) async fn check(
         ));
     }
     result
+}
+
+/// Reads all values of a store that a trial has filled below its layers. Fails at the first error.
+pub(crate) async fn require_readable(store: &Store) -> Result<(), CliError> {
+    let (count, entries) = (&Cell::new(0), store.list("").stream());
+    let entries = entries.try_filter(|entry| ready(!is_below_layers(&entry.key)));
+    let reads = entries.try_for_each_concurrent(MAX_CONCURRENT_READS, |entry| async move {
+        read(store, &entry.key).await.map(|_| count.set(count.get() + 1))
+    });
+    Progress::of_keys("values read").follow(reads, || count.get()).await.map_err(|error| {
+        CliError::new(
+            EXIT_FAILED,
+            format!("a recovered value cannot be read: {}", CliError::from(error).message),
+        )
+    })
 }
 
 /// Returns `true` for the keys that other layers than those of the store can have written.

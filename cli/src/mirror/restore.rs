@@ -317,7 +317,7 @@ async fn restore_values(plan: &RestorePlan, prepare: impl Future<Output = ()>) -
     if stats.unreadable > 0 {
         let values = output::count(stats.unreadable, "restored value is", "restored values are");
         output::print_error(&format!(
-            "{values} damaged, or the encryption key is wrong; see leasehold check --read"
+            "{values} damaged, or the encryption key is wrong or missing; see leasehold check --read"
         ));
     }
     Ok(())

@@ -86,13 +86,10 @@ impl CreateArgs {
                 stack.without_writes()
             }
         };
-        let OpenStack { store: source, mirrors, partitioned, levels, .. } =
-            opened_stores::add(stack.open_existing().await?);
+        let opened = opened_stores::add(stack.open_existing().await?);
         Box::pin(stack.follow_renames()).await;
-        for partitioned in &partitioned {
-            // A partition that goes back behind this snapshot is then refused. It may be read-only.
-            _ = partitioned.checkpoint().await;
-        }
+        Box::pin(old_copy::checkpoint_parts(&opened)).await;
+        let OpenStack { store: source, mirrors, levels, .. } = opened;
         let repository_stack = store::shared(&self.repository)?;
         check_not_inside(&stack, &repository_stack)?;
         let repository = store::open_existing(&self.repository).await?;

@@ -14,7 +14,7 @@ use crate::{
     data::destination,
     exit::{CliError, EXIT_NEGATIVE},
     health::is_in_future,
-    ids,
+    ids, layer_check,
     log::{FoundLogs, check_recovered_logs},
     old_copy, output, store,
 };
@@ -82,6 +82,7 @@ impl RestoreArgs {
         Box::pin(refuse_cloned_follower(&stack)).await?;
         Box::pin(stack.check_verify_is_used()).await?;
         Box::pin(destination::refuse_uncombined(&Stack::from_url(url)?)).await?;
+        layer_check::for_raised_ids(&stack).await?;
         // This can create a store, so everything else is checked first.
         let destination = destination::open(url, self.dry_run).await?;
         match Box::pin(Stack::from_url(url)?.check_is_whole()).await {

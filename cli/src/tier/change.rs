@@ -18,6 +18,7 @@ use crate::{
     adopt::{
         adopt_recovered, check_follower, check_is_lost, follow_move, note_outer_store, refuse_cloned_follower,
     },
+    check::require_readable,
     data::destination::refuse_repeated_layer,
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
@@ -184,6 +185,9 @@ pub(super) async fn recover(arguments: RecoverArgs, url: Option<String>) -> Resu
             if !read_only {
                 note_outer_store(&opened.store).await;
                 adopt_recovered(&opened.store).await?;
+            }
+            if alone.is_some() {
+                code = Box::pin(require_readable(&opened.store)).await.and(code);
             }
             if code.is_ok() && !is_member(&opened.store).await.unwrap_or(true) {
                 let logs = FoundLogs::list(&opened.store, "").await?;

@@ -110,3 +110,51 @@ fn rekey_does_not_hide_an_older_primary() {
     workspace.run("$LH rekey").expect_error(2, "older value");
     assert_eq!(workspace.run("$LH --store copy.toml get a").expect(0).stdout, "new");
 }
+
+#[test]
+#[cfg(feature = "sqlite")]
+fn restore_merges_no_replicas_with_two_histories() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'sqlite:data.db', copies = ['sqlite:near.db', 'far'] }"
+        echo first | $LH log append jobs; $LH maintain
+        for name in data near; do sqlite3 $name.db ".backup $name.old"; done
+        echo lost | $LH log append jobs; $LH mirror run
+        for name in data near; do sqlite3 $name.db ".restore $name.old"; done; $LH mirror run || true"#,
+    );
+    // Until a program writes, one replica is only behind the other.
+    workspace.run("$LH mirror restore trial sqlite:near.db far; echo other | $LH log append jobs").expect(0);
+    workspace.run("rm data.db*; $LH mirror restore").expect_error(2, "/far has");
+    workspace.run(r#"sed -i "s/'sqlite:near.db', //" stack.toml; $LH mirror restore"#).expect(0);
+    assert_eq!(workspace.run("$LH log read jobs").expect(0).stdout, "first\nlost\n");
+}
+
+#[test]
+#[cfg(feature = "sqlite")]
+fn part_that_was_set_back_replaces_no_snapshot() {
+    for store in [
+        "{ region = 'b', regions = [{ name = 'a', keys = 'a', url = 'sqlite:a.db' }, { name = 'b', url = 'b' }] }",
+        "{ home = 'route.toml', copies = ['replica'] }",
+        "{ hot = 'route.toml', cold = 'cold' }",
+    ] {
+        let workspace = workspace(&format!(
+            r#"stack route.toml "[{{ keys = 'a', url = 'sqlite:a.db' }}, {{ url = 'b' }}]"; stack stack.toml "{store}"
+            $LH put a old; $LH maintain; sqlite3 a.db '.backup old.db'; $LH put a new; $LH snapshot create backup > good
+            sqlite3 a.db '.restore old.db'; $LH snapshot create backup; $LH snapshot prune backup --keep 1"#
+        ));
+        workspace.run("$LH --store new snapshot restore backup $(cut -d' ' -f1 good)").expect(0);
+        assert_eq!(workspace.run("$LH --store new get a").expect(0).stdout, "new");
+        workspace.run("$LH maintain").expect(4);
+    }
+}
+
+#[test]
+fn sync_removes_no_repository_that_its_primary_has_lost() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'primary', copies = ['replica'] }"; $LH init; $LH --store data put a 1
+        $LH --store data snapshot create stack.toml; $LH maintain; rm -r primary/_snapshots*"#,
+    );
+    workspace.run("$LH mirror run").expect_error(2, "has lost");
+    workspace
+        .run("$LH snapshot verify replica --read; $LH mirror run --accept-older-home; $LH maintain")
+        .expect(0);
+}

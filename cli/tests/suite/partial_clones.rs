@@ -402,3 +402,18 @@ fn lock_in_a_clone_that_waits_for_replicas_is_refused() {
     let outcome = workspace.run("timeout 60 $LH lock a -- true");
     assert!(outcome.stderr.lines().last().is_some_and(|line| line.contains("is a clone")), "{outcome:?}");
 }
+
+#[test]
+fn mistyped_clone_changes_no_store_of_the_original() {
+    for store in [
+        "[{ keys = 'u/2', url = 'one' }, { url = 'two' }]",
+        "{ partitions = ['one', 'two'] }",
+        "{ region = 'a', regions = [{ name = 'a', keys = 'u/2', url = 'one' }, { name = 'b', url = 'two' }] }",
+    ] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{store}"; $LH put u/2 1; $LH maintain; sed s/two/typo/ stack.toml > staging.toml"#
+        ));
+        workspace.run("$LH --store staging.toml del u/2").expect_error(2, "check all URLs");
+        workspace.run("$LH --store staging.toml get u/2; mv two unmounted; $LH del u/2").expect(0);
+    }
+}

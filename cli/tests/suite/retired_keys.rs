@@ -455,3 +455,38 @@ fn dry_run_finds_the_old_key_of_a_multi_primary_key() {
     ));
     assert!(workspace.run("$LH rekey --dry-run").expect(1).stdout.contains(r#"1, such as "cart""#));
 }
+
+#[test]
+fn unused_key_raises_no_ids_of_an_original() {
+    let workspace = Workspace::new(&format!(
+        "{ENCRYPTED}; encrypted stack.toml data 1; encrypted new.toml data 2 1; encrypted last.toml data 1 2
+        $LH put a 1; $LH init backup; $LH snapshot create backup; cp -a data clone; encrypted clone.toml clone 2 1"
+    ));
+    for command in ["adopt", "detach --force", "snapshot restore backup"] {
+        workspace.run(&format!("$LH --store new.toml {command}")).expect_error(2, "no program has written");
+        workspace.run(&format!("$LH --store last.toml {command}; $LH ids allocate a 1")).expect(0);
+    }
+    workspace.run("$LH adopt clone.toml").expect(0);
+}
+
+#[test]
+fn trial_fails_without_the_key_of_a_value() {
+    for (store, command) in [
+        ("{ home = 'data', copies = ['replica'] }", "mirror restore"),
+        ("{ hot = 'data', cold = 'cold', min-idle = '0s', min-bytes = '64B' }", "tier recover"),
+    ] {
+        let workspace = Workspace::new(&format!(
+            r#"{ENCRYPTED}; encrypted old.toml URL 1; encrypted stack.toml URL 2 1; encrypted new.toml URL 2
+            sed -i "1s/=.*/= {store}/" *.toml; seq 100 > value; $LH --store old.toml put a @value; $LH put b @value
+            $LH maintain; sed -i s/data/first/ new.toml; sed -i s/data/second/ stack.toml"#
+        ));
+        assert!(
+            workspace
+                .run(&format!("$LH {command} new.toml --read-only"))
+                .expect(4)
+                .stderr
+                .contains("missing")
+        );
+        workspace.run(&format!("$LH {command} --read-only")).expect(0);
+    }
+}

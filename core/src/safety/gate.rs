@@ -1,11 +1,11 @@
 //! The deletion guard. Background work uses it to delete or overwrite values in one store because
 //! of what another one contains. A log compacts and trims within its own store without it.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use super::{
     FOLDER,
-    generation::{Pair, Standing, addresses},
+    generation::{Pair, Standing, addresses, last_contest},
     grace::{Deferred, KeptValues},
     store_id::{ENCODED, Records},
 };
@@ -163,6 +163,17 @@ impl Gate {
     /// The error of the store.
     pub async fn last_deciders(target: &Store, prefix: &str) -> Result<Vec<String>> {
         addresses(&Records::find(target).await?, prefix).await
+    }
+
+    /// Returns the time at which a guard of `target` was last [contested](Self::is_contested).
+    ///
+    /// Only guards whose names start with `prefix` count. Returns `None` if none was contested.
+    ///
+    /// # Errors
+    /// The error of the store.
+    #[doc(hidden)]
+    pub async fn last_contest(target: &Store, prefix: &str) -> Result<Option<SystemTime>> {
+        last_contest(&Records::find(target).await?, prefix).await
     }
 
     async fn check(&mut self) -> Result<Standing> {

@@ -7,7 +7,7 @@
 //! a checkpoint first makes the other one old. That one then leaves a key in the target, which
 //! keeps the first from removing anything.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::SystemTime};
 
 use serde::{Deserialize, Serialize};
 
@@ -203,6 +203,12 @@ pub(super) async fn addresses(target: &Records, prefix: &str) -> Result<Vec<Stri
         addresses.extend(read(target, &entry.key).await?.and_then(|record| record.address));
     }
     Ok(addresses)
+}
+
+/// Returns the time of the last contest of the guards whose names have `prefix`.
+pub(super) async fn last_contest(target: &Records, prefix: &str) -> Result<Option<SystemTime>> {
+    let contests = target.store.list(format!("{}contested/{prefix}", target.folder)).await?;
+    Ok(contests.into_iter().filter_map(|contest| contest.metadata.modified).max())
 }
 
 async fn read(records: &Records, key: &str) -> Result<Option<Record>> {

@@ -18,7 +18,7 @@ use super::{
     due_keys::{Claim, DueKeys},
     layers_above::LayersAbove,
     link::Link,
-    manifest::Order,
+    manifest::{Order, is_catalog},
     options::MirrorOptions,
     own_write::OwnWrite,
     shared_gate::SharedGate,
@@ -274,6 +274,12 @@ impl MirrorCopy {
                     Some(evidence) => evidence,
                     None => return Ok(Copied::HomeIsOlder),
                 }
+            }
+            // No prune deletes a catalog. The removal of all snapshots would follow it.
+            (Replaced::Copy(_), None)
+                if is_catalog(key) && rules.own_write.is_none() && !rules.accepts_older =>
+            {
+                return Ok(Copied::HomeIsOlder);
             }
             (Replaced::Copy(copied), None) if !rules.supersedes(copied) => Evidence::Unproven,
             (Replaced::Foreign(stored), home) => {

@@ -2,7 +2,7 @@
 
 use std::{fmt, sync::Arc};
 
-use leasehold_core::{ErrorKind, Key, Result, Store, safety::MissingKey};
+use leasehold_core::{Error, ErrorKind, Key, Result, Store, safety::MissingKey};
 
 use crate::same_value::read_digest;
 
@@ -23,15 +23,21 @@ impl LayersAbove {
     ///
     /// A wrong encryption key has the same result. So it is no evidence for a deletion.
     pub(super) async fn reject(&self, store: &Store, key: &Key) -> Result<bool> {
+        // A missing key is no rejection, because a program can have a newer one than this process.
+        Ok(self.read_error(store, key).await?.is_some_and(|error| error.kind() == ErrorKind::Corrupt))
+    }
+
+    /// Returns the error of a value that is damaged or needs another key, and `None` otherwise.
+    pub(super) async fn read_error(&self, store: &Store, key: &Key) -> Result<Option<Error>> {
         let Some(key) = key.strip_prefix(&*self.prefix).and_then(|key| Key::from_stored(key).ok()) else {
-            return Ok(false);
+            return Ok(None);
         };
         let store = (self.add)(store.clone())?;
         match read_digest(&**store.adapter(), &key).await {
-            Err(error) if error.kind() == ErrorKind::Corrupt => Ok(true),
-            // A program can have a newer key than this process.
-            Err(error) if MissingKey::of(&error).is_some() => Ok(false),
-            read => read.map(|_| false),
+            Err(error) if error.kind() == ErrorKind::Corrupt || MissingKey::of(&error).is_some() => {
+                Ok(Some(error))
+            }
+            read => read.map(|_| None),
         }
     }
 }

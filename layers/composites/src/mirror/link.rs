@@ -124,7 +124,8 @@ impl Link {
             Some(record) if Some(&record.home) == self.home_id().await?.as_ref() => Ok(true),
             Some(_) => {
                 let message = "the replica has the values of another primary, so nothing was changed; check \
-                               all URLs, and if that primary is lost, run `leasehold mirror restore`";
+                               all URLs, and if that primary is lost, run `leasehold mirror restore`; if a restore \
+                               has replaced it already, keep this replica for its later writes, and name an empty one";
                 Err(Error::invalid_input(message).with_refusal(Refusal::Foreign).with_store(&self.copy))
             }
         }
@@ -141,6 +142,13 @@ impl Link {
     /// Returns the time at which the replica has stored the record, as at the end of a sync.
     pub(super) async fn time_of_record(&self) -> Result<Option<SystemTime>> {
         Ok(self.copy.head(self.record_key()).await?.and_then(|record| record.modified))
+    }
+
+    /// Returns `true` if the replica has refused an older state of its primary since its last sync.
+    pub(super) async fn has_refused_older_home(&self) -> Result<bool> {
+        let contest = Gate::last_contest(&self.copy, &self.gate_name()).await?;
+        Ok(contest.is_some() && contest >= self.time_of_record().await?
+            || self.report().await?.older.is_some())
     }
 
     /// Counts a sync in which no key failed. `is_complete` is `false` if the primary has names that
@@ -173,8 +181,8 @@ impl Link {
     pub(super) fn older_home(&self, key: &str) -> Error {
         let Self { home, copy, .. } = self;
         Error::invalid_input(format!(
-            "{home} has an older value of {key:?} than its replica {copy}, or had one in the last sync, so the \
-             replica was not changed further; {OLDER_HOME_ADVICE}"
+            "{home} has an older value of {key:?} than its replica {copy}, or has lost it, now or in the last \
+             sync, so the replica was not changed further; {OLDER_HOME_ADVICE}"
         ))
         .with_refusal(Refusal::OldCopy)
     }

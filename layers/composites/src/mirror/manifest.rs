@@ -12,7 +12,7 @@ use std::future::ready;
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
     BoxFuture, Entry, GetOptions, Key, ListOptions, Precondition, Prefix, Result, pair_lists,
-    safety::InternalFolder,
+    safety::{InternalFolder, SNAPSHOT_CATALOG},
 };
 
 use super::copy::{Copied, CopyRules, MirrorCopy, Replaced};
@@ -49,6 +49,11 @@ impl Order {
             _ => None,
         }
     }
+}
+
+/// Returns `true` for the catalog of a repository, in any namespace.
+pub(super) fn is_catalog(key: &str) -> bool {
+    key.strip_suffix(SNAPSHOT_CATALOG).is_some_and(|start| start.is_empty() || start.ends_with('/'))
 }
 
 impl MirrorCopy {

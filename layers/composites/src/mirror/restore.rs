@@ -64,6 +64,8 @@ pub struct RestorePlan {
     homes: Vec<NewHome>,
     /// Whether the replicas have changed since an earlier restore into the new stores began.
     is_outdated: bool,
+    /// A replica that has another history of the primary than the other ones.
+    diverged: Option<String>,
     allows_incomplete: bool,
     accepts_changes: bool,
     is_read_only: bool,
@@ -138,6 +140,7 @@ impl RestorePlan {
             reserved,
             homes: Vec::new(),
             is_outdated: false,
+            diverged: None,
             allows_incomplete: false,
             accepts_changes: false,
             is_read_only: false,
@@ -151,6 +154,7 @@ impl RestorePlan {
             (plan.values, plan.bytes) = (plan.values + survey.values, plan.bytes + survey.bytes);
             plan.last_pass = plan.last_pass.into_iter().chain(survey.last_pass).min();
             plan.gaps.extend(survey.gaps);
+            plan.diverged = plan.diverged.or(survey.diverged);
             plan.is_filled &= home.is_filled();
             plan.is_outdated |= home.is_outdated().await?;
             if home.is_filled() && !plan.is_outdated && plan.first_change.is_none() {
@@ -188,8 +192,8 @@ impl RestorePlan {
     ///
     /// # Errors
     /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if there are
-    ///   [gaps](Self::gaps), unless they are [allowed](Self::allow_incomplete). Also if the new
-    ///   store has an outdated restore, or [changes](Self::accept_changes).
+    ///   [gaps](Self::gaps) or two histories, unless that is [allowed](Self::allow_incomplete).
+    ///   Also if the new store has an outdated restore, or [changes](Self::accept_changes).
     /// - [`Unsupported`](leasehold_core::ErrorKind::Unsupported) if a replica cannot be taken over.
     pub fn check(&self) -> Result<()> {
         if !self.is_read_only {
@@ -202,6 +206,12 @@ impl RestorePlan {
                  replicas over; use a new, empty store, or add --accept-changes if the replicas must receive these changes"
             );
             return Err(Error::invalid_input(message).with_store(self.homes[0].store()));
+        }
+        if let Some(replica) = self.diverged.as_ref().filter(|_| !self.allows_incomplete) {
+            return Err(Error::invalid_input(format!(
+                "the primary was set back, and its writes since then would replace those that only {replica} has, so \
+                 nothing was restored; name only that replica, and keep the others, which have the newer writes"
+            )));
         }
         let problem = match self.is_read_only {
             true if self.is_filled => "the store was restored already",

@@ -161,6 +161,17 @@ impl MirrorStore {
         try_join_all(checks).await.map(drop)
     }
 
+    /// Makes the existing backups of regions, or of the parts of a primary, recognisable as old.
+    ///
+    /// # Errors
+    /// The first error of a replica. The others still receive their checkpoints.
+    #[doc(hidden)]
+    pub async fn checkpoint_parts(&self) -> Result<()> {
+        let divided = self.copies.iter().filter(|it| it.scope.region.is_some() || !it.scope.parts.is_empty());
+        let gates = join_all(divided.map(|copy| copy.link.open_gate(MirrorOptions::default()))).await;
+        gates.into_iter().try_for_each(|gate| gate.map(drop))
+    }
+
     /// Makes a clone of the primary the original, as after a move to another disk.
     ///
     /// The replicas refuse the previous primary afterwards. With `accepts_older`, the primary can
