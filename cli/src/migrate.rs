@@ -109,12 +109,10 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
                        layers in the stack file of the programs";
         return Err(CliError::new(EXIT_FAILED, message));
     }
+    refuse_nesting(&new_stack).await?;
     // A refused command must not leave an empty store behind.
     let (target, is_missing) = match new_stack.open_existing().await {
-        Err(error) if error.kind() == ErrorKind::StoreNotFound => {
-            refuse_nesting(&new_stack)?;
-            (new_stack.open_stand_in().await?, true)
-        }
+        Err(error) if error.kind() == ErrorKind::StoreNotFound => (new_stack.open_stand_in().await?, true),
         opened => (opened_stores::add(opened?).store, false),
     };
     Box::pin(new_stack.check_layers()).await?;

@@ -17,6 +17,7 @@ use leasehold::{
 };
 
 use crate::{
+    adopt::refuse_cloned_follower,
     exit::{CliError, EXIT_FAILED},
     layer_check, old_copy, output,
     progress::Progress,
@@ -97,6 +98,7 @@ async fn check_may_write(url: &str) -> Result<(), CliError> {
     let repository = Stack::from_url(url)?;
     Box::pin(repository.check_is_whole()).await?;
     Box::pin(repository.check_needed_layers()).await?;
+    Box::pin(refuse_cloned_follower(&repository)).await?;
     layer_check::for_key(&repository).await?;
     // A prune would delete data that the later snapshots in the replicas need.
     if !repository.members().is_empty()

@@ -13,8 +13,8 @@ use leasehold::{
 use serde_json::Value;
 
 pub(crate) use self::paths::{
-    databases, directory_inside, enclosing_store, is_store, refuse_database_inside, refuse_nesting,
-    refuse_other_files, resolve,
+    databases, directory_inside, enclosing_store, is_store, refuse_database_inside, refuse_other_files,
+    resolve,
 };
 use crate::{
     adopt::refuse_cloned_follower,
@@ -127,6 +127,12 @@ pub(crate) async fn create_in_empty_directories(stack: &Stack) -> Result<Store, 
     Ok(store)
 }
 
+/// Refuses to fill a new store inside of another one, whose syncs and snapshots would change.
+pub(crate) async fn refuse_nesting(stack: &Stack) -> Result<(), CliError> {
+    paths::refuse_nested_path(stack)?;
+    Ok(Box::pin(stack.check_starts_in_no_mirror()).await?)
+}
+
 /// Returns `true` if `stack` has a store on a server, whose own stores and layers are unknown.
 pub(crate) fn has_server(stack: &Stack) -> bool {
     stack.stores().into_iter().any(|url| StoreUrl(url).scheme() == Some("leasehold"))
@@ -146,12 +152,13 @@ pub(crate) async fn create(stack: &Stack) -> Result<Store, CliError> {
              directory"
         )));
     }
-    // The outer store may have no backups, so only commands that copy a store refuse this.
-    if let Err(nested) = refuse_nesting(stack) {
-        output::print_error(&format!("warning: {}", nested.message));
-    }
+    let nesting = paths::refuse_nested_path(stack);
     // A directory without write permission is opened, too, but it does not become a store.
     let opened = stack.create().await?.store;
+    // The outer store may have no backups, so only commands that copy a store refuse this.
+    if let Err(nested) = nesting {
+        output::print_error(&format!("warning: {}", nested.message));
+    }
     match stack.open_existing().await {
         Err(error) if error.kind() == ErrorKind::StoreNotFound => {
             let message =

@@ -1,12 +1,13 @@
 //! Finds the role of a store of which a stack names only a prefix.
 
+use futures_util::StreamExt;
 use leasehold_core::{
     Error, Prefix, Result,
     safety::{Membership, Role},
     store_url::StoreUrl,
 };
 
-use super::{Stack, source::Source};
+use super::{OpenStack, Stack, source::Source};
 
 impl Stack {
     /// Refuses a namespace or a prefix in a store that was replaced, or that has only some of its
@@ -34,6 +35,29 @@ impl Stack {
                      the stack file of the programs, with that prefix as the layer namespace (to use an old store again, \
                      see --release in `leasehold migrate --help`)",
                     prefix.as_str().trim_end_matches('/')
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses an empty prefix of a bucket that is a primary, a replica or a region.
+    ///
+    /// # Errors
+    /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) for such a store.
+    #[doc(hidden)]
+    pub async fn check_starts_in_no_mirror(&self) -> Result<()> {
+        let enclosing = self.with_descendants().into_iter().flat_map(|it| it.below_all_layers().enclosing());
+        for (outer, prefix) in Vec::from_iter(enclosing) {
+            let Ok(OpenStack { store, .. }) = outer.without_writes().open_as_member().await else { continue };
+            if let Ok(Some(member)) = Membership::read(&store).await
+                && member.is_current()
+                && matches!(member.role(), Role::Home | Role::Copy(_) | Role::Region(_))
+                && store.list(&prefix).stream().next().await.is_none()
+            {
+                return Err(Error::invalid_input(format!(
+                    "{prefix:?} is inside of the store {store}, whose syncs would find the new keys; use another \
+                     bucket or prefix"
                 )));
             }
         }

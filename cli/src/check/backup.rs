@@ -120,6 +120,13 @@ impl Backup {
         let Some(snapshot @ Snapshot { id, values, bytes, .. }) = self.newest_complete() else {
             return Ok(());
         };
+        let mut earlier = self.snapshots.iter().take_while(|earlier| earlier.id != *id);
+        if let Some((old, key)) = earlier.find_map(|it| Some((&it.id, it.missing.encryption_key.as_ref()?))) {
+            part.warning(
+                format!("Older snapshots, such as {old}, need the missing encryption key {key:?}"),
+                "keep that key, add it at the end of `keys`, and run leasehold rekey with this repository",
+            );
+        }
         if *values == 0 {
             part.warning(format!("Snapshot {id} has no values"), "check the URL of the store");
         }

@@ -122,7 +122,7 @@ impl TransferArgs {
     ///
     /// Also remembers its SQLite files, which can be in the directory.
     pub(super) fn check_apart(&mut self, stack: &Stack) -> Result<(), CliError> {
-        for database in store::databases(stack).map(|path| resolve(path).components().collect::<PathBuf>()) {
+        for database in store::databases(stack).map(resolve) {
             self.database_files.extend(["", "-journal", "-shm", "-wal"].map(|suffix| {
                 let mut name = database.clone().into_os_string();
                 name.push(suffix);

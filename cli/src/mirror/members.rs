@@ -107,7 +107,7 @@ pub(super) async fn open_member(stack: &Stack) -> Result<Store, CliError> {
 
 /// Opens a store, and creates it if it is missing.
 pub(super) async fn open_new_member(stack: &Stack, is_dry_run: bool) -> Result<Store, CliError> {
-    store::refuse_nesting(stack)?;
+    store::refuse_nesting(stack).await?;
     let opened = match stack.open_as_member().await {
         Err(error) if error.kind() == ErrorKind::StoreNotFound && is_dry_run => {
             Stack::from_url(STAND_IN)?.open_as_member().await

@@ -130,6 +130,9 @@ impl CreateArgs {
         if repository_stack.encrypts() && repository.user_of_another_encoding(None).await?.is_some() {
             // The catalog receives the new key, and no other host could read it with a wrong one.
             layer_check::for_key_of_job(if stack.encrypts() { &stack } else { &repository_stack }).await?;
+        } else if !stack.is_read_only() && doubt.is_none() {
+            // Only the identity receives the key. A wrong one makes the snapshot incomplete.
+            _ = layer_check::for_key_of_job(&stack).await;
         }
         // Unlike a missing directory, a mistyped prefix of a bucket opens as an empty store.
         if repository_stack.directories().is_empty() && repository.finished().await?.is_empty() {

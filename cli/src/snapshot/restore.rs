@@ -76,7 +76,7 @@ impl RestoreArgs {
                 snapshot.id
             )));
         }
-        store::refuse_nesting(&stack)?;
+        store::refuse_nesting(&stack).await?;
         store::refuse_database_inside(&stack, &Stack::from_url(&self.repository)?)?;
         Box::pin(store::refuse_partial_copy(&stack)).await?;
         Box::pin(refuse_cloned_follower(&stack)).await?;
@@ -157,6 +157,10 @@ impl RestoreArgs {
                 "warning: the values are encoded, so no ids were skipped; before programs use this store, run \
                  `leasehold adopt` with a stack file that has it and all their layers",
             );
+        } else if let Some(layer) = snapshot.undecoded_layers().first() {
+            output::print_error(&format!(
+                "warning: values are restored as the layer {layer} has stored them; use this store with that layer"
+            ));
         }
         if self.skip_ids != Some(0) && !self.json {
             output::print_note(

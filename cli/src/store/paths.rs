@@ -24,7 +24,7 @@ pub(crate) fn refuse_other_files(stack: &Stack) -> Result<(), CliError> {
 }
 
 /// Refuses a store that would be created in the directory of another one.
-pub(crate) fn refuse_nesting(stack: &Stack) -> Result<(), CliError> {
+pub(super) fn refuse_nested_path(stack: &Stack) -> Result<(), CliError> {
     let directories = stack.directories().into_iter().filter(|path| !is_store(path));
     for path in directories.chain(databases(stack).filter(|file| !file.exists())) {
         if let Some(outer) = enclosing_store(path) {
@@ -72,5 +72,6 @@ pub(crate) fn is_store(directory: &Path) -> bool {
 pub(crate) fn resolve(path: &Path) -> PathBuf {
     let path = path::absolute(path).unwrap_or_else(|_| path.to_owned());
     let resolved = |start: &Path| Some(start.canonicalize().ok()?.join(path.strip_prefix(start).ok()?));
-    path.ancestors().find_map(resolved).unwrap_or(path)
+    // Joining an empty rest adds a slash, with which a path names no file.
+    path.ancestors().find_map(resolved).unwrap_or(path).components().collect()
 }

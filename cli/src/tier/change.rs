@@ -339,6 +339,9 @@ impl<'a> Pair<'a> {
 
 /// Opens an underlying store. Returns `None` if it is missing and may be created.
 async fn open(stack: &Stack, may_create: bool) -> Result<Option<OpenStack>, CliError> {
+    if may_create {
+        refuse_nesting(stack).await?;
+    }
     // Opening a bucket sends no request.
     let opened = async {
         let opened = stack.open_as_member().await?;
@@ -347,7 +350,7 @@ async fn open(stack: &Stack, may_create: bool) -> Result<Option<OpenStack>, CliE
     match opened.await {
         Ok(opened) => Ok(Some(opened)),
         Err(error) if error.kind() != ErrorKind::StoreNotFound => Err(error.into()),
-        Err(_) if may_create => refuse_other_files(stack).and(refuse_nesting(stack)).map(|()| None),
+        Err(_) if may_create => refuse_other_files(stack).map(|()| None),
         Err(_) => Err(CliError::usage(format!(
             "there is no store in {}; check the URL, and that its file system is mounted (if it is lost, see \
              leasehold tier recover --help)",

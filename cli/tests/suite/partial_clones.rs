@@ -417,3 +417,14 @@ fn mistyped_clone_changes_no_store_of_the_original() {
         workspace.run("$LH --store staging.toml get u/2; mv two unmounted; $LH del u/2").expect(0);
     }
 }
+
+#[test]
+fn cloned_cold_store_marks_no_snapshot_as_damaged() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ hot = 'hot', cold = 'cold', min-idle = '0s', min-bytes = '8KiB' }"; $LH init; $LH maintain
+        cp -a cold old; sed "s/'cold'/'old'/" stack.toml > wrong.toml; seq 5000 | $LH --store data put a -
+        $LH --store data snapshot create stack.toml; $LH maintain"#,
+    );
+    assert!(workspace.run("$LH snapshot verify wrong.toml --read").expect(4).stderr.contains("is a clone"));
+    workspace.run("$LH --store new snapshot restore stack.toml").expect(0);
+}

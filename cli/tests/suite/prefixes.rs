@@ -64,3 +64,19 @@ fn release_through_a_namespace_names_the_whole_store() {
     workspace.run("$LH migrate stack.toml --release").expect_error(2, "by its URL");
     workspace.run("$LH migrate data --release; $LH migrate stack.toml --release; $LH put a 2").expect(0);
 }
+
+#[test]
+fn trial_restore_fills_no_prefix_of_a_mirror() {
+    let bucket = Bucket::start();
+    let workspace =
+        workspace(r#"stack stack.toml "{ home = 's3://tests/data', copies = ['s3://tests/replica'] }""#);
+    let run = |script: &str| workspace.run(&format!("{}; {script}", bucket.shell_settings()));
+    run("$LH put a 1; $LH maintain; $LH snapshot create backup").expect(0);
+    for command in ["--store $new snapshot restore backup", "mirror restore $new s3://tests/replica"] {
+        for outer in ["data", "replica"] {
+            run(&format!("new=s3://tests/{outer}/trial; $LH {command}"))
+                .expect_error(2, "is inside of the store");
+        }
+    }
+    run("$LH --store s3://tests/trial snapshot restore backup; $LH maintain").expect(0);
+}

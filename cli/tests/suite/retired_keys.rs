@@ -490,3 +490,27 @@ fn trial_fails_without_the_key_of_a_value() {
         workspace.run(&format!("$LH {command} --read-only")).expect(0);
     }
 }
+
+#[test]
+fn backup_job_shows_no_key_to_be_in_use() {
+    let workspace = Workspace::new(&format!(
+        "{ENCRYPTED}; encrypted stack.toml data 1; encrypted timer.toml data 2 1; $LH init backup; seq 3 | $LH log append jobs"
+    ));
+    let backup = workspace.run("$LH --store timer.toml snapshot create backup").expect(0);
+    assert!(backup.stderr.contains("no value has the key"), "{backup:?}");
+    workspace.run("$LH --store timer.toml lock backup --once-per 1d -- true").expect(0);
+    workspace.run("$LH maintain timer.toml").expect_error(2, "no program has written");
+    workspace.run("$LH log read jobs; $LH --store timer.toml rekey; $LH maintain timer.toml").expect(0);
+}
+
+#[test]
+fn check_reports_the_missing_key_of_an_older_snapshot() {
+    let workspace = Workspace::new(&format!(
+        "{ENCRYPTED}; encrypted stack.toml data 3; $LH put a 1; $LH init backup
+        for ring in 1 '2 1' 2; do encrypted backup.toml backup $ring; $LH snapshot create backup.toml; done"
+    ));
+    let check = "$LH check --repository backup.toml";
+    assert!(workspace.run(check).expect(1).stderr.contains("Older snapshots"));
+    let repair = "encrypted both.toml backup 2 1; $LH rekey both.toml";
+    workspace.run(&format!("{ENCRYPTED}; {repair}; {check}")).expect(0);
+}

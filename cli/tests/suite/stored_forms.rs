@@ -200,3 +200,13 @@ fn import_of_a_new_key_in_its_stored_form_warns() {
     );
     assert!(workspace.run("$LH import files").expect(0).stderr.contains("without the layer compress"));
 }
+
+#[test]
+fn restore_of_compressed_values_names_their_layer() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'" "$lz4"; seq 2000 | $LH put a -; $LH --store data snapshot create backup"#,
+    );
+    assert!(
+        workspace.run("$LH --store new snapshot restore backup").expect(0).stderr.contains("layer compress")
+    );
+}

@@ -15,7 +15,7 @@ use futures_util::{
 };
 use leasehold_core::{
     BoxStream, Capability, Entry, Error, ErrorKind, Key, Result, Store,
-    safety::{FOLDER, Frame, KeyId, Origin, SNAPSHOT_CATALOG, find_record},
+    safety::{FOLDER, Frame, InternalFolder, KeyId, Origin, SNAPSHOT_CATALOG, SNAPSHOT_HISTORY, find_record},
 };
 use leasehold_layers::{KeyRing, Verify};
 
@@ -195,9 +195,20 @@ impl Rewriter<'_> {
 
     /// Returns `true` if the store has encrypted values, and none of them has the current key.
     pub(super) async fn is_current_key_unused(&self) -> Result<bool> {
-        let mut ids = self.values().await?.map_ok(|(_, id)| id);
+        let values = self.values().await?.try_filter(|(key, id)| ready(!self.is_trace_of_timer(key, *id)));
+        let mut ids = values.map_ok(|(_, id)| id);
         let Some(first) = ids.try_next().await? else { return Ok(false) };
         Ok(first != self.current && ids.try_all(|id| ready(id != self.current)).await?)
+    }
+
+    /// Returns `true` for a record with the new key of a rotation that a backup job also writes.
+    ///
+    /// It does not show that the programs have that key.
+    fn is_trace_of_timer(&self, key: &str, id: KeyId) -> bool {
+        let is_record = key.ends_with(SNAPSHOT_HISTORY)
+            || InternalFolder::Locks.contains(key)
+            || Origin::folder_of(key).is_some();
+        is_record && id == self.current && self.keys.ids().nth(1).is_some()
     }
 
     /// Returns `true` for a retired key and for a repository, which refuse a write by themselves.
@@ -254,8 +265,10 @@ impl Rewriter<'_> {
         while let Some(Ok((Entry { key, .. }, id))) = values.next().await {
             has_known_key |= self.keys.fingerprint(id.as_str()).is_some();
             if id == self.current && !is_in_trash(&key) {
-                let error =
-                    self.check_decrypts(key).await.err().filter(|it| it.kind() == ErrorKind::InvalidInput)?;
+                let error = match self.check_decrypts(key.clone()).await {
+                    Ok(()) if self.is_trace_of_timer(&key, id) => continue,
+                    checked => checked.err().filter(|it| it.kind() == ErrorKind::InvalidInput)?,
+                };
                 let is_repeated = matches!(misfit, Some(KeyMisfit::OtherBytes { .. }));
                 misfit = Some(KeyMisfit::OtherBytes { error, is_repeated });
             } else if !matches!(misfit, Some(KeyMisfit::OtherBytes { .. })) {
