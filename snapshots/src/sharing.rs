@@ -24,6 +24,12 @@ pub(crate) async fn check_may_create(
     name: &str,
 ) -> Result<()> {
     let Some(last) = last_with_other_encoding(catalog, repository) else { return Ok(()) };
+    if last.encodings().is_some_and(|saved| Encoding::of(repository).rearranges(saved.repository)) {
+        let message = "the last snapshot has these layers in another order or underlying store, so nothing was \
+                       written; use its stack file (if only underlying stores were added or removed, add \
+                       --change-encoding)";
+        return Err(Error::invalid_input(message).with_store(repository));
+    }
     for snapshot in catalog.snapshots.iter().rev().filter(|snapshot| !snapshot.is_of_a_copy()) {
         // The job of a clone can have the same chosen name, but not the same URL.
         let needs_identity = snapshot.origin.as_ref().is_some_and(|it| it.is_named && it.id.is_some());

@@ -95,6 +95,7 @@ impl AppendArgs {
     async fn check_layers(&self, log: &Log, url: &str) -> Result<(), CliError> {
         let Some(layer) = log.further_layer().await? else { return Ok(()) };
         if layer == Frame::Compress && !self.add_layer {
+            Box::pin(Stack::from_url(url)?.check_order_of_layers()).await?;
             let below =
                 Stack::from_url(url)?.below_all_layers().without_writes().open_as_member().await?.store;
             // A store that has joined others, as in a migration, can have new layers on purpose.

@@ -21,7 +21,7 @@ use super::{
 use crate::{
     adopt::refuse_cloned_follower,
     exit::{CliError, EXIT_FAILED},
-    output, store,
+    old_copy, output, store,
 };
 
 const RULES: [&str; 7] =
@@ -93,6 +93,8 @@ struct Kept<'a> {
 
 impl PruneArgs {
     pub(super) async fn run(self, url: Option<String>) -> Result<u8, CliError> {
+        // An older catalog lacks snapshots that use the data, and that a recovery brings back.
+        Box::pin(old_copy::refuse(&Stack::from_url(&self.repository)?)).await?;
         let repository = open_repository(&self.repository).await?;
         check_may_write(&self.repository).await?;
         let rules = self.rules();

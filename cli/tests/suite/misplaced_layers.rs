@@ -176,3 +176,50 @@ fn detach_refuses_checksums_that_the_programs_lack() {
     workspace.run("$LH detach job.toml").expect_error(2, "layer verify");
     workspace.run("$LH detach clone; $LH --store clone ids allocate a 5").expect(0);
 }
+
+#[test]
+fn log_is_not_compacted_through_a_misplaced_layer() {
+    for workspace in with_misplaced_compress() {
+        workspace.run("echo 1 | $LH log append jobs").expect(0);
+        workspace.run("$LH --store wrong.toml log compact jobs").expect_error(2, "at this position");
+        workspace.run("$LH log compact jobs").expect(0);
+    }
+}
+
+#[test]
+fn append_refuses_another_order_than_that_of_the_values() {
+    let [workspace, _] = with_misplaced_compress();
+    workspace.run("$LH put a @lines; echo 1 | $LH log append jobs").expect(0);
+    workspace.run("$LH --store wrong.toml log append jobs < lines").expect_error(2, "another position");
+}
+
+#[test]
+fn log_follows_its_writers_to_other_underlying_stores() {
+    let workspace = workspace(
+        r#"stack old.toml "'data'" "$lz4"; stack stack.toml "[{ keys = 'a', url = 'one' }, { url = 'old.toml' }]"
+        stack first.toml "[{ keys = 'a', url = 'two.toml' }, { url = 'old.toml' }]"; stack two.toml "'two'" "$lz4"
+        echo 1 | $LH --store first.toml log append jobs; $LH routes change first.toml stack.toml"#,
+    );
+    let outcome = workspace.run("echo 2 | $LH log append jobs; $LH maintain >&2; $LH log read jobs");
+    assert_eq!(outcome.expect(0).stdout, "1\n2\n");
+}
+
+#[test]
+fn empty_follower_receives_nothing_in_another_order() {
+    for store in ["{ home = 'data', copies = ['right.toml'] }", "{ hot = 'data', cold = 'right.toml' }"] {
+        let workspace = workspace(&format!(
+            r#"stack right.toml "'other'" "{{ verify = {{}} }}, $lz4"; stack wrong.toml "'other'" "$lz4, {{ verify = {{}} }}"
+            stack stack.toml "{store}"; sed s/right/wrong/ stack.toml > timer.toml; $LH put a 1"#
+        ));
+        workspace.run("$LH maintain timer.toml").expect_error(2, "at this position");
+        workspace.run("$LH maintain").expect(0);
+    }
+}
+
+#[test]
+fn repository_receives_no_snapshot_in_another_order() {
+    let [workspace, _] = with_misplaced_compress();
+    workspace.run("$LH --store source put a @lines; $LH --store source snapshot create right.toml").expect(0);
+    workspace.run("$LH --store source snapshot create wrong.toml").expect_error(2, "another order");
+    workspace.run("$LH --store source snapshot create right.toml").expect(0);
+}

@@ -158,3 +158,11 @@ fn sync_removes_no_repository_that_its_primary_has_lost() {
         .run("$LH snapshot verify replica --read; $LH mirror run --accept-older-home; $LH maintain")
         .expect(0);
 }
+
+#[test]
+#[cfg(feature = "sqlite")]
+fn outdated_repository_is_not_pruned() {
+    let create = "$LH --store source snapshot create stack.toml";
+    let workspace = set_back(&format!("$LH --store source put a 1; {create}; {create}"), "$LH maintain");
+    workspace.run("$LH snapshot prune stack.toml --keep 1").expect_error(2, "old copy");
+}

@@ -17,15 +17,16 @@ impl Log {
     ///
     /// # Errors
     /// [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if there are messages to compact,
-    /// and the store has a layer `Compress` or `Verify` that no writer has used.
+    /// and the store has a layer `Compress` or `Verify` that no writer has used at that place.
     pub async fn check_layers(&self) -> Result<()> {
         let settings = self.settings().await?;
         let Some(layer) = settings.layers.and_then(|layers| self.added_layer(layers)) else { return Ok(()) };
         for partition in self.all_partitions(&settings) {
             if Tail::at_floor(&partition).await?.cursor != Tail::at_end(&partition).await?.cursor {
                 return Err(Error::invalid_input(format!(
-                    "no program has appended to log {:?} through the layer {layer}, so it was not compacted or changed; use \
-                     the stack file of its programs, or restart them with this layer, and retry after their next append",
+                    "no program has appended to log {:?} through the layer {layer} at this position, so it was not \
+                     compacted or changed; use the stack file of its programs (if they have these layers, retry after \
+                     their next append)",
                     self.name()
                 )));
             }
@@ -48,7 +49,9 @@ impl Log {
         if settings.layers.is_none_or(|layers| self.added_layer(layers).is_some()) {
             let record = |settings: &mut Settings| {
                 let own = Encoding::of(&self.store).without_keys();
-                settings.layers = Some(settings.layers.unwrap_or_default().union(own));
+                let all = settings.layers.unwrap_or_default().union(own);
+                // A change of the underlying stores can move a layer, so the last writer decides.
+                settings.layers = Some(if own.rearranges(all) { own } else { all });
                 Ok(())
             };
             self.update_settings(record).await?;
@@ -59,6 +62,6 @@ impl Log {
     fn added_layer(&self, recorded: Encoding) -> Option<Frame> {
         [Frame::Compress, Frame::Verify]
             .into_iter()
-            .find(|layer| Encoding::of(&self.store).exceeds(recorded, *layer))
+            .find(|layer| Encoding::of(&self.store).adds_to(recorded, *layer))
     }
 }

@@ -43,8 +43,9 @@ const MARKERS: &str = "layers/";
 /// A read and a short list for each store. If a layer is missing, a short read of each value.
 pub async fn check_layers(stores: &[Store]) -> Result<()> {
     let members = read_members(stores).await?;
-    members.iter().try_for_each(UsedLayers::check_has_no_other)?;
-    UsedLayers::check_none_is_missing(&members, usize::MAX).await
+    // The advice to restart the programs would be wrong if values need the recorded layers.
+    UsedLayers::check_none_is_missing(&members, usize::MAX).await?;
+    members.iter().try_for_each(UsedLayers::check_has_no_other)
 }
 
 /// Works like [`check_layers`], but accepts further layers.
@@ -156,8 +157,9 @@ impl<'a> UsedLayers<'a> {
         let mut added = added_layers(self.store, self.joined).filter(|_| self.joined.is_some());
         let Some(layer) = added.find(|layer| !self.marked.contains(layer)) else { return Ok(()) };
         let message = format!(
-            "no program has written through the layer {layer} of this store, so they may be unable to read it; use \
-             the stack file of the programs, or restart them with this layer, and retry after their first write"
+            "no program has written through the layer {layer} of this store at this position, so they may be unable \
+             to read it; use the stack file of the programs, or restart them with this layer, and retry after their \
+             first write"
         );
         Err(Error::invalid_input(message).with_store(self.store))
     }
@@ -203,8 +205,8 @@ impl PutHook for Markers {
     }
 }
 
-/// Returns the layers that `store` has in addition to those with which it `joined`.
+/// Returns the layers that `store` has added or moved since it `joined`.
 fn added_layers(store: &Store, joined: Option<Encoding>) -> impl Iterator<Item = Frame> {
     let own = Encoding::of(store);
-    OPTIONAL.into_iter().filter(move |layer| own.exceeds(joined.unwrap_or_default(), *layer))
+    OPTIONAL.into_iter().filter(move |layer| own.adds_to(joined.unwrap_or_default(), *layer))
 }
