@@ -111,11 +111,12 @@ pub(crate) async fn for_key(stack: &Stack) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Works like [`for_key`], and also refuses a retired or an unused key.
+/// Works like [`for_key`], and also refuses a retired key, and an unused key or layer.
 ///
 /// Only some writes of a takeover would notice it, so the store would remain half changed.
 pub(crate) async fn for_takeover(stack: &Stack) -> Result<(), CliError> {
     Box::pin(stack.check_keys_are_current()).await?;
+    Box::pin(stack.check_further_layers()).await?;
     for_raised_ids(stack).await?;
     for_key(stack).await
 }

@@ -1,7 +1,7 @@
 //! Compares the layers of a job with those of the programs.
 
 use futures_util::stream::TryStreamExt;
-use leasehold_composites::{check_layers, check_needed_layers};
+use leasehold_composites::{check_further_layers, check_layers, check_needed_layers};
 use leasehold_core::{
     Entry, Error, Result, Store,
     safety::{FOLDER, Frame, InternalFolder},
@@ -32,6 +32,20 @@ impl Stack {
     pub async fn check_needed_layers(&self) -> Result<()> {
         for stores in self.open_members_of_all().await {
             check_needed_layers(&stores).await?;
+        }
+        Ok(())
+    }
+
+    /// Refuses an underlying store with a layer that no program has used.
+    ///
+    /// Call it before a change of the stores, which would write their records through that layer.
+    ///
+    /// # Errors
+    /// Returns [`InvalidInput`](crate::ErrorKind::InvalidInput) for such a store.
+    #[doc(hidden)]
+    pub async fn check_further_layers(&self) -> Result<()> {
+        for store in self.open_members_of_all().await.concat() {
+            check_further_layers(&store).await?;
         }
         Ok(())
     }

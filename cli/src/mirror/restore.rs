@@ -84,6 +84,9 @@ impl RestoreArgs {
     pub(super) async fn run(mut self, url: Option<String>) -> Result<u8, CliError> {
         self.read_only |= !self.copies.is_empty();
         let first = Stack::from_url(&require_url(self.first.clone().or(url))?)?;
+        if !self.read_only {
+            Box::pin(first.check_further_layers()).await?;
+        }
         // A refused command must not leave an empty store behind, so memory takes its place first.
         let (mut stores, mut members, mut plan) = Box::pin(self.check(&first, true)).await?;
         if !self.dry_run && members.iter().any(is_stand_in) {

@@ -110,6 +110,7 @@ struct Pair<'a> {
 
 pub(super) async fn repair(options: ChangeOptions, url: Option<String>) -> Result<u8, CliError> {
     let stack = options.stack(url)?;
+    Box::pin(stack.check_further_layers()).await?;
     let report =
         Pair::open(members(&stack)?, [false, false]).await?.run(&options, None, TierChange::repair).await?;
     print_result(&report, &options)
@@ -121,6 +122,9 @@ pub(super) async fn recover(arguments: RecoverArgs, url: Option<String>) -> Resu
     let (stack, cold) = (options.stack(url)?, cold.as_deref().map(Stack::from_url).transpose()?);
     let members = cold.as_ref().map_or_else(|| members(&stack), |cold| Ok([&stack, cold]))?;
     let read_only = read_only || cold.is_some();
+    if !read_only {
+        Box::pin(stack.check_further_layers()).await?;
+    }
     let recover = |tiered| {
         TierChange::recover(tiered)
             .prefer_cold(prefer_cold)
@@ -212,6 +216,7 @@ pub(super) async fn move_hot(arguments: MoveArgs, url: Option<String>) -> Result
     {
         Box::pin(check_follower(&old, &cold.store)).await?;
     }
+    Box::pin(stack.check_further_layers()).await?;
     let is_original = Identity::is_clone(&old).await.is_ok_and(|is_clone| !is_clone);
     let report =
         pair.run(&arguments.change, None, |tiered| TierChange::move_hot(tiered, old.clone())).await?;

@@ -223,3 +223,23 @@ fn repository_receives_no_snapshot_in_another_order() {
     workspace.run("$LH --store source snapshot create wrong.toml").expect_error(2, "another order");
     workspace.run("$LH --store source snapshot create right.toml").expect(0);
 }
+
+#[test]
+fn change_of_stores_records_no_further_layer() {
+    let (mirror, tiers) = ("{ home = 'data', copies = ['other'] }", "{ hot = 'data', cold = 'other' }");
+    for (store, before, command) in [
+        (mirror, "true", "adopt"),
+        (mirror, "true", "mirror set-copies"),
+        (mirror, "rm -r data", "mirror restore"),
+        (tiers, "true", "tier repair"),
+        (tiers, "rm -r data", "tier recover"),
+        (tiers, "mv data old", "tier move --from old"),
+    ] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{store}"; stack other.toml "'other'" "{{ verify = {{}} }}"
+            sed s/other/other.toml/ stack.toml > wrong.toml; $LH put a 1; $LH maintain; {before}"#
+        ));
+        workspace.run(&format!("$LH {command} wrong.toml")).expect_error(2, "no program has written");
+        workspace.run(&format!("$LH {command}; $LH put a 2")).expect(0);
+    }
+}

@@ -33,7 +33,7 @@ use record::{locate, replaced};
 pub(crate) use change::{MemberChange, begin_alone, release, settle};
 pub use clone_id::{check_clone_ids, renew_clone_id};
 pub(crate) use layers::{MAX_SAMPLED_VALUES, UsedLayers};
-pub use layers::{check_layers, check_needed_layers};
+pub use layers::{check_further_layers, check_layers, check_needed_layers};
 pub(crate) use overlap::{inner_store, refuse_inner_store};
 pub(crate) use record::{Member, Record, find, raise_format};
 

@@ -57,6 +57,16 @@ pub async fn check_needed_layers(stores: &[Store]) -> Result<()> {
     UsedLayers::check_none_is_missing(&read_members(stores).await?, usize::MAX).await
 }
 
+/// Refuses a layer of an underlying store that no program has used. Ignores a store that fails.
+///
+/// # Errors
+/// [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) for such a layer.
+#[doc(hidden)]
+pub async fn check_further_layers(store: &Store) -> Result<()> {
+    let members = read_members(std::slice::from_ref(store)).await.unwrap_or_default();
+    members.iter().try_for_each(UsedLayers::check_has_no_other)
+}
+
 async fn read_members(stores: &[Store]) -> Result<Vec<UsedLayers<'_>>> {
     let (mut members, mut origin) = (Vec::new(), None);
     for store in stores {
