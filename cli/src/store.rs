@@ -130,7 +130,7 @@ pub(crate) async fn create_in_empty_directories(stack: &Stack) -> Result<Store, 
 /// Refuses to fill a new store inside of another one, whose syncs and snapshots would change.
 pub(crate) async fn refuse_nesting(stack: &Stack) -> Result<(), CliError> {
     paths::refuse_nested_path(stack)?;
-    Ok(Box::pin(stack.check_starts_in_no_mirror()).await?)
+    Ok(Box::pin(stack.check_new_prefixes()).await?)
 }
 
 /// Returns `true` if `stack` has a store on a server, whose own stores and layers are unknown.

@@ -9,6 +9,9 @@ use leasehold_core::{
 
 use super::{OpenStack, Stack, source::Source};
 
+/// The folder in which `maintain` and snapshots write records through `encrypt` or `verify`.
+const ENCODED_RECORDS: &str = "_leasehold/encoded/";
+
 impl Stack {
     /// Refuses a namespace or a prefix in a store that was replaced, or that has only some of its
     /// keys.
@@ -41,22 +44,25 @@ impl Stack {
         Ok(())
     }
 
-    /// Refuses an empty prefix of a bucket that is a primary, a replica or a region.
+    /// Refuses an empty prefix of a bucket that is mirrored, divided, encrypted or verified.
     ///
     /// # Errors
     /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) for such a store.
     #[doc(hidden)]
-    pub async fn check_starts_in_no_mirror(&self) -> Result<()> {
+    pub async fn check_new_prefixes(&self) -> Result<()> {
         let enclosing = self.with_descendants().into_iter().flat_map(|it| it.below_all_layers().enclosing());
         for (outer, prefix) in Vec::from_iter(enclosing) {
             let Ok(OpenStack { store, .. }) = outer.without_writes().open_as_member().await else { continue };
-            if let Ok(Some(member)) = Membership::read(&store).await
-                && member.is_current()
-                && matches!(member.role(), Role::Home | Role::Copy(_) | Role::Region(_))
-                && store.list(&prefix).stream().next().await.is_none()
-            {
+            let is_affected = match Membership::read(&store).await {
+                Ok(Some(member)) if member.is_current() => {
+                    matches!(member.role(), Role::Home | Role::Copy(_) | Role::Region(_))
+                        || lacks_keys(&member, &Prefix::new(prefix.as_str())?)
+                }
+                _ => store.list(ENCODED_RECORDS).await.is_ok_and(|records| !records.is_empty()),
+            };
+            if is_affected && store.list(&prefix).stream().next().await.is_none() {
                 return Err(Error::invalid_input(format!(
-                    "{prefix:?} is inside of the store {store}, whose syncs would find the new keys; use another \
+                    "{prefix:?} is inside of the store {store}, whose jobs would find the new keys; use another \
                      bucket or prefix"
                 )));
             }

@@ -29,7 +29,6 @@ pub(super) struct SetCopiesArgs {
 impl SetCopiesArgs {
     pub(super) async fn run(self, url: Option<String>) -> Result<u8, CliError> {
         let stack = Stack::from_url(&self.file.or(url)?)?;
-        Box::pin(stack.check_further_layers()).await?;
         check_job(&stack).await?;
         let mut trial = None;
         if let Some((_, home)) = stack.members().first()

@@ -80,3 +80,17 @@ fn trial_restore_fills_no_prefix_of_a_mirror() {
     }
     run("$LH --store s3://tests/trial snapshot restore backup; $LH maintain").expect(0);
 }
+
+#[test]
+fn trial_restore_fills_no_divided_or_encrypted_prefix() {
+    for (store, layer) in
+        [("'s3://tests/data'", "$secret"), ("{ partitions = ['s3://tests/data', 'other'] }", "")]
+    {
+        let (bucket, workspace) =
+            (Bucket::start(), workspace(&format!(r#"stack stack.toml "{store}" "{layer}""#)));
+        let run = |script: &str| workspace.run(&format!("{}; {script}", bucket.shell_settings()));
+        run("$LH init; $LH put a 1; $LH snapshot create backup").expect(0);
+        run("$LH --store s3://tests/data/trial snapshot restore backup")
+            .expect_error(2, "is inside of the store");
+    }
+}

@@ -302,3 +302,17 @@ fn clone_of_an_unsaved_store_keeps_its_newest_snapshot() {
     );
     assert_eq!(workspace.run("$LH --store new get a").expect(0).stdout, "3");
 }
+
+#[test]
+fn imported_copy_of_a_combined_store_is_a_clone() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a 1
+        $LH log create jobs --block-store blocks; seq 3 | $LH log append jobs; $LH maintain
+        $LH snapshot create backup; $LH snapshot create backup
+        $LH export files --all; $LH --store staging import files --force"#,
+    );
+    workspace.run("$LH --store staging snapshot prune backup --keep 1").expect(0);
+    assert_eq!(workspace.run("$LH snapshot list backup --json").json_lines().len(), 2);
+    workspace.run("$LH --store staging log repair jobs --adopt").expect_error(2, "same block stores");
+    workspace.run("rm -r data; $LH adopt staging --force; $LH maintain staging").expect(0);
+}
