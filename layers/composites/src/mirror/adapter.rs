@@ -17,11 +17,13 @@ use super::{copy_task::CopyTask, own_write::OwnWrite, read_copy::ReadRequest, re
 use crate::{
     pass::MAX_CONCURRENT_KEYS,
     reserved_attributes::{ATTRIBUTE_BYTES, ReservedAttributes},
-    reserved_keys::ReservedKeys,
+    reserved_keys::{FOLDER, ReservedKeys},
 };
 
 /// The longest time for which a flush waits for replicas.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
+/// The interval at which a flush checks whether the background task has copied a key.
+const CLAIM_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 #[derive(Debug)]
 pub(crate) struct MirrorAdapter {
@@ -291,7 +293,14 @@ impl StorageAdapter for MirrorAdapter {
         // The values are stored in the primary, so a failure is no error.
         let copied = self.copies.iter().map(async |CopyTask { copy, .. }| {
             let keys = stream::iter(copy.due.untried());
-            let keys = keys.map(async |(key, own_write)| _ = copy.copy_key(&key, own_write).await);
+            let keys = keys.map(async |(key, own_write)| {
+                let is_copied = copy.copy_key(&key, own_write).await.is_ok();
+                // The value can be visible while the write of the background task is in flight. A
+                // nested mirror would not flush it yet.
+                while is_copied && self.reserved.folder() != FOLDER && copy.due.is_claimed(&key) {
+                    self.environment.clock.sleep(CLAIM_POLL_INTERVAL).await;
+                }
+            });
             keys.buffer_unordered(MAX_CONCURRENT_KEYS).collect::<()>().await;
             // The replica can be a mirror itself, which copies in the background, too.
             if copy.gate.is_open() {

@@ -126,6 +126,11 @@ impl DueKeys {
         self.has_keys.load(Ordering::Acquire) && self.state.lock().keys.contains_key(key)
     }
 
+    /// Returns `true` if a caller of [`next`](Self::next) copies the last write of `key`.
+    pub(super) fn is_claimed(&self, key: &Key) -> bool {
+        self.state.lock().keys.get(key).is_some_and(|due| !due.is_queued)
+    }
+
     /// Returns the write of `key` by this process that the primary has just acknowledged, if there
     /// is one.
     pub(super) fn own_write(&self, key: &Key) -> Option<OwnWrite> {
