@@ -1,6 +1,7 @@
 //! The command `tier`: moves unused values to the cold store.
 
 mod change;
+mod pair;
 
 use clap::{Args, Subcommand};
 use indicatif::HumanBytes;

@@ -1,19 +1,18 @@
 //! The commands `tier repair`, `tier recover` and `tier move`.
 
-use std::{future::ready, time::Duration};
-
 use clap::Args;
-use futures_util::TryStreamExt;
 use indicatif::HumanBytes;
 use leasehold::{
-    ErrorKind, OpenStack, Stack, Store,
-    layers::{TierChange, TierChangeReport, Tiered, check_clone_ids, is_member},
-    memory::Memory,
-    safety::{FOLDER, Identity, Refusal},
+    Stack,
+    layers::{TierChange, TierChangeReport, Tiered, is_member},
+    safety::Identity,
 };
 use serde_json::json;
 
-use super::TierOptions;
+use super::{
+    TierOptions,
+    pair::{Pair, open},
+};
 use crate::{
     adopt::{
         adopt_recovered, check_follower, check_is_lost, follow_move, note_outer_store, refuse_cloned_follower,
@@ -22,13 +21,9 @@ use crate::{
     data::destination::refuse_repeated_layer,
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
-    log::{
-        FoundLogs, check_recovered_logs,
-        diverged::{self, last_checkpoint},
-    },
+    log::{FoundLogs, check_recovered_logs, diverged},
     output,
     progress::with_progress,
-    store::{refuse_nesting, refuse_other_files},
 };
 
 /// The options of a recovery that have no meaning if it only reads.
@@ -102,17 +97,12 @@ pub(super) struct MoveArgs {
     from: String,
 }
 
-/// The hot and the cold store of a change. A store is `None` if the change creates it.
-struct Pair<'a> {
-    hot: (&'a Stack, Option<OpenStack>),
-    cold: (&'a Stack, Option<OpenStack>),
-}
-
 pub(super) async fn repair(options: ChangeOptions, url: Option<String>) -> Result<u8, CliError> {
     let stack = options.stack(url)?;
     Box::pin(stack.check_further_layers()).await?;
     let report =
-        Pair::open(members(&stack)?, [false, false]).await?.run(&options, None, TierChange::repair).await?;
+        apply(Pair::open(members(&stack)?, [false, false]).await?, &options, None, TierChange::repair)
+            .await?;
     print_result(&report, &options)
 }
 
@@ -166,7 +156,7 @@ pub(super) async fn recover(arguments: RecoverArgs, url: Option<String>) -> Resu
         true => format!("only read {cold_urls}"),
         false => format!("take over {cold_urls}, which refuses all other hot stores afterwards"),
     };
-    let report = pair.run(&options, Some(first_step), recover).await?;
+    let report = apply(pair, &options, Some(first_step), recover).await?;
     let mut code = print_result(&report, &options);
     if report.unchanged > 0 {
         output::print_error(
@@ -219,7 +209,7 @@ pub(super) async fn move_hot(arguments: MoveArgs, url: Option<String>) -> Result
     Box::pin(stack.check_further_layers()).await?;
     let is_original = Identity::is_clone(&old).await.is_ok_and(|is_clone| !is_clone);
     let report =
-        pair.run(&arguments.change, None, |tiered| TierChange::move_hot(tiered, old.clone())).await?;
+        apply(pair, &arguments.change, None, |tiered| TierChange::move_hot(tiered, old.clone())).await?;
     if is_original && !arguments.change.dry_run {
         Box::pin(follow_move(&stack, &old.to_string())).await?;
     }
@@ -243,125 +233,35 @@ fn members(stack: &Stack) -> Result<[&Stack; 2], CliError> {
     }
 }
 
-impl<'a> Pair<'a> {
-    /// Opens the hot and the cold store. `may_create` is for the same two.
-    async fn open([hot, cold]: [&'a Stack; 2], may_create: [bool; 2]) -> Result<Self, CliError> {
-        Ok(Self {
-            hot: (hot, open(hot, may_create[0]).await?),
-            cold: (cold, open(cold, may_create[1]).await?),
-        })
-    }
-
-    /// Returns the tiered store, with empty stores in place of the missing ones.
-    fn tiered(&self) -> Tiered {
-        let [hot, cold] = [&self.hot.1, &self.cold.1].map(|opened| {
-            opened.as_ref().map_or_else(|| Store::new(Memory::stand_in()), |opened| opened.store.clone())
-        });
-        Tiered::new(hot, cold).hot_parts(self.hot.1.iter().flat_map(|hot| hot.parts.clone()))
-    }
-
-    /// Refuses to take over a cold store before the first run, which records its hot store.
-    async fn refuse_unused_cold(&self) -> Result<(), CliError> {
-        let Some(OpenStack { store: cold, .. }) = &self.cold.1 else { return Ok(()) };
-        let has_keys = async |store: &Store| {
-            store.list("").stream().try_any(|entry| ready(!entry.key.starts_with(FOLDER))).await
-        };
-        if let Some(hot) = &self.hot.1
-            && (is_member(&hot.store).await? || has_keys(&hot.store).await?)
-        {
-            return Ok(());
+/// Prints the plan of a change, and applies it.
+async fn apply(
+    mut pair: Pair<'_>,
+    options: &ChangeOptions,
+    first_step: Option<String>,
+    change: impl Fn(Tiered) -> TierChange,
+) -> Result<TierChangeReport, CliError> {
+    let planned = change(pair.tiered());
+    let progress = || format!("planning: {}", steps(&planned.progress()).join(", "));
+    let plan = with_progress(Box::pin(planned.plan()), progress).await?;
+    if !options.options.json {
+        for (stack, _) in [&pair.hot, &pair.cold].into_iter().filter(|(_, opened)| opened.is_none()) {
+            output::print_line(&format!("plan: create a new store in {}", stack.stores().join(", ")))?;
         }
-        if !is_member(cold).await? || has_keys(cold).await? {
-            return Ok(());
+        for step in first_step.into_iter().chain(steps(&plan)) {
+            output::print_line(&format!("plan: {step}"))?;
         }
-        Err(CliError::usage(format!(
-            "{cold} has no values to recover, and its hot store may still be in use, so nothing was changed; use \
-             --force only if that store is lost"
-        )))
     }
-
-    /// Refuses a hot store that is no backup, and belongs with another clone of the cold store.
-    async fn refuse_hot_of_another_clone(&self) -> Result<(), CliError> {
-        let (Some(OpenStack { store: hot, .. }), Some(OpenStack { store: cold, .. })) =
-            (&self.hot.1, &self.cold.1)
-        else {
-            return Ok(());
-        };
-        let compared = check_clone_ids(&[hot.clone(), cold.clone()]).await;
-        let is_mixed = compared.is_err_and(|error| Refusal::of(&error) == Some(Refusal::Foreign));
-        if !is_mixed || Identity::is_clone(hot).await? {
-            return Ok(());
+    if options.dry_run {
+        return Ok(plan);
+    }
+    // A missing store is created only after the plan has shown that the change is possible.
+    for (stack, opened) in [&mut pair.hot, &mut pair.cold] {
+        if opened.is_none() {
+            *opened = Some(stack.create_as_member().await?);
         }
-        Err(CliError::usage(format!(
-            "{hot} is not known to be a backup, and belongs to another clone than {cold}, so nothing was changed; name \
-             an empty hot store, or use --force if no program uses this one"
-        )))
     }
-
-    /// Returns `true` if the last checkpoint of a cloned hot store has the time of the copy.
-    ///
-    /// Each checkpoint reaches the hot store first, so its real time there is never the later one.
-    async fn has_new_file_times(&self) -> Result<bool, CliError> {
-        let (Some(hot), Some(cold)) = (&self.hot.1, &self.cold.1) else { return Ok(false) };
-        let (own, seen) =
-            (last_checkpoint(&hot.store, "decides").await?, last_checkpoint(&cold.store, "gates").await?);
-        // A bucket counts whole seconds.
-        let latest = seen.map(|seen| seen + Duration::from_secs(1));
-        Ok(latest.is_some() && own > latest && Identity::is_clone(&hot.store).await?)
-    }
-
-    /// Prints the plan of a change, and applies it.
-    async fn run(
-        mut self,
-        options: &ChangeOptions,
-        first_step: Option<String>,
-        change: impl Fn(Tiered) -> TierChange,
-    ) -> Result<TierChangeReport, CliError> {
-        let planned = change(self.tiered());
-        let progress = || format!("planning: {}", steps(&planned.progress()).join(", "));
-        let plan = with_progress(Box::pin(planned.plan()), progress).await?;
-        if !options.options.json {
-            for (stack, _) in [&self.hot, &self.cold].into_iter().filter(|(_, opened)| opened.is_none()) {
-                output::print_line(&format!("plan: create a new store in {}", stack.stores().join(", ")))?;
-            }
-            for step in first_step.into_iter().chain(steps(&plan)) {
-                output::print_line(&format!("plan: {step}"))?;
-            }
-        }
-        if options.dry_run {
-            return Ok(plan);
-        }
-        // A missing store is created only after the plan has shown that the change is possible.
-        for (stack, opened) in [&mut self.hot, &mut self.cold] {
-            if opened.is_none() {
-                *opened = Some(stack.create_as_member().await?);
-            }
-        }
-        let applied = change(self.tiered());
-        Ok(with_progress(Box::pin(applied.apply()), || steps(&applied.progress()).join(", ")).await?)
-    }
-}
-
-/// Opens an underlying store. Returns `None` if it is missing and may be created.
-async fn open(stack: &Stack, may_create: bool) -> Result<Option<OpenStack>, CliError> {
-    if may_create {
-        refuse_nesting(stack).await?;
-    }
-    // Opening a bucket sends no request.
-    let opened = async {
-        let opened = stack.open_as_member().await?;
-        is_member(&opened.store).await.map(|_| opened)
-    };
-    match opened.await {
-        Ok(opened) => Ok(Some(opened)),
-        Err(error) if error.kind() != ErrorKind::StoreNotFound => Err(error.into()),
-        Err(_) if may_create => refuse_other_files(stack).map(|()| None),
-        Err(_) => Err(CliError::usage(format!(
-            "there is no store in {}; check the URL, and that its file system is mounted (if it is lost, see \
-             leasehold tier recover --help)",
-            stack.stores().join(", ")
-        ))),
-    }
+    let applied = change(pair.tiered());
+    Ok(with_progress(Box::pin(applied.apply()), || steps(&applied.progress()).join(", ")).await?)
 }
 
 fn steps(report: &TierChangeReport) -> Vec<String> {
