@@ -22,8 +22,6 @@ use crate::{
 
 /// The longest time for which a flush waits for replicas.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
-/// The interval at which a flush checks whether the background task has copied a key.
-const CLAIM_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 #[derive(Debug)]
 pub(crate) struct MirrorAdapter {
@@ -297,8 +295,8 @@ impl StorageAdapter for MirrorAdapter {
                 let is_copied = copy.copy_key(&key, own_write).await.is_ok();
                 // The value can be visible while the write of the background task is in flight. A
                 // nested mirror would not flush it yet.
-                while is_copied && self.reserved.folder() != FOLDER && copy.due.is_claimed(&key) {
-                    self.environment.clock.sleep(CLAIM_POLL_INTERVAL).await;
+                if is_copied && self.reserved.folder() != FOLDER {
+                    copy.due.wait_until_unclaimed(&key).await;
                 }
             });
             keys.buffer_unordered(MAX_CONCURRENT_KEYS).collect::<()>().await;

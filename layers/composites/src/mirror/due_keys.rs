@@ -29,6 +29,8 @@ pub(crate) struct DueKeys {
     /// Whether a key can be due. Reads check it without the lock.
     has_keys: AtomicBool,
     changed: Notify,
+    /// Notified when a claim has ended.
+    finished: Notify,
     /// Notified when keys were forgotten, and most of the others are copied.
     needs_pass: Notify,
 }
@@ -126,9 +128,15 @@ impl DueKeys {
         self.has_keys.load(Ordering::Acquire) && self.state.lock().keys.contains_key(key)
     }
 
-    /// Returns `true` if a caller of [`next`](Self::next) copies the last write of `key`.
-    pub(super) fn is_claimed(&self, key: &Key) -> bool {
-        self.state.lock().keys.get(key).is_some_and(|due| !due.is_queued)
+    /// Waits until no caller of [`next`](Self::next) copies the last write of `key`.
+    pub(super) async fn wait_until_unclaimed(&self, key: &Key) {
+        loop {
+            let finished = self.finished.notified();
+            if self.state.lock().keys.get(key).is_none_or(|due| due.is_queued) {
+                return;
+            }
+            finished.await;
+        }
     }
 
     /// Returns the write of `key` by this process that the primary has just acknowledged, if there
@@ -169,6 +177,7 @@ impl DueKeys {
     pub(crate) fn finish(&self, Claim { key, number }: Claim, is_copied: bool, now: Duration) {
         let mut state = self.state.lock();
         let state = &mut *state;
+        self.finished.notify_waiters();
         // If the key was written again in the meantime, it is in the queue already.
         let Some(due) = state.keys.get_mut(&key).filter(|due| due.number == number) else { return };
         if is_copied {

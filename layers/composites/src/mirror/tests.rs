@@ -77,6 +77,21 @@ async fn copy_can_be_a_tiered_store() {
     assert_eq!(text(tiered.store(), "a").await.unwrap(), "3");
 }
 
+#[tokio::test(start_paused = true)]
+async fn flush_waits_for_a_copy_in_flight_to_a_nested_mirror() {
+    let (faults, far) = (FaultInjection::new(), memory());
+    let inner = open_with_gate(&memory().layer(faults.clone()), &far).await;
+    let outer = open_with_gate(&memory(), inner.store()).await;
+    let reply = faults.hold_reply(OperationKind::Put);
+    outer.store().put("a", "1").await.unwrap();
+    reply.arrived().await;
+    let mut flush = std::pin::pin!(outer.store().flush());
+    assert!(tokio::time::timeout(Duration::from_secs(1), &mut flush).await.is_err());
+    reply.open();
+    tokio::time::timeout(Duration::from_secs(1), flush).await.unwrap().unwrap();
+    assert_eq!(text(&far, "a").await.unwrap(), "1");
+}
+
 #[tokio::test]
 async fn writes_are_copied_in_the_background() {
     let (home, copy) = (memory(), memory());
