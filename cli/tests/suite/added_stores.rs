@@ -38,3 +38,13 @@ fn missing_directory_accepts_a_large_value() {
         workspace(&format!("{ROUTE}; rm -r other; head -c 68000000 /dev/zero | $LH --store data put b -"));
     workspace.run("$LH routes change data new.toml --dry-run; $LH migrate data new --dry-run").expect(0);
 }
+
+#[test]
+fn route_takes_no_block_store_before_its_first_block() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; stack new.toml "[{ keys = 'a', url = 'blocks' }, { url = 'other' }]"
+        $LH init; $LH log create jobs --block-store blocks; $LH --store other put a 1"#,
+    );
+    workspace.run("$LH routes change other new.toml").expect_error(2, "in use by itself");
+    workspace.run("seq 3 | $LH log append jobs; $LH log compact jobs").expect(0);
+}

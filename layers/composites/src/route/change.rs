@@ -185,6 +185,9 @@ impl RouteChange {
                 let Entry { key, metadata, .. } = &entry;
                 if self.stores.stage == Stage::Before {
                     Membership::check_is_not_inside(store, key).await?;
+                    if Gate::is_record_of_log(key) && self.stores.as_old(index).is_none() {
+                        check_is_unused(store, key, false).await?;
+                    }
                     // Programs can name a prefix of a bucket by its own URL. In the other stores of
                     // a route, it is used through the route, and so can move.
                     if self.stores.old.is_plain() || is_on_server(store) {
@@ -308,7 +311,7 @@ fn is_on_server(store: &Store) -> bool {
     name.contains("://") && !name.contains(' ')
 }
 
-/// Refuses an added store if `key`, which the route would show, is seen to be of other programs.
+/// Refuses an added store if its `key` is seen to be of other programs.
 ///
 /// The next change would move their values away, also one that only corrects a mistyped URL.
 async fn check_is_unused(store: &Store, key: &Key, is_first_key: bool) -> Result<()> {
