@@ -219,7 +219,7 @@ impl SnapshotRepository {
     ///   damaged. All others were restored.
     /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the destination has a layer
     ///   that values were [saved without](Snapshot::undecoded_layers), or lacks one through which
-    ///   it is used. Nothing was written.
+    ///   it is used, or if it contains the snapshot. Nothing was written.
     /// - The error of one of the stores.
     ///
     /// # Cost

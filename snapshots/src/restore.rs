@@ -28,6 +28,7 @@ use crate::{
     logs::LogRestore,
     repository::check_exists,
     restore_records::RecordRestore,
+    sharing::check_is_not_repository,
     source::if_readable,
     verify::find_damaged,
 };
@@ -146,6 +147,7 @@ impl Restore {
             Ok(is_opaque) => is_opaque,
             Err(error) => return check_exists(&self.repository, &self.snapshot).await.and(Err(error)),
         };
+        check_is_not_repository(&self.destination, &self.snapshot).await?;
         let is_marked = self.prefix.is_empty() && !self.is_dry_run && Box::pin(self.mark_if_new()).await?;
         // Ids come first. Programs may be started although the restore was interrupted.
         let (stats, records) = self.restore_records(is_opaque).await;

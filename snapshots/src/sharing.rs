@@ -55,6 +55,19 @@ pub(crate) fn check_clone_may_prune(catalog: &Catalog, repository: &Store) -> Re
     Err(Error::invalid_input(message).with_store(repository))
 }
 
+/// Refuses to restore `snapshot` into its own repository, or into a clone or a replica of that.
+pub(crate) async fn check_is_not_repository(destination: &Store, snapshot: &Snapshot) -> Result<()> {
+    // Unlike a read, a list does not need the layers of the repository.
+    if destination.list(part_key(&snapshot.id, 0)).await?.is_empty() {
+        return Ok(());
+    }
+    let message = format!(
+        "the store is the repository of snapshot {}, so nothing was written; use a new store",
+        snapshot.id
+    );
+    Err(Error::invalid_input(message).with_store(destination))
+}
+
 /// Checks that `repository` has the key and the layers of the index of `snapshot`.
 pub(crate) async fn check_is_readable(repository: &Store, snapshot: &Snapshot) -> Result<()> {
     // A repair does not know with which key an index was written.

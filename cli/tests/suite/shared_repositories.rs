@@ -316,3 +316,12 @@ fn imported_copy_of_a_combined_store_is_a_clone() {
     workspace.run("$LH --store staging log repair jobs --adopt").expect_error(2, "same block stores");
     workspace.run("rm -r data; $LH adopt staging --force; $LH maintain staging").expect(0);
 }
+
+#[test]
+fn restore_into_its_own_repository_writes_nothing() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; $LH put a 1; $LH snapshot create backup; $LH --store backup ls --all > before"#,
+    );
+    workspace.run("$LH --store backup snapshot restore backup").expect_error(2, "is the repository");
+    workspace.run("$LH --store backup ls --all | cmp - before").expect(0);
+}
