@@ -17,6 +17,7 @@ use crate::{
     groups::MAX_CONCURRENT_VALUES,
     index::{INDEXES, deleted_while_created},
     origin::{Encodings, Origin, RecordedLayers, read_id, read_recovery},
+    rollback::find_undone,
     sharing::check_may_create,
     source::{Reopen, check_source, has_changed, if_readable},
     verify::{find_damaged, find_damaged_in_sample, find_missing, record_damage},
@@ -66,6 +67,7 @@ const ID_DIGITS: usize = 16;
 /// large the values are.
 ///
 /// It also reads about 8 MiB of the last snapshot, and copies all values if that finds damage.
+/// A snapshot without an identity reads its own index and that of the last one once more.
 #[must_use = "a request is only sent by .await"]
 #[derive(Debug)]
 pub struct CreateSnapshot {
@@ -210,6 +212,7 @@ impl CreateSnapshot {
             repository: self.repository.clone(),
             id: unfinished.id.clone(),
             trust: base.map_or(Trust::Content, |base| Trust::between(base, &unfinished)),
+            saves_times: unfinished.source_id().is_none(),
             layers: RecordedLayers::read(&self.source).await?.encoding,
             omitted: OmittedNames::default(),
             progress: self.progress.clone(),
@@ -254,7 +257,12 @@ impl CreateSnapshot {
             Err(error) if error.kind() == ErrorKind::Corrupt => snapshot.missing.is_truncated = true,
             Err(error) => return Err(error),
         }
-        self.finish(&snapshot).await
+        // A resumed snapshot has older values than those that were created during its interruption.
+        let earlier = Vec::from_iter(
+            catalog.snapshots.iter().filter(|it| !self.resumes || it.started <= snapshot.started),
+        );
+        let undone = Box::pin(find_undone(&self.repository, &earlier, &snapshot)).await?;
+        self.finish(&snapshot, undone).await
     }
 
     /// Returns `base`, unless its data is known or found to be damaged.
@@ -351,9 +359,12 @@ impl CreateSnapshot {
         }
     }
 
-    async fn finish(&self, snapshot: &Snapshot) -> Result<Snapshot> {
+    async fn finish(&self, snapshot: &Snapshot, undone: Option<&str>) -> Result<Snapshot> {
         let id = &snapshot.id;
-        let finish = |catalog: &mut Catalog| Ok(catalog.finish(snapshot) || catalog.abandon(id));
+        let finish = |catalog: &mut Catalog| {
+            let is_marked = undone.is_some_and(|undone| catalog.set_undone(undone));
+            Ok(catalog.finish(snapshot) || catalog.abandon(id) || is_marked)
+        };
         let Some(snapshot) = Catalog::change(&self.repository, finish).await?.find(id).cloned() else {
             return Err(deleted_while_created(id));
         };

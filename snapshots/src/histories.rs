@@ -53,7 +53,7 @@ pub(crate) async fn histories(store: &Store, snapshots: Vec<Snapshot>) -> Result
 }
 
 /// Returns `true` if `snapshot` is of the same store as the `newer` ones.
-async fn precedes(store: &Store, snapshot: &Snapshot, newer: &[Snapshot]) -> Result<bool> {
+pub(crate) async fn precedes(store: &Store, snapshot: &Snapshot, newer: &[Snapshot]) -> Result<bool> {
     if let Some(id) = snapshot.source_id() {
         return Ok(newer.iter().any(|newer| newer.source_id() == Some(id)));
     }
@@ -73,12 +73,22 @@ async fn precedes(store: &Store, snapshot: &Snapshot, newer: &[Snapshot]) -> Res
 
 /// Returns `true` if a key has the same version and content in both snapshots.
 async fn share_a_write(store: &Store, old: &Snapshot, new: &Snapshot) -> Result<bool> {
-    let is_same = |pair: (Option<SavedValue>, Option<SavedValue>)| {
-        let (Some(old), Some(new)) = pair else { return ready(false) };
+    let is_same = |old: &SavedValue, new: &SavedValue| {
         let has_other_time = old.stamp.zip(new.stamp).is_some_and(|(old, new)| old != new);
-        ready(old.version == new.version && old.crc64 == new.crc64 && !has_other_time)
+        old.version == new.version && old.crc64 == new.crc64 && !has_other_time
     };
-    match pair_lists(read_index(store, old), read_index(store, new)).try_any(is_same).await {
+    any_common_key(store, old, new, is_same).await
+}
+
+/// Returns `true` if the two values of any key pass `test`. An unreadable index ends the search.
+pub(crate) async fn any_common_key(
+    store: &Store,
+    old: &Snapshot,
+    new: &Snapshot,
+    test: fn(&SavedValue, &SavedValue) -> bool,
+) -> Result<bool> {
+    let pairs = pair_lists(read_index(store, old), read_index(store, new));
+    match pairs.try_any(|(old, new)| ready(old.zip(new).is_some_and(|(old, new)| test(&old, &new)))).await {
         Err(error) if error.kind() == ErrorKind::Corrupt || MissingKey::of(&error).is_some() => Ok(false),
         result => result,
     }

@@ -57,6 +57,9 @@ pub(crate) struct SavedValue {
     /// The frame that the content has. Previews have not recorded it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) frame: Option<Frame>,
+    /// The [time of the write](crate::rollback::write_time), in a snapshot without an identity.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) modified: Option<u64>,
 }
 
 /// Removes the attributes with which stores remember something about a value. An ended migration

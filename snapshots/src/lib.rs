@@ -24,6 +24,7 @@ mod repair;
 mod repository;
 mod restore;
 mod restore_records;
+mod rollback;
 mod sharing;
 mod snapshot;
 mod source;

@@ -33,6 +33,7 @@ pub(crate) fn placeholder(key: Key, version: Version) -> SavedValue {
         offset: 0,
         stamp: None,
         frame: None,
+        modified: None,
     }
 }
 

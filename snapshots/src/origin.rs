@@ -52,6 +52,9 @@ pub(crate) struct Origin {
     /// The [last recovery](read_recovery) of a source without an `id`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) recovery: Option<Checksum>,
+    /// Whether the next snapshot has found that a source without an `id` has gone back in time.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) is_undone: bool,
 }
 
 /// The layers through which the values of a snapshot were read and stored.

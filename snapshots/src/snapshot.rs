@@ -108,10 +108,18 @@ impl Snapshot {
     #[doc(hidden)]
     pub fn is_apart_from(&self, other: &Self) -> bool {
         self.is_of_a_copy() != other.is_of_a_copy()
+            || self.is_undone()
+            || other.is_undone()
             || self.recovery().zip(other.recovery()).is_some_and(|(own, other)| own != other)
     }
 
-    /// Works like [`is_apart_from`](Self::is_apart_from) for the current state of `store`.
+    /// Returns `true` if the store was read-only, and has gone back behind this snapshot.
+    #[doc(hidden)]
+    pub fn is_undone(&self) -> bool {
+        self.origin.as_ref().is_some_and(|origin| origin.is_undone)
+    }
+
+    /// Returns `true` if a read-only `store` was restored, adopted or detached since this snapshot.
     ///
     /// # Errors
     /// The errors of [`Store::get`].

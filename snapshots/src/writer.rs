@@ -24,6 +24,7 @@ use crate::{
     index::{IndexWriter, SavedValue, without_reserved},
     key_kind::{KeyKind, check_not_below_atomic, is_lock},
     logs::{LogArchiver, placeholder},
+    rollback::write_time,
     source::shows_partial_namespace,
 };
 
@@ -34,6 +35,8 @@ pub(crate) struct SnapshotWriter {
     pub(crate) repository: Store,
     pub(crate) id: String,
     pub(crate) trust: Trust,
+    /// Whether the index receives the time of each value.
+    pub(crate) saves_times: bool,
     /// The layers through which the source is known to be used.
     pub(crate) layers: Encoding,
     pub(crate) omitted: OmittedNames,
@@ -129,10 +132,13 @@ impl SnapshotWriter {
         entry: Entry,
         known: Option<SavedValue>,
     ) -> Result<Option<ReadValue>> {
-        let key = entry.key.clone();
-        let result = self.read(entry, known).await;
-        let lacks_layer = match &result {
-            Ok(Some(ReadValue::Saved(value) | ReadValue::Small(value, _))) => self.lacks_layer(value),
+        let (key, modified) = (entry.key.clone(), write_time(&entry.metadata).filter(|_| self.saves_times));
+        let mut result = self.read(entry, known).await;
+        let lacks_layer = match &mut result {
+            Ok(Some(ReadValue::Saved(value) | ReadValue::Small(value, _))) => {
+                value.modified = modified;
+                self.lacks_layer(value)
+            }
             _ => false,
         };
         if lacks_layer || is_damaged(&result) { Ok(Some(ReadValue::Damaged(key))) } else { result }
@@ -198,6 +204,7 @@ impl SnapshotWriter {
             offset: 0,
             stamp,
             frame,
+            modified: None,
         };
         if size <= MAX_SMALL_BYTES {
             let content = body.bytes().await?;

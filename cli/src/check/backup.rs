@@ -98,7 +98,9 @@ impl Backup {
         reads_all: bool,
         older: u64,
     ) -> Result<(), CliError> {
-        if Box::pin(self.repository.is_ahead_of(&self.source)).await? {
+        if self.snapshots.iter().any(Snapshot::is_undone)
+            || Box::pin(self.repository.is_ahead_of(&self.source)).await?
+        {
             part.problem(
                 "The store has gone back behind a snapshot, so its ids can repeat".to_owned(),
                 "run leasehold adopt; if it is no backup or disk image, a clone of it uses this repository",

@@ -8,7 +8,7 @@ use leasehold::{
     Capability, OmittedNames, OpenStack, Stack, Store,
     adapter::is_loopback,
     safety::{Frame, Identity, Membership, MissingKey, SNAPSHOT_CATALOG, SNAPSHOT_HISTORY, check_outlasts},
-    snapshots::{SnapshotProgress, SnapshotRepository},
+    snapshots::{Snapshot, SnapshotProgress, SnapshotRepository},
     store_url::StoreUrl,
 };
 
@@ -184,7 +184,7 @@ impl CreateArgs {
             output::print_note("the snapshot is not complete; continue it with --resume");
         }
         let snapshot = created?;
-        if is_behind {
+        if is_behind || Box::pin(follows_rollback(&repository, &snapshot, &source)).await? {
             output::print_error(
                 "warning: the store is older than its last snapshot, or than an earlier one, so its ids can repeat, \
                  and it has a new history; run `leasehold adopt`",
@@ -241,6 +241,18 @@ impl CreateArgs {
         store::check_still_in_use(&self.repository).await?;
         routes::check_hidden_keys(&stack, self.skip_foreign).await?;
         Ok(0)
+    }
+}
+
+/// Returns `true` if `new` is of a read-only store that has gone back, and is not adopted yet.
+async fn follows_rollback(
+    repository: &SnapshotRepository,
+    new: &Snapshot,
+    source: &Store,
+) -> leasehold::Result<bool> {
+    match repository.finished().await?.iter().rfind(|old| old.is_undone() && old.source == new.source) {
+        Some(undone) => Ok(!undone.is_apart_from_store(source).await?),
+        None => Ok(false),
     }
 }
 

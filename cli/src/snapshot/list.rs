@@ -43,6 +43,7 @@ impl ListArgs {
             let store_id = snapshot.source_id().map_or("-", |id| id.get(..8).unwrap_or(id)).to_owned();
             let state = match snapshot.is_complete() {
                 true if snapshot.is_of_a_copy() => "complete, of a clone".to_owned(),
+                true if snapshot.is_undone() => "complete, before a rollback".to_owned(),
                 true => "complete".to_owned(),
                 false => format!("incomplete: lacks {}", snapshot.missing),
             };

@@ -313,3 +313,34 @@ fn incomplete_snapshot_does_not_hide_a_rollback() {
     let check = workspace.run("$LH snapshot create backup; $LH check --repository backup").expect(4);
     assert!(check.stderr.contains("has gone back"), "{}", check.stderr);
 }
+
+/// Defines `save`, a backup job without write access, for a store with the keys `a` and `b`.
+const READ_ONLY_JOB: &str = r#"stack stack.toml "'data'"; stack job.toml "'data'" '{ read-only = {} }'
+    echo '$LH --store job.toml snapshot create backup --name app $1 && $LH snapshot prune backup --keep 1' > save
+    $LH put a 1; $LH put b 1; $LH maintain"#;
+
+#[test]
+fn read_only_job_keeps_the_snapshot_before_a_rollback() {
+    for flag in ["", "--full", "--resume"] {
+        let workspace = workspace(&format!(
+            "{READ_ONLY_JOB}; sh save; cp -al data image; $LH put a 2; $LH put c 1; sh save
+            rm -r data/*; cp -al image/* data"
+        ));
+        assert!(workspace.run(&format!("sh save {flag}")).expect(0).stderr.contains("ids can repeat"));
+        workspace.run("$LH put a 3; sh save; sh save").expect(0);
+        assert_eq!([2, 3].map(|values| snapshots_with(&workspace, values)), [1, 1]);
+        workspace.run("$LH --store new snapshot restore backup").expect_error(2, "name one");
+        let check = "$LH check job.toml --repository backup --name app";
+        assert!(workspace.run(check).expect(4).stderr.contains("ids can repeat"));
+        let adopted = workspace.run(&format!("$LH adopt; sh save; {check}")).expect(0);
+        assert!(!adopted.stderr.contains("ids can repeat"), "{adopted:?}");
+    }
+}
+
+#[test]
+fn read_only_job_takes_no_write_or_delete_for_a_rollback() {
+    let workspace = workspace(&format!(
+        "{READ_ONLY_JOB}; sh save; $LH put a 2; $LH put c 1; sh save; $LH put a 1; $LH del c; sh save"
+    ));
+    assert_eq!([2, 3].map(|values| snapshots_with(&workspace, values)), [1, 0]);
+}

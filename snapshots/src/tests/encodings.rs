@@ -255,6 +255,17 @@ fn recovery_in_the_catalog_matches_the_sample() {
     assert!(snapshot.is_apart_from(&other) && !snapshot.is_apart_from(&snapshot));
 }
 
+#[test]
+fn rollback_in_the_catalog_and_the_index_matches_the_sample() {
+    let sample = include_str!("../../../tests/samples/0.1.1/snapshot-rollback.jsonl");
+    let (entry, line) = sample.trim_end().split_once('\n').unwrap();
+    let snapshot: crate::Snapshot = serde_json::from_str(entry).unwrap();
+    let value: crate::index::SavedValue = serde_json::from_str(line).unwrap();
+    assert_eq!(serde_json::to_string(&snapshot).unwrap(), entry);
+    assert_eq!(serde_json::to_string(&value).unwrap(), line);
+    assert!(snapshot.is_undone() && value.modified.is_some());
+}
+
 #[tokio::test]
 async fn repair_with_the_right_key_corrects_one_with_a_wrong_key() {
     let [source, target, _] = stores();

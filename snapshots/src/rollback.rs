@@ -1,0 +1,39 @@
+//! Finds that a read-only store has gone back in time between two snapshots.
+//!
+//! Its backup job can leave no [stamps](crate::origin). The evidence is a value that has changed,
+//! and has an earlier time than before. A missing key is none, because it may have been deleted.
+
+use std::time::SystemTime;
+
+use leasehold_core::{Metadata, Result, Store};
+
+use crate::{
+    Snapshot,
+    histories::{any_common_key, precedes},
+};
+
+/// Returns the time of a value in microseconds since 1970, on the clock of its store.
+pub(crate) fn write_time(listed: &Metadata) -> Option<u64> {
+    listed.modified?.duration_since(SystemTime::UNIX_EPOCH).ok()?.as_micros().try_into().ok()
+}
+
+/// Returns the id of the snapshot before `new`, if the store has lost writes that it contains.
+///
+/// The `earlier` snapshots must have ended before `new` has read a value.
+pub(crate) async fn find_undone<'a>(
+    repository: &Store,
+    earlier: &[&'a Snapshot],
+    new: &Snapshot,
+) -> Result<Option<&'a str>> {
+    let has_times = |snapshot: &Snapshot| snapshot.source_id().is_none() && snapshot.values > 0;
+    let is_previous = |old: &&&Snapshot| {
+        has_times(old) && old.is_complete() && old.source == new.source && !old.is_apart_from(new)
+    };
+    let Some(old) = earlier.iter().rfind(is_previous).filter(|_| has_times(new)) else { return Ok(None) };
+    // A value that has moved between underlying stores has the time of another clock.
+    let has_older_value = any_common_key(repository, old, new, |old, new| {
+        old.crc64 != new.crc64 && new.modified.is_some() && new.modified < old.modified
+    });
+    let is_undone = has_older_value.await? && precedes(repository, old, std::slice::from_ref(new)).await?;
+    Ok(is_undone.then_some(&old.id))
+}
