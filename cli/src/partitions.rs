@@ -143,6 +143,10 @@ pub(crate) async fn run(arguments: PartitionsArgs, url: Option<String>) -> Resul
 
 /// Refuses clones beside stores that their originals may still use. A move would delete keys there.
 async fn refuse_takeover(stack: &Stack, partitioned: &PartitionedStore) -> Result<(), CliError> {
+    // Only `adopt` also reaches the other levels of a nested stack.
+    if stack.members().iter().any(|(_, member)| !member.members().is_empty()) {
+        return Ok(stack.check_originals_are_gone("another store of this stack", false).await?);
+    }
     for shared in partitioned.stores() {
         if !Identity::is_clone(shared).await? {
             return Ok(stack.check_originals_are_gone(&shared.to_string(), false).await?);

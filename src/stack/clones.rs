@@ -177,32 +177,46 @@ impl Stack {
     async fn find_misnamed_peer(&self) -> Option<String> {
         let is_missing = |url: &str| is_local(url) && !Path::new(StoreUrl(url).file_path()).exists();
         let (missing, peers): (Vec<_>, Vec<_>) = (self.source.members().into_iter())
-            .partition(|member| matches!(&member.source, Source::Url(url) if is_missing(url)));
+            .partition(|member| matches!(&member.first_single().source, Source::Url(url) if is_missing(url)));
         let missing = missing.first().filter(|_| self.has_peers())?;
-        let role_of_original = async |stack: &Self| {
+        let role_of_original = async |stack: &Self, is_nested: bool| {
             let read = async {
                 let store = stack.with_changing_layers().open_as_member().await?.store;
                 let is_clone = Identity::is_clone(&store).await?;
-                Ok(Membership::read(&store).await?.filter(|it| it.is_current() && !is_clone).zip(Some(store)))
+                let mut role = Membership::read(&store).await?.filter(|it| it.is_current() && !is_clone);
+                if is_nested && role.is_some() {
+                    role = Membership::read_enclosing(&store).await?.filter(Membership::is_current);
+                }
+                Ok(role.zip(Some(store)))
             };
             stack.within(Some(MAX_SERVER_WAIT), read).await.ok().flatten()
         };
         let mut named = Vec::new();
         for peer in peers {
-            named.push(role_of_original(peer).await?);
+            named.push(role_of_original(peer, false).await?);
         }
         let (first, peer) = named.first()?;
-        for name in self.last_deciders().await.into_iter().filter(|name| is_local(name)) {
-            let recorded = Self { source: Source::Url(name.clone()), ..(*missing).clone() };
-            if let Some((role, store)) = role_of_original(&recorded).await
+        let deciders = self.last_deciders().await;
+        for name in deciders.iter().filter(|name| is_local(name)).flat_map(|name| possible_first_urls(name)) {
+            let recorded = Self { source: Source::Url(name.to_owned()), ..missing.first_single().clone() };
+            if let Some((role, store)) = role_of_original(&recorded, !missing.members().is_empty()).await
                 && role.id() == first.id()
                 && !named.iter().any(|(other, _)| other.has_role_of(&role))
                 && check_clone_ids(&[peer.clone(), store]).await.is_ok()
             {
-                return Some(name);
+                return Some(name.to_owned());
             }
         }
         None
+    }
+
+    /// Returns the first store at any depth that combines no others, such as a primary.
+    fn first_single(&self) -> &Self {
+        match (&self.source, self.source.members().first()) {
+            // The old store is deleted at some time after its migration.
+            (Source::Migration(_), _) | (_, None) => self,
+            (_, Some(first)) => first.first_single(),
+        }
     }
 
     /// Returns `true` if callers write to other underlying stores than the first one.
@@ -334,6 +348,11 @@ impl Stack {
         let parameters = &url[StoreUrl(url).split_query().0.len()..];
         (is_at_same_service && !address.contains('@')).then(|| format!("{address}{parameters}"))
     }
+}
+
+/// Returns the starts of the name of a store that can be a URL, because a path can contain spaces.
+fn possible_first_urls(name: &str) -> Vec<&str> {
+    name.match_indices(' ').map(|(space, _)| &name[..space]).chain([name]).collect()
 }
 
 fn is_local(url: &str) -> bool {

@@ -428,3 +428,39 @@ fn cloned_cold_store_marks_no_snapshot_as_damaged() {
     assert!(workspace.run("$LH snapshot verify wrong.toml --read").expect(4).stderr.contains("is a clone"));
     workspace.run("$LH --store new snapshot restore stack.toml").expect(0);
 }
+
+#[test]
+fn accepted_clones_of_all_partitions_refuse_an_original() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ partitions = ['a', 'b'] }"; stack staging.toml "{ partitions = ['c', 'd'] }"
+        stack mixed.toml "{ partitions = ['c', 'b'] }"; $LH put key 1; $LH maintain; cp -a a c; cp -a b d
+        $LH partitions move staging.toml --accept-table"#,
+    );
+    workspace.run("$LH --store mixed.toml del key").expect_error(2, "clone");
+    workspace.run("$LH maintain staging.toml; $LH maintain; $LH get key").expect(0);
+}
+
+#[test]
+fn accept_table_adopts_no_half_of_a_nested_clone() {
+    let workspace = workspace(
+        r#"for name in a c; do stack $name.toml "{ hot = '$name', cold = 'cold' }"; done
+        stack stack.toml "{ partitions = ['a.toml', 'b'] }"; stack staging.toml "{ partitions = ['c.toml', 'd'] }"
+        $LH put key 1; $LH maintain; cp -a a c; cp -a b d"#,
+    );
+    workspace.run("$LH partitions move staging.toml --accept-table").expect_error(2, "still exists");
+    workspace.run("$LH --store staging.toml put key 2").expect(0);
+}
+
+#[test]
+fn missing_path_of_a_nested_store_protects_its_peers() {
+    for nested in ["{ home = 'the old 1', copies = ['old2'] }", "{ hot = 'the old 1', cold = 'old2' }"] {
+        let workspace = workspace(&format!(
+            r#"stack old.toml "{nested}"; stack stack.toml "[{{ keys = 'a', url = 'shared' }}, {{ url = 'old.toml' }}]"
+            sed 's/\<old/new/g' old.toml > new.toml; sed s/old/new/ stack.toml > staging.toml
+            $LH put a 1; $LH maintain"#
+        ));
+        workspace.run("$LH --store staging.toml del a").expect_error(2, "check all URLs");
+        // An outage leaves the other keys writable.
+        workspace.run("mv 'the old 1' away; $LH get a; $LH put a 2").expect(0);
+    }
+}

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use futures_util::stream::TryStreamExt;
+use futures_util::{future::try_join_all, stream::TryStreamExt};
 use leasehold_core::{
     Error, ErrorKind, Key, Result, Store,
     safety::{Gate, GateOptions, Identity, Refusal, StoreId},
@@ -14,7 +14,7 @@ use super::{
     cleanup::tombstone_to_delete,
     table::{Move, MovePhase, PARTITIONS, is_pinned},
 };
-use crate::pass::precheck_gate;
+use crate::{agreement::renew_clone_id, pass::precheck_gate};
 
 /// The name of the deletion guard in each store. The first store decides, because it has the table.
 const GATE: &str = "partitions";
@@ -195,6 +195,12 @@ impl PartitionedStore {
         }
         if options.is_dry_run && options.accepts_table {
             return Ok(Vec::new());
+        }
+        // The original may still be in use. After the adoption, only this id keeps the two apart.
+        if options.accepts_table
+            && !try_join_all(self.tables.stores.iter().map(Identity::is_clone)).await?.contains(&false)
+        {
+            renew_clone_id(&self.tables.stores, false).await?;
         }
         for store in self.tables.stores.iter().filter(|_| !options.is_dry_run) {
             match options.accepts_table {
