@@ -31,10 +31,19 @@ pub(crate) async fn awaits_first_write(stack: &Stack) -> bool {
     matches!(Box::pin(marker).await, Ok(None))
 }
 
-/// Warns before the write that locks out all programs which use `store` without the layer.
-pub(crate) async fn warn_of_first_write(stack: &Stack, store: &Store) {
+/// Returns `true` if a write through `stack` would lock out programs without the layer.
+///
+/// They can be in another namespace above it.
+pub(crate) async fn would_lock_out(stack: &Stack) -> bool {
+    let Some(below) = stack.below_atomic() else { return false };
     let is_value = |entry: Entry| ready(InternalFolder::of(&entry.key).is_none());
-    if awaits_first_write(stack).await && store.list("").stream().try_any(is_value).await.unwrap_or(false) {
+    let has_values = async { below.open_as_member().await?.store.list("").stream().try_any(is_value).await };
+    awaits_first_write(stack).await && Box::pin(has_values).await.unwrap_or(false)
+}
+
+/// Warns before the write that locks out all programs without the layer.
+pub(crate) async fn warn_of_first_write(stack: &Stack) {
+    if would_lock_out(stack).await {
         output::print_error(
             "warning: after this write, the store refuses programs without the layer atomic; if it is a mistake, see \
              \"A command had the layer atomic\" in the runbook",

@@ -22,7 +22,7 @@ use crate::{
     progress::Progress,
     routes,
     store::{
-        check_job, is_clone, is_trace_of_job, open_existing, open_or_create, refuse_nesting,
+        check_job, check_new_paths, is_clone, is_trace_of_job, open_existing, open_or_create, refuse_nesting,
         refuse_partial_copy, refuse_released,
     },
 };
@@ -112,7 +112,10 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
     refuse_nesting(&new_stack).await?;
     // A refused command must not leave an empty store behind.
     let (target, is_missing) = match new_stack.open_existing().await {
-        Err(error) if error.kind() == ErrorKind::StoreNotFound => (new_stack.open_stand_in().await?, true),
+        Err(error) if error.kind() == ErrorKind::StoreNotFound => {
+            check_new_paths(&new_stack)?;
+            (new_stack.open_stand_in().await?, true)
+        }
         opened => (opened_stores::add(opened?).store, false),
     };
     Box::pin(new_stack.check_layers()).await?;

@@ -13,8 +13,7 @@ use leasehold::{
 use serde_json::Value;
 
 pub(crate) use self::paths::{
-    databases, directory_inside, enclosing_store, is_store, refuse_database_inside, refuse_other_files,
-    resolve,
+    check_new_paths, databases, directory_inside, enclosing_store, is_store, refuse_database_inside, resolve,
 };
 use crate::{
     adopt::refuse_cloned_follower,
@@ -109,7 +108,7 @@ pub(crate) async fn open_or_create_stack(stack: &Stack) -> Result<Store, CliErro
         Err(error) if error.kind() == ErrorKind::StoreNotFound => {}
         result => {
             let store = for_writes(stack, result?).await?;
-            Box::pin(atomic::warn_of_first_write(stack, &store)).await;
+            Box::pin(atomic::warn_of_first_write(stack)).await;
             return Ok(store);
         }
     }
@@ -121,7 +120,7 @@ pub(crate) async fn open_or_create_stack(stack: &Stack) -> Result<Store, CliErro
 /// # Errors
 /// Those of [`open_or_create`].
 pub(crate) async fn create_in_empty_directories(stack: &Stack) -> Result<Store, CliError> {
-    refuse_other_files(stack)?;
+    check_new_paths(stack)?;
     let store = create(stack).await?;
     output::print_note(&format!("created a new store in {store}"));
     Ok(store)

@@ -35,7 +35,7 @@ pub(crate) async fn check_destination(
     values: BoxStream<'static, Result<SavedValue>>,
     destination: &Store,
 ) -> Result<bool> {
-    let (saved, current) = (snapshot.encodings().map(|saved| saved.source), Encoding::of(destination));
+    let (saved, current) = (snapshot.source_encoding(), Encoding::of(destination));
     let max_groups = match saved {
         Some(_) if snapshot.frames.is_empty() => 0,
         // Nothing is encoded twice, and the first values show whether all are encrypted.

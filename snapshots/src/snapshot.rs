@@ -79,7 +79,7 @@ impl Snapshot {
     ///
     /// A restore into it is refused, because it would encode values twice.
     pub fn lacks_layers_of(&self, store: &Store) -> bool {
-        let saved = self.encodings().unwrap_or_default().source;
+        let saved = self.source_encoding().unwrap_or_default();
         self.frames.iter().any(|frame| may_repeat(Encoding::of(store), saved, *frame))
     }
 
@@ -90,6 +90,12 @@ impl Snapshot {
     pub fn encryption_keys(&self) -> Option<Vec<String>> {
         self.encodings()?;
         Some(self.frames.iter().filter_map(|frame| frame.key()).map(String::from).collect())
+    }
+
+    /// Returns the layers through which the source was read, if they were recorded.
+    #[doc(hidden)]
+    pub fn source_encoding(&self) -> Option<Encoding> {
+        Some(self.encodings()?.source)
     }
 
     /// Returns the start that namespaces gave to the keys of the source, if it was recorded.

@@ -117,6 +117,7 @@ async fn open_or_create(url: &str, is_dry_run: bool) -> Result<Store, CliError> 
     Box::pin(refuse_uncombined(&stack)).await?;
     match stack.open_existing().await {
         Err(error) if error.kind() == ErrorKind::StoreNotFound => {
+            store::check_new_paths(&stack)?;
             output::print_note("the store does not exist, and would be created");
             Ok(stack.open_stand_in().await?)
         }

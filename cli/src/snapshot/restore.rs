@@ -3,7 +3,7 @@
 use clap::Args;
 use leasehold::{
     Capability, Stack,
-    safety::Identity,
+    safety::{Encoding, Frame, Identity},
     snapshots::{RestoreStats, SnapshotProgress},
 };
 use serde_json::json;
@@ -11,6 +11,7 @@ use serde_json::json;
 use super::{first_keys, open_repository, require_complete, run_with_progress, select::find};
 use crate::{
     adopt::{refuse_cloned_follower, warn_of_cloned_namespaces},
+    atomic,
     data::destination,
     exit::{CliError, EXIT_NEGATIVE},
     health::is_in_future,
@@ -76,6 +77,12 @@ impl RestoreArgs {
                 snapshot.id
             )));
         }
+        if Box::pin(atomic::would_lock_out(&stack)).await {
+            return Err(CliError::usage(
+                "the layer atomic would lock out the programs that have written this store without it, so nothing was \
+                 written; restore without that layer, or into a new store",
+            ));
+        }
         store::refuse_nesting(&stack).await?;
         store::refuse_database_inside(&stack, &Stack::from_url(&self.repository)?)?;
         Box::pin(store::refuse_partial_copy(&stack)).await?;
@@ -104,6 +111,16 @@ impl RestoreArgs {
         }
         if Stack::from_url(&self.repository)?.encrypts() && !Stack::from_url(url)?.encrypts() {
             destination::warn_of_plain_text(&destination.to_string());
+        }
+        if snapshot
+            .source_encoding()
+            .is_some_and(|saved| Encoding::of(&destination).exceeds(saved, Frame::Compress))
+            && snapshot.is_of(&destination).await?
+        {
+            output::print_error(
+                "warning: the store was saved without the layer compress, which the restored values need; add it to \
+                 all programs and backup jobs",
+            );
         }
         if let Some(saved) = snapshot.key_prefix() {
             destination::warn_of_other_namespace(saved, &stack.key_prefix());

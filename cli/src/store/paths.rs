@@ -6,8 +6,15 @@ use leasehold::{Stack, store_url::StoreUrl};
 
 use crate::exit::CliError;
 
-/// Checks that no directory of a stack that is about to be created contains files.
-pub(crate) fn refuse_other_files(stack: &Stack) -> Result<(), CliError> {
+/// Checks that each path of a new stack has a parent, and that no directory contains other files.
+pub(crate) fn check_new_paths(stack: &Stack) -> Result<(), CliError> {
+    let lacks_parent =
+        |path: &&Path| resolve(path).parent().is_some_and(|it| matches!(it.try_exists(), Ok(false)));
+    if let Some(path) = stack.directories().into_iter().chain(databases(stack)).find(lacks_parent) {
+        return Err(CliError::usage(format!(
+            "{path:?} cannot become a store, because its parent directory does not exist; check the path"
+        )));
+    }
     // The directories of underlying stores that exist already are stores.
     for path in stack.directories().into_iter().filter(|path| !is_store(path)) {
         let mut names =

@@ -13,7 +13,7 @@ use leasehold::{
 use crate::{
     exit::CliError,
     log::diverged::last_checkpoint,
-    store::{refuse_nesting, refuse_other_files},
+    store::{check_new_paths, refuse_nesting},
 };
 
 /// The hot and the cold store of a change. A store is `None` if the change creates it.
@@ -103,7 +103,7 @@ pub(super) async fn open(stack: &Stack, may_create: bool) -> Result<Option<OpenS
     match opened.await {
         Ok(opened) => Ok(Some(opened)),
         Err(error) if error.kind() != ErrorKind::StoreNotFound => Err(error.into()),
-        Err(_) if may_create => refuse_other_files(stack).map(|()| None),
+        Err(_) if may_create => check_new_paths(stack).map(|()| None),
         Err(_) => Err(CliError::usage(format!(
             "there is no store in {}; check the URL, and that its file system is mounted (if it is lost, see \
              leasehold tier recover --help)",

@@ -48,3 +48,19 @@ fn route_takes_no_block_store_before_its_first_block() {
     workspace.run("$LH routes change other new.toml").expect_error(2, "in use by itself");
     workspace.run("seq 3 | $LH log append jobs; $LH log compact jobs").expect(0);
 }
+
+#[test]
+fn dry_run_refuses_a_path_that_cannot_become_a_store() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; $LH put a 1; $LH snapshot create backup; mkdir full files; touch full/a files/a"#,
+    );
+    for (path, reason) in [("no/parent", "parent directory"), ("full", "other files")] {
+        for command in [
+            "migrate data $new --offline",
+            "--store $new snapshot restore backup",
+            "--store $new import files",
+        ] {
+            workspace.run(&format!("new={path}; $LH {command} --dry-run")).expect_error(2, reason);
+        }
+    }
+}

@@ -243,3 +243,29 @@ fn change_of_stores_records_no_further_layer() {
         workspace.run(&format!("$LH {command}; $LH put a 2")).expect(0);
     }
 }
+
+#[test]
+fn trial_restore_through_atomic_locks_no_namespace_out() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'" "$app"; stack trial.toml "'data'" "{ atomic = {} }, { namespace = { name = 'b' } }"
+        $LH put a 1; $LH snapshot create backup"#,
+    );
+    workspace.run("$LH --store trial.toml snapshot restore backup").expect_error(2, "would lock out");
+    workspace.run("$LH get a").expect(0);
+    for command in ["adopt --dry-run", "put a 1"] {
+        let outcome = workspace.run(&format!("$LH --store trial.toml {command}"));
+        assert!(outcome.stderr.contains("refuses programs without the layer atomic"), "{outcome:?}");
+    }
+}
+
+#[test]
+fn restore_warns_of_compress_only_in_the_saved_store() {
+    let workspace = workspace(
+        r#"for name in data new; do stack $name.toml "'$name'" "$lz4"; done
+        $LH --store data put a 1; $LH --store data snapshot create backup"#,
+    );
+    for (stack, warns) in [("data.toml", true), ("data", false), ("new.toml", false)] {
+        let restore = workspace.run(&format!("$LH --store {stack} snapshot restore backup --dry-run"));
+        assert_eq!(restore.expect(0).stderr.contains("without the layer compress"), warns, "{stack}");
+    }
+}

@@ -131,9 +131,9 @@ impl Rewriter<'_> {
     pub(super) async fn check_direction(&self) -> Result<()> {
         let Some((later, _)) = self.find_later_key().await? else { return Ok(()) };
         let message = format!(
-            "programs have changed from key {:?} to key {later:?}, as the times of the values show, so nothing was \
-             written; use the stack file of the programs (if this is that file, see --reinstate in `leasehold rekey \
-             --help`)",
+            "programs seem to have changed from key {:?} to key {later:?}, by the times of the values, so nothing was \
+             written; use the stack file of the programs (if this is that file, as after a migration, see --reinstate \
+             in `leasehold rekey --help`)",
             self.current
         );
         Err(Error::invalid_input(message).with_store(&self.below))
