@@ -20,10 +20,21 @@ pub(crate) async fn refuse(stack: &Stack) -> Result<(), CliError> {
     Ok(ages.into_iter().find(is_old).unwrap_or(Ok(()))?)
 }
 
-/// Refuses a primary that was set back after its last sync, before a job rewrites all its values.
+/// Refuses an outdated hot store, and a primary that was set back after its last sync.
+///
+/// A job that writes old values there would replace the later ones in the other stores.
 pub(crate) async fn refuse_older_values(stack: &Stack) -> Result<()> {
     let Ok(opened) = Box::pin(stack.clone().without_writes().open_as_member()).await else { return Ok(()) };
+    join_all(opened.tiered.iter().map(|tiered| tiered.check_age()))
+        .await
+        .into_iter()
+        .find(is_old)
+        .transpose()?;
     for mirror in &opened.mirrors {
+        // A primary that the deletion guard refuses changes no replica.
+        if is_old(&mirror.check_age().await) {
+            continue;
+        }
         let synced = Box::pin(mirror.run_with(MirrorOptions::default().dry_run())).await.map(drop);
         if is_old(&synced) {
             return synced;

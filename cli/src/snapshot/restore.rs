@@ -89,6 +89,7 @@ impl RestoreArgs {
         Box::pin(refuse_cloned_follower(&stack)).await?;
         Box::pin(stack.check_verify_is_used()).await?;
         Box::pin(destination::refuse_uncombined(&Stack::from_url(url)?)).await?;
+        Box::pin(old_copy::refuse_older_values(&stack)).await?;
         layer_check::for_raised_ids(&stack).await?;
         // This can create a store, so everything else is checked first.
         let destination = destination::open(url, self.dry_run).await?;

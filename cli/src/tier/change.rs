@@ -161,7 +161,8 @@ pub(super) async fn recover(arguments: RecoverArgs, url: Option<String>) -> Resu
     if report.unchanged > 0 {
         output::print_error(
             "warning: some hot values have later times than their cold ones, which a tier run deletes; if the hot \
-             store was copied without its file times, as by `cp -r`, run this command with --prefer-cold",
+             store was copied without its file times, as by `cp -r`, or old values were imported into it, run this \
+             command with --prefer-cold",
         );
     }
     if !options.dry_run {

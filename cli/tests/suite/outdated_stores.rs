@@ -714,3 +714,36 @@ fn settings_of_a_deleted_log_hide_no_message_of_the_next() {
     workspace.run("$LH snapshot create backup").expect(4);
     workspace.run("$LH log repair jobs --cut; $LH check --read; $LH log read jobs | cmp - all").expect(0);
 }
+
+#[test]
+fn restore_into_an_outdated_hot_store_hides_no_cold_value() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ hot = 'data', cold = 'cold', min-idle = '0s', min-bytes = '64B' }"; seq 200 > last
+        $LH put a 1; $LH maintain; cp -a data monday; $LH put b 1; $LH snapshot create backup
+        $LH put b @last; $LH maintain; rm -r data; mv monday data"#,
+    );
+    workspace.run("$LH snapshot restore backup").expect_error(2, "tier recover");
+    workspace.run("$LH tier recover; $LH get b | cmp - last").expect(0);
+    workspace.run("$LH snapshot restore backup").expect(1);
+}
+
+#[test]
+fn restore_into_a_primary_that_went_back_spares_the_replica() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a 1; $LH snapshot create backup
+        $LH maintain; cp -al data image; $LH put b 1; $LH snapshot create backup; $LH put b 2
+        rm -r data/*; cp -al image/* data"#,
+    );
+    workspace.run("$LH snapshot restore backup").expect_error(2, "mirror restore");
+    assert_eq!(workspace.run("$LH --store replica get b").expect(0).stdout, "2");
+}
+
+#[test]
+fn outdated_clone_of_a_primary_accepts_a_restore() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; sed s/data/clone/ stack.toml > staging.toml
+        $LH put a 1; $LH maintain; cp -a data clone; $LH put b 1; $LH snapshot create backup; $LH put b 2; $LH maintain"#,
+    );
+    workspace.run("$LH --store staging.toml snapshot restore backup").expect(0);
+    assert_eq!(workspace.run("$LH --store staging.toml get b; $LH --store replica get b").stdout, "12");
+}
