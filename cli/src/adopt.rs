@@ -3,18 +3,18 @@
 mod detach;
 mod members;
 mod moved;
+mod older;
 mod previous;
 mod records;
 mod shared;
 mod unfinished;
 
 use clap::Args;
-use futures_util::future::join_all;
 use leasehold::{
-    Error, OpenStack, Stack, Store,
-    layers::{MirrorOptions, MoveOptions, TierPassOptions, TieredStore},
+    OpenStack, Stack, Store,
+    layers::MoveOptions,
     log::Log,
-    safety::{Frame, Identity, Membership, Refusal, Role, SNAPSHOT_HISTORY},
+    safety::{Frame, Identity, Membership, Role, SNAPSHOT_HISTORY},
 };
 use serde_json::json;
 
@@ -29,17 +29,19 @@ pub(crate) use self::{
 };
 use self::{
     members::{accept_mixed_clones, refuse_empty, refuse_read_only, renew_clone_ids},
+    older::{check_ages, check_cold_values, sync_older},
     records::Records,
     shared::{check_shared, find_later_write, print_takeovers, record_cold_names},
 };
 use crate::{
+    atomic,
     data::destination::refuse_uncombined,
-    exit::{CliError, EXIT_FAILED},
+    exit::CliError,
     ids::SkipIds,
     layer_check,
     log::check_all_logs,
-    mirror::copy_keys,
-    old_copy, opened_stores, output, routes,
+    opened_stores, output, routes,
+    snapshot::has_original,
     store::{is_clone, is_trial, require_url},
 };
 
@@ -151,6 +153,13 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
         Some(refusal) if !accept_older => return Err(refusal),
         refusal => refusal.is_some(),
     };
+    Box::pin(atomic::warn_of_first_write(&stack)).await;
+    if has_clone && Box::pin(has_original(&stack)).await {
+        output::print_note(
+            "the original still exists; if this store replaces it, rename it, so that no old program or backup job \
+             continues there",
+        );
+    }
     if !dry_run {
         if let Some(adoption) = &adoption {
             adoption.begin().await?;
@@ -297,71 +306,6 @@ async fn refuse_member(stack: &Stack, store: &Store) -> Result<(), CliError> {
         }
     }
     Ok(())
-}
-
-/// Returns `true` if a shared store has seen a later state. Fails then, unless `accepts_older`.
-async fn check_ages(opened: &OpenStack, logs: &[Log], accepts_older: bool) -> Result<bool, CliError> {
-    let mut ages = old_copy::ages_of_leaders(opened).await;
-    ages.extend(join_all(logs.iter().map(|log| log.check_age_of_blocks())).await);
-    for partitioned in &opened.partitioned {
-        // This fails if the table hides a key, which no option can accept.
-        let options = MoveOptions::default().dry_run(true).accept_table(true);
-        ages.push(match accepts_older {
-            true => Box::pin(partitioned.run_moves(options)).await.map(drop),
-            false => partitioned.check_age().await,
-        });
-    }
-    let is_accepted = |error: &&Error| accepts_older && Refusal::of(error) == Some(Refusal::OldCopy);
-    match ages.iter().filter_map(|age| age.as_ref().err()).find(|error| !is_accepted(error)) {
-        Some(error) => Err(error.clone().into()),
-        None => Ok(ages.iter().any(Result::is_err)),
-    }
-}
-
-/// Makes the replicas follow older primaries, which an ordinary sync refuses. Then raises the ids.
-async fn sync_older(stack: &Stack, skip_ids: SkipIds) -> Result<(), CliError> {
-    let opened = opened_stores::add(stack.open_as_member().await?);
-    let options = MirrorOptions::default().keep_trash().accept_older_home();
-    let mut synced = Ok(());
-    for mirror in &opened.mirrors {
-        match copy_keys(mirror, options, false).await {
-            Ok(report) => {
-                report.warnings.iter().for_each(|warning| output::print_note(warning));
-                if !report.problems.is_empty() {
-                    let message = format!("the store was adopted, but {}", report.problems.join("; "));
-                    synced = Err(CliError::new(EXIT_FAILED, message));
-                }
-            }
-            Err(error) => synced = Err(error),
-        }
-    }
-    Box::pin(skip_ids.raise_above_kept(stack, &opened)).await.and(synced)
-}
-
-/// Warns of cold values that the adopted hot store lacks, as an incomplete copy does.
-///
-/// Fails if it `is_older`, and a later run has deleted cold values that it still refers to.
-async fn check_cold_values(tiered: &TieredStore, is_older: bool) -> Result<(), CliError> {
-    let stats = tiered.run_with(TierPassOptions::default().dry_run(true)).await?.stats;
-    if stats.kept + stats.swept > 0 {
-        output::print_error(&format!(
-            "warning: no key refers to {} in the cold store, which a tier run deletes after the grace period; if the \
-             hot store may lack keys, see `leasehold tier recover --help` before that",
-            output::values(stats.kept + stats.swept)
-        ));
-    }
-    match stats.missing {
-        _ if !is_older => Ok(()),
-        0 => Ok(()),
-        missing => Err(CliError::new(
-            EXIT_FAILED,
-            format!(
-                "the store was adopted, but the cold store lacks {}; run `leasehold tier recover` for the later \
-                 values, or restore the keys that `leasehold check` names, and run this command again",
-                output::values(missing)
-            ),
-        )),
-    }
 }
 
 /// Makes each shared store refuse all other clones from now on.

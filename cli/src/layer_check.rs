@@ -11,7 +11,7 @@ use leasehold::{
     safety::{Encoding, FOLDER, Frame, InternalFolder, MissingKey, SNAPSHOT_HISTORY},
 };
 
-use crate::{atomic, data::stored_form::frame_of, exit::CliError, output};
+use crate::{data::stored_form::frame_of, exit::CliError, output};
 
 /// The number of keys that show the layers of the programs.
 pub(crate) const MAX_SAMPLED_KEYS: usize = 100;
@@ -118,7 +118,6 @@ pub(crate) async fn for_takeover(stack: &Stack) -> Result<(), CliError> {
     Box::pin(stack.check_keys_are_current()).await?;
     Box::pin(stack.check_further_layers()).await?;
     for_raised_ids(stack).await?;
-    Box::pin(atomic::warn_of_first_write(stack)).await;
     for_key(stack).await
 }
 

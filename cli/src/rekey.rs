@@ -186,8 +186,9 @@ async fn refuse_shared(repository: &Stack, stack: &Stack) -> Result<(), CliError
             && !snapshot.is_only_of(&by_url).await?
         {
             return Err(CliError::usage(format!(
-                "{repository} has snapshots of another store, such as {} of {}, so nothing was written; name that \
-                 store with --store, or give the new key to all users of the repository and then add --force",
+                "{repository} has snapshots of another store, such as {} of {}, so nothing was written; check its \
+                 URL, because staging needs its own (if all its backup jobs have the new key, name that store with \
+                 --store, or add --force)",
                 snapshot.id, snapshot.source
             )));
         }

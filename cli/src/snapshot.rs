@@ -174,7 +174,7 @@ pub(crate) async fn has_unfinished_restore(stack: &Stack) -> bool {
 }
 
 /// Returns `true` if a store of `stack` was cloned from one that is still in use, as for staging.
-async fn has_original(stack: &Stack) -> bool {
+pub(crate) async fn has_original(stack: &Stack) -> bool {
     stack.check_originals_are_gone("", true).await.is_err_and(|error| error.kind() == ErrorKind::InvalidInput)
 }
 

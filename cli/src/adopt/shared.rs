@@ -170,7 +170,7 @@ impl Shared {
         Err(CliError::usage(format!(
             "{} {reason}, and a takeover would stop the original, so nothing was changed; for a second store, \
              such as staging, write the URL of a clone in its place, made after a `leasehold maintain` of \
-             the original; after a move, {after_move}",
+             the original; after a move or a restore, {after_move}",
             self.name
         )))
     }

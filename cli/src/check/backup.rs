@@ -146,7 +146,8 @@ impl Backup {
                     old.id,
                     output::values(old.values)
                 ),
-                "check that its disk is mounted; if it was replaced on purpose, prune its snapshots",
+                "check that its disk is mounted; that snapshot can have the only copy of some values, so restore it \
+                 into a new store before you prune it",
             );
         }
         for layer in

@@ -139,6 +139,9 @@ impl RestoreArgs {
         }
         if self.regions.is_empty() && !self.read_only {
             output::print_note(
+                "if the old primary still exists, keep it; it can have writes that no replica received",
+            );
+            output::print_note(
                 "if the replicas lack all ids of a namespace, run `leasehold adopt` with its stack file",
             );
         }

@@ -118,16 +118,17 @@ impl CreateArgs {
         if let Some(other) = other_user.as_ref().filter(|_| !self.change_encoding) {
             Box::pin(refuse_successor(other, &stack, &source, "--change-encoding")).await?;
         }
+        let last_user = repository.user_of_another_encoding(None).await?;
         if !self.change_encoding
             && let Ok(Some(id)) = repository_stack.find_differing_key(&stack)
-            && repository.user_of_another_encoding(None).await?.is_some()
+            && last_user.is_some()
         {
             return Err(CliError::usage(format!(
                 "key {id:?} has other bytes in the repository than in the store, so nothing was written; check the \
                  names of its files, and add --change-encoding only if the repository shall have a key of its own"
             )));
         }
-        if repository_stack.encrypts() && repository.user_of_another_encoding(None).await?.is_some() {
+        if repository_stack.encrypts() && last_user.is_some() {
             // The catalog receives the new key, and no other host could read it with a wrong one.
             layer_check::for_key_of_job(if stack.encrypts() { &stack } else { &repository_stack }).await?;
         } else if !stack.is_read_only() && doubt.is_none() {
@@ -199,7 +200,7 @@ impl CreateArgs {
         if snapshot.values == 0 && snapshot.is_complete() {
             output::print_error("warning: the store has no values; check its URL");
         }
-        warn_of_new_encoding(other_user);
+        warn_of_new_encoding(other_user.or(last_user));
         if snapshot.is_of_a_copy() && doubt.is_none() {
             output::print_error(
                 "warning: the store is a clone, so its snapshots are kept apart from those of the original; if it \

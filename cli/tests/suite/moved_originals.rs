@@ -75,3 +75,10 @@ fn move_inside_of_a_primary_names_the_next_step() {
     workspace.run("$LH maintain; rm -r data").expect(0);
     workspace.run("$LH mirror restore drill.toml").expect_error(2, "still exists");
 }
+
+#[test]
+fn adopt_mentions_an_original_that_still_exists() {
+    let workspace = workspace(r#"stack stack.toml "'data'"; $LH put a 1; $LH maintain; cp -a data new"#);
+    assert!(workspace.run("$LH adopt new --dry-run").expect(0).stderr.contains("still exists"));
+    assert!(!workspace.run("mv data away; $LH adopt new").expect(0).stderr.contains("still exists"));
+}

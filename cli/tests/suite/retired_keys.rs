@@ -127,7 +127,7 @@ fn outdated_host_that_wrote_last_does_not_rekey() {
         "{ENCRYPTED}; encrypted both.toml fs:data 1 2; encrypted stack.toml fs:data 2 1
         $LH --store both.toml put a 1; $LH put b 2; $LH --store both.toml put c 3"
     ));
-    workspace.run("$LH --store both.toml rekey").expect_error(2, "programs have changed");
+    workspace.run("$LH --store both.toml rekey").expect_error(2, "seem to have changed");
     workspace.run("$LH rekey").expect(0);
 }
 

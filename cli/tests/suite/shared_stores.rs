@@ -355,3 +355,15 @@ fn check_of_a_snapshot_that_lacked_a_layer_fails() {
     assert!(workspace.run("$LH check --repository backup").expect(4).stderr.contains("layer compress"));
     workspace.run("$LH snapshot create backup; $LH check --repository backup").expect(0);
 }
+
+#[test]
+fn first_snapshot_with_a_new_key_warns_its_own_store() {
+    let workspace = Workspace::new(&format!(
+        "{ENCRYPTED}; encrypted old.toml fs:backup 1; encrypted new.toml fs:backup 2 1
+        $LH init backup; $LH --store data put a 1; $LH --store data snapshot create old.toml"
+    ));
+    for is_first in [true, false] {
+        let created = workspace.run("$LH --store data snapshot create new.toml").expect(0);
+        assert_eq!(created.stderr.contains("needs the new key"), is_first, "{created:?}");
+    }
+}
