@@ -94,8 +94,7 @@ impl KeptValues {
 
     /// Stores a copy of the value of `key`, and waits until it is durable.
     pub(super) async fn keep(&self, key: &Key, object: Object) -> Result<()> {
-        // The clock of a restored machine can be behind, which would shorten the grace period.
-        let since = self.now().max(object.metadata.modified.map_or(0, seconds));
+        let since = self.start_for(object.metadata.modified);
         let name = format!("{}{since:012}-{}", self.kept, &self.store.environment().random_id()[..16]);
         // A conditional write is not delayed, so its failure cannot reach another task's flush.
         let content = self.store.put(format!("{name}{CONTENT}"), object.body).if_absent();
@@ -108,7 +107,9 @@ impl KeptValues {
     /// Starts the grace period of `key`, unless it has started already.
     pub(super) async fn defer(&self, key: &Key) -> Result<()> {
         let name = format!("{}{:032x}", self.deferred, fnv1a(key.as_bytes()));
-        let note = Note { format: FORMAT, key: key.as_str().to_owned(), since: self.now() };
+        // A damaged value needs its grace period, too.
+        let since = self.start_for(self.store.head(key).await.ok().flatten().and_then(|it| it.modified));
+        let note = Note { format: FORMAT, key: key.as_str().to_owned(), since };
         match self.store.put(name, Json(note)).if_absent().await {
             Err(error) if !error.is_conflict() => Err(error),
             _ => Ok(()),
@@ -161,8 +162,11 @@ impl KeptValues {
         self.store.list(prefix).stream().try_filter_map(read).boxed()
     }
 
-    fn now(&self) -> u64 {
-        seconds(self.store.environment().clock.wall())
+    /// Returns the start of a grace period, which is not before the write of its value.
+    ///
+    /// The clock of a restored machine can be behind, which would shorten the period.
+    fn start_for(&self, written: Option<SystemTime>) -> u64 {
+        seconds(self.store.environment().clock.wall()).max(written.map_or(0, seconds))
     }
 }
 
