@@ -298,7 +298,7 @@ async fn dispatch(mut cli: Cli) -> Result<u8, CliError> {
     if let Some(url) = &url
         && !matches!(cli.command, Command::Init(_) | Command::Migrate(_) | Command::Routes(_))
     {
-        Box::pin(data::destination::refuse_unstarted_migration(url)).await?;
+        Box::pin(data::destination::refuse_accidental_combination(url)).await?;
     }
     match cli.command {
         Command::Init(arguments) => {

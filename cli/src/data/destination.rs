@@ -66,15 +66,17 @@ pub(crate) async fn refuse_uncombined(stack: &Stack) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Refuses to start a migration by accident, because its old store then accepts no writes.
+/// Refuses to combine a store by accident, because it then refuses some uses of its own URL.
 ///
-/// That is the case with a read-only stack, and after a cancellation.
-pub(crate) async fn refuse_unstarted_migration(url: &str) -> Result<(), CliError> {
+/// That is the case with a read-only stack, and after the cancellation of a migration.
+pub(crate) async fn refuse_accidental_combination(url: &str) -> Result<(), CliError> {
     // The command reports an invalid store if it needs one.
     let Ok(stack) = Stack::from_url(url) else { return Ok(()) };
     for combined in inner_first(&stack) {
-        let Some((_, new)) = combined.members().into_iter().find(|(role, _)| role == "new") else { continue };
         let is_cancelled = async {
+            let Some((_, new)) = combined.members().into_iter().find(|(role, _)| role == "new") else {
+                return Ok(false);
+            };
             Release::has_cancelled(&new.clone().without_writes().open_as_member().await?.store).await
         };
         if stack.is_read_only() || is_cancelled.await.unwrap_or(false) {

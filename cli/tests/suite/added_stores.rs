@@ -64,3 +64,21 @@ fn dry_run_refuses_a_path_that_cannot_become_a_store() {
         }
     }
 }
+
+#[test]
+fn read_only_command_combines_no_store_with_values() {
+    for store in [
+        "{ home = 'data', copies = ['other'] }",
+        "{ partitions = ['data', 'other'] }",
+        "{ hot = 'data', cold = 'other' }",
+    ] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{store}" '{{ read-only = {{}} }}'; $LH --store data put a 1; $LH init other"#
+        ));
+        workspace.run("$LH ls").expect_error(2, "not combined");
+        assert_eq!(
+            workspace.run("$LH --store data maintain >&2; $LH init >&2; $LH get a").expect(0).stdout,
+            "1"
+        );
+    }
+}
