@@ -209,18 +209,6 @@ async fn deferred_value_is_deleted_only_if_due_and_unused() {
 }
 
 #[tokio::test]
-async fn clock_that_is_behind_starts_no_grace_before_the_write() {
-    let [decider, target] = &stores();
-    target.put("a", "value").await.unwrap();
-    let written = target.head("a").await.unwrap().unwrap().modified.unwrap();
-    let last_week = leasehold_testkit::with_wall_time(move || written - Duration::from_secs(7 * 86_400));
-    let gate = open(decider, &target.clone().with_environment(last_week)).await.unwrap();
-    gate.defer(&key("a")).await.unwrap();
-    let deferred = gate.kept().deferred().try_next().await.unwrap().unwrap();
-    assert!(deferred.since + Duration::from_secs(1) > written);
-}
-
-#[tokio::test]
 async fn dry_run_writes_nothing() {
     let [decider, target] = &stores();
     target.put("a", "value").await.unwrap();

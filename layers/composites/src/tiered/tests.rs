@@ -5,7 +5,8 @@ mod promotion;
 
 use std::time::Duration;
 
-use leasehold_core::{Attributes, Capability, Change, ErrorKind, Store};
+use futures_util::TryStreamExt;
+use leasehold_core::{Attributes, Capability, Change, ErrorKind, Store, safety::KeptValues};
 use leasehold_layers::{Batch, Fault, FaultInjection, OperationKind};
 use leasehold_memory::Memory;
 
@@ -302,4 +303,18 @@ async fn pass_frees_a_hot_store_that_accepts_no_record() {
         size += 10;
     }
     assert_eq!(tiered.run().await.unwrap().moved, 2);
+}
+
+#[tokio::test]
+async fn clock_that_is_behind_starts_no_grace_before_the_write() {
+    let (hot, cold) = (memory(), memory());
+    let tiered = eager(&hot, &cold).open().await.unwrap();
+    tiered.store().put("a", vec![1; 1000]).await.unwrap();
+    let written = hot.head("a").await.unwrap().unwrap().modified.unwrap();
+    tiered.run().await.unwrap();
+    tiered.store().delete("a").await.unwrap();
+    let last_week = leasehold_testkit::with_wall_time(move || written - Duration::from_secs(7 * 86_400));
+    eager(&hot, &cold.clone().with_environment(last_week)).open().await.unwrap().run().await.unwrap();
+    let mut deferred = KeptValues::open(&cold, "tier").await.unwrap().deferred();
+    assert!(deferred.try_next().await.unwrap().unwrap().since + Duration::from_secs(1) > written);
 }
