@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use futures_util::TryStreamExt;
 use indicatif::HumanBytes;
 use leasehold::{
-    ByteRange, Entry, Stack, Store,
+    ByteRange, Entry, ErrorKind, Stack, Store,
     safety::InternalFolder,
     snapshots::{Snapshot, SnapshotProgress, SnapshotRepository},
 };
@@ -122,11 +122,19 @@ impl Backup {
         let Some(snapshot @ Snapshot { id, values, bytes, .. }) = self.newest_complete() else {
             return Ok(());
         };
+        let undecryptable = if self.is_encrypted { self.decrypt_all().await.err() } else { None };
         let mut earlier = self.snapshots.iter().take_while(|earlier| earlier.id != *id);
         if let Some((old, key)) = earlier.find_map(|it| Some((&it.id, it.missing.encryption_key.as_ref()?))) {
             part.warning(
                 format!("Older snapshots, such as {old}, need the missing encryption key {key:?}"),
                 "keep that key, add it at the end of `keys`, and run leasehold rekey with this repository",
+            );
+        } else if let Some(error) = undecryptable.as_ref().filter(|error| error.kind() == ErrorKind::Corrupt)
+        {
+            part.warning(
+                "Some data in the repository cannot be decrypted, so older snapshots may not restore"
+                    .to_owned(),
+                format!("check the files of all its keys ({error})"),
             );
         }
         if *values == 0 {
@@ -158,8 +166,7 @@ impl Backup {
             part.problem(fact, "run leasehold snapshot create with this stack file");
         }
         // Only the index shows whether this snapshot needs an object that has another key.
-        let reads_all =
-            reads_all || self.may_lack_cold_data || self.is_encrypted && !self.can_decrypt_all().await;
+        let reads_all = reads_all || self.may_lack_cold_data || undecryptable.is_some();
         let progress = SnapshotProgress::default();
         let verify = Box::pin(async {
             match reads_all {
@@ -197,8 +204,8 @@ impl Backup {
         self.snapshots.iter().rfind(|snapshot| snapshot.is_complete())
     }
 
-    /// Returns `true` if the first byte of each object in the repository can be read.
-    async fn can_decrypt_all(&self) -> bool {
+    /// Reads the first byte of each object in the repository.
+    async fn decrypt_all(&self) -> leasehold::Result<()> {
         let read = |entry: Entry| async move {
             match self.store.get(&entry.key).range(ByteRange::Bounded(0, 1)).await? {
                 Some(object) => object.bytes().await.map(drop),
@@ -206,7 +213,7 @@ impl Backup {
             }
         };
         let entries = self.store.list(format!("{}/", InternalFolder::Snapshots.name())).stream();
-        entries.try_for_each_concurrent(MAX_CONCURRENT_READS, read).await.is_ok()
+        entries.try_for_each_concurrent(MAX_CONCURRENT_READS, read).await
     }
 }
 

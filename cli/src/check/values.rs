@@ -1,12 +1,12 @@
 //! Lists all keys of a store, and reads their values.
 
-use std::{cell::Cell, future::ready, pin::pin};
+use std::{cell::Cell, cmp::Ordering, future::ready, pin::pin, time::SystemTime};
 
 use futures_util::TryStreamExt;
 use indicatif::HumanBytes;
 use leasehold::{
     Entry, Key, OmittedNames, Result, Store,
-    safety::{Frame, InternalFolder, Membership, SNAPSHOT_HISTORY},
+    safety::{Encoding, Frame, InternalFolder, Membership, SNAPSHOT_HISTORY},
 };
 
 use super::Part;
@@ -31,10 +31,12 @@ pub(super) async fn check(
     let (omitted, listed, reads) = (OmittedNames::default(), Cell::new(0), Cell::new(reads_all));
     let (mut values, mut bytes, mut unreadable, mut first_error) = (0, 0, Vec::new(), None);
     let (mut is_empty, mut encoded, mut encoded_record, mut members) = (true, None, None, Vec::new());
+    let mut ends = OldestAndNewest::default();
     let walk = async {
         let entries = store.list("").count_omitted(&omitted).stream();
         let entries = entries.try_filter(|entry| ready(!is_below_layers(&entry.key))).map_ok(|entry| {
             visit(&entry);
+            ends.add(&entry);
             listed.set(listed.get() + 1);
             let is_read = reads.get();
             async move {
@@ -68,6 +70,9 @@ pub(super) async fn check(
     };
     let result = Progress::of_keys("keys checked").follow(walk, || listed.get()).await;
     part.checked(format!("listed {}", output::count(listed.get(), "key", "keys")));
+    if !reads_all && Encoding::of(store).encrypts() {
+        ends.check_keys(part, store).await;
+    }
     // A mistyped prefix of a bucket is an empty store.
     if result.is_ok() && is_empty {
         part.warning("The store has no keys".to_owned(), "check its URL");
@@ -118,6 +123,32 @@ pub(super) async fn check(
         ));
     }
     result
+}
+
+/// The two values that most likely need a key from before or after a rotation.
+#[derive(Default)]
+struct OldestAndNewest([Option<(SystemTime, Key)>; 2]);
+
+impl OldestAndNewest {
+    fn add(&mut self, Entry { key, metadata, .. }: &Entry) {
+        let Some(time) = metadata.modified else { return };
+        for (end, beyond) in self.0.iter_mut().zip([Ordering::Less, Ordering::Greater]) {
+            if end.as_ref().is_none_or(|(known, _)| time.cmp(known) == beyond) {
+                *end = Some((time, key.clone()));
+            }
+        }
+    }
+
+    async fn check_keys(self, part: &mut Part, store: &Store) {
+        for (_, key) in self.0.into_iter().flatten() {
+            if let Err(error) = store.head(&key).await {
+                return part.problem(
+                    format!("Values such as {key:?} cannot be read"),
+                    CliError::from(error).message,
+                );
+            }
+        }
+    }
 }
 
 /// Reads all values of a store that a trial has filled below its layers. Fails at the first error.

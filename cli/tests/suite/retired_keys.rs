@@ -1,6 +1,9 @@
 //! Timers whose stack file is from before a `rekey`.
 
-use crate::workspace::{ENCRYPTED, Workspace};
+use crate::{
+    second_generation::workspace,
+    workspace::{ENCRYPTED, Workspace},
+};
 
 /// Returns a workspace in which the store of `stack.toml` has changed from key 1 to key 2.
 ///
@@ -216,7 +219,7 @@ fn store_with_verify_above_encrypt_is_rekeyed() {
 
 #[test]
 fn write_without_any_key_of_the_values_warns() {
-    let workspace = crate::second_generation::workspace(
+    let workspace = workspace(
         r#"stack old.toml "'data'" "$secret"; sed 's/"1"/"2"/' old.toml > stack.toml; $LH put a 1"#,
     );
     assert!(workspace.run("$LH --store old.toml put b 1").expect(0).stderr.contains(r#"need the key "2""#));
@@ -513,4 +516,25 @@ fn check_reports_the_missing_key_of_an_older_snapshot() {
     assert!(workspace.run(check).expect(1).stderr.contains("Older snapshots"));
     let repair = "encrypted both.toml backup 2 1; $LH rekey both.toml";
     workspace.run(&format!("{ENCRYPTED}; {repair}; {check}")).expect(0);
+}
+
+#[test]
+fn check_without_read_finds_a_key_that_was_left_out() {
+    let workspace = workspace(&format!(
+        "{ENCRYPTED}; encrypted stack.toml data 1; $LH put b 1; encrypted stack.toml data 2 1; $LH put a 1; $LH check"
+    ));
+    for key in [1, 2] {
+        let checked = workspace.run(&format!("{ENCRYPTED}; encrypted stack.toml data {key}; $LH check"));
+        assert!(checked.expect(4).stderr.contains("which is missing"));
+    }
+}
+
+#[test]
+fn check_warns_of_a_wrong_file_for_an_old_repository_key() {
+    let workspace = workspace(&format!(
+        r#"{ENCRYPTED}; stack stack.toml "'data'"; $LH put a 1
+        for keys in 1 '2 1'; do encrypted backup.toml backup $keys; $LH snapshot create backup.toml; done
+        $LH check --repository backup.toml; printf %064d 3 > key1"#
+    ));
+    assert!(workspace.run("$LH check --repository backup.toml").expect(1).stderr.contains("older snapshots"));
 }
