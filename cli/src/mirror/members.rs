@@ -55,6 +55,11 @@ impl SetCopiesArgs {
         }
         warn_of_plain_followers(&stack);
         output::print_line("stop copying to all other stores, and leave their values in place")?;
+        output::print_note(&format!(
+            "this changes the replicas of {}; restart all its programs and jobs with this stack file afterwards, \
+             because a file with a removed replica is refused",
+            home.store
+        ));
         if self.dry_run {
             return Ok(0);
         }
@@ -62,7 +67,6 @@ impl SetCopiesArgs {
             Identity::adopt(&trial).await?;
         }
         let mirror = plan.run().await?;
-        output::print_note("restart all programs with this stack file, so that they copy to these stores");
         run_pass(&mirror, MirrorOptions::default().keep_trash(), false, false).await
     }
 }

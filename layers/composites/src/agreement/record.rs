@@ -133,6 +133,14 @@ impl Record {
             );
             return Err(Error::invalid_input(message).with_store(member.store));
         }
+        if other.role == Role::Home
+            && other.origin() == self.origin()
+            && other.generation() > self.generation()
+        {
+            let message = "the primary has removed this replica, or the replica is an old copy; use the current stack \
+                           file, or to return to this one, run `leasehold mirror set-copies` with it";
+            return Err(Error::invalid_input(message).with_store(member.store));
+        }
         if other.id != self.id {
             let message = format!(
                 "the stores used as {} and as {} do not belong together; check all URLs, and that all file \
