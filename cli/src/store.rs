@@ -29,11 +29,14 @@ pub(crate) const BEHIND_SERVER: &str = "the replicas and tiers behind a server; 
 #[derive(Args, Debug)]
 pub(crate) struct StackArg {
     /// The stack file or the store, instead of --config or --store
-    #[arg(value_name = "STACK")]
+    #[arg(id = Self::ID, value_name = "STACK")]
     file: Option<String>,
 }
 
 impl StackArg {
+    /// The name under which the parser has this argument, in any command.
+    pub(crate) const ID: &str = "stack";
+
     /// Returns the argument, or else the `url` of the global options. Fails if both are missing.
     pub(crate) fn or(&self, url: Option<String>) -> Result<String, CliError> {
         require_url(self.file.clone().or(url))

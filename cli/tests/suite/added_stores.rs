@@ -76,9 +76,24 @@ fn read_only_command_combines_no_store_with_values() {
             r#"stack stack.toml "{store}" '{{ read-only = {{}} }}'; $LH --store data put a 1; $LH init other"#
         ));
         workspace.run("$LH ls").expect_error(2, "not combined");
+        for command in ["mirror status", "partitions status", "tier status"] {
+            workspace.run(&format!("$LH --store data {command} stack.toml")).expect_error(2, "not combined");
+        }
+        workspace.run("$LH check data").expect(0);
         assert_eq!(
             workspace.run("$LH --store data maintain >&2; $LH init >&2; $LH get a").expect(0).stdout,
             "1"
         );
     }
+}
+
+#[test]
+fn file_with_a_removed_replica_names_the_way_back() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a 1; $LH maintain
+        sed s/replica/other/ stack.toml > staging.toml"#,
+    );
+    assert!(workspace.run("$LH mirror set-copies staging.toml").expect(0).stderr.contains("/data; restart"));
+    workspace.run("$LH get a").expect_error(2, "has removed this replica");
+    workspace.run("$LH mirror set-copies; $LH check --read").expect(0);
 }
