@@ -60,6 +60,9 @@ pub(crate) struct SavedValue {
     /// The [time of the write](crate::rollback::write_time), in a snapshot without an identity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) modified: Option<u64>,
+    /// The number of messages that a log has received, in a snapshot without an identity.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) appended: Option<u64>,
 }
 
 /// Removes the attributes with which stores remember something about a value. An ended migration

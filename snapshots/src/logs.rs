@@ -9,7 +9,7 @@ use futures_util::stream::{StreamExt, TryStreamExt};
 use leasehold_core::{Attributes, Body, BoxStream, Bytes, Key, Result, Store, Version};
 use leasehold_log::{
     Opener,
-    backup::{EarlyOffsets, Import, ImportStart, LogKey, SegmentName, export},
+    backup::{EarlyOffsets, Import, ImportStart, LogKey, SegmentName, count_appended, export},
 };
 
 use crate::{
@@ -34,6 +34,7 @@ pub(crate) fn placeholder(key: Key, version: Version) -> SavedValue {
         stamp: None,
         frame: None,
         modified: None,
+        appended: None,
     }
 }
 
@@ -73,6 +74,11 @@ impl LogArchiver<'_> {
         let size = Arc::new(AtomicU64::new(0));
         let counter = Arc::clone(&size);
         self.offsets.read_beside(self.source, folder).await?;
+        // Only a snapshot without an identity has times, and needs this evidence of a rollback.
+        let appended = match settings.modified {
+            Some(_) => count_appended(self.source, folder, self.opener).await?,
+            None => None,
+        };
         let chunks =
             export(self.source, folder, copied, &self.offsets, self.opener).await?.inspect_ok(move |chunk| {
                 counter.fetch_add(chunk.len() as u64, Ordering::Relaxed);
@@ -81,7 +87,7 @@ impl LogArchiver<'_> {
         let data = format!("{}/{}", self.snapshot, self.repository.environment().random_id());
         self.repository.put(data_key(&data), body).await?;
         let (size, crc64) = (size.load(Ordering::Relaxed), checksum.get());
-        Ok(SavedValue { size, crc64, data, ..settings.clone() })
+        Ok(SavedValue { size, crc64, data, appended, ..settings.clone() })
     }
 }
 

@@ -9,6 +9,7 @@ use crate::{
     Snapshot, UnfinishedSnapshot,
     catalog::{CATALOG, Catalog},
     index::{INDEXES, read_part},
+    rollback::find_undone,
     sharing::check_has_layers,
 };
 
@@ -90,11 +91,34 @@ pub(crate) async fn repair(store: &Store, is_dry_run: bool, key_is_lost: bool) -
         _ if is_dry_run => return Ok(found),
         _ => {}
     }
+    let undone = find_rollbacks(store, catalog, &found, &indexes).await?;
     if is_damaged {
         Catalog::replace_damaged(store, is_lost).await?;
     }
-    Catalog::change(store, |catalog| Ok(catalog.recover(&found))).await?;
+    let recover = |catalog: &mut Catalog| {
+        let is_changed = catalog.recover(&found);
+        Ok(undone.iter().filter(|id| catalog.set_undone(id)).count() > 0 || is_changed)
+    };
+    Catalog::change(store, recover).await?;
     Ok(found)
+}
+
+/// Returns the ids of the snapshots before a rollback. Only the lost catalog has marked them.
+async fn find_rollbacks(
+    store: &Store,
+    mut catalog: Catalog,
+    found: &[Snapshot],
+    last_parts: &BTreeMap<String, Entry>,
+) -> Result<Vec<String>> {
+    catalog.recover(found);
+    let (end_of, mut undone) = (|old: &Snapshot| last_parts.get(&old.id)?.metadata.modified, Vec::new());
+    for new in found {
+        // Of two snapshots that overlap, either one can have the later value.
+        let is_earlier = |old: &&Snapshot| old.started < new.started && end_of(old) <= Some(new.started);
+        let earlier = Vec::from_iter(catalog.snapshots.iter().filter(is_earlier));
+        undone.extend(find_undone(store, &earlier, new).await?.map(str::to_owned));
+    }
+    Ok(undone)
 }
 
 /// Returns the snapshot whose index ends with `last`, and whether that part can be read.

@@ -1,7 +1,8 @@
 //! Finds that a read-only store has gone back in time between two snapshots.
 //!
 //! Its backup job can leave no [stamps](crate::origin). The evidence is a value that has changed,
-//! and has an earlier time than before. A missing key is none, because it may have been deleted.
+//! and has an earlier time than before, or a log that ends earlier. A missing key is none, because
+//! it may have been deleted.
 
 use std::time::SystemTime;
 
@@ -10,6 +11,7 @@ use leasehold_core::{Metadata, Result, Store};
 use crate::{
     Snapshot,
     histories::{any_common_key, precedes},
+    index::SavedValue,
 };
 
 /// Returns the time of a value in microseconds since 1970, on the clock of its store.
@@ -30,10 +32,15 @@ pub(crate) async fn find_undone<'a>(
         has_times(old) && old.is_complete() && old.source == new.source && !old.is_apart_from(new)
     };
     let Some(old) = earlier.iter().rfind(is_previous).filter(|_| has_times(new)) else { return Ok(None) };
-    // A value that has moved between underlying stores has the time of another clock.
-    let has_older_value = any_common_key(repository, old, new, |old, new| {
-        old.crc64 != new.crc64 && new.modified.is_some() && new.modified < old.modified
-    });
-    let is_undone = has_older_value.await? && precedes(repository, old, std::slice::from_ref(new)).await?;
+    let is_undone = any_common_key(repository, old, new, has_gone_back).await?
+        && precedes(repository, old, std::slice::from_ref(new)).await?;
     Ok(is_undone.then_some(&old.id))
+}
+
+fn has_gone_back(old: &SavedValue, new: &SavedValue) -> bool {
+    let is_lower = |new: Option<u64>, old| new.is_some() && new < old;
+    // A value that has moved between underlying stores has the time of another clock.
+    let is_older_value = old.crc64 != new.crc64 && is_lower(new.modified, old.modified);
+    // A log that was created again has another version of its settings.
+    is_older_value || old.version == new.version && is_lower(new.appended, old.appended)
 }

@@ -205,6 +205,7 @@ impl SnapshotWriter {
             stamp,
             frame,
             modified: None,
+            appended: None,
         };
         if size <= MAX_SMALL_BYTES {
             let content = body.bytes().await?;

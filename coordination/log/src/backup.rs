@@ -17,7 +17,7 @@ use std::ops::Range;
 use leasehold_core::{Bytes, Error, ErrorKind, Object, Result, Store};
 use serde::{Deserialize, Serialize};
 
-pub use export::{export, is_empty_archive};
+pub use export::{count_appended, export, is_empty_archive};
 pub use groups::EarlyOffsets;
 pub use import::{Import, ImportStart};
 

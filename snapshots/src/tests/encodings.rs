@@ -266,6 +266,13 @@ fn rollback_in_the_catalog_and_the_index_matches_the_sample() {
     assert!(snapshot.is_undone() && value.modified.is_some());
 }
 
+#[test]
+fn end_of_a_log_in_the_index_matches_the_sample() {
+    let sample = include_str!("../../../tests/samples/0.1.1/snapshot-log-end.json").trim_end();
+    let value: crate::index::SavedValue = serde_json::from_str(sample).unwrap();
+    assert_eq!((value.appended, &*serde_json::to_string(&value).unwrap()), (Some(3), sample));
+}
+
 #[tokio::test]
 async fn repair_with_the_right_key_corrects_one_with_a_wrong_key() {
     let [source, target, _] = stores();

@@ -66,6 +66,22 @@ pub async fn export(
     Ok(first.chain(partitions.try_flatten()).chain(stream::once(ready(Ok(record(&Frame::End))))).boxed())
 }
 
+/// Returns the sum of the end offsets of all partitions, or `None` if the log is not open.
+///
+/// While the settings stay the same, the sum falls only if the log loses its last messages.
+///
+/// # Errors
+/// Those of [`export`].
+pub async fn count_appended(store: &Store, folder: &str, opener: &Opener) -> Result<Option<u64>> {
+    let found = Log::find(store, folder).await?.filter(|(_, settings)| settings.state == State::Open);
+    let Some((log, settings)) = found else { return Ok(None) };
+    let mut sum = 0_u64;
+    for partition in log.with_opener(opener).all_partitions(&settings) {
+        sum = sum.saturating_add(Tail::at_end(&partition).await?.cursor.offset);
+    }
+    Ok(Some(sum))
+}
+
 /// Returns `true` if an archive with this size is that of a deleted log.
 pub fn is_empty_archive(bytes: u64) -> bool {
     bytes == record(&Frame::Start { settings: None }).len() as u64
