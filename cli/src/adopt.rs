@@ -40,7 +40,7 @@ use crate::{
     ids::SkipIds,
     layer_check,
     log::check_all_logs,
-    opened_stores, output, routes,
+    old_copy, opened_stores, output, routes,
     snapshot::has_original,
     store::{is_clone, is_trial, require_url},
 };
@@ -91,7 +91,8 @@ pub(crate) struct AdoptArgs {
     /// Take over shared stores although the original may exist; it never works with them again
     ///
     /// Routes, partitions, regions and migrations need it if only some of their stores are clones.
-    /// A clone with block stores always needs it.
+    /// A clone with block stores always needs it. So does --accept-older if the last sync or tier
+    /// run has a time in the future.
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -110,6 +111,9 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
     let may_take_over = force || adoption.as_ref().is_some_and(|adoption| adoption.is_unfinished);
     // Accepting stores of different clones already locks the original out.
     let shared = if accept_older { Box::pin(check_shared(&stack, may_take_over)).await? } else { Vec::new() };
+    if accept_older && !force {
+        Box::pin(old_copy::refuse_old_clock(&stack)).await?;
+    }
     if accept_older && Box::pin(accept_mixed_clones(&stack, dry_run)).await? && dry_run {
         // The stack does not open yet, so the rest of the plan is unknown.
         match json {

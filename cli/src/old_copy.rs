@@ -1,9 +1,13 @@
 //! Finds a store that has gone back in time, for commands that open no deletion guard.
 
 use futures_util::future::{join_all, try_join_all};
-use leasehold::{Key, OpenStack, Result, Stack, layers::MirrorOptions, safety::Refusal};
+use leasehold::{
+    Key, OpenStack, Result, Stack,
+    layers::MirrorOptions,
+    safety::{Gate, Refusal},
+};
 
-use crate::{exit::CliError, routes};
+use crate::{adopt::inner_first, exit::CliError, health::is_in_future, output, routes};
 
 /// Refuses a stack in which a store is older than another one has seen it. Writes nothing.
 ///
@@ -25,11 +29,7 @@ pub(crate) async fn refuse(stack: &Stack) -> Result<(), CliError> {
 /// A job that writes old values there would replace the later ones in the other stores.
 pub(crate) async fn refuse_older_values(stack: &Stack) -> Result<()> {
     let Ok(opened) = Box::pin(stack.clone().without_writes().open_as_member()).await else { return Ok(()) };
-    join_all(opened.tiered.iter().map(|tiered| tiered.check_age()))
-        .await
-        .into_iter()
-        .find(is_old)
-        .transpose()?;
+    check_hot_stores(&opened).await?;
     for mirror in &opened.mirrors {
         // A primary that the deletion guard refuses changes no replica.
         if is_old(&mirror.check_age().await) {
@@ -38,6 +38,37 @@ pub(crate) async fn refuse_older_values(stack: &Stack) -> Result<()> {
         let synced = Box::pin(mirror.run_with(MirrorOptions::default().dry_run())).await.map(drop);
         if is_old(&synced) {
             return synced;
+        }
+    }
+    Ok(())
+}
+
+/// Refuses an outdated hot store, in which a key with a later cold value looks absent.
+pub(crate) async fn refuse_hot_store(stack: &Stack) -> Result<()> {
+    let Ok(opened) = Box::pin(stack.clone().without_writes().open_as_member()).await else { return Ok(()) };
+    check_hot_stores(&opened).await
+}
+
+async fn check_hot_stores(opened: &OpenStack) -> Result<()> {
+    let ages = join_all(opened.tiered.iter().map(|tiered| tiered.check_age())).await;
+    ages.into_iter().find(is_old).unwrap_or(Ok(()))
+}
+
+/// Refuses to accept an old copy on a machine whose clock has gone back with it.
+///
+/// The grace period of the later values would end as soon as the clock is set.
+pub(crate) async fn refuse_old_clock(stack: &Stack) -> Result<(), CliError> {
+    for (_, member) in inner_first(&stack.clone().without_writes()).into_iter().flat_map(Stack::members) {
+        // The command itself reports a store that fails.
+        if let Ok(OpenStack { store, .. }) = member.open_as_member().await
+            && let Ok(Some(time)) = Gate::last_checkpoint(&store).await
+            && is_in_future(time)
+        {
+            return Err(CliError::usage(format!(
+                "{store} was last maintained at {}, which is ahead of this clock, so nothing was changed; set the \
+                 clock (if it is right, run `leasehold adopt --accept-older --force`)",
+                output::rfc3339(time)
+            )));
         }
     }
     Ok(())

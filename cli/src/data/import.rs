@@ -21,7 +21,8 @@ use super::{
 };
 use crate::{
     exit::CliError,
-    layer_check, output,
+    layer_check, old_copy, output,
+    snapshot::has_original,
     store::{self, is_store},
 };
 
@@ -57,7 +58,8 @@ pub(crate) struct ImportArgs {
 
 impl ImportArgs {
     pub(super) async fn run(mut self, url: &str) -> Result<(), CliError> {
-        self.transfer.check_apart(&Stack::from_url(url)?)?;
+        let stack = Stack::from_url(url)?;
+        self.transfer.check_apart(&stack)?;
         let TransferArgs { directory, prefix, dry_run, .. } = &self.transfer;
         if !directory.is_dir() {
             return Err(CliError::usage(format!("{directory:?} is not a directory; check the path")));
@@ -65,6 +67,13 @@ impl ImportArgs {
         self.force.check(Prefix::new(prefix.as_str())?.as_str())?;
         check_outside_of_stores(directory)?;
         self.transfer.warn_of_missing_slash();
+        // The writes of a clone for staging never reach the cold store.
+        if !self.transfer.replace
+            && let Err(old) = Box::pin(old_copy::refuse_hot_store(&stack)).await
+            && !Box::pin(has_original(&stack)).await
+        {
+            return Err(old.into());
+        }
         // This can create a store, so everything else is checked first.
         let store = destination::open(url, *dry_run).await?;
         if !self.force.is_set() {

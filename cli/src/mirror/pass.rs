@@ -46,6 +46,7 @@ impl RunArgs {
         let ((stack, opened), mut code) = (self.stack.open_stack(url).await?, 0);
         check_job(&stack).await?;
         layer_check::for_key_of_job(&stack).await?;
+        self.change.check_clock(&stack).await?;
         for mirror in &opened.mirrors {
             code = code.max(run_pass(mirror, options, self.change.dry_run, self.stack.json).await?);
         }

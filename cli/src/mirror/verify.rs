@@ -40,6 +40,7 @@ impl VerifyArgs {
                  nothing was changed; use the stack file of the programs"
             )));
         }
+        self.change.check_clock(&stack).await?;
         for mirror in &opened.mirrors {
             let check = Box::pin(async {
                 match (self.contents, self.heal) {

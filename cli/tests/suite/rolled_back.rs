@@ -344,3 +344,69 @@ fn read_only_job_takes_no_write_or_delete_for_a_rollback() {
     ));
     assert_eq!([2, 3].map(|values| snapshots_with(&workspace, values)), [1, 0]);
 }
+
+/// Returns the number of snapshots that a rollback keeps.
+fn snapshots_before_a_rollback(workspace: &Workspace) -> usize {
+    workspace.run("$LH snapshot list backup").expect(0).stdout.matches("before a rollback").count()
+}
+
+#[test]
+fn read_only_job_finds_only_a_log_that_lost_its_end() {
+    for (step, kept) in [
+        ("rm -r data/*; cp -al image/* data; echo 9 | $LH log append jobs", 1),
+        ("$LH log compact jobs; $LH log trim jobs --before 3 --force", 0),
+        ("$LH log delete jobs --force; echo 1 | $LH log append jobs", 0),
+    ] {
+        let workspace = workspace(&format!(
+            "{READ_ONLY_JOB}; echo 1 | $LH log append jobs; cp -al data image; seq 2 4 | $LH log append jobs
+            sh save; {step}; sh save; sh save"
+        ));
+        assert_eq!(snapshots_before_a_rollback(&workspace), kept, "{step}");
+    }
+}
+
+#[test]
+fn repair_keeps_the_snapshot_before_a_rollback() {
+    let workspace = workspace(&format!(
+        "{READ_ONLY_JOB}; cp -al data image; $LH put a 2; sh save; rm -r data/*; cp -al image/* data
+        sleep 1 # A repair orders these snapshots by their seconds.
+        sh save; $LH --store backup del _snapshots/catalog --force; $LH snapshot repair backup; sh save"
+    ));
+    assert_eq!(snapshots_before_a_rollback(&workspace), 1);
+}
+
+const TIERED: &str = "{ hot = 'data', cold = '$PWD/other', min-idle = '0s', min-bytes = '64B' }";
+
+#[test]
+fn import_into_an_outdated_hot_store_hides_no_cold_value() {
+    let workspace = workspace(&format!(
+        r#"stack stack.toml "{TIERED}"; seq 200 > last; mkdir files staging; echo old > files/b
+        $LH put a 1; $LH maintain; cp -a data monday; cp -a data stack.toml staging; $LH put b @last; $LH maintain
+        $LH --store staging/stack.toml import files; rm -r data; mv monday data"#
+    ));
+    workspace.run("$LH import files").expect_error(2, "tier recover");
+    workspace.run("$LH tier recover; $LH get b | cmp - last").expect(0);
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn old_copy_is_not_accepted_with_an_old_clock() {
+    let Some(library) = crate::faketime::faketime_library() else { return };
+    let last_week = format!(
+        "LD_PRELOAD={} FAKETIME=-7d FAKETIME_DONT_FAKE_MONOTONIC=1 NO_FAKE_STAT=1",
+        library.display()
+    );
+    let mirror = "{ home = 'data', copies = ['other'] }";
+    for (store, command) in [
+        (TIERED, "adopt --accept-older"),
+        (mirror, "mirror run --accept-older-home"),
+        (mirror, "mirror verify --heal --accept-older-home"),
+    ] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{store}"; $LH put a 1; $LH maintain; cp -a data monday
+            $LH put b 1; $LH maintain; rm -r data; mv monday data"#
+        ));
+        workspace.run(&format!("{last_week} $LH {command}")).expect_error(2, "set the clock");
+        workspace.run(&format!("{last_week} $LH adopt --accept-older --force")).expect(0);
+    }
+}

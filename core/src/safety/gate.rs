@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use super::{
     FOLDER,
-    generation::{Pair, Standing, addresses, last_contest},
+    generation::{Pair, Standing, addresses, last_write},
     grace::{Deferred, KeptValues},
     store_id::{ENCODED, Records},
 };
@@ -173,7 +173,16 @@ impl Gate {
     /// The error of the store.
     #[doc(hidden)]
     pub async fn last_contest(target: &Store, prefix: &str) -> Result<Option<SystemTime>> {
-        last_contest(&Records::find(target).await?, prefix).await
+        last_write(&Records::find(target).await?, &format!("contested/{prefix}")).await
+    }
+
+    /// Returns the time of the last checkpoint in `target`, or `None` if it has no guard.
+    ///
+    /// # Errors
+    /// The error of the store.
+    #[doc(hidden)]
+    pub async fn last_checkpoint(target: &Store) -> Result<Option<SystemTime>> {
+        last_write(&Records::find(target).await?, "gates/").await
     }
 
     async fn check(&mut self) -> Result<Standing> {

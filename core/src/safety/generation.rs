@@ -205,10 +205,10 @@ pub(super) async fn addresses(target: &Records, prefix: &str) -> Result<Vec<Stri
     Ok(addresses)
 }
 
-/// Returns the time of the last contest of the guards whose names have `prefix`.
-pub(super) async fn last_contest(target: &Records, prefix: &str) -> Result<Option<SystemTime>> {
-    let contests = target.store.list(format!("{}contested/{prefix}", target.folder)).await?;
-    Ok(contests.into_iter().filter_map(|contest| contest.metadata.modified).max())
+/// Returns the time of the last write of the records whose names have `prefix`.
+pub(super) async fn last_write(target: &Records, prefix: &str) -> Result<Option<SystemTime>> {
+    let records = target.store.list(format!("{}{prefix}", target.folder)).await?;
+    Ok(records.into_iter().filter_map(|record| record.metadata.modified).max())
 }
 
 async fn read(records: &Records, key: &str) -> Result<Option<Record>> {
