@@ -198,11 +198,13 @@ impl Catalog {
     }
 
     /// Returns the origin with the last generation of the source with the identity `id`.
+    ///
+    /// An undone one counts as the last, so that the source learns of its rollback.
     pub(crate) fn last_origin(&self, id: &str) -> Option<&Origin> {
         let finished = self.snapshots.iter().map(|snapshot| &snapshot.origin);
         let origins = finished.chain(self.unfinished.iter().map(|snapshot| &snapshot.origin)).flatten();
         let same = origins.filter(|origin| origin.id.as_deref() == Some(id));
-        same.max_by_key(|origin| origin.generation)
+        same.max_by_key(|origin| (origin.is_undone, origin.generation))
     }
 
     /// Deletes the snapshots with these ids, complete or not. Keeps those on which unfinished ones

@@ -52,7 +52,7 @@ pub(crate) struct Origin {
     /// The [last recovery](read_recovery) of a source without an `id`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) recovery: Option<Checksum>,
-    /// Whether the next snapshot has found that a source without an `id` has gone back in time.
+    /// Whether the source has gone back behind this snapshot, and has received no new `id` then.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) is_undone: bool,
 }

@@ -9,7 +9,7 @@ use crate::{
     Snapshot, UnfinishedSnapshot,
     catalog::{CATALOG, Catalog},
     index::{INDEXES, read_part},
-    rollback::find_undone,
+    rollback::{find_forks, find_undone},
     sharing::check_has_layers,
 };
 
@@ -103,7 +103,7 @@ pub(crate) async fn repair(store: &Store, is_dry_run: bool, key_is_lost: bool) -
     Ok(found)
 }
 
-/// Returns the ids of the snapshots before a rollback. Only the lost catalog has marked them.
+/// Returns the ids of the snapshots before a rollback. No index has that mark.
 async fn find_rollbacks(
     store: &Store,
     mut catalog: Catalog,
@@ -111,7 +111,8 @@ async fn find_rollbacks(
     last_parts: &BTreeMap<String, Entry>,
 ) -> Result<Vec<String>> {
     catalog.recover(found);
-    let (end_of, mut undone) = (|old: &Snapshot| last_parts.get(&old.id)?.metadata.modified, Vec::new());
+    let mut undone = find_forks(&catalog.snapshots, found);
+    let end_of = |old: &Snapshot| last_parts.get(&old.id)?.metadata.modified;
     for new in found {
         // Of two snapshots that overlap, either one can have the later value.
         let is_earlier = |old: &&Snapshot| old.started < new.started && end_of(old) <= Some(new.started);

@@ -1,10 +1,13 @@
-//! Finds that a read-only store has gone back in time between two snapshots.
+//! Finds the rollbacks of a store that the [stamps](crate::origin) in it have not shown.
 //!
-//! Its backup job can leave no [stamps](crate::origin). The evidence is a value that has changed,
-//! and has an earlier time than before, or a log that ends earlier. A missing key is none, because
-//! it may have been deleted.
+//! A read-only backup job can leave no stamps. Its evidence is a value that has changed, and has an
+//! earlier time than before, or a log that ends earlier. A missing key is none, because it may have
+//! been deleted.
 
-use std::time::SystemTime;
+use std::{
+    collections::{BTreeMap, HashMap},
+    time::SystemTime,
+};
 
 use leasehold_core::{Metadata, Result, Store};
 
@@ -12,6 +15,7 @@ use crate::{
     Snapshot,
     histories::{any_common_key, precedes},
     index::SavedValue,
+    origin::Origin,
 };
 
 /// Returns the time of a value in microseconds since 1970, on the clock of its store.
@@ -35,6 +39,23 @@ pub(crate) async fn find_undone<'a>(
     let is_undone = any_common_key(repository, old, new, has_gone_back).await?
         && precedes(repository, old, std::slice::from_ref(new)).await?;
     Ok(is_undone.then_some(&old.id))
+}
+
+/// Returns the id of each store's last `recovered` snapshot whose generation another one has, too.
+///
+/// The store has gone back together with the catalog, so the other snapshot could not notice that.
+pub(crate) fn find_forks(all: &[Snapshot], recovered: &[Snapshot]) -> Vec<String> {
+    let (mut seen, mut forks) = (HashMap::new(), BTreeMap::new());
+    let is_lost = |it: &&Snapshot| it.is_complete() && recovered.iter().any(|other| other.id == it.id);
+    for snapshot in all {
+        if let Some(Origin { id: Some(id), generation, is_copy: false, .. }) = &snapshot.origin
+            && let Some(earlier) = seen.insert((id, generation), snapshot)
+            && let Some(lost) = [earlier, snapshot].into_iter().find(is_lost)
+        {
+            forks.insert(id, lost.id.clone());
+        }
+    }
+    forks.into_values().collect()
 }
 
 fn has_gone_back(old: &SavedValue, new: &SavedValue) -> bool {

@@ -119,7 +119,7 @@ impl Snapshot {
             || self.recovery().zip(other.recovery()).is_some_and(|(own, other)| own != other)
     }
 
-    /// Returns `true` if the store was read-only, and has gone back behind this snapshot.
+    /// Returns `true` if the store has gone back behind this snapshot without a new identity.
     #[doc(hidden)]
     pub fn is_undone(&self) -> bool {
         self.origin.as_ref().is_some_and(|origin| origin.is_undone)

@@ -251,7 +251,9 @@ async fn follows_rollback(
     new: &Snapshot,
     source: &Store,
 ) -> leasehold::Result<bool> {
-    match repository.finished().await?.iter().rfind(|old| old.is_undone() && old.source == new.source) {
+    let is_undone =
+        |old: &&Snapshot| old.is_undone() && old.source_id().is_none() && old.source == new.source;
+    match repository.finished().await?.iter().rfind(is_undone) {
         Some(undone) => Ok(!undone.is_apart_from_store(source).await?),
         None => Ok(false),
     }

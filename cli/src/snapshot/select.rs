@@ -33,14 +33,12 @@ pub(super) async fn find(
         ));
     };
     let newest = &all[position];
-    let has_same_name = |other: &&Snapshot| {
-        other.source == newest.source && other.source_id().is_none() && !other.is_apart_from(newest)
+    let is_alike = |other: &Snapshot| match other.source_id() {
+        Some(id) => newest.source_id() == Some(id),
+        None => !overwrites && other.source == newest.source,
     };
-    let is_same = |other: &&Snapshot| {
-        other.id == newest.id
-            || other.source_id().is_some() && other.source_id() == newest.source_id()
-            || !overwrites && has_same_name(other)
-    };
+    let is_same =
+        |other: &&Snapshot| other.id == newest.id || is_alike(other) && !other.is_apart_from(newest);
     if !newest_of_each.iter().all(is_same) {
         return Err(CliError::usage(
             "the repository has snapshots of several stores; name one, as leasehold snapshot list shows it",

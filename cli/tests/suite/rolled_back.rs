@@ -410,3 +410,25 @@ fn old_copy_is_not_accepted_with_an_old_clock() {
         workspace.run(&format!("{last_week} $LH adopt --accept-older --force")).expect(0);
     }
 }
+
+#[test]
+fn repair_finds_a_store_that_went_back_with_the_catalog() {
+    for (lost, later) in [(1, 1), (2, 3), (3, 1)] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "'data'"; $LH put a 1; $LH snapshot create backup
+            cp -al data image; cp -al backup old-backup
+            for key in $(seq {lost}); do $LH put $key 1; $LH snapshot create backup; done
+            $LH --store backup export lost --all; rm lost/_snapshots/catalog; rm -rf lost/_leasehold
+            rm -r data/* backup/*; cp -al image/* data; cp -al old-backup/* backup
+            for _ in $(seq {later}); do $LH snapshot create backup; done
+            $LH --store backup import lost --force; $LH snapshot repair backup"#
+        ));
+        let check = "$LH check --repository backup";
+        assert!(workspace.run(check).expect(4).stderr.contains("ids can repeat"));
+        workspace.run("$LH --store new snapshot restore backup").expect_error(2, "name one");
+        workspace.run("$LH snapshot create backup; $LH snapshot prune backup --keep 1").expect(0);
+        assert_eq!(snapshots_with(&workspace, 1 + lost), 1);
+        let adopted = workspace.run(&format!("$LH adopt; $LH snapshot create backup; {check}")).expect(0);
+        assert!(!adopted.stderr.contains("ids can repeat"), "{adopted:?}");
+    }
+}
