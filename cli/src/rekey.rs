@@ -97,6 +97,7 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
             }
         }
     }
+    let mut warning = if reinstate { None } else { Box::pin(describe_unused_key(&stacks[0])).await };
     for stack in &stacks {
         if reinstate {
             Box::pin(stack.reinstate_keys()).await?;
@@ -106,6 +107,9 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
         let report =
             Progress::of_keys("values checked").follow(rekey, || checked.load(Ordering::Relaxed)).await;
         let mut report = report.map_err(explain_missing_store)?;
+        if let Some(warning) = warning.take() {
+            output::print_error(&warning);
+        }
         first_error = first_error.or(report.first_error.take());
         findings.add(report);
     }
@@ -131,6 +135,15 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
         return Err(CliError::new(EXIT_FAILED, format!("{values} cannot be encrypted again: {error}")));
     }
     Ok(if findings.needed.is_empty() { 0 } else { EXIT_NEGATIVE })
+}
+
+/// Returns a warning if no program has used the first key. It may be that of a clone for staging.
+async fn describe_unused_key(stack: &Stack) -> Option<String> {
+    let (key, store) = (stack.check_keys_of_job().await.ok()??, stack.open_existing().await.ok()?.store);
+    Some(format!(
+        "warning: no program has written to {store} with the key {key:?}, and each one needs it at the start of \
+         `keys` after this change; to undo the change, move that key to the end, and add --reinstate"
+    ))
 }
 
 /// Refuses a store whose URL may be mistyped. It is no evidence that a key is unused.

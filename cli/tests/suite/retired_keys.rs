@@ -538,3 +538,27 @@ fn check_warns_of_a_wrong_file_for_an_old_repository_key() {
     ));
     assert!(workspace.run("$LH check --repository backup.toml").expect(1).stderr.contains("older snapshots"));
 }
+
+#[test]
+fn rekey_with_an_unused_key_warns_and_can_be_undone() {
+    let workspace = workspace(&format!(
+        "{ENCRYPTED}; encrypted stack.toml data 1; encrypted staging.toml data 2 1; encrypted undo.toml data 1 2
+        $LH put a 1"
+    ));
+    for (flag, code) in [("--dry-run", 1), ("", 0)] {
+        let warning = workspace.run(&format!("$LH --store staging.toml rekey {flag}")).expect(code).stderr;
+        assert!(warning.contains(r#"/data with the key "2""#), "{warning}");
+    }
+    workspace.run("$LH --store undo.toml rekey --reinstate; $LH get a; $LH put a 2").expect(0);
+}
+
+#[test]
+fn repair_writes_no_catalog_with_an_unused_key() {
+    let workspace = workspace(&format!(
+        r#"{ENCRYPTED}; stack stack.toml "'data'"; $LH put a 1
+        encrypted backup.toml backup 1; encrypted staging.toml backup 2 1; encrypted both.toml backup 1 2
+        $LH snapshot create backup.toml; $LH --store backup.toml del _snapshots/catalog --force"#
+    ));
+    workspace.run("$LH snapshot repair staging.toml").expect_error(2, "no backup job has written");
+    workspace.run("$LH snapshot repair both.toml; $LH snapshot create backup.toml").expect(0);
+}
