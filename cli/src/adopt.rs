@@ -34,7 +34,6 @@ use self::{
     shared::{check_shared, find_later_write, print_takeovers, record_cold_names},
 };
 use crate::{
-    atomic,
     data::destination::refuse_uncombined,
     exit::CliError,
     ids::SkipIds,
@@ -157,7 +156,6 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
         Some(refusal) if !accept_older => return Err(refusal),
         refusal => refusal.is_some(),
     };
-    Box::pin(atomic::warn_of_first_write(&stack)).await;
     if has_clone && Box::pin(has_original(&stack)).await {
         output::print_note(
             "the original still exists; if this store replaces it, rename it, so that no old program or backup job \

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     exit::{CliError, EXIT_FAILED},
-    output,
+    output, store,
 };
 
 #[derive(Args, Debug)]
@@ -77,8 +77,14 @@ impl VerifyArgs {
         if damaged.count() > 0 {
             let (count, keys) =
                 (output::count(damaged.count(), "value is", "values are"), first_keys(&damaged));
-            let message =
-                format!("in snapshot {}, {count} damaged: {keys}; create another snapshot", snapshot.id);
+            let next_step = match Box::pin(store::find_membership(&Stack::from_url(&self.repository)?)).await
+            {
+                Ok((store, Some(member))) if !member.has_all_values() => {
+                    format!("{store} is only {member}, so first verify the stack file of the repository")
+                }
+                _ => "create another snapshot".to_owned(),
+            };
+            let message = format!("in snapshot {}, {count} damaged: {keys}; {next_step}", snapshot.id);
             return Err(CliError::new(EXIT_FAILED, message));
         }
         require_complete(&snapshot)?;

@@ -97,3 +97,10 @@ fn file_with_a_removed_replica_names_the_way_back() {
     workspace.run("$LH get a").expect_error(2, "has removed this replica");
     workspace.run("$LH mirror set-copies; $LH check --read").expect(0);
 }
+
+#[test]
+fn init_warns_if_a_store_with_values_becomes_a_primary() {
+    let workspace =
+        workspace(r#"stack stack.toml "{ home = 'data', copies = ['other'] }"; $LH --store data put a 1"#);
+    assert!(workspace.run("$LH init").expect(0).stderr.contains("/data has values"));
+}

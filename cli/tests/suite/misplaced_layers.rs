@@ -252,9 +252,14 @@ fn trial_restore_through_atomic_locks_no_namespace_out() {
     );
     workspace.run("$LH --store trial.toml snapshot restore backup").expect_error(2, "would lock out");
     workspace.run("$LH get a").expect(0);
-    for command in ["adopt --dry-run", "put a 1"] {
+    for (command, locks_out) in [("adopt", false), ("put a 1", true)] {
         let outcome = workspace.run(&format!("$LH --store trial.toml {command}"));
-        assert!(outcome.stderr.contains("refuses programs without the layer atomic"), "{outcome:?}");
+        assert_eq!(
+            outcome.stderr.contains("refuses programs without the layer atomic"),
+            locks_out,
+            "{outcome:?}"
+        );
+        assert_eq!(workspace.run("$LH get a").code != 0, locks_out);
     }
 }
 

@@ -100,8 +100,8 @@ impl Stack {
                     }
                     return Err(Error::invalid_input(
                         "the first key does not decrypt the values that have its id, so nothing was written; check the \
-                         encryption keys and the layers, and if these are right, see \"Two files have the same key id\" in the \
-                         runbook",
+                         encryption keys, the layers and their order, and if these are right, see \"Two files have the same \
+                         key id\" in the runbook",
                     ));
                 }
                 // Only jobs may write to an underlying store.

@@ -173,10 +173,14 @@ async fn forget_origins_of_namespaces(members: &[Member<'_>]) -> Result<()> {
 /// Warns of the stores that programs can no longer use alone. A draft may name one by mistake.
 async fn warn_of_used_stores(members: &[Member<'_>]) {
     for Member { role, store, .. } in members {
-        if matches!(role, Role::Hot | Role::Store(_) | Role::Old) && has_keys(store).await.unwrap_or(false) {
+        let users = match role {
+            Role::Hot | Role::Store(_) | Role::Old => "all its programs and backup jobs",
+            Role::Home => "`leasehold maintain` and `leasehold check`",
+            _ => continue,
+        };
+        if has_keys(store).await.unwrap_or(false) {
             tracing::warn!(
-                "{store} has values, and becomes {role} of a combined store; all its programs and backup jobs need \
-                 the other stores from now on"
+                "{store} has values, and becomes {role} of a combined store; {users} need the other stores from now on"
             );
         }
     }
