@@ -44,6 +44,9 @@ pub(crate) async fn run(arguments: InitArgs, url: String) -> Result<u8, CliError
         return output::print_bytes(schema.as_bytes()).map(|_| 0);
     }
     let stack = store::shared(&url)?;
+    for (_, member) in stack.members() {
+        Box::pin(member.check_key_files()).await?;
+    }
     let (store, created) = match read(stack.open_existing().await).await {
         Err(error) if error.kind() == ErrorKind::StoreNotFound => (create(&stack).await?, true),
         result => (result?, false),
@@ -59,7 +62,12 @@ pub(crate) async fn run(arguments: InitArgs, url: String) -> Result<u8, CliError
             ));
         }
     }
-    Box::pin(warn_of_missing_stores(&stack)).await;
+    for role in Box::pin(find_missing_stores(&stack)).await {
+        output::print_error(&format!(
+            "warning: an underlying store ({role}) is missing, and was not created; check its URL, and that its file \
+             system is mounted, with `leasehold check`"
+        ));
+    }
     warn_of_plain_followers(&stack);
     if arguments.json {
         output::print_json(&json!({"store": store.to_string(), "created": created}))?;
@@ -81,8 +89,9 @@ async fn read(opened: leasehold::Result<OpenStack>) -> leasehold::Result<Store> 
     Ok(store)
 }
 
-/// Names the missing stores of a combined store, which also opens without some of them.
-async fn warn_of_missing_stores(stack: &Stack) {
+/// Returns the roles of the missing stores of a combined store, which also opens without some.
+pub(crate) async fn find_missing_stores(stack: &Stack) -> Vec<String> {
+    let mut missing = Vec::new();
     for (role, member) in inner_first(stack).into_iter().flat_map(Stack::members) {
         // The old store of a migration is removed at some time.
         let is_needed = member.members().is_empty() && role != "old";
@@ -91,12 +100,10 @@ async fn warn_of_missing_stores(stack: &Stack) {
             && let Ok(Err(error)) = time::timeout(RESPONSE_TIMEOUT, result).await
             && error.kind() == ErrorKind::StoreNotFound
         {
-            output::print_error(&format!(
-                "warning: an underlying store ({role}) is missing, and was not created; check its URL, and that its \
-                 file system is mounted, with `leasehold check`"
-            ));
+            missing.push(role);
         }
     }
+    missing
 }
 
 async fn create(stack: &Stack) -> Result<Store, CliError> {

@@ -111,12 +111,18 @@ pub(crate) async fn for_key(stack: &Stack) -> Result<(), CliError> {
     Ok(())
 }
 
+/// Refuses an unused layer or a wrong key file, for a command that rewrites the roles of stores.
+pub(crate) async fn for_change(stack: &Stack) -> Result<(), CliError> {
+    Box::pin(stack.check_further_layers()).await?;
+    Ok(Box::pin(stack.check_key_files()).await?)
+}
+
 /// Works like [`for_key`], and also refuses a retired key, and an unused key or layer.
 ///
 /// Only some writes of a takeover would notice it, so the store would remain half changed.
 pub(crate) async fn for_takeover(stack: &Stack) -> Result<(), CliError> {
     Box::pin(stack.check_keys_are_current()).await?;
-    Box::pin(stack.check_further_layers()).await?;
+    for_change(stack).await?;
     for_raised_ids(stack).await?;
     for_key(stack).await
 }

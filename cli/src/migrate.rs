@@ -221,6 +221,9 @@ async fn open_old(arguments: &MigrateArgs, old_stack: &Stack, new_stack: &Stack)
     }
     Box::pin(old_stack.check_enclosing_stores()).await?;
     check_job(old_stack).await?;
+    for stack in [old_stack, new_stack] {
+        Box::pin(stack.check_key_files()).await?;
+    }
     routes::check_hidden_keys(old_stack, arguments.skip_foreign).await?;
     Box::pin(old_copy::refuse(old_stack)).await?;
     refuse_partial_copy(old_stack).await.map(|()| old)

@@ -74,6 +74,9 @@ pub(crate) async fn run(arguments: RoutesArgs) -> Result<u8, CliError> {
             "warning: the old stack is encrypted, and the new one stores values as plain text",
         );
     }
+    for stack in [&old, &new] {
+        Box::pin(stack.check_key_files()).await?;
+    }
     Box::pin(refuse_cloned_follower(&old)).await?;
     Box::pin(old_copy::refuse(&old)).await?;
     let is_clone = Box::pin(old.has_copy()).await.ok();

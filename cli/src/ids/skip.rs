@@ -106,8 +106,9 @@ impl SkipIds {
 
     /// Works like [`raise`](Self::raise), and opens the store first.
     pub(crate) async fn raise_in(self, stack: &Stack) -> Result<(), CliError> {
+        // The values of a cold store may have hidden their layers and keys until now.
+        Box::pin(stack.check_key_files()).await.map_err(failed)?;
         if self.skips() {
-            // The values of a cold store may have hidden their layers until now.
             Box::pin(stack.check_verify_is_used()).await.map_err(failed)?;
         }
         self.raise(&stack.open_as_member().await.map_err(failed)?.store).await

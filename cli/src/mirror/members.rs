@@ -30,6 +30,7 @@ impl SetCopiesArgs {
     pub(super) async fn run(self, url: Option<String>) -> Result<u8, CliError> {
         let stack = Stack::from_url(&self.file.or(url)?)?;
         check_job(&stack).await?;
+        Box::pin(stack.check_key_files()).await?;
         let mut trial = None;
         if let Some((_, home)) = stack.members().first()
             && Box::pin(home.has_copy()).await.unwrap_or(false)

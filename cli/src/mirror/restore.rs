@@ -22,6 +22,7 @@ use crate::{
     data::destination::refuse_repeated_layer,
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
+    layer_check,
     log::{adopt_restored_blocks, cut_restored_logs},
     opened_stores, output,
     progress::with_progress,
@@ -85,7 +86,11 @@ impl RestoreArgs {
         self.read_only |= !self.copies.is_empty();
         let first = Stack::from_url(&require_url(self.first.clone().or(url))?)?;
         if !self.read_only {
-            Box::pin(first.check_further_layers()).await?;
+            layer_check::for_change(&first).await?;
+            // The ids are raised through the layers of the mirror, which does not open yet.
+            for (_, member) in first.members() {
+                Box::pin(first.with_member_alone(member).check_key_files()).await?;
+            }
         }
         // A refused command must not leave an empty store behind, so memory takes its place first.
         let (mut stores, mut members, mut plan) = Box::pin(self.check(&first, true)).await?;

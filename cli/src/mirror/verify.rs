@@ -31,6 +31,9 @@ impl VerifyArgs {
     pub(super) async fn run(self, url: Option<String>) -> Result<u8, CliError> {
         let ((stack, opened), mut code) = (self.stack.open_stack(url).await?, 0);
         Box::pin(stack.check_layers()).await?;
+        if self.heal {
+            Box::pin(stack.check_key_files()).await?;
+        }
         // The repair itself reports a store that fails.
         if self.heal
             && let Ok(Some((key, layer))) = Frame::find(&opened.store, Frame::changes_records).await

@@ -21,6 +21,7 @@ use crate::{
     data::destination::refuse_repeated_layer,
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
+    layer_check,
     log::{FoundLogs, check_recovered_logs, diverged},
     output,
     progress::with_progress,
@@ -99,7 +100,7 @@ pub(super) struct MoveArgs {
 
 pub(super) async fn repair(options: ChangeOptions, url: Option<String>) -> Result<u8, CliError> {
     let stack = options.stack(url)?;
-    Box::pin(stack.check_further_layers()).await?;
+    layer_check::for_change(&stack).await?;
     let report =
         apply(Pair::open(members(&stack)?, [false, false]).await?, &options, None, TierChange::repair)
             .await?;
@@ -113,7 +114,7 @@ pub(super) async fn recover(arguments: RecoverArgs, url: Option<String>) -> Resu
     let members = cold.as_ref().map_or_else(|| members(&stack), |cold| Ok([&stack, cold]))?;
     let read_only = read_only || cold.is_some();
     if !read_only {
-        Box::pin(stack.check_further_layers()).await?;
+        layer_check::for_change(&stack).await?;
     }
     let recover = |tiered| {
         TierChange::recover(tiered)
@@ -207,7 +208,7 @@ pub(super) async fn move_hot(arguments: MoveArgs, url: Option<String>) -> Result
     {
         Box::pin(check_follower(&old, &cold.store)).await?;
     }
-    Box::pin(stack.check_further_layers()).await?;
+    layer_check::for_change(&stack).await?;
     let is_original = Identity::is_clone(&old).await.is_ok_and(|is_clone| !is_clone);
     let report =
         apply(pair, &arguments.change, None, |tiered| TierChange::move_hot(tiered, old.clone())).await?;

@@ -113,3 +113,4 @@ mod ui;
 mod update;
 mod upgrade;
 mod workspace;
+mod wrong_key_files;

@@ -143,6 +143,27 @@ impl Stack {
         Ok(unused)
     }
 
+    /// Refuses a wrong file for the new key of a rotation, before a command changes the stores.
+    ///
+    /// The command could read their records with the old key, and would write them with this one.
+    ///
+    /// # Errors
+    /// Returns [`InvalidInput`](crate::ErrorKind::InvalidInput) for such a file.
+    #[doc(hidden)]
+    pub async fn check_key_files(&self) -> Result<()> {
+        let (stack, checked) = (self.clone().without_writes(), AtomicU64::default());
+        for level in stack.encrypted_levels().iter().filter(|level| level.settings.keys.len() > 1) {
+            // The command itself reports a store that has failed.
+            if let Ok(rewriter) = level.rewriter(true, &checked).await
+                && let Some(KeyMisfit::OtherBytes { error, .. }) =
+                    rewriter.sample_current_key(SAMPLE_OF_JOBS).await
+            {
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the id of a first key that has other bytes in `other`, although both share a key.
     ///
     /// # Errors
