@@ -11,13 +11,14 @@ use std::{
 use clap::Args;
 use futures_util::stream::TryStreamExt;
 use leasehold::{
-    Entry, Error, ErrorKind, Stack, Store,
+    Capability, Entry, Error, ErrorKind, Stack, Store,
     safety::{FOLDER, Frame, Gate, InternalFolder, SNAPSHOT_CATALOG},
     snapshots::SnapshotRepository,
 };
 use serde_json::json;
 
 use crate::{
+    adopt::inner_first,
     exit::{CliError, EXIT_FAILED, EXIT_NEGATIVE},
     layer_check, log, old_copy, output,
     progress::Progress,
@@ -52,6 +53,8 @@ pub(crate) struct RekeyArgs {
     #[arg(short = 'n', long)]
     dry_run: bool,
     /// Accept a store or a repository that others use, or a repository whose new key differs
+    ///
+    /// It also accepts a server with a layer that changes values, whose keys cannot be checked.
     #[arg(long)]
     force: bool,
     /// Use the first key although it is retired, or its values are older than those of another key
@@ -80,6 +83,9 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
         Box::pin(old_copy::refuse(stack)).await?;
         Box::pin(refuse_empty(stack, (index > 0 || url.is_none()) && !is_blocks(index))).await?;
         Box::pin(refuse_missing_layer(stack)).await?;
+        if !force {
+            Box::pin(refuse_encoding_server(stack)).await?;
+        }
         Box::pin(old_copy::refuse_older_values(stack)).await?;
     }
     if !dry_run && !force {
@@ -171,6 +177,21 @@ async fn refuse_missing_layer(stack: &Stack) -> Result<(), CliError> {
              that has this layer"
         ))),
     }
+}
+
+/// Refuses a server that changes values. It may encrypt them with keys that no client can see.
+async fn refuse_encoding_server(stack: &Stack) -> Result<(), CliError> {
+    for server in inner_first(stack).into_iter().filter(|it| it.members().is_empty() && store::has_server(it))
+    {
+        let store = server.below_all_layers().open_as_member().await?.store;
+        if !store.capabilities().supports(Capability::ExactListSizes) {
+            return Err(CliError::usage(format!(
+                "the server {store} has a layer that may encrypt, so nothing was written; name its stack file, with \
+                 the layers of its clients (if it does not encrypt, add --force)"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Replaces the advice to create a store. The stack has opened, so an underlying store is missing.

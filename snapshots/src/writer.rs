@@ -24,6 +24,7 @@ use crate::{
     index::{IndexWriter, SavedValue, without_reserved},
     key_kind::{KeyKind, check_not_below_atomic, is_lock},
     logs::{LogArchiver, placeholder},
+    origin::is_framed,
     rollback::write_time,
     source::shows_partial_namespace,
 };
@@ -238,6 +239,13 @@ impl SnapshotWriter {
 
     /// Reads a value unless it is the `known` one of an earlier snapshot, which is updated then.
     async fn read_if_changed(&self, listed: &Metadata, known: &mut SavedValue) -> Result<GetResult> {
+        // The layers of a server are unknown. It may have lacked one when the value was saved.
+        if known.frame.is_some()
+            && is_framed(&self.source)
+            && self.source.head(&known.key).await?.is_none_or(|read| read.size != known.size)
+        {
+            return Ok(self.source.get(&known.key).await?.map_or(GetResult::NotFound, GetResult::Found));
+        }
         let listed_stamp = stamp(&self.source, listed);
         if self.trust >= Trust::Stamp && known.stamp.is_some() && known.stamp == listed_stamp {
             return Ok(GetResult::NotModified);

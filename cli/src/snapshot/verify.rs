@@ -88,6 +88,9 @@ impl VerifyArgs {
             return Err(CliError::new(EXIT_FAILED, message));
         }
         require_complete(&snapshot)?;
+        if !self.read && store::has_server(&Stack::from_url(&self.repository)?) {
+            output::print_note("not checked: the cold values behind a server, if it has any; add --read");
+        }
         if !self.json {
             let what = if self.read { "intact" } else { "complete" };
             let count = output::count(snapshot.values, "value is", "values are");
