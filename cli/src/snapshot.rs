@@ -2,6 +2,7 @@
 
 mod create;
 mod list;
+mod place;
 mod prune;
 mod repair;
 mod restore;

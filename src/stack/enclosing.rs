@@ -2,12 +2,12 @@
 
 use futures_util::StreamExt;
 use leasehold_core::{
-    Error, Prefix, Result,
-    safety::{Membership, Role},
+    Error, ErrorKind, Prefix, Result, Store,
+    safety::{Frame, Membership, MissingKey, Role, SNAPSHOT_HISTORY},
     store_url::StoreUrl,
 };
 
-use super::{OpenStack, Stack, source::Source};
+use super::{OpenStack, Stack, settings::LayerSettings, source::Source};
 
 /// The folder in which `maintain` and snapshots write records through `encrypt` or `verify`.
 const ENCODED_RECORDS: &str = "_leasehold/encoded/";
@@ -19,7 +19,7 @@ impl Stack {
     /// It ignores an outer store that cannot be read. A client can have access to only its prefix.
     ///
     /// # Errors
-    /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) for such a stack.
+    /// Returns [`InvalidInput`](ErrorKind::InvalidInput) for such a stack.
     ///
     /// # Cost
     /// One or two reads for each segment of the prefix.
@@ -47,7 +47,7 @@ impl Stack {
     /// Refuses an empty prefix of a bucket that is mirrored, divided, encrypted or verified.
     ///
     /// # Errors
-    /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) for such a store.
+    /// Returns [`InvalidInput`](ErrorKind::InvalidInput) for such a store.
     #[doc(hidden)]
     pub async fn check_new_prefixes(&self) -> Result<()> {
         let enclosing = self.with_descendants().into_iter().flat_map(|it| it.below_all_layers().enclosing());
@@ -70,6 +70,41 @@ impl Stack {
         Ok(())
     }
 
+    /// Refuses an empty namespace or prefix whose records the backup around it could not read.
+    ///
+    /// # Errors
+    /// Returns [`InvalidInput`](ErrorKind::InvalidInput) for such a stack.
+    #[doc(hidden)]
+    pub async fn check_outer_backups(&self) -> Result<()> {
+        // Each outer stack has the first layers of this one.
+        let mut outer =
+            Vec::from_iter(self.below_all_layers().enclosing().into_iter().map(|(outer, _)| outer));
+        for (position, (_, layer)) in self.layers.iter().enumerate() {
+            if matches!(layer, LayerSettings::Namespace(_)) {
+                outer.push(Self { layers: self.layers[..position].to_vec(), ..self.clone() });
+            }
+        }
+        for outer in outer {
+            let changes_records = self.layers[outer.layers.len()..].iter().any(|(_, layer)| {
+                matches!(
+                    layer,
+                    LayerSettings::Atomic(_) | LayerSettings::Encrypt(_) | LayerSettings::Verify(_)
+                )
+            });
+            let Ok(OpenStack { store, .. }) = outer.without_writes().open_as_member().await else { continue };
+            if has_layers_of_backup(&store).await.is_some_and(|is_equal| changes_records || !is_equal)
+                && let Ok(own) = self.clone().without_writes().open_as_member().await
+                && own.store.list("").stream().next().await.is_none()
+            {
+                return Err(Error::invalid_input(format!(
+                    "{store} is saved as a whole with other layers or keys, so its snapshots would fail, and nothing \
+                     was written; use a store outside of it"
+                )));
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the stacks around this one, each with the prefix that the keys have in it.
     ///
     /// The store below all layers is left out, because each command reads its role anyway.
@@ -85,6 +120,20 @@ impl Stack {
             }
         }
         found
+    }
+}
+
+/// Returns whether `store` can read the record of its backup job, or `None` if none is found.
+async fn has_layers_of_backup(store: &Store) -> Option<bool> {
+    let record = match store.get(SNAPSHOT_HISTORY).await {
+        Ok(record) => record?.bytes().await,
+        Err(error) => Err(error),
+    };
+    match record {
+        Ok(record) => Some(!Frame::of(&record).is_some_and(Frame::changes_records)),
+        Err(error) => {
+            (error.kind() == ErrorKind::Corrupt || MissingKey::of(&error).is_some()).then_some(false)
+        }
     }
 }
 

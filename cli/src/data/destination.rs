@@ -7,13 +7,15 @@ use leasehold::{
     Error, ErrorKind, OpenStack, Stack, Store,
     layers::{Release, is_member},
     memory::Memory,
-    safety::{Encoding, Frame},
+    safety::{Encoding, Frame, Refusal},
 };
 
 use crate::{
     adopt::inner_first,
     exit::{CliError, EXIT_FAILED},
-    geo, layer_check,
+    geo,
+    init::find_missing_stores,
+    layer_check,
     mirror::sync_mirrors,
     output, store,
 };
@@ -84,6 +86,29 @@ pub(crate) async fn refuse_accidental_combination(url: &str) -> Result<(), CliEr
         }
     }
     Ok(())
+}
+
+/// Refuses to overwrite the values of an original if one of its stores is missing or foreign.
+///
+/// A stack file for staging looks like that if only some of its URLs were changed.
+pub(crate) async fn refuse_half_edited(stack: &Stack) -> Result<(), CliError> {
+    let stack = stack.clone().without_writes();
+    let Some(&(_, first)) = stack.members().first() else { return Ok(()) };
+    let Ok(OpenStack { store, mirrors, .. }) = stack.open_existing().await else { return Ok(()) };
+    let mut problem =
+        find_missing_stores(&stack).await.pop().map(|role| format!("a store ({role}) is missing"));
+    for mirror in mirrors {
+        if mirror.check_age().await.is_err_and(|error| Refusal::of(&error) == Some(Refusal::Foreign)) {
+            problem = Some("a replica belongs to another primary".to_owned());
+        }
+    }
+    match problem {
+        Some(problem) if !first.has_copy().await.unwrap_or(false) => Err(CliError::usage(format!(
+            "{store} exists, but {problem}, so nothing was overwritten; for staging, change all URLs, and otherwise \
+             see `leasehold check`"
+        ))),
+        _ => Ok(()),
+    }
 }
 
 /// Refuses to restore `source` into a `new` stack with a layer that its values have passed already.

@@ -67,9 +67,10 @@ impl ImportArgs {
         self.force.check(Prefix::new(prefix.as_str())?.as_str())?;
         check_outside_of_stores(directory)?;
         self.transfer.warn_of_missing_slash();
-        // The writes of a clone for staging never reach the cold store.
-        if !self.transfer.replace
-            && let Err(old) = Box::pin(old_copy::refuse_hot_store(&stack)).await
+        if self.transfer.replace {
+            Box::pin(destination::refuse_half_edited(&stack)).await?;
+        } else if let Err(old) = Box::pin(old_copy::refuse_hot_store(&stack)).await
+            // The writes of a clone for staging never reach the cold store.
             && !Box::pin(has_original(&stack)).await
         {
             return Err(old.into());

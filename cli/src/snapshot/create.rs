@@ -1,19 +1,20 @@
 //! The command `snapshot create`.
 
-use std::path::Path;
-
 use clap::Args;
 use indicatif::HumanBytes;
 use leasehold::{
     Capability, OmittedNames, OpenStack, Stack, Store,
     adapter::is_loopback,
-    safety::{Frame, Identity, Membership, MissingKey, SNAPSHOT_CATALOG, SNAPSHOT_HISTORY, check_outlasts},
+    safety::{Identity, Membership, MissingKey, SNAPSHOT_HISTORY, check_outlasts},
     snapshots::{Snapshot, SnapshotProgress, SnapshotRepository},
     store_url::StoreUrl,
 };
 
 use super::{
-    check_may_write, has_cloned_leader, has_unfinished_restore, list::snapshot_json, may_lack_cold_data,
+    check_may_write, has_cloned_leader, has_unfinished_restore,
+    list::snapshot_json,
+    may_lack_cold_data,
+    place::{check_not_inside, refuse_encoded_store},
     refuse_hidden_clone, refuse_successor, require_complete, run_with_progress, warn_if_outdated,
     warn_of_new_encoding,
 };
@@ -137,6 +138,7 @@ impl CreateArgs {
         }
         // Unlike a missing directory, a mistyped prefix of a bucket opens as an empty store.
         if repository_stack.directories().is_empty() && repository.finished().await?.is_empty() {
+            Box::pin(repository_stack.check_new_prefixes()).await?;
             output::print_note("the repository has no snapshots yet; if it should have some, check its URL");
         }
         let is_behind = Box::pin(repository.is_ahead_of(&source)).await.unwrap_or(false);
@@ -293,22 +295,6 @@ async fn check_may_continue_history(stack: &Stack) -> Result<(), CliError> {
     routes::checkpoint(stack).await
 }
 
-/// Refuses to start a repository in a store whose programs could not read its objects.
-async fn refuse_encoded_store(repository: &Store) -> Result<(), CliError> {
-    if !repository.list(SNAPSHOT_CATALOG).await?.is_empty() {
-        return Ok(());
-    }
-    let Some((key, layer)) = Frame::find(repository, Frame::changes_records).await? else { return Ok(()) };
-    // The values of a snapshot by URL are saved as they were stored.
-    if key.starts_with("_snapshots/") && key.as_str() != SNAPSHOT_HISTORY {
-        return Ok(());
-    }
-    Err(CliError::usage(format!(
-        "{repository} has values of programs with the layer {layer}, such as {key:?}, so nothing was written; use a \
-         separate store for snapshots"
-    )))
-}
-
 /// Returns the default name of `source` in its snapshots.
 pub(crate) fn name_of(stack: &Stack, source: &Store) -> String {
     // Several machines can have a store at the same path.
@@ -321,40 +307,6 @@ pub(crate) fn name_of(stack: &Stack, source: &Store) -> String {
 /// Returns `true` if the URL has another meaning on another machine.
 fn is_on_this_machine(url: &str) -> bool {
     !url.contains("://") || StoreUrl(url).hosts().split(',').next().is_some_and(is_loopback)
-}
-
-/// Refuses a repository in a directory, or below a prefix, of a store of the source.
-///
-/// The library refuses a repository whose keys are in the source. Another directory below that of a
-/// store has no keys there, but would be lost together with the store.
-fn check_not_inside(source: &Stack, repository: &Stack) -> Result<(), CliError> {
-    // The source hides the keys of a replica or of a cold store, so the library cannot find these.
-    let is_below = |url: &&str| source.stores().into_iter().any(|member| is_below_prefix(url, member));
-    if let Some(url) = repository.stores().into_iter().find(is_below).filter(|_| !source.members().is_empty())
-    {
-        let url = StoreUrl(url);
-        return Err(CliError::usage(format!(
-            "\"{}/{}\" is inside of the store; use another bucket or prefix for its snapshots",
-            url.hosts(),
-            url.path().trim_matches('/')
-        )));
-    }
-    match store::directory_inside(source, repository) {
-        None => Ok(()),
-        Some(repository) => Err(CliError::usage(format!(
-            "{repository:?} is inside of the store; use another directory for its snapshots"
-        ))),
-    }
-}
-
-/// Returns `true` if `inner` has the service and the bucket of `outer`, and starts with its prefix.
-fn is_below_prefix(inner: &str, outer: &str) -> bool {
-    let [inner, outer] = [inner, outer].map(|url| {
-        let url = StoreUrl(url);
-        let endpoint = url.parameters().find(|(name, _)| *name == "endpoint");
-        ((url.scheme(), url.hosts(), endpoint), Path::new(url.path().trim_matches('/')))
-    });
-    matches!(inner.0.0, Some("s3" | "r2" | "gs" | "az")) && inner.0 == outer.0 && inner.1.starts_with(outer.1)
 }
 
 #[cfg(test)]
@@ -377,22 +329,6 @@ mod tests {
             ["s3://bucket/a?endpoint=http://localhost", "etcd://a.example:1,localhost", "leasehold://a"]
         {
             assert!(!is_on_this_machine(url), "{url}");
-        }
-    }
-
-    #[test]
-    fn repository_below_the_prefix_of_a_member_is_refused() {
-        let source =
-            Stack::parse("store = { home = 'fs:data', copies = ['s3://b/app?endpoint=http://a'] }").unwrap();
-        for (repository, is_inside) in [
-            ("s3://b/app?endpoint=http://a", true),
-            ("s3://b/app/backup?region=x&endpoint=http://a", true),
-            ("s3://b/app-backup?endpoint=http://a", false),
-            ("s3://c/app?endpoint=http://a", false),
-            ("s3://b/app?endpoint=http://other", false),
-        ] {
-            let checked = check_not_inside(&source, &Stack::from_url(repository).unwrap());
-            assert_eq!(checked.is_err(), is_inside, "{repository}");
         }
     }
 }

@@ -90,6 +90,15 @@ impl RestoreArgs {
         Box::pin(stack.check_verify_is_used()).await?;
         Box::pin(destination::refuse_uncombined(&Stack::from_url(url)?)).await?;
         Box::pin(old_copy::refuse_older_values(&stack)).await?;
+        if self.replace {
+            Box::pin(destination::refuse_half_edited(&stack)).await?;
+        }
+        // A namespace that was lost returns to its place.
+        if stack.key_prefix().is_empty()
+            || snapshot.key_prefix().is_some_and(|saved| saved != stack.key_prefix())
+        {
+            Box::pin(stack.check_outer_backups()).await?;
+        }
         layer_check::for_raised_ids(&stack).await?;
         // This can create a store, so everything else is checked first.
         let destination = destination::open(url, self.dry_run).await?;

@@ -104,3 +104,22 @@ fn init_warns_if_a_store_with_values_becomes_a_primary() {
         workspace(r#"stack stack.toml "{ home = 'data', copies = ['other'] }"; $LH --store data put a 1"#);
     assert!(workspace.run("$LH init").expect(0).stderr.contains("/data has values"));
 }
+
+#[test]
+fn half_edited_stack_file_overwrites_no_value() {
+    for store in ["{ home = 'data', copies = ['other'] }", "{ hot = 'data', cold = 'other' }"] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{store}"; $LH put a 1; $LH snapshot create backup; $LH export files; $LH put a 2
+            sed s/other/new-other/ stack.toml > half.toml; sed s/data/new-data/ half.toml > staging.toml"#
+        ));
+        // The second store of staging is missing in the first round, and exists in the second one.
+        for _ in 0..2 {
+            for (file, code) in [("half.toml", 2), ("staging.toml", 0)] {
+                for command in ["snapshot restore backup", "import files"] {
+                    workspace.run(&format!("$LH --store {file} {command} --replace")).expect(code);
+                }
+            }
+        }
+        assert_eq!(workspace.run("$LH get a").expect(0).stdout, "2");
+    }
+}

@@ -94,3 +94,41 @@ fn trial_restore_fills_no_divided_or_encrypted_prefix() {
             .expect_error(2, "is inside of the store");
     }
 }
+
+#[test]
+fn restore_into_a_namespace_stops_no_outer_backup() {
+    let other_key = "{ encrypt = { keys = [{ id = 'other', file = 'other-key' }] } }, $app";
+    for (layers, code) in [
+        ("$secret, $app", 0),
+        ("$app, $secret", 2),
+        ("$app", 2),
+        ("$secret, $app, { atomic = {} }", 2),
+        (other_key, 2),
+    ] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "'data'" "$secret"; stack trial.toml "'data'" "{layers}"
+            (umask 077; printf %064d 7 > other-key); $LH put a 1; $LH snapshot create backup"#
+        ));
+        workspace.run("$LH --store trial.toml snapshot restore backup").expect(code);
+        workspace.run("$LH snapshot create backup").expect(0);
+    }
+}
+
+#[test]
+fn trial_or_repository_below_a_prefix_stops_no_job() {
+    let bucket = Bucket::start();
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['s3://tests/replica'] }"
+        stack trial.toml "'s3://tests/app/trial'" "$secret""#,
+    );
+    let run = |script: &str| workspace.run(&format!("{}; {script}", bucket.shell_settings()));
+    let app = "$LH --store s3://tests/app";
+    run(&format!("$LH put a 1; $LH maintain; {app} put a 1; {app} snapshot create backup")).expect(0);
+    run("$LH --store trial.toml snapshot restore backup").expect_error(2, "saved as a whole");
+    for outer in ["replica", "app"] {
+        run(&format!("{app} snapshot create s3://tests/{outer}/backup"))
+            .expect_error(2, "inside of the store");
+        assert_eq!(run(&format!("$LH --store s3://tests/{outer}/backup ls --all")).stdout, "");
+    }
+    run(&format!("$LH maintain; {app} snapshot create backup")).expect(0);
+}

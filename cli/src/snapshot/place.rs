@@ -1,0 +1,82 @@
+//! Checks that a repository is apart from the stores of programs.
+
+use std::path::Path;
+
+use leasehold::{
+    Stack, Store,
+    safety::{Frame, SNAPSHOT_CATALOG, SNAPSHOT_HISTORY},
+    store_url::StoreUrl,
+};
+
+use crate::{exit::CliError, store};
+
+/// Refuses to start a repository in a store whose programs could not read its objects.
+pub(super) async fn refuse_encoded_store(repository: &Store) -> Result<(), CliError> {
+    if !repository.list(SNAPSHOT_CATALOG).await?.is_empty() {
+        return Ok(());
+    }
+    let Some((key, layer)) = Frame::find(repository, Frame::changes_records).await? else { return Ok(()) };
+    // The values of a snapshot by URL are saved as they were stored.
+    if key.starts_with("_snapshots/") && key.as_str() != SNAPSHOT_HISTORY {
+        return Ok(());
+    }
+    Err(CliError::usage(format!(
+        "{repository} has values of programs with the layer {layer}, such as {key:?}, so nothing was written; use a \
+         separate store for snapshots"
+    )))
+}
+
+/// Refuses a repository in a directory, or below a prefix, of a store of the source.
+///
+/// The library refuses a repository whose keys are in the source. Another directory below that of a
+/// store has no keys there, but would be lost together with the store.
+pub(super) fn check_not_inside(source: &Stack, repository: &Stack) -> Result<(), CliError> {
+    // The library finds no key of a replica or a cold store, and others only after a write.
+    let owns_prefix = !source.members().is_empty() || source.key_prefix().is_empty();
+    let is_below = |url: &&str| source.stores().into_iter().any(|member| is_below_prefix(url, member));
+    if let Some(url) = repository.stores().into_iter().find(is_below).filter(|_| owns_prefix) {
+        let url = StoreUrl(url);
+        return Err(CliError::usage(format!(
+            "\"{}/{}\" is inside of the store; use another bucket or prefix for its snapshots",
+            url.hosts(),
+            url.path().trim_matches('/')
+        )));
+    }
+    match store::directory_inside(source, repository) {
+        None => Ok(()),
+        Some(repository) => Err(CliError::usage(format!(
+            "{repository:?} is inside of the store; use another directory for its snapshots"
+        ))),
+    }
+}
+
+/// Returns `true` if `inner` has the service and the bucket of `outer`, and starts with its prefix.
+fn is_below_prefix(inner: &str, outer: &str) -> bool {
+    let [inner, outer] = [inner, outer].map(|url| {
+        let url = StoreUrl(url);
+        let endpoint = url.parameters().find(|(name, _)| *name == "endpoint");
+        ((url.scheme(), url.hosts(), endpoint), Path::new(url.path().trim_matches('/')))
+    });
+    matches!(inner.0.0, Some("s3" | "r2" | "gs" | "az")) && inner.0 == outer.0 && inner.1.starts_with(outer.1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn repository_below_the_prefix_of_a_member_is_refused() {
+        let source =
+            Stack::parse("store = { home = 'fs:data', copies = ['s3://b/app?endpoint=http://a'] }").unwrap();
+        for (repository, is_inside) in [
+            ("s3://b/app?endpoint=http://a", true),
+            ("s3://b/app/backup?region=x&endpoint=http://a", true),
+            ("s3://b/app-backup?endpoint=http://a", false),
+            ("s3://c/app?endpoint=http://a", false),
+            ("s3://b/app?endpoint=http://other", false),
+        ] {
+            let checked = check_not_inside(&source, &Stack::from_url(repository).unwrap());
+            assert_eq!(checked.is_err(), is_inside, "{repository}");
+        }
+    }
+}
