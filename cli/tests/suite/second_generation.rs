@@ -648,3 +648,17 @@ fn prune_takes_no_count_for_a_name() {
     let workspace = workspace("$LH --store data put a 1; $LH --store data snapshot create backup");
     workspace.run("$LH --store data snapshot prune backup 7").expect_error(2, "--keep 7");
 }
+
+#[test]
+fn restore_through_atomic_leaves_no_marker_for_the_next_one() {
+    for layers in ["{ atomic = {} }", "$secret, { atomic = {} }", "{ atomic = {} }, $app"] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{{ home = 'data', copies = ['replica'] }}" "{layers}"
+            $LH --store old put a 1; $LH --store old snapshot create backup
+            $LH snapshot restore backup; $LH maintain; rm -r data"#
+        ));
+        workspace
+            .run("$LH mirror restore; $LH snapshot create backup; $LH check --read --repository backup")
+            .expect(0);
+    }
+}

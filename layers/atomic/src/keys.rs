@@ -2,7 +2,7 @@
 
 use leasehold_core::{
     Error, Key, Result,
-    safety::{Announcement, InternalFolder, Origin},
+    safety::{Announcement, InternalFolder, Origin, UNFINISHED_RESTORE},
 };
 
 const RECORDS: &str = "_cluster/commits/";
@@ -36,6 +36,8 @@ pub(crate) fn passes_through(key: &str) -> bool {
     InternalFolder::is_coordination(key)
         || InternalFolder::at_root(key) == Some(InternalFolder::Leasehold)
         || Origin::folder_of(key).is_some()
+        // Below the layer, its tombstone would look like a restore that has not ended.
+        || key.strip_suffix(UNFINISHED_RESTORE).is_some_and(|start| start.is_empty() || start.ends_with('/'))
 }
 
 /// Returns `true` if the layer keeps its own state in `key`.
