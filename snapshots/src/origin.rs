@@ -117,6 +117,17 @@ impl SourceRecord {
         }
     }
 
+    /// Returns the record with which the history starts, if the source has a new `adoption`.
+    ///
+    /// Its id is not random, so that an image from before its first snapshot finds the later ones.
+    fn after(self, adoption: Option<&str>) -> Self {
+        // The new store of a migration has the record, but not the adoption.
+        match adoption.filter(|_| adoption != self.adoption.as_deref()) {
+            Some(new) => Self { id: Checksum::of((self.id + new).as_bytes()).to_string(), ..Self::default() },
+            None => self,
+        }
+    }
+
     /// Starts the next generation, for the repository whose last snapshot is `last`.
     fn raise(&mut self, stamp: u32, last: Option<&Origin>) {
         self.generation = self.generation.saturating_add(1);
@@ -181,8 +192,7 @@ impl Origin {
             }
             let layers = stored.as_ref().map_or(Encoding::PLAIN, |stored| stored.encoding);
             let was_framed = stored.as_ref().is_some_and(|stored| stored.is_framed);
-            // The new store of a migration has the record, but not the adoption.
-            let same = stored.filter(|stored| adoption.is_none() || adoption == stored.adoption);
+            let same = stored.map(|stored| stored.after(adoption.as_deref()));
             // The later snapshots of an older store are the only trace of its later writes.
             let went_back =
                 same.as_ref().is_some_and(|it| seen(&it.id).is_some_and(|last| !it.continues(last)));
@@ -261,9 +271,10 @@ pub(crate) async fn has_created(source: &Store, origin: &Origin) -> Result<bool>
 /// and still passes for the original.
 pub(crate) async fn is_behind<'a>(source: &Store, seen: impl Fn(&str) -> Option<&'a Origin>) -> Result<bool> {
     let Some(record) = read_record(source).await? else { return Ok(false) };
+    let identity = if_readable(Identity::read(source).await)?;
+    let record = record.after(identity.as_ref().and_then(Identity::adoption));
     Ok((record.went_back || seen(&record.id).is_some_and(|last| !record.continues(last)))
-        && !Identity::is_clone(source).await?
-        && !is_newly_adopted(source).await?)
+        && !Identity::is_clone(source).await?)
 }
 
 /// Returns `true` if `source` was adopted after its last snapshot.

@@ -432,3 +432,16 @@ fn repair_finds_a_store_that_went_back_with_the_catalog() {
         assert!(!adopted.stderr.contains("ids can repeat"), "{adopted:?}");
     }
 }
+
+#[test]
+fn image_between_an_adoption_and_its_snapshot_is_found() {
+    let check = "$LH check --repository backup";
+    let workspace = workspace(&format!(
+        r#"stack stack.toml "'data'"; $LH put a 1; $LH snapshot create backup; $LH adopt; {check}; cp -al data image
+        $LH snapshot create backup; {check}; rm -r data/*; cp -al image/* data"#
+    ));
+    for (command, code) in [(check, 4), ("$LH snapshot create backup", 0), (check, 4)] {
+        assert!(workspace.run(command).expect(code).stderr.contains("ids can repeat"));
+    }
+    workspace.run(&format!("$LH adopt; $LH snapshot create backup; {check}")).expect(0);
+}
