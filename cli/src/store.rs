@@ -23,8 +23,8 @@ use crate::{
 };
 
 /// The part of a stack that a command cannot see if it [has a server](has_server).
-pub(crate) const BEHIND_SERVER: &str = "the encryption, replicas and tiers behind a server; if it has any, also run this command with its stack file and the \
-     layers of its clients";
+pub(crate) const BEHIND_SERVER: &str = "the encryption, replicas and tiers behind a server; if it has any, also run this command \
+     with its stack file and the layers of its clients";
 
 #[derive(Args, Debug)]
 pub(crate) struct StackArg {

@@ -3,7 +3,7 @@
 use leasehold_coordination::SequenceRecord;
 use leasehold_core::{
     Error, Key, Result, Store,
-    safety::{Frame, InternalFolder, SNAPSHOT_HISTORY},
+    safety::{Frame, InternalFolder, Origin, SNAPSHOT_HISTORY},
 };
 use leasehold_log::backup::LogKey;
 
@@ -108,6 +108,14 @@ pub(crate) async fn is_lock(store: &Store, key: &Key) -> Result<bool> {
 /// Returns `true` for a saved key that jobs write for the identity or the role of a namespace.
 pub(crate) fn is_record_of_namespace(key: &str) -> bool {
     InternalFolder::of(key) == Some(InternalFolder::Leasehold) || key.ends_with(SNAPSHOT_HISTORY)
+}
+
+/// Returns `true` for a record that only distinguishes a namespace from its clones.
+///
+/// A job without the layers of the store writes it, too, and no restored value needs it.
+pub(crate) fn is_identity_of_namespace(key: &str) -> bool {
+    Origin::folder_of(key).is_some()
+        || key.strip_suffix(SNAPSHOT_HISTORY).is_some_and(|start| start.ends_with('/'))
 }
 
 /// Refuses the marker of the layer `Atomic`, whose values are useless without its commit records.

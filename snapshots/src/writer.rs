@@ -22,7 +22,7 @@ use crate::{
     data::data_key,
     groups::{MAX_CONCURRENT_GROUPS, MAX_CONCURRENT_VALUES, MAX_SMALL_BYTES, complete_beside, group},
     index::{IndexWriter, SavedValue, without_reserved},
-    key_kind::{KeyKind, check_not_below_atomic, is_lock},
+    key_kind::{KeyKind, check_not_below_atomic, is_identity_of_namespace, is_lock},
     logs::{LogArchiver, placeholder},
     origin::is_framed,
     rollback::write_time,
@@ -135,6 +135,9 @@ impl SnapshotWriter {
     ) -> Result<Option<ReadValue>> {
         let (key, modified) = (entry.key.clone(), write_time(&entry.metadata).filter(|_| self.saves_times));
         let mut result = self.read(entry, known).await;
+        if is_damaged(&result) && is_identity_of_namespace(&key) {
+            return Ok(None);
+        }
         let lacks_layer = match &mut result {
             Ok(Some(ReadValue::Saved(value) | ReadValue::Small(value, _))) => {
                 value.modified = modified;

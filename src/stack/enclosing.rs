@@ -98,7 +98,7 @@ impl Stack {
             {
                 return Err(Error::invalid_input(format!(
                     "{store} is saved as a whole with other layers or keys, so its snapshots would fail, and nothing \
-                     was written; use a store outside of it"
+                     was written; check the URL and the layers, or use a store outside of it"
                 )));
             }
         }

@@ -1,12 +1,12 @@
 //! Lists all keys of a store, and reads their values.
 
-use std::{cell::Cell, cmp::Ordering, future::ready, pin::pin, time::SystemTime};
+use std::{cell::Cell, cmp::Ordering, future::ready, path::Path, pin::pin, time::SystemTime};
 
 use futures_util::TryStreamExt;
 use indicatif::HumanBytes;
 use leasehold::{
     Entry, Key, OmittedNames, Result, Store,
-    safety::{Encoding, Frame, InternalFolder, Membership, SNAPSHOT_HISTORY},
+    safety::{Encoding, Frame, InternalFolder, Membership, Origin, SNAPSHOT_HISTORY},
 };
 
 use super::Part;
@@ -170,7 +170,8 @@ pub(crate) async fn require_readable(store: &Store) -> Result<(), CliError> {
 fn is_below_layers(key: &Key) -> bool {
     use InternalFolder::{Conformance, Leasehold, ObjectStore};
     matches!(InternalFolder::at_root(key), Some(Conformance | Leasehold | ObjectStore))
-        || key.as_str() == SNAPSHOT_HISTORY
+        || Origin::folder_of(key).is_some()
+        || Path::new(key.as_str()).ends_with(SNAPSHOT_HISTORY)
 }
 
 /// Reads a value to its end. Returns its size and its frame, or `None` if it was deleted.

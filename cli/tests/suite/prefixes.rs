@@ -132,3 +132,17 @@ fn trial_or_repository_below_a_prefix_stops_no_job() {
     }
     run(&format!("$LH maintain; {app} snapshot create backup")).expect(0);
 }
+
+#[test]
+fn job_of_a_namespace_without_the_key_stops_no_outer_backup() {
+    for (key, job, code) in
+        [("a", "maintain", 2), ("app/a", "maintain", 4), ("app/a", "snapshot create other", 0)]
+    {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "'data'" "$secret"; stack job.toml "'data'" "$app"
+            $LH init other; $LH put {key} 1; $LH snapshot create backup"#
+        ));
+        workspace.run(&format!("$LH --store job.toml {job}")).expect(code);
+        workspace.run("$LH snapshot create backup; $LH check --read --repository backup").expect(0);
+    }
+}
