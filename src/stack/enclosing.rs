@@ -91,10 +91,12 @@ impl Stack {
                     LayerSettings::Atomic(_) | LayerSettings::Encrypt(_) | LayerSettings::Verify(_)
                 )
             });
-            let Ok(OpenStack { store, .. }) = outer.without_writes().open_as_member().await else { continue };
-            if has_layers_of_backup(&store).await.is_some_and(|is_equal| changes_records || !is_equal)
+            let outer = outer.without_writes();
+            let Ok(OpenStack { store, .. }) = outer.open_as_member().await else { continue };
+            if let Some(can_read) = has_layers_of_backup(&store).await
                 && let Ok(own) = self.clone().without_writes().open_as_member().await
                 && own.store.list("").stream().next().await.is_none()
+                && (changes_records || !can_read || Box::pin(outer.has_unused_encoding()).await)
             {
                 return Err(Error::invalid_input(format!(
                     "{store} is saved as a whole with other layers or keys, so its snapshots would fail, and nothing \
@@ -103,6 +105,12 @@ impl Stack {
             }
         }
         Ok(())
+    }
+
+    /// Returns `true` for a new key or a layer `verify` that no program has used.
+    async fn has_unused_encoding(&self) -> bool {
+        matches!(self.check_keys_of_job().await, Ok(Some(_)))
+            || self.check_verify_is_used().await.is_err_and(|error| error.kind() == ErrorKind::InvalidInput)
     }
 
     /// Returns the stacks around this one, each with the prefix that the keys have in it.

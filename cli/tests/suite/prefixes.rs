@@ -1,6 +1,10 @@
 //! Programs and jobs that name a prefix of a store which is migrated or divided.
 
-use crate::{conformance::Bucket, second_generation::workspace, workspace::Workspace};
+use crate::{
+    conformance::Bucket,
+    second_generation::workspace,
+    workspace::{ENCRYPTED, Workspace},
+};
 
 #[test]
 fn jobs_refuse_a_prefix_of_a_divided_bucket() {
@@ -104,6 +108,7 @@ fn restore_into_a_namespace_stops_no_outer_backup() {
         ("$app", 2),
         ("$secret, $app, { atomic = {} }", 2),
         (other_key, 2),
+        ("$secret, { verify = {} }, $app", 2),
     ] {
         let workspace = workspace(&format!(
             r#"stack stack.toml "'data'" "$secret"; stack trial.toml "'data'" "{layers}"
@@ -145,4 +150,15 @@ fn job_of_a_namespace_without_the_key_stops_no_outer_backup() {
         workspace.run(&format!("$LH --store job.toml {job}")).expect(code);
         workspace.run("$LH snapshot create backup; $LH check --read --repository backup").expect(0);
     }
+}
+
+#[test]
+fn restore_into_a_namespace_needs_a_key_of_the_outer_store() {
+    let workspace = workspace(&format!(
+        r#"{ENCRYPTED}; encrypted stack.toml data 1; encrypted both.toml data 2 1
+        sed "s/]$/, $app]/" both.toml > trial.toml; $LH put a 1; $LH snapshot create backup"#
+    ));
+    let restore = "$LH --store trial.toml snapshot restore backup";
+    workspace.run(restore).expect_error(2, "saved as a whole");
+    workspace.run(&format!("$LH --store both.toml put a 2; {restore}")).expect(0);
 }
