@@ -19,7 +19,7 @@ use super::{
 use crate::{
     adopt::{adopt_recovered, check_is_lost, is_partial_clone, note_outer_store},
     atomic,
-    data::destination::refuse_repeated_layer,
+    data::destination::{refuse_repeated_layer, warn_of_plain_text},
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
     layer_check,
@@ -98,6 +98,11 @@ impl RestoreArgs {
             (stores, members, plan) = Box::pin(self.check(&first, false)).await?;
         }
         self.print_plan(&plan)?;
+        if !first.encrypts()
+            && self.copies.iter().any(|url| Stack::from_url(url).is_ok_and(|it| it.encrypts()))
+        {
+            warn_of_plain_text("the new store");
+        }
         if first.has_atomic() {
             output::print_error(TRANSACTIONS_WARNING);
         }

@@ -18,7 +18,7 @@ use crate::{
         adopt_recovered, check_follower, check_is_lost, follow_move, note_outer_store, refuse_cloned_follower,
     },
     check::require_readable,
-    data::destination::refuse_repeated_layer,
+    data::destination::{refuse_repeated_layer, warn_of_plain_text},
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
     layer_check,
@@ -151,6 +151,9 @@ pub(super) async fn recover(arguments: RecoverArgs, url: Option<String>) -> Resu
         Some(opened) if cold.is_some() => Box::pin(refuse_repeated_layer(&opened.store, &stack)).await?,
         Some(opened) if !read_only => skip_ids.check(&opened.store, Some(&stack)).await?,
         _ => {}
+    }
+    if cold.as_ref().is_some_and(Stack::encrypts) && !stack.encrypts() {
+        warn_of_plain_text("the new store");
     }
     let cold_urls = members[1].stores().join(", ");
     let first_step = match read_only {

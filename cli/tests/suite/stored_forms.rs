@@ -210,3 +210,19 @@ fn restore_of_compressed_values_names_their_layer() {
         workspace.run("$LH --store new snapshot restore backup").expect(0).stderr.contains("layer compress")
     );
 }
+
+#[test]
+fn trial_from_an_encrypted_store_warns_of_plain_text() {
+    for (store, command) in [
+        ("home = 'data', copies = ['other.toml']", "mirror restore"),
+        ("hot = 'data', cold = 'other.toml', min-idle = '0s', min-bytes = '64B'", "tier recover"),
+    ] {
+        let workspace = Workspace::new(&format!(
+            r#"{ENCRYPTED}; encrypted other.toml other 1; echo "store = {{ {store} }}" > stack.toml
+            seq 200 | $LH put a -; $LH maintain"#
+        ));
+        assert!(
+            workspace.run(&format!("$LH {command} trial other.toml")).expect(0).stderr.contains("plain text")
+        );
+    }
+}
