@@ -87,11 +87,15 @@ pub(crate) struct AdoptArgs {
     /// first, because another stack file that names one of the stores is refused afterwards.
     #[arg(long)]
     accept_older: bool,
+    /// Accept an older store although its last sync or tier run has a time in the future
+    ///
+    /// If this clock is behind, the grace period ends as soon as the clock is set.
+    #[arg(long, requires = "accept_older")]
+    trust_clock: bool,
     /// Take over shared stores although the original may exist; it never works with them again
     ///
     /// Routes, partitions, regions and migrations need it if only some of their stores are clones.
-    /// A clone with block stores always needs it. So does --accept-older if the last sync or tier
-    /// run has a time in the future.
+    /// A clone with block stores always needs it.
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -99,8 +103,8 @@ pub(crate) struct AdoptArgs {
 }
 
 pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Result<u8, CliError> {
-    let AdoptArgs { copy: CopyArgs { url: own_url, dry_run, json }, accept_older, force, skip_ids } =
-        arguments;
+    let AdoptArgs { copy, accept_older, trust_clock, force, skip_ids } = arguments;
+    let CopyArgs { url: own_url, dry_run, json } = copy;
     let stack = Stack::from_url(&require_url(own_url.or(url))?)?;
     refuse_read_only(&stack)?;
     Box::pin(refuse_empty(&stack)).await?;
@@ -110,7 +114,7 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
     let may_take_over = force || adoption.as_ref().is_some_and(|adoption| adoption.is_unfinished);
     // Accepting stores of different clones already locks the original out.
     let shared = if accept_older { Box::pin(check_shared(&stack, may_take_over)).await? } else { Vec::new() };
-    if accept_older && !force {
+    if accept_older && !trust_clock {
         Box::pin(old_copy::refuse_old_clock(&stack)).await?;
     }
     if accept_older && Box::pin(accept_mixed_clones(&stack, dry_run)).await? && dry_run {

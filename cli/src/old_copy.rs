@@ -66,7 +66,7 @@ pub(crate) async fn refuse_old_clock(stack: &Stack) -> Result<(), CliError> {
         {
             return Err(CliError::usage(format!(
                 "{store} was last maintained at {}, which is ahead of this clock, so nothing was changed; set the \
-                 clock (if it is right, run `leasehold adopt --accept-older --force`)",
+                 clock (if it is right, run `leasehold adopt --accept-older --trust-clock`)",
                 output::rfc3339(time)
             )));
         }

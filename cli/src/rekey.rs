@@ -53,10 +53,11 @@ pub(crate) struct RekeyArgs {
     #[arg(short = 'n', long)]
     dry_run: bool,
     /// Accept a store or a repository that others use, or a repository whose new key differs
-    ///
-    /// It also accepts a server with a layer that changes values, whose keys cannot be checked.
     #[arg(long)]
     force: bool,
+    /// Accept a server whose layers change values, if you know that none of them encrypts
+    #[arg(long)]
+    trust_server: bool,
     /// Use the first key although it is retired, or its values are older than those of another key
     #[arg(long, conflicts_with = "dry_run")]
     reinstate: bool,
@@ -66,7 +67,7 @@ pub(crate) struct RekeyArgs {
 }
 
 pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8, CliError> {
-    let RekeyArgs { repositories, dry_run, force, reinstate, json } = arguments;
+    let RekeyArgs { repositories, dry_run, force, trust_server, reinstate, json } = arguments;
     let url = if repositories.is_empty() { Some(store::require_url(url)?) } else { url };
     let stacks = url.iter().chain(&repositories).map(|url| Stack::from_url(url));
     let stacks = stacks.collect::<Result<Vec<_>, _>>()?;
@@ -83,7 +84,7 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
         Box::pin(old_copy::refuse(stack)).await?;
         Box::pin(refuse_empty(stack, (index > 0 || url.is_none()) && !is_blocks(index))).await?;
         Box::pin(refuse_missing_layer(stack)).await?;
-        if !force {
+        if !trust_server {
             Box::pin(refuse_encoding_server(stack)).await?;
         }
         Box::pin(old_copy::refuse_older_values(stack)).await?;
@@ -187,7 +188,7 @@ async fn refuse_encoding_server(stack: &Stack) -> Result<(), CliError> {
         if !store.capabilities().supports(Capability::ExactListSizes) {
             return Err(CliError::usage(format!(
                 "the server {store} has a layer that may encrypt, so nothing was written; name its stack file, with \
-                 the layers of its clients (if it does not encrypt, add --force)"
+                 the layers of its clients (if it does not encrypt, add --trust-server)"
             )));
         }
     }

@@ -407,7 +407,9 @@ fn old_copy_is_not_accepted_with_an_old_clock() {
             $LH put b 1; $LH maintain; rm -r data; mv monday data"#
         ));
         workspace.run(&format!("{last_week} $LH {command}")).expect_error(2, "set the clock");
-        workspace.run(&format!("{last_week} $LH adopt --accept-older --force")).expect(0);
+        let adopt = |flag| workspace.run(&format!("{last_week} $LH adopt --accept-older {flag}"));
+        adopt("--force").expect_error(2, "set the clock");
+        adopt("--trust-clock").expect(0);
     }
 }
 

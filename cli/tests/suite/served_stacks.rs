@@ -79,7 +79,8 @@ fn rekey_calls_no_key_of_a_server_unused() {
     let run = |command: &str| site.run_with_token("secret", &format!("--store data.toml {command}"));
     run("put a 1").expect(0);
     run(&format!("snapshot create leasehold://{address}")).expect(0);
-    run(&format!("rekey leasehold://{address}")).expect_error(2, "may encrypt");
+    run(&format!("rekey leasehold://{address} --force")).expect_error(2, "may encrypt");
+    run(&format!("rekey leasehold://{address} --trust-server")).expect(0);
     run("rekey backup.toml").expect(0);
 }
 
