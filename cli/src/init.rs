@@ -1,17 +1,13 @@
 //! The command `init`: creates a store.
 
-use std::{env, time::Duration};
+use std::env;
 
 use clap::Args;
 use futures_util::StreamExt;
-use leasehold::{ErrorKind, OmittedNames, OpenStack, Stack, Store, store_url::StoreUrl};
+use leasehold::{ErrorKind, OmittedNames, Stack, Store, store_url::StoreUrl};
 use serde_json::json;
-use tokio::time;
 
-use crate::{adopt::inner_first, data::destination::warn_of_plain_followers, exit::CliError, output, store};
-
-/// The time for which an underlying store may delay the command.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+use crate::{data::destination::warn_of_plain_followers, exit::CliError, output, store};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -47,7 +43,7 @@ pub(crate) async fn run(arguments: InitArgs, url: String) -> Result<u8, CliError
     for (_, member) in stack.members() {
         Box::pin(member.check_key_files()).await?;
     }
-    let (store, created) = match read(stack.open_existing().await).await {
+    let (store, created) = match store::probe(stack.open_existing().await).await {
         Err(error) if error.kind() == ErrorKind::StoreNotFound => (create(&stack).await?, true),
         result => (result?, false),
     };
@@ -62,7 +58,7 @@ pub(crate) async fn run(arguments: InitArgs, url: String) -> Result<u8, CliError
             ));
         }
     }
-    for role in Box::pin(find_missing_stores(&stack)).await {
+    for role in Box::pin(store::find_missing_stores(&stack)).await {
         output::print_error(&format!(
             "warning: an underlying store ({role}) is missing, and was not created; check its URL, and that its file \
              system is mounted, with `leasehold check`"
@@ -80,30 +76,6 @@ pub(crate) async fn run(arguments: InitArgs, url: String) -> Result<u8, CliError
         }
     }
     Ok(0)
-}
-
-/// Reads the first page of a list, because opening a bucket sends no request.
-async fn read(opened: leasehold::Result<OpenStack>) -> leasehold::Result<Store> {
-    let store = opened?.store;
-    store.list("").stream().next().await.transpose()?;
-    Ok(store)
-}
-
-/// Returns the roles of the missing stores of a combined store, which also opens without some.
-pub(crate) async fn find_missing_stores(stack: &Stack) -> Vec<String> {
-    let mut missing = Vec::new();
-    for (role, member) in inner_first(stack).into_iter().flat_map(Stack::members) {
-        // The old store of a migration is removed at some time.
-        let is_needed = member.members().is_empty() && role != "old";
-        let result = async { read(member.open_as_member().await).await };
-        if is_needed
-            && let Ok(Err(error)) = time::timeout(RESPONSE_TIMEOUT, result).await
-            && error.kind() == ErrorKind::StoreNotFound
-        {
-            missing.push(role);
-        }
-    }
-    missing
 }
 
 async fn create(stack: &Stack) -> Result<Store, CliError> {

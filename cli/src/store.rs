@@ -1,5 +1,6 @@
 //! Opens the store that the command line names.
 
+mod missing;
 mod paths;
 
 use std::path::Path;
@@ -12,8 +13,12 @@ use leasehold::{
 };
 use serde_json::Value;
 
-pub(crate) use self::paths::{
-    check_new_paths, databases, directory_inside, enclosing_store, is_store, refuse_database_inside, resolve,
+pub(crate) use self::{
+    missing::{find_missing_stores, probe},
+    paths::{
+        check_new_paths, databases, directory_inside, enclosing_store, is_store, refuse_database_inside,
+        resolve,
+    },
 };
 use crate::{
     adopt::refuse_cloned_follower,

@@ -13,9 +13,7 @@ use leasehold::{
 use crate::{
     adopt::inner_first,
     exit::{CliError, EXIT_FAILED},
-    geo,
-    init::find_missing_stores,
-    layer_check,
+    geo, layer_check,
     mirror::sync_mirrors,
     output, store,
 };
@@ -96,7 +94,7 @@ pub(crate) async fn refuse_half_edited(stack: &Stack) -> Result<(), CliError> {
     let Some(&(_, first)) = stack.members().first() else { return Ok(()) };
     let Ok(OpenStack { store, mirrors, .. }) = stack.open_existing().await else { return Ok(()) };
     let mut problem =
-        find_missing_stores(&stack).await.pop().map(|role| format!("a store ({role}) is missing"));
+        store::find_missing_stores(&stack).await.pop().map(|role| format!("a store ({role}) is missing"));
     for mirror in mirrors {
         if mirror.check_age().await.is_err_and(|error| Refusal::of(&error) == Some(Refusal::Foreign)) {
             problem = Some("a replica belongs to another primary".to_owned());
