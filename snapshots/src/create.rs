@@ -67,7 +67,7 @@ const ID_DIGITS: usize = 16;
 /// large the values are.
 ///
 /// It also reads about 8 MiB of the last snapshot, and copies all values if that finds damage.
-/// A snapshot without an identity reads its own index and that of the last one once more.
+/// A snapshot that is full, is resumed or has no identity reads both indexes once more.
 #[must_use = "a request is only sent by .await"]
 #[derive(Debug)]
 pub struct CreateSnapshot {
@@ -212,7 +212,8 @@ impl CreateSnapshot {
             repository: self.repository.clone(),
             id: unfinished.id.clone(),
             trust: base.map_or(Trust::Content, |base| Trust::between(base, &unfinished)),
-            saves_times: unfinished.source_id().is_none(),
+            counts_messages: unfinished.source_id().is_none(),
+            has_earlier_time: false.into(),
             layers: RecordedLayers::read(&self.source).await?.encoding,
             omitted: OmittedNames::default(),
             progress: self.progress.clone(),
@@ -256,6 +257,11 @@ impl CreateSnapshot {
             Ok(missing) => snapshot.missing.damaged = missing.count(),
             Err(error) if error.kind() == ErrorKind::Corrupt => snapshot.missing.is_truncated = true,
             Err(error) => return Err(error),
+        }
+        // The writer has compared the times already, which saves a read of both indexes.
+        let is_compared = writer.trust == Trust::Version && !self.resumes;
+        if is_compared && !writer.has_earlier_time.into_inner() {
+            return self.finish(&snapshot, None).await;
         }
         // A resumed snapshot has older values than those that were created during its interruption.
         let earlier = Vec::from_iter(

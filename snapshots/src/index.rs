@@ -57,7 +57,7 @@ pub(crate) struct SavedValue {
     /// The frame that the content has. Previews have not recorded it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) frame: Option<Frame>,
-    /// The [time of the write](crate::rollback::write_time), in a snapshot without an identity.
+    /// The [time of the write](crate::rollback::write_time). Previews have not recorded it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) modified: Option<u64>,
     /// The number of messages that a log has received, in a snapshot without an identity.

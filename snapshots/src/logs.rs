@@ -45,6 +45,8 @@ pub(crate) struct LogArchiver<'a> {
     pub(crate) snapshot: &'a str,
     pub(crate) progress: &'a SnapshotProgress,
     pub(crate) opener: &'a Opener,
+    /// Whether the snapshot needs the end of each log as evidence of a rollback.
+    pub(crate) counts_messages: bool,
     /// The saved segments since the last archive, with the start of the keys of their log.
     pub(crate) segments: Vec<(String, SegmentName)>,
     pub(crate) offsets: EarlyOffsets,
@@ -74,10 +76,9 @@ impl LogArchiver<'_> {
         let size = Arc::new(AtomicU64::new(0));
         let counter = Arc::clone(&size);
         self.offsets.read_beside(self.source, folder).await?;
-        // Only a snapshot without an identity has times, and needs this evidence of a rollback.
-        let appended = match settings.modified {
-            Some(_) => count_appended(self.source, folder, self.opener).await?,
-            None => None,
+        let appended = match self.counts_messages {
+            true => count_appended(self.source, folder, self.opener).await?,
+            false => None,
         };
         let chunks =
             export(self.source, folder, copied, &self.offsets, self.opener).await?.inspect_ok(move |chunk| {

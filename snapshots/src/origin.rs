@@ -112,6 +112,7 @@ impl SourceRecord {
         let is_older_than_stamps = self.stamps.len() == MAX_STAMPS
             && self.generation.saturating_sub(last.generation) >= MAX_STAMPS as u64;
         match last.stamp.filter(|_| is_older_than_stamps) {
+            _ if last.is_undone => false,
             Some(stamp) => self.last_stamps.contains(&(last.generation, stamp)),
             None => self.has_passed(last),
         }

@@ -1,8 +1,8 @@
 //! Finds the rollbacks of a store that the [stamps](crate::origin) in it have not shown.
 //!
-//! A read-only backup job can leave no stamps. Its evidence is a value that has changed, and has an
-//! earlier time than before, or a log that ends earlier. A missing key is none, because it may have
-//! been deleted.
+//! A read-only backup job can leave no stamps, and they remain if older files are copied over the
+//! store. The evidence is a value that has changed, and has an earlier time than before, or a log
+//! that ends earlier. A missing key is none, because it may have been deleted.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -31,11 +31,11 @@ pub(crate) async fn find_undone<'a>(
     earlier: &[&'a Snapshot],
     new: &Snapshot,
 ) -> Result<Option<&'a str>> {
-    let has_times = |snapshot: &Snapshot| snapshot.source_id().is_none() && snapshot.values > 0;
     let is_previous = |old: &&&Snapshot| {
-        has_times(old) && old.is_complete() && old.source == new.source && !old.is_apart_from(new)
+        let is_same_store = (&old.source, old.source_id()) == (&new.source, new.source_id());
+        is_same_store && old.values > 0 && old.is_complete() && !old.is_apart_from(new)
     };
-    let Some(old) = earlier.iter().rfind(is_previous).filter(|_| has_times(new)) else { return Ok(None) };
+    let Some(old) = earlier.iter().rfind(is_previous).filter(|_| new.values > 0) else { return Ok(None) };
     let is_undone = any_common_key(repository, old, new, has_gone_back).await?
         && precedes(repository, old, std::slice::from_ref(new)).await?;
     Ok(is_undone.then_some(&old.id))
@@ -58,8 +58,12 @@ pub(crate) fn find_forks(all: &[Snapshot], recovered: &[Snapshot]) -> Vec<String
     forks.into_values().collect()
 }
 
+/// Returns `true` if both numbers are known, and `new` is the lower one.
+pub(crate) fn is_lower(new: Option<u64>, old: Option<u64>) -> bool {
+    new.is_some() && new < old
+}
+
 fn has_gone_back(old: &SavedValue, new: &SavedValue) -> bool {
-    let is_lower = |new: Option<u64>, old| new.is_some() && new < old;
     // A value that has moved between underlying stores has the time of another clock.
     let is_older_value = old.crc64 != new.crc64 && is_lower(new.modified, old.modified);
     // A log that was created again has another version of its settings.

@@ -1,6 +1,14 @@
 //! Writes a snapshot: reads the values that have changed, stores them, and then writes the index.
 
-use std::{future::ready, mem, pin::pin, sync::Mutex};
+use std::{
+    future::ready,
+    mem,
+    pin::pin,
+    sync::{
+        Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use leasehold_core::{
@@ -25,7 +33,7 @@ use crate::{
     key_kind::{KeyKind, check_not_below_atomic, is_identity_of_namespace, is_lock},
     logs::{LogArchiver, placeholder},
     origin::is_framed,
-    rollback::write_time,
+    rollback::{is_lower, write_time},
     source::shows_partial_namespace,
 };
 
@@ -36,8 +44,10 @@ pub(crate) struct SnapshotWriter {
     pub(crate) repository: Store,
     pub(crate) id: String,
     pub(crate) trust: Trust,
-    /// Whether the index receives the time of each value.
-    pub(crate) saves_times: bool,
+    /// Whether the index receives the number of messages in each log.
+    pub(crate) counts_messages: bool,
+    /// Whether a value has an earlier time than in the base.
+    pub(crate) has_earlier_time: AtomicBool,
     /// The layers through which the source is known to be used.
     pub(crate) layers: Encoding,
     pub(crate) omitted: OmittedNames,
@@ -80,7 +90,16 @@ impl SnapshotWriter {
         let (mut saved, mut waiting) = (pin!(saved), Vec::new());
         let Self { source, repository, id: snapshot, progress, opener, .. } = self;
         let (segments, offsets) = Default::default();
-        let mut logs = LogArchiver { source, repository, snapshot, progress, opener, segments, offsets };
+        let mut logs = LogArchiver {
+            source,
+            repository,
+            snapshot,
+            progress,
+            opener,
+            counts_messages: self.counts_messages,
+            segments,
+            offsets,
+        };
         while let Some(values) = saved.try_next().await? {
             waiting.extend(values);
             let mut values = mem::take(&mut waiting);
@@ -133,7 +152,10 @@ impl SnapshotWriter {
         entry: Entry,
         known: Option<SavedValue>,
     ) -> Result<Option<ReadValue>> {
-        let (key, modified) = (entry.key.clone(), write_time(&entry.metadata).filter(|_| self.saves_times));
+        let (key, modified) = (entry.key.clone(), write_time(&entry.metadata));
+        if known.as_ref().is_some_and(|known| is_lower(modified, known.modified)) {
+            self.has_earlier_time.store(true, Ordering::Relaxed);
+        }
         let mut result = self.read(entry, known).await;
         if is_damaged(&result) && is_identity_of_namespace(&key) {
             return Ok(None);

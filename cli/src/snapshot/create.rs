@@ -247,14 +247,15 @@ impl CreateArgs {
     }
 }
 
-/// Returns `true` if `new` is of a read-only store that has gone back, and is not adopted yet.
+/// Returns `true` if `new` is of a store whose values have gone back, and which is not adopted yet.
 async fn follows_rollback(
     repository: &SnapshotRepository,
     new: &Snapshot,
     source: &Store,
 ) -> leasehold::Result<bool> {
-    let is_undone =
-        |old: &&Snapshot| old.is_undone() && old.source_id().is_none() && old.source == new.source;
+    let is_undone = |old: &&Snapshot| {
+        old.is_undone() && old.source == new.source && [None, new.source_id()].contains(&old.source_id())
+    };
     match repository.finished().await?.iter().rfind(is_undone) {
         Some(undone) => Ok(!undone.is_apart_from_store(source).await?),
         None => Ok(false),

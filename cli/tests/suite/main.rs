@@ -112,5 +112,6 @@ mod transfer;
 mod ui;
 mod update;
 mod upgrade;
+mod value_times;
 mod workspace;
 mod wrong_key_files;
