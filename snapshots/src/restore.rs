@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use crate::{
-    AffectedKeys, Snapshot, SnapshotProgress, SnapshotRepository,
+    AffectedKeys, RestoreStats, Snapshot, SnapshotProgress, SnapshotRepository,
     checksum::{Checksum, verified},
     data::{read_group, read_large},
     frames::check_destination,
@@ -28,38 +28,11 @@ use crate::{
     logs::LogRestore,
     repository::check_exists,
     restore_records::RecordRestore,
+    rollback::has_older_value,
     sharing::check_is_not_repository,
     source::if_readable,
     verify::find_damaged,
 };
-
-/// The result of [`SnapshotRepository::restore`](crate::SnapshotRepository::restore).
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct RestoreStats {
-    /// The number of values that were written.
-    pub restored: u64,
-    /// The number of values that existed already with the same content and attributes.
-    pub unchanged: u64,
-    /// The keys that were not restored, because they exist with another value.
-    pub refused: AffectedKeys,
-    /// The number of written values that have replaced another one.
-    pub replaced: u64,
-    /// The number of ids that a new sequence has skipped. All others continue there, or later.
-    pub skipped_ids: u64,
-    /// The number of sequences of ids and counters that were raised, without the unknown ones.
-    pub sequences: u64,
-    /// The number of locations of shard data that were written.
-    pub locations: u64,
-    /// The records that show another cluster in the destination. Its locations were not restored.
-    pub foreign_clusters: AffectedKeys,
-    /// The number of logs that were restored. Each also counts as one value that was written.
-    pub logs: u64,
-    /// The settings of the logs that were not restored, because a log with the same name exists.
-    pub existing_logs: AffectedKeys,
-    /// Whether the values were saved below `Encrypt` or `Verify`, so that no ids were skipped.
-    pub is_opaque: bool,
-}
 
 /// A request to restore a snapshot, created by
 /// [`SnapshotRepository::restore`](crate::SnapshotRepository::restore).
@@ -71,6 +44,7 @@ pub struct Restore {
     destination: Store,
     prefix: String,
     replaces: bool,
+    keeps_newer: bool,
     skipped_ids: Option<u64>,
     is_dry_run: bool,
     progress: SnapshotProgress,
@@ -89,6 +63,7 @@ impl Restore {
             destination,
             prefix: String::new(),
             replaces: false,
+            keeps_newer: false,
             skipped_ids: None,
             is_dry_run: false,
             progress: SnapshotProgress::default(),
@@ -113,6 +88,14 @@ impl Restore {
     pub fn replace(mut self) -> Self {
         self.replaces = true;
         self
+    }
+
+    /// Works like [`replace`](Self::replace) for values that were written before the saved ones.
+    ///
+    /// A value stays if one of the two times is unknown, as in the snapshots of previews.
+    pub fn replace_older(mut self) -> Self {
+        self.keeps_newer = true;
+        self.replace()
     }
 
     /// Sets the number of ids that each sequence and counter skips.
@@ -312,13 +295,19 @@ impl Restore {
         // These records of a namespace have its role and its age, which must not go back in time.
         if is_equal || InternalFolder::Leasehold.contains(&value.key) {
             stats.lock().unchanged += 1;
-        } else if self.replaces && !is_lock(&self.destination, &value.key).await? {
+        } else if self.may_replace(&value).await? {
             return Ok(Some(value));
         } else {
             stats.lock().refused.add(value.key);
         }
         self.progress.add_values(1);
         Ok(None)
+    }
+
+    async fn may_replace(&self, value: &SavedValue) -> Result<bool> {
+        Ok(self.replaces
+            && (!self.keeps_newer || has_older_value(&self.destination, value).await?)
+            && !is_lock(&self.destination, &value.key).await?)
     }
 
     /// Returns whether the destination has the same value, or `None` if it has none.

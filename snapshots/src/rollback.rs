@@ -16,11 +16,26 @@ use crate::{
     histories::{any_common_key, precedes},
     index::SavedValue,
     origin::Origin,
+    source::if_readable,
 };
+
+const MICROS_PER_SECOND: u64 = 1_000_000;
 
 /// Returns the time of a value in microseconds since 1970, on the clock of its store.
 pub(crate) fn write_time(listed: &Metadata) -> Option<u64> {
     listed.modified?.duration_since(SystemTime::UNIX_EPOCH).ok()?.as_micros().try_into().ok()
+}
+
+/// Returns `true` if the value in `store` is known to be from before the `saved` one.
+pub(crate) async fn has_older_value(store: &Store, saved: &SavedValue) -> Result<bool> {
+    // A list of a tiered store has the time of the stub, and not that of the value.
+    let stored = if_readable(store.head(&saved.key).await)?.flatten();
+    // Some buckets have whole seconds in headers, and milliseconds in lists.
+    let latest = |time: u64| match time % MICROS_PER_SECOND {
+        0 => time.saturating_add(MICROS_PER_SECOND - 1),
+        _ => time,
+    };
+    Ok(is_lower(stored.as_ref().and_then(write_time).map(latest), saved.modified))
 }
 
 /// Returns the id of the snapshot before `new`, if the store has lost writes that it contains.

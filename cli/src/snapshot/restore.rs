@@ -32,7 +32,7 @@ raised. The numbers of `incr` are ordinary values, and can repeat. Locks are not
 
 The repository is only read.
 
-Exits with 1 if a key has another value and --replace is not given, or if a saved log exists. All other \
+Exits with 1 if a key keeps another value, or if a saved log exists. All other \
 keys are restored. Exits with 4 if the snapshot is incomplete or damaged.")]
 pub(super) struct RestoreArgs {
     /// The store with the snapshots
@@ -46,6 +46,9 @@ pub(super) struct RestoreArgs {
     /// Replace existing values. Keys that are not in the snapshot are not changed
     #[arg(long)]
     replace: bool,
+    /// Replace only values that were written before the saved ones, as after `tier recover`
+    #[arg(long, conflicts_with = "replace")]
+    replace_older: bool,
     /// The number of ids that each sequence and counter skips [default: they continue at a number
     /// from the clock, which is above those of earlier recoveries]
     #[arg(long, value_name = "N")]
@@ -68,7 +71,8 @@ impl RestoreArgs {
                 "the newest snapshot is unknown, so nothing was written; recover the repository first, or name a snapshot",
             ));
         }
-        let snapshot = find(&repository, self.snapshot.as_deref(), self.replace).await?;
+        let overwrites = self.replace || self.replace_older;
+        let snapshot = find(&repository, self.snapshot.as_deref(), overwrites).await?;
         let stack = Stack::from_url(url)?.without_writes();
         if let Some(layer) = snapshot.undecoded_layers().into_iter().next().filter(|_| stack.has_atomic()) {
             return Err(CliError::usage(format!(
@@ -90,7 +94,7 @@ impl RestoreArgs {
         Box::pin(stack.check_verify_is_used()).await?;
         Box::pin(destination::refuse_uncombined(&Stack::from_url(url)?)).await?;
         Box::pin(old_copy::refuse_older_values(&stack)).await?;
-        if self.replace {
+        if overwrites {
             Box::pin(destination::refuse_half_edited(&stack)).await?;
         }
         // A namespace that was lost returns to its place.
@@ -109,7 +113,7 @@ impl RestoreArgs {
         }
         if self.snapshot.is_none() && snapshot.is_of_another_store(&destination).await? {
             let fact = format!("snapshot {} is not of {destination}", snapshot.id);
-            if self.replace {
+            if overwrites {
                 return Err(CliError::usage(format!(
                     "{fact}, so nothing was overwritten; check both URLs, and name the snapshot only if it is the \
                      right one"
@@ -144,6 +148,9 @@ impl RestoreArgs {
         }
         if self.replace {
             restore = restore.replace();
+        }
+        if self.replace_older {
+            restore = restore.replace_older();
         }
         if let Some(count) = self.skip_ids {
             restore = restore.skip_ids(count);
@@ -220,8 +227,11 @@ impl RestoreArgs {
         }
         let count = output::count(stats.refused.count(), "key has another value", "keys have other values");
         let keys = first_keys(&stats.refused);
-        let message = format!("{count}: {keys}; they were kept, and --replace would overwrite them");
-        Err(CliError::new(EXIT_NEGATIVE, message))
+        let reason = match self.replace_older {
+            true => "because they may be newer; to compare them, restore into a new store",
+            false => "and --replace would overwrite them (--replace-older keeps the newer ones)",
+        };
+        Err(CliError::new(EXIT_NEGATIVE, format!("{count}: {keys}; they were kept, {reason}")))
     }
 
     fn print(&self, id: &str, stats: &RestoreStats) -> Result<bool, CliError> {

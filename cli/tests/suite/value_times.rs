@@ -19,3 +19,20 @@ fn older_files_over_a_store_keep_its_last_snapshot() {
         workspace.run("$LH snapshot restore backup $(cat last) --replace && $LH get a | grep new").expect(0);
     }
 }
+
+#[test]
+fn restore_after_a_lost_hot_store_keeps_the_later_values() {
+    for layers in ["", "$secret"] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{{ hot = 'data', cold = 'cold', min-idle = '0s', min-bytes = '1KiB' }}" "{layers}"
+            large() {{ (echo $2; seq 1000) | $LH put $1 -; }}
+            large cold old; large hot old; $LH maintain; $LH put hot new; $LH put small new
+            $LH snapshot create backup; large cold new; $LH maintain; rm -r data; $LH tier recover"#
+        ));
+        workspace.run("$LH get hot | grep old").expect(0);
+        workspace.run("$LH snapshot restore backup --replace-older").expect(1);
+        for key in ["cold", "hot", "small"] {
+            workspace.run(&format!("$LH get {key} | grep new")).expect(0);
+        }
+    }
+}
