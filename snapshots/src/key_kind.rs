@@ -91,6 +91,14 @@ impl KeyKind {
     }
 }
 
+/// Returns `true` for the floor of ids as `Encrypt` or `Verify` has stored it.
+///
+/// Each recovery writes a floor, also in a store without ids. A job without the layer copies it
+/// like a value, and the adoption after a restore raises it.
+pub(crate) fn is_opaque_floor(key: &str, frame: Option<Frame>) -> bool {
+    frame.is_some_and(Frame::changes_records) && SequenceRecord::at(key).is_some_and(|it| it.is_unknown())
+}
+
 /// Returns `true` if `key` has a lock in a namespace, or may have one that `store` cannot decode.
 pub(crate) async fn is_lock(store: &Store, key: &Key) -> Result<bool> {
     if KeyKind::of(key) != KeyKind::ValueOrLock {

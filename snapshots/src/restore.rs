@@ -23,7 +23,7 @@ use crate::{
     frames::check_destination,
     groups::{MAX_CONCURRENT_GROUPS, MAX_CONCURRENT_VALUES, group},
     index::{SavedValue, read_index, without_reserved},
-    key_kind::{KeyKind, is_lock},
+    key_kind::{KeyKind, is_lock, is_opaque_floor},
     limits::{Unfit, check_fits},
     logs::LogRestore,
     repository::check_exists,
@@ -209,8 +209,10 @@ impl Restore {
     /// Returns the values of the snapshot that start with the prefix.
     fn saved_values(&self) -> BoxStream<'static, Result<SavedValue>> {
         let prefix = self.prefix.clone();
-        let is_restored =
-            move |value: &SavedValue| value.key.starts_with(&prefix) && KeyKind::of(&value.key).is_value();
+        let is_restored = move |value: &SavedValue| {
+            value.key.starts_with(&prefix)
+                && (KeyKind::of(&value.key).is_value() || is_opaque_floor(&value.key, value.frame))
+        };
         read_index(&self.repository, &self.snapshot)
             .try_filter(move |value| ready(is_restored(value)))
             .boxed()
@@ -292,8 +294,11 @@ impl Restore {
             Err(error) if error.kind() == ErrorKind::Corrupt => false,
             Err(error) => return Err(error),
         };
-        // These records of a namespace have its role and its age, which must not go back in time.
-        if is_equal || InternalFolder::Leasehold.contains(&value.key) {
+        // The role, the age and the ids of a namespace must not go back in time.
+        if is_equal
+            || InternalFolder::Leasehold.contains(&value.key)
+            || is_opaque_floor(&value.key, value.frame)
+        {
             stats.lock().unchanged += 1;
         } else if self.may_replace(&value).await? {
             return Ok(Some(value));

@@ -18,7 +18,7 @@ use crate::{
     data::{Content, read_group, read_large},
     groups::{MAX_CONCURRENT_VALUES, group},
     index::{SavedValue, read_index},
-    key_kind::KeyKind,
+    key_kind::{KeyKind, is_opaque_floor},
 };
 
 /// Restores the records of one snapshot.
@@ -58,6 +58,7 @@ impl RecordRestore<'_> {
         };
         let saved = read_index(self.repository, snapshot)
             .try_filter(|value| ready(KeyKind::of(&value.key) != KeyKind::ValueOrLock))
+            .try_filter(|value| ready(!is_opaque_floor(&value.key, value.frame)))
             .try_filter(move |value| ready(is_record(&value.key) || is_trace(value)));
         let stored = self.destination.list("").stream().try_filter(move |entry| ready(is_record(&entry.key)));
         let records = group(pair_lists(saved.boxed(), stored.boxed()), |(saved, _)| {
@@ -79,7 +80,7 @@ impl RecordRestore<'_> {
                 }
                 // Programs with other layers or keys could not read their raised records.
                 if value.is_none()
-                    && !namespaces.contains(namespace)
+                    && (self.stats.is_opaque || !namespaces.contains(namespace))
                     && (foreign.contains(namespace) || Frame::is_foreign(self.destination, &key).await?)
                 {
                     foreign.insert(namespace.to_owned());

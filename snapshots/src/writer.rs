@@ -30,7 +30,7 @@ use crate::{
     data::data_key,
     groups::{MAX_CONCURRENT_GROUPS, MAX_CONCURRENT_VALUES, MAX_SMALL_BYTES, complete_beside, group},
     index::{IndexWriter, SavedValue, without_reserved},
-    key_kind::{KeyKind, check_not_below_atomic, is_identity_of_namespace, is_lock},
+    key_kind::{KeyKind, check_not_below_atomic, is_identity_of_namespace, is_lock, is_opaque_floor},
     logs::{LogArchiver, placeholder},
     origin::is_framed,
     rollback::{is_lower, write_time},
@@ -175,7 +175,7 @@ impl SnapshotWriter {
         // A restore must understand the records of ids and shards. It only copies other values.
         value.frame.is_some_and(|frame| {
             self.layers.may_exceed(Encoding::of(&self.source), frame)
-                || KeyKind::of(&value.key) != KeyKind::Value
+                || KeyKind::of(&value.key) != KeyKind::Value && !is_opaque_floor(&value.key, value.frame)
         })
     }
 
@@ -236,7 +236,9 @@ impl SnapshotWriter {
         if size <= MAX_SMALL_BYTES {
             let content = body.bytes().await?;
             // A later release can restore a record of a later format.
-            if matches!(KeyKind::of(&key), KeyKind::Sequence(record) if is_damaged(&record.check(&content))) {
+            if matches!(KeyKind::of(&key), KeyKind::Sequence(record) if is_damaged(&record.check(&content)))
+                && !is_opaque_floor(&key, frame)
+            {
                 return Ok(Some(ReadValue::Damaged(key)));
             }
             self.progress.add_bytes(content.len() as u64);

@@ -226,3 +226,20 @@ fn trial_from_an_encrypted_store_warns_of_plain_text() {
         );
     }
 }
+
+#[test]
+fn job_without_the_key_continues_after_an_adoption() {
+    for layers in ["$secret", "$secret, $app", "{ verify = {} }"] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "'data'" "{layers}"; stack new.toml "'new'" "{layers}"
+            $LH put a 1; $LH adopt --skip-ids 100; $LH --store data snapshot create backup"#
+        ));
+        // The second restore must not lower the floor.
+        for _ in 0..2 {
+            let restore = "$LH --store new snapshot restore backup --replace";
+            workspace.run(&format!("{restore} && $LH adopt new.toml --skip-ids 10")).expect(0);
+        }
+        assert_eq!(workspace.run("$LH --store new.toml ids next orders").stdout, "120\n", "{layers}");
+        assert_eq!(workspace.run("$LH --store new.toml get a").stdout, "1");
+    }
+}
