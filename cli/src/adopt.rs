@@ -110,6 +110,7 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
     Box::pin(refuse_empty(&stack)).await?;
     Box::pin(refuse_uncombined(&stack)).await?;
     layer_check::for_takeover(&stack).await?;
+    Box::pin(stack.check_outer_backups(false)).await?;
     let adoption = Box::pin(Adoption::read(&stack)).await;
     let may_take_over = force || adoption.as_ref().is_some_and(|adoption| adoption.is_unfinished);
     // Accepting stores of different clones already locks the original out.

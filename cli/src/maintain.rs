@@ -70,7 +70,7 @@ pub(crate) async fn run(arguments: MaintainArgs, url: Option<String>) -> Result<
     let opened = opened_stores::add(stack.open_existing().await?);
     store::refuse_member(&stack).await?;
     store::check_job(&stack).await?;
-    Box::pin(stack.check_outer_backups()).await?;
+    Box::pin(stack.check_outer_backups(true)).await?;
     if stack.members().is_empty() {
         // With a wrong key, the right one could never read the lease.
         layer_check::for_job(&opened.store).await?;

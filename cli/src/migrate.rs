@@ -110,6 +110,7 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
         return Err(CliError::new(EXIT_FAILED, message));
     }
     refuse_nesting(&new_stack).await?;
+    Box::pin(new_stack.check_outer_backups(false)).await?;
     // A refused command must not leave an empty store behind.
     let (target, is_missing) = match new_stack.open_existing().await {
         Err(error) if error.kind() == ErrorKind::StoreNotFound => {

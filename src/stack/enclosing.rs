@@ -72,10 +72,13 @@ impl Stack {
 
     /// Refuses an empty namespace or prefix whose records the backup around it could not read.
     ///
+    /// That backup saves values with further layers as they are. But it must decode ids and logs,
+    /// so further layers are refused if the command `writes_ids`.
+    ///
     /// # Errors
     /// Returns [`InvalidInput`](ErrorKind::InvalidInput) for such a stack.
     #[doc(hidden)]
-    pub async fn check_outer_backups(&self) -> Result<()> {
+    pub async fn check_outer_backups(&self, writes_ids: bool) -> Result<()> {
         // Each outer stack has the first layers of this one.
         let mut outer =
             Vec::from_iter(self.below_all_layers().enclosing().into_iter().map(|(outer, _)| outer));
@@ -96,7 +99,7 @@ impl Stack {
             if let Some(can_read) = has_layers_of_backup(&store).await
                 && let Ok(own) = self.clone().without_writes().open_as_member().await
                 && own.store.list("").stream().next().await.is_none()
-                && (changes_records || !can_read || Box::pin(outer.has_unused_encoding()).await)
+                && (writes_ids && changes_records || !can_read || Box::pin(outer.has_unused_encoding()).await)
             {
                 return Err(Error::invalid_input(format!(
                     "{store} is saved as a whole with other layers or keys, so its snapshots would fail, and nothing \

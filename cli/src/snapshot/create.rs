@@ -141,6 +141,7 @@ impl CreateArgs {
             Box::pin(repository_stack.check_new_prefixes()).await?;
             output::print_note("the repository has no snapshots yet; if it should have some, check its URL");
         }
+        Box::pin(repository_stack.check_outer_backups(false)).await?;
         let is_behind = Box::pin(repository.is_ahead_of(&source)).await.unwrap_or(false);
         let read_only = stack.clone().without_writes();
         let is_unfilled = doubt.is_some() && Box::pin(has_unfinished_restore(&stack)).await;

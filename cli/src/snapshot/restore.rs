@@ -101,7 +101,7 @@ impl RestoreArgs {
         if stack.key_prefix().is_empty()
             || snapshot.key_prefix().is_some_and(|saved| saved != stack.key_prefix())
         {
-            Box::pin(stack.check_outer_backups()).await?;
+            Box::pin(stack.check_outer_backups(true)).await?;
         }
         layer_check::for_raised_ids(&stack).await?;
         // This can create a store, so everything else is checked first.

@@ -162,3 +162,21 @@ fn restore_into_a_namespace_needs_a_key_of_the_outer_store() {
     workspace.run(restore).expect_error(2, "saved as a whole");
     workspace.run(&format!("$LH --store both.toml put a 2; {restore}")).expect(0);
 }
+
+#[test]
+fn new_namespace_with_its_own_key_stops_no_outer_backup() {
+    for keys in ["2 1", "2"] {
+        let workspace = workspace(&format!(
+            r#"{ENCRYPTED}; encrypted stack.toml data 1; encrypted keys.toml data {keys}; $LH put a 1
+            sed "s/]$/, $app]/" keys.toml > inner.toml; $LH snapshot create backup; $LH --store other put b 1"#
+        ));
+        for command in [
+            "--store other snapshot create inner.toml",
+            "migrate other inner.toml --offline",
+            "adopt inner.toml",
+        ] {
+            workspace.run(&format!("$LH {command}")).expect(2);
+            workspace.run("$LH snapshot create backup").expect(0);
+        }
+    }
+}
