@@ -25,10 +25,10 @@ fn generated_parts_are_current() {
     for path in fs::read_dir(root().join("docs/reference")).unwrap().map(|entry| entry.unwrap().path()) {
         let page = fs::read_to_string(&path).unwrap();
         let current = regenerate(&page);
-        if env::var_os("LEASEHOLD_WRITE_REFERENCE").is_some() {
-            fs::write(&path, current).unwrap();
-        } else if page != current {
-            outdated.push(path);
+        match env::var_os("LEASEHOLD_WRITE_REFERENCE") {
+            _ if page == current => {}
+            Some(_) => fs::write(&path, current).unwrap(),
+            None => outdated.push(path),
         }
     }
     assert!(outdated.is_empty(), "{outdated:?} differ from the code; set LEASEHOLD_WRITE_REFERENCE=1");
