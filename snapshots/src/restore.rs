@@ -299,7 +299,7 @@ impl Restore {
             || InternalFolder::Leasehold.contains(&value.key)
             || is_opaque_floor(&value.key, value.frame)
         {
-            stats.lock().unchanged += 1;
+            stats.lock().unchanged += u64::from(KeyKind::of(&value.key).is_value());
         } else if self.may_replace(&value).await? {
             return Ok(Some(value));
         } else {
@@ -346,7 +346,7 @@ impl Restore {
         match self.put(&value, body, exists).await {
             Ok(()) => {
                 let mut stats = stats.lock();
-                stats.restored += 1;
+                stats.restored += u64::from(KeyKind::of(&value.key).is_value());
                 stats.replaced += u64::from(exists && self.replaces);
                 self.progress.add_values(1);
                 Ok(())

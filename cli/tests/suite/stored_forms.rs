@@ -236,10 +236,11 @@ fn job_without_the_key_continues_after_an_adoption() {
         ));
         // The second restore must not lower the floor.
         for _ in 0..2 {
-            let restore = "$LH --store new snapshot restore backup --replace";
+            let restore =
+                "$LH --store new snapshot restore backup --replace | grep -E '1 value, 0|0 values, 1'";
             workspace.run(&format!("{restore} && $LH adopt new.toml --skip-ids 10")).expect(0);
         }
-        assert_eq!(workspace.run("$LH --store new.toml ids next orders").stdout, "120\n", "{layers}");
+        workspace.run("$LH --store new.toml ids allocate orders 1 --json | grep orders:120-").expect(0);
         assert_eq!(workspace.run("$LH --store new.toml get a").stdout, "1");
     }
 }

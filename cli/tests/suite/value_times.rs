@@ -12,7 +12,7 @@ fn older_files_over_a_store_keep_its_last_snapshot() {
         );
         for _ in 0..2 {
             workspace.run(&format!("$LH snapshot create backup {option} 2>&1 | grep 'is older'")).expect(0);
-            workspace.run("$LH check --repository backup").expect_error(1, "has gone back");
+            workspace.run("$LH check --repository backup 2>&1 | grep 'problem: .* gone back'").expect(0);
             workspace.run("$LH snapshot prune backup --keep 1").expect(0);
         }
         workspace.run("$LH adopt && $LH snapshot create backup && $LH check --repository backup").expect(0);
