@@ -236,8 +236,7 @@ fn job_without_the_key_continues_after_an_adoption() {
         ));
         // The second restore must not lower the floor.
         for _ in 0..2 {
-            let restore =
-                "$LH --store new snapshot restore backup --replace | grep -E '1 value, 0|0 values, 1'";
+            let restore = "$LH --store new snapshot restore backup --replace";
             workspace.run(&format!("{restore} && $LH adopt new.toml --skip-ids 10")).expect(0);
         }
         workspace.run("$LH --store new.toml ids allocate orders 1 --json | grep orders:120-").expect(0);

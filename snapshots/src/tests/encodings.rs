@@ -1,5 +1,6 @@
 //! Forgotten layers, and keys that were rotated.
 
+use leasehold_coordination::IdAllocator;
 use leasehold_core::{
     ErrorKind, Store,
     safety::{Identity, MissingKey, StoreId},
@@ -143,6 +144,10 @@ async fn stored_form_is_restored_only_below_its_layer() {
 async fn snapshot_with_encrypted_ids_is_incomplete() {
     let [stored, target, _] = stores();
     encrypted(&stored, &[1]).put("_cluster/id-floor", "{}").await.unwrap();
+    // The floor alone shows no allocated id.
+    let snapshot = repository(&target).create(&stored).await.unwrap();
+    assert!(restored(&repository(&target), &snapshot).await.is_empty());
+    IdAllocator::connect(encrypted(&stored, &[1]), "orders").await.unwrap().allocate(1).await.unwrap();
     assert_eq!(repository(&target).create(&stored).await.unwrap_err().kind(), ErrorKind::Corrupt);
 }
 
