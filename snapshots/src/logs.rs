@@ -146,6 +146,10 @@ impl LogRestore<'_> {
                     return Ok(());
                 }
             };
+        if import.has_remains() && Box::pin(self.differs(&import, archive, &segments)).await? {
+            self.stats.existing_logs.add(archive.key.clone());
+            return Ok(());
+        }
         if !self.is_dry_run {
             import.reserve().await?;
         }
@@ -166,13 +170,34 @@ impl LogRestore<'_> {
         Ok(())
     }
 
+    /// Returns `true` if the messages that remain in the destination are of another log.
+    async fn differs(
+        &self,
+        import: &Import,
+        archive: &SavedValue,
+        segments: &[(SegmentName, SavedValue)],
+    ) -> Result<bool> {
+        for (name, segment) in segments {
+            let differs = async { import.segment_differs(name, self.read(segment).await?).await }.await;
+            // The restore reports a damaged segment.
+            if !is_damaged(&differs) && differs? {
+                return Ok(true);
+            }
+        }
+        import.archive_differs(self.open(archive).await?).await
+    }
+
     async fn restore_segment(&self, import: &Import, name: &SegmentName, segment: &SavedValue) -> Result<()> {
-        let (_, content) = read_group(self.repository, vec![segment.clone()]).await?.remove(0);
-        let bytes = match content? {
-            Some(bytes) => bytes,
-            None => Body::from_stream(self.open(segment).await?, Some(segment.size)).bytes().await?,
-        };
+        let bytes = self.read(segment).await?;
         if self.is_dry_run { Ok(()) } else { import.add_segment(name, bytes).await }
+    }
+
+    async fn read(&self, segment: &SavedValue) -> Result<Bytes> {
+        let (_, content) = read_group(self.repository, vec![segment.clone()]).await?.remove(0);
+        match content? {
+            Some(bytes) => Ok(bytes),
+            None => Body::from_stream(self.open(segment).await?, Some(segment.size)).bytes().await,
+        }
     }
 
     /// Reads a value that has a data object of its own.

@@ -45,6 +45,7 @@ mod log_faults;
 #[cfg(target_os = "linux")]
 mod log_worker_faults;
 mod log_workers;
+mod lost_log_settings;
 mod maintain;
 #[cfg(all(feature = "raft", target_os = "linux"))]
 mod memory_cap;

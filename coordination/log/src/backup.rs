@@ -11,6 +11,7 @@
 mod export;
 mod groups;
 mod import;
+mod remains;
 
 use std::ops::Range;
 

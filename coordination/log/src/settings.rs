@@ -17,8 +17,8 @@ pub(crate) const LOGS: &str = "_cluster/logs/";
 /// The key of the settings in the folder of a log. It sorts after all other keys there.
 pub(crate) const SETTINGS: &str = "settings";
 /// The next step for a log that has messages, and no settings.
-pub(crate) const LOST_SETTINGS_ADVICE: &str =
-    "restore a snapshot into this store, or run `leasehold log repair --cut` if none has the log";
+pub(crate) const LOST_SETTINGS_ADVICE: &str = "get them from a replica, restore a snapshot into this store, or run \
+    `leasehold log repair --cut` if none has the log";
 /// The possible numbers of partitions in a generation.
 const PARTITIONS: RangeInclusive<u32> = 1..=256;
 /// The limit of the generations of a log.

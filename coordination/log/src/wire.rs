@@ -1,7 +1,7 @@
 //! What the stored formats of a log share: their version, checksums, and little-endian numbers.
 
 use crc_fast::CrcAlgorithm;
-use leasehold_core::{Bytes, Error, ErrorKind};
+use leasehold_core::{Bytes, Error, ErrorKind, Result};
 
 /// The version of slots, of segments, and of records without later fields.
 pub(crate) const FORMAT: u8 = 1;
@@ -24,6 +24,14 @@ pub(crate) fn damaged(fact: impl AsRef<str>) -> Error {
 pub(crate) fn needs_cut(fact: impl AsRef<str>) -> Error {
     let advice = "stop all programs that use the log, and run `leasehold log repair --cut` for it";
     Error::new(ErrorKind::Corrupt, format!("{}; {advice}", fact.as_ref()))
+}
+
+/// Returns `None` instead of the error for a damaged value.
+pub(crate) fn unless_damaged<T>(result: Result<T>) -> Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::Corrupt => Ok(None),
+        result => result.map(Some),
+    }
 }
 
 /// Appends the CRC-32C of `content` to it.

@@ -6,9 +6,10 @@ use crc_fast::{CrcAlgorithm, Digest};
 use futures_util::TryStreamExt;
 use leasehold_core::{BoxStream, Bytes, Entry, Error, ErrorKind, Result, Store};
 
-use super::{Frame, LogKey, RECORD_FRAME, SLOT_FRAME, SegmentName};
+use super::{Frame, LogKey, RECORD_FRAME, SLOT_FRAME, SegmentName, remains::differs};
 use crate::{
-    Log, Position,
+    Log, Position, Retention,
+    log::StoredGenerations,
     partition::Partition,
     progress::progress_key,
     record::{self, Record},
@@ -46,6 +47,8 @@ pub struct Import {
     saved_first: u32,
     /// `false` if a segment could not be restored.
     is_whole: bool,
+    has_remains: bool,
+    drops_retention: bool,
 }
 
 impl Import {
@@ -59,7 +62,12 @@ impl Import {
         archive: BoxStream<'static, Result<Bytes>>,
     ) -> Result<ImportStart> {
         let (_, Some(saved)) = Archive::open(archive).await? else { return Ok(ImportStart::Nothing) };
+        let stored = StoredGenerations::list(store, folder).await?;
         let old = Log::find(store, folder).await?.map(|(_, settings)| settings);
+        let has_remains = stored.without_settings(old.as_ref()).is_some();
+        // The retention may have been lifted since, and the backup lacks the later messages.
+        let retention = if has_remains { Retention::default() } else { saved.retention };
+        let drops_retention = retention != saved.retention;
         let saved_first = saved.generations[0].number;
         let is_same = old.as_ref().is_some_and(|old| old.restored_from.as_deref() == Some(backup));
         let new = match &old {
@@ -83,16 +91,71 @@ impl Import {
                     state: State::Restoring,
                     generations: (first..).zip(&saved.generations).map(renumber).collect(),
                     restored_from: Some(backup.to_owned()),
+                    retention,
                     ..saved
                 }
             }
         };
         let log = Log::new(store, folder, &new);
-        Ok(ImportStart::Ready(Box::new(Self { log, old, new, saved_first, is_whole: true })))
+        Ok(ImportStart::Ready(Box::new(Self {
+            log,
+            old,
+            new,
+            saved_first,
+            is_whole: true,
+            has_remains,
+            drops_retention,
+        })))
     }
 
-    /// Reserves the name of the log. Call this before the other methods.
+    /// Returns `true` if the destination has messages of a log that has lost its settings.
+    ///
+    /// The caller must then compare all segments and the archive, before it restores anything.
+    pub fn has_remains(&self) -> bool {
+        self.has_remains
+    }
+
+    /// Returns `true` if the destination has other messages in the place of a copied segment.
+    pub async fn segment_differs(&self, name: &SegmentName, bytes: Bytes) -> Result<bool> {
+        let Ok(partition) = self.partition(name.generation, name.partition) else { return Ok(false) };
+        differs(&partition, &decode_segment(&bytes)?.0).await
+    }
+
+    /// Returns `true` if the destination has other messages in the place of those in `archive`.
+    pub async fn archive_differs(&self, archive: BoxStream<'static, Result<Bytes>>) -> Result<bool> {
+        let (mut archive, _) = Archive::open(archive).await?;
+        loop {
+            let partition = match archive.next().await? {
+                Item::Frame(Frame::Partition { generation, partition }) => {
+                    self.partition(generation, partition)?
+                }
+                Item::Frame(Frame::End) => return Ok(false),
+                _ => continue,
+            };
+            let mut batch = partition.new_segment();
+            while let Item::Slot(slot) = archive.next().await? {
+                if !batch.fits(&slot)
+                    && differs(&partition, mem::replace(&mut batch, partition.new_segment()).slots()).await?
+                {
+                    return Ok(true);
+                }
+                batch.push(slot);
+            }
+            if differs(&partition, batch.slots()).await? {
+                return Ok(true);
+            }
+        }
+    }
+
+    /// Reserves the name of the log. Call this before the methods that write.
     pub async fn reserve(&self) -> Result<()> {
+        if self.drops_retention {
+            tracing::warn!(
+                "log {:?} had lost its settings, and the saved retention may be outdated; set it again with \
+                 `leasehold log retention`",
+                self.log.name()
+            );
+        }
         self.log.check_store().await?;
         for generation in self.new.generations.clone() {
             self.log.create_roots(generation).await?;
@@ -104,9 +167,7 @@ impl Import {
     pub async fn add_segment(&self, name: &SegmentName, bytes: Bytes) -> Result<()> {
         // The backup may have copied segments of a deleted log with the same name.
         let Ok(partition) = self.partition(name.generation, name.partition) else { return Ok(()) };
-        let index = decode_index(&bytes)?.ok_or_else(invalid)?;
-        let slots = decode_slots(&index, bytes.slice(index[0].bytes.start as usize..))?;
-        let is_whole = slots.len() == index.len();
+        let (slots, is_whole) = decode_segment(&bytes)?;
         let mut segment = partition.new_segment();
         for slot in slots {
             add_slot(&partition, &mut segment, slot).await?;
@@ -179,6 +240,14 @@ async fn checksum(store: &Store, folder: &str, reads_segments: bool) -> Result<u
         }
     }
     Ok(digest.finalize() as u32)
+}
+
+/// Returns the slots of a segment up to a damaged one, and whether these are all.
+fn decode_segment(bytes: &Bytes) -> Result<(Vec<Slot>, bool)> {
+    let index = decode_index(bytes)?.ok_or_else(invalid)?;
+    let slots = decode_slots(&index, bytes.slice(index[0].bytes.start as usize..))?;
+    let is_whole = slots.len() == index.len();
+    Ok((slots, is_whole))
 }
 
 /// Restores the messages and the root of a partition. Returns the offset of its end.

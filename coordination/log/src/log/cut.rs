@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures_util::TryStreamExt;
-use leasehold_core::{Error, ErrorKind, Key, Result, Store, safety::Frame};
+use leasehold_core::{Error, Key, Result, Store, safety::Frame};
 
 use super::{Log, StoredGenerations};
 use crate::{
@@ -20,7 +20,7 @@ use crate::{
     segment::{IndexEntry, SegmentId},
     settings::{Settings, State},
     slot::Slot,
-    wire::needs_cut,
+    wire::{needs_cut, unless_damaged},
 };
 
 /// What a partition or a group has lost, returned by [`Log::cut_at_gaps`].
@@ -61,7 +61,7 @@ impl Log {
     /// While the log is in use, this can report gaps that do not exist.
     ///
     /// # Errors
-    /// [`Corrupt`](ErrorKind::Corrupt) if the settings are older than the partitions.
+    /// [`Corrupt`](leasehold_core::ErrorKind::Corrupt) if the settings are older than the partitions.
     pub async fn find_gaps(&self) -> Result<Vec<Cut>> {
         self.cut(true).await
     }
@@ -287,11 +287,4 @@ pub(super) async fn check_has_layers(store: &Store, key: &str) -> Result<()> {
     Err(Error::invalid_input(format!(
         "{key:?} was written through the layer {layer}; open the store with that layer"
     )))
-}
-
-fn unless_damaged<T>(result: Result<T>) -> Result<Option<T>> {
-    match result {
-        Err(error) if error.kind() == ErrorKind::Corrupt => Ok(None),
-        result => result.map(Some),
-    }
 }
