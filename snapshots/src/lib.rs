@@ -18,6 +18,7 @@ mod key_kind;
 mod limits;
 mod logs;
 mod origin;
+mod overwrite;
 mod progress;
 mod prune;
 mod repair;

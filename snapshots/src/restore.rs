@@ -23,12 +23,12 @@ use crate::{
     frames::check_destination,
     groups::{MAX_CONCURRENT_GROUPS, MAX_CONCURRENT_VALUES, group},
     index::{SavedValue, read_index, without_reserved},
-    key_kind::{KeyKind, is_lock, is_opaque_floor},
+    key_kind::{KeyKind, is_opaque_floor},
     limits::{Unfit, check_fits},
     logs::LogRestore,
+    overwrite::Overwrite,
     repository::check_exists,
     restore_records::RecordRestore,
-    rollback::has_older_value,
     sharing::check_is_not_repository,
     source::if_readable,
     verify::find_damaged,
@@ -43,8 +43,7 @@ pub struct Restore {
     snapshot: Snapshot,
     destination: Store,
     prefix: String,
-    replaces: bool,
-    keeps_newer: bool,
+    overwrite: Overwrite,
     skipped_ids: Option<u64>,
     is_dry_run: bool,
     progress: SnapshotProgress,
@@ -62,8 +61,7 @@ impl Restore {
             snapshot,
             destination,
             prefix: String::new(),
-            replaces: false,
-            keeps_newer: false,
+            overwrite: Overwrite::default(),
             skipped_ids: None,
             is_dry_run: false,
             progress: SnapshotProgress::default(),
@@ -86,16 +84,24 @@ impl Restore {
     /// A fenced value keeps its newer fencing token, so that former holders still cannot write it.
     /// A log that exists is never replaced.
     pub fn replace(mut self) -> Self {
-        self.replaces = true;
+        self.overwrite.all = true;
         self
     }
 
     /// Works like [`replace`](Self::replace) for values that were written before the saved ones.
     ///
-    /// A value stays if one of the two times is unknown, as in the snapshots of previews.
+    /// A value stays if a time is unknown, or if a recovery may have changed the saved one.
     pub fn replace_older(mut self) -> Self {
-        self.keeps_newer = true;
-        self.replace()
+        self.overwrite.older = true;
+        self
+    }
+
+    /// Works like [`replace`](Self::replace) for values whose read fails as corrupt.
+    ///
+    /// A wrong encryption key has that effect, too.
+    pub fn replace_damaged(mut self) -> Self {
+        self.overwrite.damaged = true;
+        self
     }
 
     /// Sets the number of ids that each sequence and counter skips.
@@ -123,7 +129,7 @@ impl Restore {
         self
     }
 
-    async fn run(self) -> Result<RestoreStats> {
+    async fn run(mut self) -> Result<RestoreStats> {
         let check =
             check_destination(&self.repository, &self.snapshot, self.saved_values(), &self.destination);
         let is_opaque = match Box::pin(check).await {
@@ -131,6 +137,7 @@ impl Restore {
             Err(error) => return check_exists(&self.repository, &self.snapshot).await.and(Err(error)),
         };
         check_is_not_repository(&self.destination, &self.snapshot).await?;
+        Box::pin(self.overwrite.find_recovery(&self.repository, &self.snapshot, &self.destination)).await?;
         let is_marked = self.prefix.is_empty() && !self.is_dry_run && Box::pin(self.mark_if_new()).await?;
         // Ids come first. Programs may be started although the restore was interrupted.
         let (stats, records) = self.restore_records(is_opaque).await;
@@ -288,10 +295,10 @@ impl Restore {
     /// Compares a value with the existing one. Returns it if it must be written.
     async fn compare(&self, value: SavedValue, stats: &Mutex<RestoreStats>) -> Result<Option<SavedValue>> {
         let _permit = self.permits.acquire().await.expect("the semaphore is never closed");
-        let is_equal = match self.is_equal(&value).await {
+        let (is_equal, is_damaged) = match self.is_equal(&value).await {
             Ok(None) => return Ok(Some(value)),
-            Ok(Some(is_equal)) => is_equal,
-            Err(error) if error.kind() == ErrorKind::Corrupt => false,
+            Ok(Some(is_equal)) => (is_equal, false),
+            Err(error) if error.kind() == ErrorKind::Corrupt => (false, true),
             Err(error) => return Err(error),
         };
         // The role, the age and the ids of a namespace must not go back in time.
@@ -300,19 +307,13 @@ impl Restore {
             || is_opaque_floor(&value.key, value.frame)
         {
             stats.lock().unchanged += u64::from(KeyKind::of(&value.key).is_value());
-        } else if self.may_replace(&value).await? {
+        } else if self.overwrite.applies(&self.destination, &value, is_damaged).await? {
             return Ok(Some(value));
         } else {
             stats.lock().refused.add(value.key);
         }
         self.progress.add_values(1);
         Ok(None)
-    }
-
-    async fn may_replace(&self, value: &SavedValue) -> Result<bool> {
-        Ok(self.replaces
-            && (!self.keeps_newer || has_older_value(&self.destination, value).await?)
-            && !is_lock(&self.destination, &value.key).await?)
     }
 
     /// Returns whether the destination has the same value, or `None` if it has none.
@@ -347,12 +348,12 @@ impl Restore {
             Ok(()) => {
                 let mut stats = stats.lock();
                 stats.restored += u64::from(KeyKind::of(&value.key).is_value());
-                stats.replaced += u64::from(exists && self.replaces);
+                stats.replaced += u64::from(exists && self.overwrite.is_allowed());
                 self.progress.add_values(1);
                 Ok(())
             }
             // The key was created after the destination was listed, perhaps by another restore.
-            Err(error) if error.is_conflict() && !self.replaces => {
+            Err(error) if error.is_conflict() && !self.overwrite.is_allowed() => {
                 drop(permit);
                 self.compare(value, stats).await.map(drop)
             }
@@ -366,7 +367,7 @@ impl Restore {
             return body.into_stream().try_for_each(|_| ready(Ok(()))).await;
         }
         let can_be_fenced = exists
-            && self.replaces
+            && self.overwrite.is_allowed()
             && value.size <= Body::MAX_COLLECT_BYTES
             && destination.capabilities().supports(Capability::ConditionalPut);
         let (body, condition) = if can_be_fenced
@@ -377,7 +378,7 @@ impl Restore {
             let stored = stored.bytes().await?;
             (FencedStore::restored_record(&body.bytes().await?, &stored).into(), condition)
         } else {
-            (body, if self.replaces { Precondition::None } else { Precondition::Absent })
+            (body, if self.overwrite.is_allowed() { Precondition::None } else { Precondition::Absent })
         };
         let mut put = destination.put(key, body).precondition(condition);
         if destination.capabilities().supports(Capability::Attributes) {

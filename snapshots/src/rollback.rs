@@ -16,29 +16,11 @@ use crate::{
     histories::{any_common_key, precedes},
     index::SavedValue,
     origin::Origin,
-    source::if_readable,
 };
-
-const MICROS_PER_SECOND: u64 = 1_000_000;
 
 /// Returns the time of a value in microseconds since 1970, on the clock of its store.
 pub(crate) fn write_time(listed: &Metadata) -> Option<u64> {
     listed.modified?.duration_since(SystemTime::UNIX_EPOCH).ok()?.as_micros().try_into().ok()
-}
-
-/// Returns `true` if the value in `store` is known to be from before the `saved` one.
-pub(crate) async fn has_older_value(store: &Store, saved: &SavedValue) -> Result<bool> {
-    // A list of a tiered store has the time of the stub, and not that of the value.
-    let stored = if_readable(store.head(&saved.key).await)?.flatten();
-    Ok(is_lower(stored.as_ref().and_then(write_time).map(round_up), saved.modified))
-}
-
-/// Returns the end of a whole second. Some buckets have milliseconds in lists, but not in headers.
-fn round_up(time: u64) -> u64 {
-    match time % MICROS_PER_SECOND {
-        0 => time.saturating_add(MICROS_PER_SECOND - 1),
-        _ => time,
-    }
 }
 
 /// Returns the id of the snapshot before `new`, if the store has lost writes that it contains.
@@ -86,22 +68,4 @@ fn has_gone_back(old: &SavedValue, new: &SavedValue) -> bool {
     let is_older_value = old.crc64 != new.crc64 && is_lower(new.modified, old.modified);
     // A log that was created again has another version of its settings.
     is_older_value || old.version == new.version && is_lower(new.appended, old.appended)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn same_second_or_unknown_time_is_not_older() {
-        for (stored, saved, is_older) in [
-            (Some(7_000_000), Some(7_300_000), false),
-            (Some(7_000_000), Some(8_000_000), true),
-            (Some(7_200_000), Some(7_300_000), true),
-            (Some(7_000_000), None, false),
-            (None, Some(7_000_000), false),
-        ] {
-            assert_eq!(is_lower(stored.map(round_up), saved), is_older, "{stored:?} {saved:?}");
-        }
-    }
 }

@@ -49,6 +49,9 @@ pub(super) struct RestoreArgs {
     /// Replace only values that were written before the saved ones, as after `tier recover`
     #[arg(long, conflicts_with = "replace")]
     replace_older: bool,
+    /// Replace only values that cannot be read, as after the loss of a cold store
+    #[arg(long, conflicts_with = "replace")]
+    replace_damaged: bool,
     /// The number of ids that each sequence and counter skips [default: they continue at a number
     /// from the clock, which is above those of earlier recoveries]
     #[arg(long, value_name = "N")]
@@ -71,7 +74,7 @@ impl RestoreArgs {
                 "the newest snapshot is unknown, so nothing was written; recover the repository first, or name a snapshot",
             ));
         }
-        let overwrites = self.replace || self.replace_older;
+        let overwrites = self.replace || self.replace_older || self.replace_damaged;
         let snapshot = find(&repository, self.snapshot.as_deref(), overwrites).await?;
         let stack = Stack::from_url(url)?.without_writes();
         if let Some(layer) = snapshot.undecoded_layers().into_iter().next().filter(|_| stack.has_atomic()) {
@@ -152,6 +155,9 @@ impl RestoreArgs {
         if self.replace_older {
             restore = restore.replace_older();
         }
+        if self.replace_damaged {
+            restore = restore.replace_damaged();
+        }
         if let Some(count) = self.skip_ids {
             restore = restore.skip_ids(count);
         }
@@ -227,9 +233,11 @@ impl RestoreArgs {
         }
         let count = output::count(stats.refused.count(), "key has another value", "keys have other values");
         let keys = first_keys(&stats.refused);
-        let reason = match self.replace_older {
+        let reason = match overwrites {
             true => "because they may be newer; to compare them, restore into a new store",
-            false => "and --replace would overwrite them (--replace-older keeps the newer ones)",
+            false => {
+                "and --replace would overwrite them all (see also --replace-older and --replace-damaged)"
+            }
         };
         Err(CliError::new(EXIT_NEGATIVE, format!("{count}: {keys}; they were kept, {reason}")))
     }

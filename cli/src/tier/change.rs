@@ -195,7 +195,7 @@ pub(super) async fn recover(arguments: RecoverArgs, url: Option<String>) -> Resu
         }
         output::print_note(
             "values that were only in a lost hot store, such as locks, are not restored; if you have a backup, \
-             see --replace-older in leasehold snapshot restore --help",
+             see --replace-older and --replace-damaged in leasehold snapshot restore --help",
         );
     }
     code

@@ -36,3 +36,30 @@ fn restore_after_a_lost_hot_store_keeps_the_later_values() {
         }
     }
 }
+
+#[test]
+fn restored_value_does_not_count_as_a_later_one() {
+    for step in ["true", "$LH del _snapshots/source --force"] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "'data'"; $LH put a monday; $LH snapshot create backup; $LH put a tuesday
+            $LH --store other snapshot restore backup; $LH --store other put b wednesday
+            $LH --store other snapshot create backup | cut -c1-16 > last; {step}"#
+        ));
+        workspace.run("$LH snapshot restore backup $(cat last) --replace-older").expect(1);
+        assert_eq!(workspace.run("$LH get a; $LH get b").stdout, "tuesdaywednesday");
+    }
+}
+
+#[test]
+fn restore_after_a_lost_cold_store_keeps_the_hot_values() {
+    for layers in ["", "$secret", "$secret, { atomic = {} }"] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{{ hot = 'data', cold = 'cold', min-idle = '0s', min-bytes = '1KiB' }}" "{layers}"
+            seq 1000 | $LH put large -; $LH put small old; $LH maintain; $LH snapshot create backup
+            $LH put small new; rm -r cold"#
+        ));
+        workspace.run("$LH tier recover --cold-is-lost").expect(4);
+        workspace.run("$LH snapshot restore backup --replace-damaged").expect(1);
+        assert_eq!(workspace.run("$LH get large | tail -n 1; $LH get small").stdout, "1000\nnew");
+    }
+}

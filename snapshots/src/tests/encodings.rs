@@ -1,6 +1,6 @@
 //! Forgotten layers, and keys that were rotated.
 
-use leasehold_coordination::IdAllocator;
+use leasehold_coordination::{IdAllocator, IdSkip, SequenceRecord};
 use leasehold_core::{
     ErrorKind, Store,
     safety::{Identity, MissingKey, StoreId},
@@ -143,7 +143,7 @@ async fn stored_form_is_restored_only_below_its_layer() {
 #[tokio::test]
 async fn snapshot_with_encrypted_ids_is_incomplete() {
     let [stored, target, _] = stores();
-    encrypted(&stored, &[1]).put("_cluster/id-floor", "{}").await.unwrap();
+    SequenceRecord::unknown_in("").skip(&encrypted(&stored, &[1]), None, IdSkip::by(5)).await.unwrap();
     // The floor alone shows no allocated id.
     let snapshot = repository(&target).create(&stored).await.unwrap();
     assert!(restored(&repository(&target), &snapshot).await.is_empty());

@@ -1,0 +1,94 @@
+//! Decides which existing values a restore replaces.
+
+use std::future::ready;
+
+use futures_util::stream::TryStreamExt;
+use leasehold_coordination::SequenceRecord;
+use leasehold_core::{Result, Store};
+
+use crate::{
+    Snapshot,
+    index::{SavedValue, read_index},
+    key_kind::is_lock,
+    rollback::{is_lower, write_time},
+    source::if_readable,
+};
+
+const MICROS_PER_SECOND: u64 = 1_000_000;
+
+/// The kinds of existing values that a restore replaces.
+#[derive(Debug, Default)]
+pub(crate) struct Overwrite {
+    pub(crate) all: bool,
+    pub(crate) damaged: bool,
+    pub(crate) older: bool,
+    /// The [time](write_time) after which the saved store has seen each write of the destination.
+    seen_since: Option<u64>,
+}
+
+impl Overwrite {
+    pub(crate) fn is_allowed(&self) -> bool {
+        self.all || self.damaged || self.older
+    }
+
+    /// Finds the last recovery of the saved store, which can have given new times to old values.
+    pub(crate) async fn find_recovery(
+        &mut self,
+        repository: &Store,
+        snapshot: &Snapshot,
+        destination: &Store,
+    ) -> Result<()> {
+        if !self.older {
+            return Ok(());
+        }
+        // Each recovery writes the floor of ids.
+        let floors = read_index(repository, snapshot)
+            .try_filter(|value| ready(SequenceRecord::at(&value.key).is_some_and(|it| it.is_unknown())));
+        self.seen_since = floors.try_fold(None, |last, floor| ready(Ok(floor.modified.max(last)))).await?;
+        // The destination may be the original, which has continued by itself.
+        if self.seen_since.is_some() && snapshot.is_of_another_store(destination).await? {
+            self.seen_since = Some(u64::MAX);
+        }
+        Ok(())
+    }
+
+    /// Returns `true` if `saved` replaces the different value in `store`.
+    pub(crate) async fn applies(&self, store: &Store, saved: &SavedValue, is_damaged: bool) -> Result<bool> {
+        let applies =
+            self.all || self.damaged && is_damaged || self.older && self.is_older(store, saved).await?;
+        Ok(applies && !is_lock(store, &saved.key).await?)
+    }
+
+    async fn is_older(&self, store: &Store, saved: &SavedValue) -> Result<bool> {
+        // A list of a tiered store has the time of the stub, and not that of the value.
+        let stored = if_readable(store.head(&saved.key).await)?.flatten();
+        let time = stored.as_ref().and_then(write_time);
+        Ok(time > self.seen_since && is_lower(time.map(round_up), saved.modified))
+    }
+}
+
+/// Returns the end of a whole second. Some buckets have milliseconds in lists, but not in headers.
+fn round_up(time: u64) -> u64 {
+    match time % MICROS_PER_SECOND {
+        0 => time.saturating_add(MICROS_PER_SECOND - 1),
+        _ => time,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn same_second_or_unknown_time_is_not_older() {
+        for (stored, saved, is_older) in [
+            (Some(7_000_000), Some(7_300_000), false),
+            (Some(7_000_000), Some(8_000_000), true),
+            (Some(7_200_000), Some(7_300_000), true),
+            (Some(7_000_000), None, false),
+            (None, Some(7_000_000), false),
+        ] {
+            assert_eq!(is_lower(stored.map(round_up), saved), is_older, "{stored:?} {saved:?}");
+        }
+    }
+}
