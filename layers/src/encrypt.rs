@@ -204,9 +204,10 @@ impl FrameCodec for Encrypt {
                            place; use the stack file of its programs, or encrypt it with `leasehold migrate`";
             return Err(Error::new(ErrorKind::Corrupt, message));
         }
-        let message = "the value is not encrypted and may be forged, or a layer below encrypt is missing; check the \
-                       layers, and if a program without encrypt wrote it, stop that program, and run `leasehold \
-                       --store ITS-STACK get KEY > value && leasehold --store STACK put KEY @value --force`";
+        let message = "the value is not encrypted and may be forged or damaged, or a layer below encrypt is missing; \
+                       check the layers, and look for it in a replica or a backup; only if a program without encrypt \
+                       wrote it, stop that program, and run `leasehold --store ITS-STACK get KEY > value && leasehold \
+                       --store STACK put KEY @value --force`";
         Err(Error::new(ErrorKind::Corrupt, message))
     }
 

@@ -109,13 +109,10 @@ pub(super) async fn mirror(
             output::count(count, "key", "keys"),
             output::first_keys(&keys, count)
         );
-        let next_step = match reads_all {
-            true => "run leasehold maintain; if it remains, see leasehold mirror verify --help",
-            false => "run leasehold maintain",
-        };
         part.problem(
             fact,
-            format!("if the primary has lost them, get them from the replica; otherwise {next_step}"),
+            "if the primary has lost them, get them from the replica; otherwise run leasehold maintain; if it remains, \
+             see leasehold mirror verify --help",
         );
     }
     Ok(())

@@ -79,6 +79,11 @@ impl VerifyArgs {
             }
             output::print_note(&self.describe(check));
         }
+        if self.heal && !self.change.dry_run && self.remaining(check) > 0 {
+            output::print_note(
+                "if a value is damaged in the primary, read it in a replica, through the same layers, and write it again",
+            );
+        }
         print_omitted(check.omitted);
         Ok(if self.remaining(check) == 0 && check.omitted == 0 { 0 } else { EXIT_FAILED })
     }
