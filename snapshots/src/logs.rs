@@ -18,6 +18,7 @@ use crate::{
     checksum::{Checksum, ChecksumReader, verified},
     data::{data_key, read_group, read_large},
     index::{SavedValue, read_index},
+    overwrite::is_same_write,
 };
 
 /// Returns the empty value that stands for the settings of a log until its archive is written.
@@ -99,6 +100,8 @@ pub(crate) struct LogRestore<'a> {
     pub(crate) destination: &'a Store,
     pub(crate) prefix: &'a str,
     pub(crate) is_dry_run: bool,
+    /// Whether an existing log receives the saved content of its damaged segments.
+    pub(crate) repairs: bool,
     pub(crate) progress: &'a SnapshotProgress,
     pub(crate) stats: &'a mut RestoreStats,
     pub(crate) damaged: &'a mut AffectedKeys,
@@ -142,6 +145,10 @@ impl LogRestore<'_> {
                     return Ok(());
                 }
                 ImportStart::Exists => {
+                    for (name, segment) in if self.repairs { segments } else { Vec::new() } {
+                        let result = Box::pin(self.repair(&name, &segment)).await;
+                        self.note_damage(result, &segment)?;
+                    }
                     self.stats.existing_logs.add(archive.key.clone());
                     return Ok(());
                 }
@@ -185,6 +192,26 @@ impl LogRestore<'_> {
             }
         }
         import.archive_differs(self.open(archive).await?).await
+    }
+
+    async fn repair(&mut self, name: &SegmentName, segment: &SavedValue) -> Result<()> {
+        let read = async {
+            let Some(object) = self.destination.get(&segment.key).await? else { return Ok(()) };
+            name.read(object).await.map(drop)
+        };
+        let read = read.await;
+        if !is_damaged(&read) {
+            return read;
+        }
+        if is_same_write(self.destination, segment).await? {
+            let bytes = self.read(segment).await?;
+            if !self.is_dry_run {
+                self.destination.put(&segment.key, bytes).await?;
+            }
+            self.stats.restored += 1;
+            self.stats.replaced += 1;
+        }
+        Ok(())
     }
 
     async fn restore_segment(&self, import: &Import, name: &SegmentName, segment: &SavedValue) -> Result<()> {

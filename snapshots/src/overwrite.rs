@@ -4,10 +4,11 @@ use std::future::ready;
 
 use futures_util::stream::TryStreamExt;
 use leasehold_coordination::SequenceRecord;
-use leasehold_core::{Result, Store};
+use leasehold_core::{GetResult, Result, Store};
 
 use crate::{
     Snapshot,
+    base::stamp,
     index::{SavedValue, read_index},
     key_kind::is_lock,
     rollback::{is_lower, write_time},
@@ -27,8 +28,9 @@ pub(crate) struct Overwrite {
 }
 
 impl Overwrite {
-    pub(crate) fn is_allowed(&self) -> bool {
-        self.all || self.damaged || self.older
+    /// Returns `false` if a write needs an absent key. Only a key that `was_listed` was compared.
+    pub(crate) fn is_allowed(&self, was_listed: bool) -> bool {
+        self.all || was_listed && (self.damaged || self.older)
     }
 
     /// Finds the last recovery of the saved store, which can have given new times to old values.
@@ -54,8 +56,9 @@ impl Overwrite {
 
     /// Returns `true` if `saved` replaces the different value in `store`.
     pub(crate) async fn applies(&self, store: &Store, saved: &SavedValue, is_damaged: bool) -> Result<bool> {
-        let applies =
-            self.all || self.damaged && is_damaged || self.older && self.is_older(store, saved).await?;
+        let applies = self.all
+            || self.damaged && is_damaged && is_same_write(store, saved).await?
+            || self.older && self.is_older(store, saved).await?;
         Ok(applies && !is_lock(store, &saved.key).await?)
     }
 
@@ -65,6 +68,19 @@ impl Overwrite {
         let time = stored.as_ref().and_then(write_time);
         Ok(time > self.seen_since && is_lower(time.map(round_up), saved.modified))
     }
+}
+
+/// Returns `true` if the key was not written since it was `saved`. This needs no readable value.
+///
+/// A later value may be intact in a replica, or through other layers or keys.
+pub(crate) async fn is_same_write(store: &Store, saved: &SavedValue) -> Result<bool> {
+    let listed = store.list(saved.key.as_str()).stream().try_next().await?.filter(|it| it.key == saved.key);
+    if saved.stamp.is_some() && listed.is_some_and(|it| stamp(store, &it.metadata) == saved.stamp) {
+        return Ok(true);
+    }
+    // A value that was moved between two stores has another version in lists.
+    let result = if_readable(store.get(&saved.key).if_none_match(saved.version.clone()).await)?;
+    Ok(matches!(result, Some(GetResult::NotModified)))
 }
 
 /// Returns the end of a whole second. Some buckets have milliseconds in lists, but not in headers.

@@ -96,9 +96,7 @@ impl Restore {
         self
     }
 
-    /// Works like [`replace`](Self::replace) for values whose read fails as corrupt.
-    ///
-    /// A wrong encryption key has that effect, too.
+    /// Repairs the unreadable values and segments of logs that were not written since the snapshot.
     pub fn replace_damaged(mut self) -> Self {
         self.overwrite.damaged = true;
         self
@@ -162,6 +160,7 @@ impl Restore {
             destination: &self.destination,
             prefix: &self.prefix,
             is_dry_run: self.is_dry_run,
+            repairs: self.overwrite.damaged,
             progress: &self.progress,
             stats: &mut stats,
             damaged: &mut damaged,
@@ -190,8 +189,8 @@ impl Restore {
         )
         .await?;
         let message = format!(
-            "the saved data of some values is damaged: {}, the first one is {first:?}; an older snapshot may have \
-             them, and the restore has continued with all others",
+            "the saved data of some values is damaged: {}, the first one is {first:?}; an older snapshot or a \
+             replica of the repository may have them, and the restore has continued with all others",
             damaged.count()
         );
         Err(Error::new(ErrorKind::Corrupt, message).with_store(&self.repository))
@@ -348,12 +347,12 @@ impl Restore {
             Ok(()) => {
                 let mut stats = stats.lock();
                 stats.restored += u64::from(KeyKind::of(&value.key).is_value());
-                stats.replaced += u64::from(exists && self.overwrite.is_allowed());
+                stats.replaced += u64::from(exists && self.overwrite.is_allowed(exists));
                 self.progress.add_values(1);
                 Ok(())
             }
             // The key was created after the destination was listed, perhaps by another restore.
-            Err(error) if error.is_conflict() && !self.overwrite.is_allowed() => {
+            Err(error) if error.is_conflict() && !self.overwrite.is_allowed(exists) => {
                 drop(permit);
                 self.compare(value, stats).await.map(drop)
             }
@@ -367,7 +366,7 @@ impl Restore {
             return body.into_stream().try_for_each(|_| ready(Ok(()))).await;
         }
         let can_be_fenced = exists
-            && self.overwrite.is_allowed()
+            && self.overwrite.is_allowed(exists)
             && value.size <= Body::MAX_COLLECT_BYTES
             && destination.capabilities().supports(Capability::ConditionalPut);
         let (body, condition) = if can_be_fenced
@@ -378,7 +377,7 @@ impl Restore {
             let stored = stored.bytes().await?;
             (FencedStore::restored_record(&body.bytes().await?, &stored).into(), condition)
         } else {
-            (body, if self.overwrite.is_allowed() { Precondition::None } else { Precondition::Absent })
+            (body, if self.overwrite.is_allowed(exists) { Precondition::None } else { Precondition::Absent })
         };
         let mut put = destination.put(key, body).precondition(condition);
         if destination.capabilities().supports(Capability::Attributes) {

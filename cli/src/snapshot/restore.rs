@@ -49,7 +49,7 @@ pub(super) struct RestoreArgs {
     /// Replace only values that were written before the saved ones, as after `tier recover`
     #[arg(long, conflicts_with = "replace")]
     replace_older: bool,
-    /// Replace only values that cannot be read, as after the loss of a cold store
+    /// Repair unreadable values that were not written since, as after the loss of a cold store
     #[arg(long, conflicts_with = "replace")]
     replace_damaged: bool,
     /// The number of ids that each sequence and counter skips [default: they continue at a number
@@ -224,7 +224,7 @@ impl RestoreArgs {
         }
         if stats.existing_logs.count() > 0 {
             output::print_error(&format!(
-                "logs that exist were kept as they are ({}); to get the saved ones, restore into a new store",
+                "logs that exist were kept ({}); to get the saved ones, restore into a new store",
                 first_keys(&stats.existing_logs)
             ));
         }

@@ -1,4 +1,4 @@
-//! The times in a snapshot show which of two values of a key is the later one.
+//! The times and versions in a snapshot show which of two values of a key is the later one.
 
 use crate::second_generation::workspace;
 
@@ -52,14 +52,39 @@ fn restored_value_does_not_count_as_a_later_one() {
 
 #[test]
 fn restore_after_a_lost_cold_store_keeps_the_hot_values() {
-    for layers in ["", "$secret", "$secret, { atomic = {} }"] {
+    // The values move before or after the snapshot.
+    for (layers, step) in
+        [("", "true"), ("$secret", "true"), ("$secret", "$LH maintain"), ("{ atomic = {} }", "true")]
+    {
         let workspace = workspace(&format!(
             r#"stack stack.toml "{{ hot = 'data', cold = 'cold', min-idle = '0s', min-bytes = '1KiB' }}" "{layers}"
-            seq 1000 | $LH put large -; $LH put small old; $LH maintain; $LH snapshot create backup
-            $LH put small new; rm -r cold"#
+            seq 1000 | $LH put large -; $LH put small old; seq 1000 | $LH log append jobs; $LH log compact jobs
+            {step}; $LH snapshot create backup; $LH maintain
+            $LH put small new; echo last | $LH log append jobs; rm -r cold"#
         ));
         workspace.run("$LH tier recover --cold-is-lost").expect(4);
+        // That layer has the version inside of the lost value.
+        if layers.contains("atomic") {
+            workspace.run("$LH del large").expect(0);
+        }
         workspace.run("$LH snapshot restore backup --replace-damaged").expect(1);
-        assert_eq!(workspace.run("$LH get large | tail -n 1; $LH get small").stdout, "1000\nnew");
+        let read = workspace.run("$LH get large | wc -l; $LH log read jobs | wc -l; $LH get small");
+        assert_eq!(read.stdout, "1000\n1001\nnew", "{layers}");
+    }
+}
+
+#[test]
+fn unreadable_later_value_is_not_repaired() {
+    for (step, intact) in [
+        ("$LH put a new; $LH maintain; truncate -s -5 data/a", "replica.toml"),
+        ("$LH --store verified.toml put a new", "verified.toml"),
+    ] {
+        let workspace = workspace(&format!(
+            r#"mirror="{{ home = 'data', copies = ['replica'] }}"; stack stack.toml "$mirror" "$secret"
+            stack replica.toml "'replica'" "$secret"; stack verified.toml "$mirror" "{{ verify = {{}} }}, $secret"
+            $LH put a old; $LH put b 1; $LH snapshot create backup; {step}"#
+        ));
+        workspace.run("$LH snapshot restore backup --replace-damaged").expect(1);
+        assert_eq!(workspace.run(&format!("$LH --store {intact} get a")).stdout, "new");
     }
 }
