@@ -43,14 +43,15 @@ impl Overwrite {
         if !self.older {
             return Ok(());
         }
+        // The writes of a clone for staging replace none of its original.
+        if snapshot.is_of_another_store(destination).await? {
+            self.older = false;
+            return Ok(());
+        }
         // Each recovery writes the floor of ids.
         let floors = read_index(repository, snapshot)
             .try_filter(|value| ready(SequenceRecord::at(&value.key).is_some_and(|it| it.is_unknown())));
         self.seen_since = floors.try_fold(None, |last, floor| ready(Ok(floor.modified.max(last)))).await?;
-        // The destination may be the original, which has continued by itself.
-        if self.seen_since.is_some() && snapshot.is_of_another_store(destination).await? {
-            self.seen_since = Some(u64::MAX);
-        }
         Ok(())
     }
 

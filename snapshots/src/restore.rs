@@ -90,7 +90,7 @@ impl Restore {
 
     /// Works like [`replace`](Self::replace) for values that were written before the saved ones.
     ///
-    /// A value stays if a time is unknown, or if a recovery may have changed the saved one.
+    /// A value stays if a time is unknown or from a recovery, or if the store has another identity.
     pub fn replace_older(mut self) -> Self {
         self.overwrite.older = true;
         self

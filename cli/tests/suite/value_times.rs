@@ -88,3 +88,13 @@ fn unreadable_later_value_is_not_repaired() {
         assert_eq!(workspace.run(&format!("$LH --store {intact} get a")).stdout, "new");
     }
 }
+
+#[test]
+fn write_in_a_clone_does_not_count_as_a_later_one() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; $LH put a production; $LH snapshot create backup; cp -a data clone
+        $LH --store clone put a staging; $LH --store clone snapshot create backup | cut -c1-16 > last"#,
+    );
+    workspace.run("$LH snapshot restore backup $(cat last) --replace-older").expect(1);
+    assert_eq!(workspace.run("$LH get a").stdout, "production");
+}
