@@ -61,7 +61,7 @@ impl Log {
     /// While the log is in use, this can report gaps that do not exist.
     ///
     /// # Errors
-    /// [`Corrupt`](leasehold_core::ErrorKind::Corrupt) if the settings are older than the partitions.
+    /// [`Corrupt`](leasehold_core::ErrorKind::Corrupt) if the settings are older than a resize.
     pub async fn find_gaps(&self) -> Result<Vec<Cut>> {
         self.cut(true).await
     }
