@@ -54,3 +54,15 @@ fn lifted_retention_does_not_return() {
     workspace.run("$LH maintain").expect(0);
     assert_eq!(messages(&workspace), "12");
 }
+
+#[test]
+fn damaged_settings_are_not_blamed_on_the_repository() {
+    let workspace = lose_settings("add 1", "add 2");
+    let key = "_cluster/logs/jobs/settings";
+    let restored = workspace.run(&format!("$LH put {key} damage --force; $LH snapshot restore backup"));
+    assert!(restored.expect(1).stderr.contains("the settings of log"));
+    workspace
+        .run(&format!("$LH del {key} --force; $LH snapshot restore backup; $LH log repair jobs --cut"))
+        .expect(0);
+    assert_eq!(messages(&workspace), "12");
+}

@@ -17,7 +17,7 @@ use crate::{
     segment::{SegmentBuilder, decode_index, decode_slots},
     settings::{Generation, SETTINGS, Settings, State},
     slot::Slot,
-    wire::Input,
+    wire::{Input, unless_damaged},
 };
 
 /// More than the size of any frame.
@@ -63,7 +63,14 @@ impl Import {
     ) -> Result<ImportStart> {
         let (_, Some(saved)) = Archive::open(archive).await? else { return Ok(ImportStart::Nothing) };
         let stored = StoredGenerations::list(store, folder).await?;
-        let old = Log::find(store, folder).await?.map(|(_, settings)| settings);
+        // The caller would take this error for damage in the backup.
+        let Some(old) = unless_damaged(Log::find(store, folder).await)? else {
+            tracing::warn!(
+                "the settings of log {folder:?} in {store} are damaged; see \"Damage\" in docs/log.md"
+            );
+            return Ok(ImportStart::Exists);
+        };
+        let old = old.map(|(_, settings)| settings);
         let has_remains = stored.without_settings(old.as_ref()).is_some();
         // The retention may have been lifted since, and the backup lacks the later messages.
         let retention = if has_remains { Retention::default() } else { saved.retention };
