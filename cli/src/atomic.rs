@@ -36,7 +36,10 @@ pub(crate) async fn awaits_first_write(stack: &Stack) -> bool {
 /// They can be in another namespace above it.
 pub(crate) async fn would_lock_out(stack: &Stack) -> bool {
     let Some(below) = stack.below_atomic() else { return false };
-    let is_value = |entry: Entry| ready(InternalFolder::of(&entry.key).is_none());
+    // Backup jobs need the keys of snapshots, in a repository and in the store that they save.
+    let is_value = |entry: Entry| {
+        ready(matches!(InternalFolder::of(&entry.key), None | Some(InternalFolder::Snapshots)))
+    };
     let has_values = async { below.open_as_member().await?.store.list("").stream().try_any(is_value).await };
     awaits_first_write(stack).await && Box::pin(has_values).await.unwrap_or(false)
 }

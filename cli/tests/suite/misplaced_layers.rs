@@ -245,6 +245,21 @@ fn change_of_stores_records_no_further_layer() {
 }
 
 #[test]
+fn restore_through_atomic_locks_no_backup_job_out() {
+    let workspace = workspace(
+        r#"$LH init other; $LH --store source put a 1; $LH --store source snapshot create other
+        stack stack.toml "'data'"; $LH log create jobs; $LH snapshot create backup
+        for name in data backup; do stack $name.toml "'$name'" '{ atomic = {} }'; done"#,
+    );
+    for name in ["data", "backup"] {
+        workspace
+            .run(&format!("$LH --store {name}.toml snapshot restore other"))
+            .expect_error(2, "would lock out");
+    }
+    workspace.run("$LH snapshot create backup").expect(0);
+}
+
+#[test]
 fn trial_restore_through_atomic_locks_no_namespace_out() {
     let workspace = workspace(
         r#"stack stack.toml "'data'" "$app"; stack trial.toml "'data'" "{ atomic = {} }, { namespace = { name = 'b' } }"
