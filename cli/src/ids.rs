@@ -11,7 +11,7 @@ use leasehold::{
 };
 use serde_json::{Value, json};
 
-pub(crate) use self::skip::{SkipIds, warn_of_clock};
+pub(crate) use self::skip::{SkipIds, parse_margin, warn_of_clock};
 use crate::{
     exit::CliError,
     layer_check,

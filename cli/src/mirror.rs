@@ -75,7 +75,7 @@ struct ChangeArgs {
     accept_older_home: bool,
     /// The number of ids that each sequence and counter of an older primary skips; see
     /// `adopt --help`
-    #[arg(long, value_name = "N", requires = "accept_older_home")]
+    #[arg(long, value_name = "N", requires = "accept_older_home", value_parser = crate::ids::parse_margin)]
     skip_ids: Option<u64>,
     /// Replace values in the replicas that lack the attribute of a replica; they stay in the trash
     /// for the grace period

@@ -20,12 +20,14 @@ use crate::{
 
 const ADVICE: &str = "before programs use this store, run `leasehold adopt` with a stack file that \
                       has it and all their layers";
+/// Half of the range of a counter.
+const MAX_MARGIN: u64 = 1 << 62;
 
 #[derive(Args, Clone, Copy, Debug)]
 pub(crate) struct SkipIds {
     /// The number of ids that each sequence and counter skips [default: continue at a number from
     /// the clock, which is above those of earlier recoveries]
-    #[arg(long = "skip-ids", value_name = "N")]
+    #[arg(long = "skip-ids", value_name = "N", value_parser = parse_margin)]
     pub(crate) margin: Option<u64>,
 }
 
@@ -244,4 +246,12 @@ fn failed(error: leasehold::Error) -> CliError {
         _ => error.to_string(),
     };
     CliError::new(EXIT_FAILED, format!("ids were not raised ({reason}); {ADVICE}"))
+}
+
+/// Parses the value of `--skip-ids`. No command can lower a sequence again.
+pub(crate) fn parse_margin(text: &str) -> Result<u64, String> {
+    match text.parse::<u64>().map_err(|error| error.to_string())? {
+        margin @ ..=MAX_MARGIN => Ok(margin),
+        _ => Err(format!("too few ids would remain; skip at most {MAX_MARGIN}")),
+    }
 }

@@ -28,7 +28,7 @@ pub(super) struct RecoverArgs {
     accept_loss: bool,
     /// The number of ids that each sequence and counter skips [default: a billion, and a million
     /// for each second since the last write]
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = crate::ids::parse_margin)]
     skip_ids: Option<u64>,
 }
 

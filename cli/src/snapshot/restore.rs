@@ -54,7 +54,7 @@ pub(super) struct RestoreArgs {
     replace_damaged: bool,
     /// The number of ids that each sequence and counter skips [default: they continue at a number
     /// from the clock, which is above those of earlier recoveries]
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = ids::parse_margin)]
     skip_ids: Option<u64>,
     /// Print what would be restored and replaced, and write nothing
     #[arg(short = 'n', long)]

@@ -447,3 +447,13 @@ fn image_between_an_adoption_and_its_snapshot_is_found() {
     }
     workspace.run(&format!("$LH adopt; $LH snapshot create backup; {check}")).expect(0);
 }
+
+#[test]
+fn margin_that_leaves_no_ids_is_refused() {
+    let workspace = workspace(r#"stack stack.toml "'data'"; $LH put a 1; $LH snapshot create backup"#);
+    for command in ["snapshot restore backup", "adopt", "mirror run --accept-older-home", "node recover a"] {
+        let refused = workspace.run(&format!("$LH {command} --skip-ids {}", u64::MAX));
+        assert!(refused.expect(2).stderr.contains("too few ids"), "{command}");
+    }
+    workspace.run(&format!("$LH adopt --skip-ids {} && $LH ids allocate a 1", 1_u64 << 62)).expect(0);
+}
