@@ -43,6 +43,23 @@ pub(crate) async fn refuse_older_values(stack: &Stack) -> Result<()> {
     Ok(())
 }
 
+/// Refuses a primary that lacks a value of a replica, before a job fills absent keys of `prefix`.
+///
+/// If the primary has lost the value, the older one of the job would replace its last copy.
+pub(crate) async fn refuse_lost_values(stack: &Stack, prefix: &str) -> Result<(), CliError> {
+    let Ok(opened) = Box::pin(stack.clone().without_writes().open_as_member()).await else { return Ok(()) };
+    let prefix = stack.key_prefix() + prefix;
+    for mirror in &opened.mirrors {
+        if let Some(key) = Box::pin(mirror.find_only_in_replica(&prefix)).await {
+            return Err(CliError::usage(format!(
+                "only a replica has {key:?}, whose value may be the newest one, so nothing was written; run \
+                 `leasehold mirror run`, and if the primary has lost such keys, `leasehold mirror recover`"
+            )));
+        }
+    }
+    Ok(())
+}
+
 /// Refuses an outdated hot store, in which a key with a later cold value looks absent.
 pub(crate) async fn refuse_hot_store(stack: &Stack) -> Result<()> {
     let Ok(opened) = Box::pin(stack.clone().without_writes().open_as_member()).await else { return Ok(()) };

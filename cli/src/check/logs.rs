@@ -62,9 +62,9 @@ async fn check_log(
         }
     }
     let gaps = lasting_gaps(log).await?;
-    for Cut { end, .. } in &gaps {
-        let fact = format!("Log “{name}” lacks messages, and is whole only up to {end}");
-        part.problem(fact, "see leasehold log repair --help");
+    for Cut { first, end, .. } in &gaps {
+        let fact = format!("Log “{name}” lacks messages, and is whole only from {first} up to {end}");
+        part.problem(fact, r#"see "Damage" in docs/log.md, and leasehold log repair --help"#);
     }
     if !gaps.is_empty() {
         return Ok(());

@@ -28,6 +28,9 @@ The command stops if the primary is another store than before, a clone, or has g
 If you have put an older state of the primary in place on purpose, run it once with \
 --accept-older-home. If you have moved the primary to another disk, see `leasehold adopt --help`.
 
+A replica keeps the keys that a log or a snapshot still needs. `leasehold mirror verify --heal` \
+returns them to the primary. If you have deleted them on purpose, use --accept-older-home.
+
 The exit code is 4 if a key, or a file that is not a key, is missing in a replica.")]
 pub(super) struct RunArgs {
     #[command(flatten)]

@@ -20,7 +20,8 @@ pub(super) struct VerifyArgs {
     /// Read and compare all values, not only their versions
     #[arg(long)]
     contents: bool,
-    /// Also replace damaged and old values, and delete those that the primary lacks
+    /// Also replace damaged and old values, return lost data of logs and snapshots to the primary,
+    /// and delete other values that it lacks
     #[arg(long)]
     heal: bool,
     #[command(flatten)]

@@ -97,6 +97,10 @@ impl RestoreArgs {
         Box::pin(stack.check_verify_is_used()).await?;
         Box::pin(destination::refuse_uncombined(&Stack::from_url(url)?)).await?;
         Box::pin(old_copy::refuse_older_values(&stack)).await?;
+        if !self.replace {
+            Box::pin(old_copy::refuse_lost_values(&stack, self.prefix.as_deref().unwrap_or_default()))
+                .await?;
+        }
         if overwrites {
             Box::pin(destination::refuse_half_edited(&stack)).await?;
         }

@@ -82,6 +82,11 @@ impl VerifyArgs {
                 Ok((store, Some(member))) if !member.has_all_values() => {
                     format!("{store} is only {member}, so first verify the stack file of the repository")
                 }
+                _ if Box::pin(has_replicas(&self.repository)).await? => format!(
+                    "if a replica has the data, `leasehold mirror verify --heal` returns it; then verify {} with \
+                     --read, or create another snapshot",
+                    snapshot.id
+                ),
                 _ => "create another snapshot".to_owned(),
             };
             let message = format!("in snapshot {}, {count} damaged: {keys}; {next_step}", snapshot.id);
@@ -98,4 +103,9 @@ impl VerifyArgs {
         }
         Ok(0)
     }
+}
+
+async fn has_replicas(url: &str) -> Result<bool, CliError> {
+    let opened = Stack::from_url(url)?.without_writes().open_as_member().await;
+    Ok(opened.is_ok_and(|opened| !opened.mirrors.is_empty()))
 }

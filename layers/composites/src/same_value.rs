@@ -1,7 +1,7 @@
 //! Compares the value of a key in two stores.
 
 use futures_util::{future::try_join, stream::TryStreamExt};
-use leasehold_core::{Error, ErrorKind, GetOptions, Key, Metadata, Result, StorageAdapter};
+use leasehold_core::{Body, Error, ErrorKind, GetOptions, Key, Metadata, Result, StorageAdapter};
 use sha2::{Digest, Sha256};
 
 /// Returns `true` if both stores have a value for `key`, with the same bytes.
@@ -20,18 +20,36 @@ pub(crate) async fn read_digest(
     key: &Key,
 ) -> Result<Option<(Metadata, [u8; 32])>> {
     let Some(object) = store.get(key, GetOptions::default()).await?.found() else { return Ok(None) };
+    let digest = digest(key, object.body, object.metadata.size).await?;
+    Ok(Some((object.metadata, digest)))
+}
+
+/// Returns `true` if the value of `key` in `long` is that in `short`, and more bytes.
+pub(crate) async fn starts_with(
+    long: &dyn StorageAdapter,
+    short: &dyn StorageAdapter,
+    key: &Key,
+) -> Result<bool> {
+    let Some((Metadata { size, .. }, expected)) = read_digest(short, key).await? else { return Ok(false) };
+    match long.get(key, GetOptions::default().range(0..size)).await?.found() {
+        Some(start) if start.metadata.size > size => Ok(digest(key, start.body, size).await? == expected),
+        _ => Ok(false),
+    }
+}
+
+async fn digest(key: &Key, body: Body, expected_size: u64) -> Result<[u8; 32]> {
     let (mut digest, mut size) = (Sha256::new(), 0);
-    let mut chunks = object.body.into_stream();
+    let mut chunks = body.into_stream();
     while let Some(chunk) = chunks.try_next().await? {
         digest.update(&chunk);
         size += chunk.len() as u64;
     }
-    if size < object.metadata.size {
+    if size < expected_size {
         return Err(
             Error::new(ErrorKind::Unavailable, "the read has ended early; retry").with_context("get", key)
         );
     }
-    Ok(Some((object.metadata, digest.finalize().into())))
+    Ok(digest.finalize().into())
 }
 
 #[cfg(test)]

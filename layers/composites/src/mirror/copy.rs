@@ -21,6 +21,7 @@ use super::{
     manifest::{Order, is_catalog},
     options::MirrorOptions,
     own_write::OwnWrite,
+    references::UsedData,
     shared_gate::SharedGate,
     source_mark::{Stored, copy_attributes},
 };
@@ -49,6 +50,7 @@ pub(crate) struct MirrorCopy {
     pub(super) breaker: CircuitBreaker,
     /// Lets one removal at a time copy a [manifest](Order::Manifest).
     pub(super) manifest_turn: Semaphore,
+    pub(super) used_data: UsedData,
     /// Logs the first value that the replica does not accept. Each sync reports all of them.
     rejection_warning: Once,
     pub(super) environment: Environment,
@@ -159,6 +161,7 @@ impl MirrorCopy {
             is_complete: AtomicBool::default(),
             breaker: CircuitBreaker::default(),
             manifest_turn: Semaphore::new(1),
+            used_data: UsedData::default(),
             rejection_warning: Once::new(),
             environment: home.environment().clone(),
         }
@@ -281,7 +284,10 @@ impl MirrorCopy {
             {
                 return Ok(Copied::HomeIsOlder);
             }
-            (Replaced::Copy(copied), None) if !rules.supersedes(copied) => Evidence::Unproven,
+            (Replaced::Copy(copied), None) if !rules.supersedes(copied) => {
+                Box::pin(self.check_home_is_intact(key, copied, None, rules)).await?;
+                Evidence::Unproven
+            }
             (Replaced::Foreign(stored), home) => {
                 Box::pin(self.evidence_for_foreign(key, stored, home.as_mut(), rules)).await?
             }

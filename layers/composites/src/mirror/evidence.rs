@@ -3,7 +3,7 @@
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use leasehold_core::{
     Body, Error, ErrorKind, GetOptions, Key, Metadata, Object, Result,
-    safety::{Evidence, Frame, SNAPSHOT_HISTORY},
+    safety::{Evidence, SNAPSHOT_HISTORY},
 };
 
 use super::{
@@ -45,16 +45,7 @@ impl MirrorCopy {
         if self.is_redundant(key, copied, &home.metadata, rules).await? {
             return Ok(Some(Evidence::Superseded));
         }
-        if (self.scope.is_rejected(&self.link.home, key).await?
-            || self.was_emptied(key, &home.metadata).await?)
-            && !self.scope.is_rejected(&self.link.copy, key).await?
-        {
-            let message = "the value is damaged in the primary, so the replica keeps its intact one; read it there, \
-                           through the same layers, and write it again";
-            return Err(Error::new(ErrorKind::Corrupt, message)
-                .with_context("copy", key)
-                .with_store(&self.store));
-        }
+        self.check_home_is_intact(key, copied, Some(&home.metadata), rules).await?;
         Ok((!is_older || rules.own_write.is_some() || rules.accepts_older).then_some(Evidence::Unproven))
     }
 
@@ -146,19 +137,6 @@ impl MirrorCopy {
             }
         }
         Ok(())
-    }
-
-    /// Returns `true` if the primary's value is empty, and the replica's value has checksums.
-    ///
-    /// A crash can leave an empty file. `Verify` never writes one, but rejects it only if strict.
-    async fn was_emptied(&self, key: &Key, home: &Metadata) -> Result<bool> {
-        if home.size > 0 || self.scope.above.is_none() {
-            return Ok(false);
-        }
-        let Some(start) = self.link.copy.get(key).range(0..Frame::START_BYTES).await? else {
-            return Ok(false);
-        };
-        Ok(Frame::of(&start.bytes().await?) == Some(Frame::Verify))
     }
 
     /// Returns `true` if the value in the replica equals the one in the primary, as after a

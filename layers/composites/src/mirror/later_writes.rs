@@ -52,9 +52,35 @@ impl MirrorStore {
             |(copy, key): (&Arc<MirrorCopy>, Result<Option<&Key>>)| Some(copy.link.older_home(key.ok()??));
         self.copies.iter().zip(found).find_map(older).map_or(Ok(()), Err)
     }
+
+    /// Returns a key of an application with `prefix` that a replica has, and the primary lacks.
+    ///
+    /// Skips a replica that fails or refuses the primary, because it receives no write.
+    ///
+    /// # Cost
+    /// A list of both stores, and two `head` requests for each recently deleted key.
+    #[doc(hidden)]
+    pub async fn find_only_in_replica(&self, prefix: &str) -> Option<Key> {
+        let found = join_all(self.copies.iter().map(|copy| copy.find_absent_at_home(prefix))).await;
+        found.into_iter().flatten().flatten().next()
+    }
 }
 
 impl MirrorCopy {
+    async fn find_absent_at_home(self: &Arc<Self>, prefix: &str) -> Result<Option<Key>> {
+        self.link.check_gate().await?;
+        let is_searched = |key: &Key| key.starts_with(prefix) && InternalFolder::of(key).is_none();
+        let mut batches = self.pairs(&OmittedNames::default());
+        while let Some(batch) = batches.try_next().await? {
+            let absent = batch.into_iter().filter(|pair| pair.home.is_none()).map(|pair| pair.key);
+            let keys = Vec::from_iter(absent.filter(is_searched));
+            if let Some(key) = self.find_later_value(&keys).await? {
+                return Ok(Some(key.clone()));
+            }
+        }
+        Ok(None)
+    }
+
     async fn find_later_value<'a>(&self, keys: &'a [Key]) -> Result<Option<&'a Key>> {
         for key in keys.iter().filter(|key| self.scope.contains(key)) {
             if self.has_later_write(key, |_| false).await? {

@@ -19,6 +19,14 @@ impl LayersAbove {
         Self { prefix: prefix.to_owned(), add: Arc::new(add) }
     }
 
+    /// Returns `store` with these layers, and the name of `key` there.
+    ///
+    /// Returns `None` if the key is outside of their namespace.
+    pub(super) fn apply(&self, store: &Store, key: &str) -> Result<Option<(Store, Key)>> {
+        let key = key.strip_prefix(&*self.prefix).and_then(|key| Key::from_stored(key).ok());
+        key.map(|key| Ok(((self.add)(store.clone())?, key))).transpose()
+    }
+
     /// Reads `key` in the primary or in a replica. Returns `true` if the layers reject its value.
     ///
     /// A wrong encryption key has the same result. So it is no evidence for a deletion.
@@ -29,10 +37,7 @@ impl LayersAbove {
 
     /// Returns the error of a value that is damaged or needs another key, and `None` otherwise.
     pub(super) async fn read_error(&self, store: &Store, key: &Key) -> Result<Option<Error>> {
-        let Some(key) = key.strip_prefix(&*self.prefix).and_then(|key| Key::from_stored(key).ok()) else {
-            return Ok(None);
-        };
-        let store = (self.add)(store.clone())?;
+        let Some((store, key)) = self.apply(store, key)? else { return Ok(None) };
         match read_digest(&**store.adapter(), &key).await {
             Err(error) if error.kind() == ErrorKind::Corrupt || MissingKey::of(&error).is_some() => {
                 Ok(Some(error))

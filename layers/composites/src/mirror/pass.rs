@@ -179,6 +179,13 @@ impl Pass<'_> {
         {
             match (copy.read_stored(stored.clone())?, home) {
                 (Stored::Copy(copied), Some(home)) if copied.version == home.version => {
+                    // A truncated file keeps the attribute with its version.
+                    if copied.size < home.size
+                        && copy.home.capabilities().supports(Capability::ExactListSizes)
+                    {
+                        let repair = CopyRules { is_repair: true, ..self.rules };
+                        return Ok((Box::pin(copy.copy_unless_older(key, repair)).await?, None));
+                    }
                     return Ok((Copied::Unchanged, as_listed(stored)));
                 }
                 (Stored::Tombstone(found), None) => {

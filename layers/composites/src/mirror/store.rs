@@ -305,6 +305,8 @@ impl MirrorStore {
     /// that copy replaces it. A value counts as damaged if a layer such as `Verify` rejects it, or
     /// if at least two replicas have its version, and all of them have the same other content.
     ///
+    /// Data of a log or a snapshot returns to a primary that has lost it, and still refers to it.
+    ///
     /// Replaced values that are not damaged go to the [trash](MirrorStore::kept).
     ///
     /// # Errors

@@ -5,12 +5,15 @@ use std::sync::Arc;
 use futures_util::{future::try_join, stream::TryStreamExt};
 use leasehold_core::{
     ErrorKind, GetOptions, GetResult, Key, Metadata, OmittedNames, Precondition, PutOptions, Result, Store,
+    Version,
 };
 use parking_lot::Mutex;
 
 use super::{
     contents::intact_contents,
     copy::{Copied, CopyRules, MirrorCopy},
+    damage::unless_damaged,
+    manifest::Order,
     options::MirrorOptions,
     pairs::visit_pairs,
     source_mark::Stored,
@@ -141,13 +144,21 @@ impl MirrorCopy {
 
     /// Repairs a value in the primary or its copy. Returns `None` if neither has an intact value.
     async fn heal(&self, key: &Key, rules: CopyRules<'_>, all: &[Arc<Self>]) -> Result<Option<Copied>> {
-        if self.is_damaged(&self.link.home, key).await? || Box::pin(self.is_outvoted(key, all)).await? {
-            if !self.restore_home(key, rules.gate.is_dry_run()).await? {
+        // A replica accepts no change of content while its manifest cannot be copied.
+        if let Some(Order::Content { manifest }) = Order::of(key) {
+            unless_damaged(Box::pin(self.restore_lost_content(&Key::from_stored(manifest)?, rules)).await)?;
+        }
+        let mut is_restored = unless_damaged(Box::pin(self.restore_lost_content(key, rules)).await)?;
+        if !is_restored
+            && (self.is_damaged(&self.link.home, key).await? || Box::pin(self.is_outvoted(key, all)).await?)
+        {
+            is_restored = self.restore_damaged(key, rules).await?;
+            if !is_restored {
                 return Ok(None);
             }
-            if rules.gate.is_dry_run() {
-                return Ok(Some(Copied::Unchanged));
-            }
+        }
+        if is_restored && rules.gate.is_dry_run() {
+            return Ok(Some(Copied::Unchanged));
         }
         self.copy_unless_older(key, rules).await.map(Some)
     }
@@ -173,9 +184,29 @@ impl MirrorCopy {
         Ok(matches!(&contents[..], [only] if only.votes > 1 && only.digest != digest))
     }
 
+    /// Returns lost data of a log or a snapshot to the primary. Returns `false` for other keys.
+    async fn restore_lost_content(&self, key: &Key, rules: CopyRules<'_>) -> Result<bool> {
+        let stored = self.store.head(key).await?.map(|stored| self.read_stored(stored)).transpose()?;
+        let Some(Stored::Copy(copied)) = stored else { return Ok(false) };
+        let home = self.home.head(key).await?;
+        Ok(self.has_lost_content(key, &copied, home.as_ref(), rules).await?
+            && self.restore_home(key, &copied.version, home, rules).await?)
+    }
+
     /// Replaces a damaged value in the primary by its copy, if the replica has the same version.
-    async fn restore_home(&self, key: &Key, is_dry_run: bool) -> Result<bool> {
+    async fn restore_damaged(&self, key: &Key, rules: CopyRules<'_>) -> Result<bool> {
         let Some(damaged) = self.home.head(key).await? else { return Ok(true) };
+        self.restore_home(key, &damaged.version.clone(), Some(damaged), rules).await
+    }
+
+    /// Replaces the `current` value in the primary, if the replica has an intact copy of `version`.
+    async fn restore_home(
+        &self,
+        key: &Key,
+        version: &Version,
+        current: Option<Metadata>,
+        rules: CopyRules<'_>,
+    ) -> Result<bool> {
         if self.is_damaged(&self.link.copy, key).await? {
             return Ok(false);
         }
@@ -183,29 +214,21 @@ impl MirrorCopy {
             return Ok(false);
         };
         let Stored::Copy(copied) = self.read_stored(object.metadata)? else { return Ok(false) };
-        if copied.version != damaged.version {
+        if copied.version != *version {
             return Ok(false);
         }
-        if is_dry_run {
+        if rules.gate.is_dry_run() {
             return Ok(true);
         }
-        let options = PutOptions::from(Precondition::Matches(damaged.version)).attributes(copied.attributes);
+        let condition =
+            current.map_or(Precondition::Absent, |current| Precondition::Matches(current.version));
+        let options = PutOptions::from(condition).attributes(copied.attributes);
         match self.home.put(key, object.body, options).await {
             Ok(_) => Ok(true),
             // The key was written in the meantime, so it is not damaged any more.
             Err(error) if error.is_conflict() => Ok(true),
             result => result.map(|_| true),
         }
-    }
-}
-
-/// Returns `false` or `None` if a value is damaged, or if another program wrote it.
-fn unless_damaged<T: Default>(result: Result<T>) -> Result<T> {
-    match result {
-        Err(error) if matches!(error.kind(), ErrorKind::Corrupt | ErrorKind::InvalidInput) => {
-            Ok(T::default())
-        }
-        result => result,
     }
 }
 

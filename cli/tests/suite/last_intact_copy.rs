@@ -1,0 +1,116 @@
+//! A primary that has lost or damaged files, of which its replica has the last intact copy.
+
+use crate::{second_generation::workspace, workspace::Workspace};
+
+/// Creates a mirror with `layers`, and runs `script` and a sync. `replica.toml` reads the replica.
+fn mirror(layers: &str, script: &str) -> Workspace {
+    workspace(&format!(
+        r#"stack stack.toml "{{ home = 'data', copies = ['replica'] }}" "{layers}"; $LH init stack.toml
+        stack replica.toml "'replica'" "{layers}"; head -1 stack.toml > plain.toml
+        {script}; $LH mirror run"#
+    ))
+}
+
+/// Runs `command` on the files in these folders of the primary.
+fn damage(workspace: &Workspace, folders: &str, command: &str) {
+    let files = format!("find data -type f | grep -E '/({folders})%/'");
+    workspace.run(&format!("{files} | xargs {command}")).expect(0);
+}
+
+fn expect_refused_sync(workspace: &Workspace) {
+    assert!(workspace.run("$LH mirror run --grace 0").expect(4).stderr.contains("--heal"));
+}
+
+const LOG: &str = "for n in 1 2; do echo $n | $LH log append jobs; $LH log compact jobs; done
+    for n in 3 4; do echo $n | $LH log append jobs; done";
+/// The remaining snapshot uses data of a pruned one.
+const SNAPSHOTS: &str = "for key in a b; do $LH --store source put $key value-of-$key
+    $LH --store source snapshot create stack.toml; done; $LH --store source snapshot prune stack.toml --keep 1";
+
+#[test]
+fn lost_messages_stay_in_the_replica_and_return() {
+    for layers in ["", "$app, $secret"] {
+        for (folders, command) in
+            [("segments", "rm"), ("slots", "rm"), ("jobs", "rm"), ("jobs", "truncate -s 5")]
+        {
+            let workspace = mirror(layers, LOG);
+            damage(&workspace, folders, command);
+            workspace.run("$LH mirror verify --heal --dry-run").expect(4);
+            expect_refused_sync(&workspace);
+            workspace.run("$LH mirror verify --heal && $LH maintain").expect(0);
+            assert_eq!(workspace.run("$LH log read jobs").expect(0).stdout, "1\n2\n3\n4\n");
+        }
+    }
+}
+
+#[test]
+fn lost_snapshot_data_stays_in_the_replica_and_returns() {
+    for layers in ["", "$app, $secret"] {
+        for (folders, command) in [("data", "rm"), ("data|index", "rm"), ("data|index", "truncate -s 5")] {
+            let workspace = mirror(layers, SNAPSHOTS);
+            damage(&workspace, folders, command);
+            expect_refused_sync(&workspace);
+            workspace
+                .run("$LH mirror verify --heal && $LH --store new snapshot restore stack.toml")
+                .expect(0);
+            assert_eq!(workspace.run("$LH --store new get a").expect(0).stdout, "value-of-a");
+        }
+    }
+}
+
+#[test]
+fn removals_that_a_replica_has_missed_are_synced() {
+    let prune = "$LH --store source snapshot create stack.toml --full
+        $LH --store source snapshot prune stack.toml --keep 1";
+    let cut = "rm $(find data -path '*slots%/*' | sort | head -1); ! $LH log repair jobs --cut";
+    for (script, removal) in
+        [(LOG, "$LH log compact jobs"), (LOG, "$LH log delete jobs --force"), (LOG, cut), (SNAPSHOTS, prune)]
+    {
+        let workspace = mirror("", script);
+        workspace.run(&format!("set -e; mv replica away; {removal}; mv away replica")).expect(0);
+        assert!(workspace.run("$LH mirror run").expect(0).stdout.contains("deleted"), "{removal}");
+    }
+}
+
+#[test]
+fn loss_can_be_accepted() {
+    let workspace = mirror("", LOG);
+    damage(&workspace, "jobs", "rm");
+    expect_refused_sync(&workspace);
+    workspace.run("$LH mirror run --accept-older-home && $LH maintain").expect(0);
+    assert!(workspace.run("$LH mirror kept").expect(0).stdout.contains("jobs/settings"));
+}
+
+#[test]
+fn timer_without_the_layer_copies_no_damage() {
+    let overwrite = "printf damage | dd of=data/a bs=1 seek=90 conv=notrunc";
+    for (layer, command) in [
+        ("$secret", "truncate -s -5 data/a"),
+        ("$secret", ": > data/a"),
+        ("$secret", overwrite),
+        ("{ verify = {} }", overwrite),
+        ("$lz4", "truncate -s -5 data/a"),
+    ] {
+        let workspace = mirror(layer, "seq -f %020g 1000 > value; $LH put a @value");
+        workspace.run(&format!("{command}; $LH mirror run plain.toml")).expect(4);
+        workspace.run("$LH --store replica.toml get a | cmp - value").expect(0);
+        workspace.run("$LH put a @value && $LH mirror run plain.toml").expect(0);
+    }
+}
+
+#[test]
+fn truncated_replica_is_synced() {
+    let workspace = mirror("", "$LH put a value");
+    workspace.run("truncate -s 2 replica/a; $LH mirror run").expect(0);
+    assert_eq!(workspace.run("$LH --store replica get a").expect(0).stdout, "value");
+}
+
+#[test]
+fn restore_does_not_replace_the_last_copy_of_a_later_value() {
+    let workspace = mirror("", "$LH put a monday; $LH snapshot create backup; $LH put a friday");
+    workspace.run("rm data/a; $LH snapshot restore backup").expect_error(2, "only a replica has \"a\"");
+    workspace.run("$LH mirror run && $LH mirror recover --since 1h").expect(0);
+    workspace.run("$LH snapshot restore backup").expect(1);
+    assert_eq!(workspace.run("$LH get a").expect(0).stdout, "friday");
+    workspace.run("$LH del a && $LH snapshot restore backup").expect(0);
+}

@@ -1,0 +1,113 @@
+//! Distinguishes a loss or damage in the primary from a write that a replica has missed.
+
+use leasehold_core::{
+    Bytes, Error, ErrorKind, Key, Metadata, Result, Store,
+    safety::{Frame, InternalFolder},
+};
+
+use super::copy::{CopyRules, MirrorCopy};
+use crate::same_value::{has_same_content, starts_with};
+
+/// The number of bytes at the end of a frame that contain the checksum of its whole value.
+const FOOTER_BYTES: u64 = 32;
+
+impl MirrorCopy {
+    /// Checks that the `copied` value is not the last intact one. `home` is that of the primary.
+    ///
+    /// # Errors
+    /// Returns [`Corrupt`](ErrorKind::Corrupt) if the primary's value is lost or damaged.
+    pub(super) async fn check_home_is_intact(
+        &self,
+        key: &Key,
+        copied: &Metadata,
+        home: Option<&Metadata>,
+        rules: CopyRules<'_>,
+    ) -> Result<()> {
+        let message = if self.has_lost_content(key, copied, home, rules).await? {
+            "the primary has lost data of a log or a snapshot, so the replica keeps it; run `leasehold mirror \
+             verify --heal` (if it was deleted on purpose, see `leasehold mirror run --help`)"
+        } else if let Some(home) = home
+            && (self.scope.is_rejected(&self.link.home, key).await?
+                || rules.own_write.is_none() && self.has_broken_frame(key, copied, home).await?)
+        {
+            "the value is damaged in the primary, so the replica keeps its intact one; read it there, through \
+             the same layers, and write it again"
+        } else {
+            return Ok(());
+        };
+        if self.scope.is_rejected(&self.link.copy, key).await? {
+            return Ok(());
+        }
+        Err(Error::new(ErrorKind::Corrupt, message).with_context("copy", key).with_store(&self.store))
+    }
+
+    /// Returns `true` if the primary lacks a [needed](Self::is_needed) value, or the end of it.
+    pub(super) async fn has_lost_content(
+        &self,
+        key: &Key,
+        copied: &Metadata,
+        home: Option<&Metadata>,
+        rules: CopyRules<'_>,
+    ) -> Result<bool> {
+        if rules.own_write.is_some() || rules.accepts_older || InternalFolder::of(key).is_none() {
+            return Ok(false);
+        }
+        if let Some(home) = home
+            && !self.is_truncated(key, copied, home).await?
+        {
+            return Ok(false);
+        }
+        self.is_needed(key).await
+    }
+
+    /// Returns `true` if the `copied` value is a frame, and the primary has a damaged form of it.
+    ///
+    /// This needs neither the layer nor its key, so it also works for a timer that lacks them.
+    async fn has_broken_frame(&self, key: &Key, copied: &Metadata, home: &Metadata) -> Result<bool> {
+        if home.size > copied.size || copied.size < Frame::START_BYTES {
+            return Ok(false);
+        }
+        let (primary, replica) = (&self.link.home, &self.link.copy);
+        Ok(match Frame::of(&read_at(replica, key, 0, Frame::START_BYTES).await?) {
+            None | Some(Frame::Atomic) => false,
+            // A crash can leave an empty file, but `Compress` also writes an empty value as it is.
+            Some(frame) if home.size == 0 => frame.changes_records(),
+            Some(_) if home.size < copied.size => self.is_truncated(key, copied, home).await?,
+            // With the same version, it is more likely that the replica has changed.
+            Some(_) if home.version == copied.version => false,
+            Some(_) => {
+                let footer = |store| read_at(store, key, home.size - FOOTER_BYTES, FOOTER_BYTES);
+                footer(primary).await? == footer(replica).await?
+                    && !has_same_content(&*self.home, &*self.store, key).await?
+            }
+        })
+    }
+
+    /// Returns `true` if the primary's value has become a mere start of the `copied` one.
+    async fn is_truncated(&self, key: &Key, copied: &Metadata, home: &Metadata) -> Result<bool> {
+        Ok(home.size < copied.size
+            && (home.size == 0
+                || home.version != copied.version && starts_with(&*self.store, &*self.home, key).await?))
+    }
+}
+
+/// Returns `false` or `None` if a value is damaged, or if another program wrote it.
+pub(super) fn unless_damaged<T: Default>(result: Result<T>) -> Result<T> {
+    match result {
+        Err(error) if matches!(error.kind(), ErrorKind::Corrupt | ErrorKind::InvalidInput) => {
+            Ok(T::default())
+        }
+        result => result,
+    }
+}
+
+/// Reads a part of a value. Returns no bytes if the value is absent, too short or damaged.
+async fn read_at(store: &Store, key: &Key, start: u64, length: u64) -> Result<Bytes> {
+    let read = async {
+        let Some(object) = store.get(key).range(start..start + length).await? else {
+            return Ok(Bytes::new());
+        };
+        object.bytes().await
+    };
+    unless_damaged(read.await)
+}

@@ -1,0 +1,197 @@
+//! Decides whether a log or a repository in the primary still needs one of its keys.
+//!
+//! Both change a [manifest](Order::Manifest) before they delete content. So content that is absent,
+//! and that the manifest still refers to afterwards, was lost.
+
+use std::{collections::HashSet, future::ready, ops::Range, sync::Arc};
+
+use futures_util::stream::TryStreamExt;
+use leasehold_core::{
+    Bytes, ErrorKind, Json, Key, Result, Store,
+    safety::{Membership, MissingKey, Role},
+};
+use parking_lot::Mutex;
+use serde::{Deserialize, de::DeserializeOwned};
+use tokio::sync::OnceCell;
+
+use super::{copy::MirrorCopy, manifest::Order};
+
+/// The fields of the root of a partition that say which slots and segments are in use.
+#[derive(Deserialize)]
+struct Root {
+    /// The offset of the first message.
+    first: u64,
+    floor: Floor,
+}
+
+/// The end of the segments, and the start of the slots.
+#[derive(Deserialize)]
+struct Floor {
+    slot: u64,
+    offset: u64,
+    closed: bool,
+}
+
+/// The finished snapshots of a repository.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+struct Catalog {
+    snapshots: Vec<CatalogEntry>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+struct CatalogEntry {
+    id: String,
+}
+
+#[derive(Deserialize)]
+struct IndexLine {
+    /// The name of the data object with the value.
+    data: String,
+}
+
+/// The names of the data objects that one catalog uses.
+///
+/// Without them, a sync would read all indexes for each object that a prune has deleted.
+#[derive(Debug, Default)]
+pub(super) struct UsedData(Mutex<(Catalog, Arc<OnceCell<HashSet<String>>>)>);
+
+impl UsedData {
+    fn of(&self, catalog: &Catalog) -> Arc<OnceCell<HashSet<String>>> {
+        let mut last = self.0.lock();
+        if last.0 != *catalog {
+            *last = (catalog.clone(), Arc::default());
+        }
+        last.1.clone()
+    }
+}
+
+impl MirrorCopy {
+    /// Returns `true` if no correct operation of a log or a repository has deleted `key`.
+    pub(super) async fn is_needed(&self, key: &Key) -> Result<bool> {
+        if !self.scope.contains(key) || !is_permanent(key) && !self.is_referenced(key).await? {
+            return Ok(false);
+        }
+        // A combined store around the mirror may have moved the key. A hot store keeps a stub then.
+        Ok(Membership::read_enclosing(&self.link.home).await?.is_none_or(|outer| *outer.role() == Role::Hot))
+    }
+
+    /// Returns `true` if `key` is content that its manifest refers to.
+    ///
+    /// Returns `false` if the manifest cannot be read, as without its encryption key.
+    async fn is_referenced(&self, key: &Key) -> Result<bool> {
+        let Some(Order::Content { manifest }) = Order::of(key) else { return Ok(false) };
+        let (folder, name) = key.split_at(manifest.rfind('/').map_or(0, |slash| slash + 1));
+        Ok(match name.split_once('/') {
+            Some(("slots", name)) if let Some(root) = self.read_manifest(&manifest).await? => {
+                self.needs_slot(folder, &root, name).await?
+            }
+            Some(("segments", name)) if let Some(root) = self.read_manifest(&manifest).await? => {
+                self.needs_segment(folder, &root, name).await?
+            }
+            Some(("index", name))
+                if let Some(Catalog { snapshots }) = self.read_manifest(&manifest).await? =>
+            {
+                snapshots.iter().any(|snapshot| name.starts_with(&snapshot.id))
+            }
+            Some(("data", name)) if let Some(catalog) = self.read_manifest(&manifest).await? => {
+                let read = || self.read_used_data(folder, &catalog);
+                self.used_data.of(&catalog).get_or_try_init(read).await?.contains(name)
+            }
+            _ => false,
+        })
+    }
+
+    async fn needs_slot(&self, folder: &str, root: &Root, name: &str) -> Result<bool> {
+        let Some(number) = slot_number(name).filter(|it| *it >= root.floor.slot && !root.floor.closed) else {
+            return Ok(false);
+        };
+        // A repair has accepted a gap, and has moved the slots after it.
+        let cut = self.link.home.list(format!("{folder}cut/")).stream();
+        Ok(!cut.try_any(|entry| ready(slot_number(&entry.key) >= Some(number))).await?)
+    }
+
+    /// Segments can overlap, so this one is needed only if the others lack one of its messages.
+    async fn needs_segment(&self, folder: &str, root: &Root, name: &str) -> Result<bool> {
+        let Some(own) = segment_offsets(name) else { return Ok(false) };
+        let mut needed = own.start.max(root.first)..own.end.min(root.floor.offset);
+        let prefix = format!("{folder}segments/");
+        let mut later =
+            self.link.home.list(&prefix).start_after(format!("{prefix}{:020}", needed.start)).stream();
+        while !needed.is_empty()
+            && let Some(entry) = later.try_next().await?
+        {
+            if let Some(other) =
+                entry.key.strip_prefix(&prefix).filter(|it| *it != name).and_then(segment_offsets)
+                && other.contains(&needed.start)
+            {
+                needed.start = other.end;
+            }
+        }
+        Ok(!needed.is_empty())
+    }
+
+    async fn read_used_data(&self, folder: &str, catalog: &Catalog) -> Result<HashSet<String>> {
+        let mut used = HashSet::new();
+        // The primary may have lost an index, too.
+        for store in [&self.link.home, &self.link.copy] {
+            for CatalogEntry { id } in &catalog.snapshots {
+                for part in store.list(format!("{folder}index/{id}/")).await? {
+                    let text = self.read_decoded(store, &part.key).await?;
+                    let lines = text.split(|byte| *byte == b'\n').flat_map(Json::<IndexLine>::from_bytes);
+                    used.extend(lines.map(|line| line.data));
+                }
+            }
+        }
+        Ok(used)
+    }
+
+    async fn read_manifest<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>> {
+        // The manifest of another region can be old here.
+        if !self.scope.contains(&Key::from_stored(key)?) {
+            return Ok(None);
+        }
+        // The primary may have lost the manifest, too.
+        for store in [&self.link.home, &self.link.copy] {
+            if let Ok(manifest) = Json::from_bytes(&self.read_decoded(store, key).await?) {
+                return Ok(Some(manifest));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Reads `key` through the layers above the mirror. Returns no bytes if they cannot read it.
+    async fn read_decoded(&self, store: &Store, key: &str) -> Result<Bytes> {
+        let layered = self.scope.above.as_ref().map(|above| above.apply(store, key)).transpose()?.flatten();
+        let (store, key) = layered.unwrap_or((store.clone(), Key::from_stored(key)?));
+        let read = async {
+            let Some(object) = store.get(key).await? else { return Ok(Bytes::new()) };
+            object.bytes().await
+        };
+        match read.await {
+            Err(error) if error.kind() == ErrorKind::Corrupt || MissingKey::of(&error).is_some() => {
+                Ok(Bytes::new())
+            }
+            read => read,
+        }
+    }
+}
+
+/// Returns `true` for the settings and the roots of a log. They stay even if the log is deleted.
+fn is_permanent(key: &str) -> bool {
+    matches!(
+        Vec::from_iter(key.split('/'))[..],
+        [.., "_cluster", "logs", _, "settings"] | [.., "_cluster", "logs", _, _, _, "root"]
+    )
+}
+
+/// Parses the end of the key of a slot.
+fn slot_number(key: &str) -> Option<u64> {
+    key.rsplit('/').next()?.parse().ok()
+}
+
+/// Parses the name of a segment, which starts with `END-FIRST`.
+fn segment_offsets(name: &str) -> Option<Range<u64>> {
+    let mut numbers = name.split('-').map(|number| number.parse().ok());
+    let end = numbers.next()??;
+    Some(numbers.next()??..end)
+}
