@@ -33,8 +33,10 @@ impl Overwrite {
         self.all || was_listed && (self.damaged || self.older)
     }
 
-    /// Finds the last recovery of the saved store, which can have given new times to old values.
-    pub(crate) async fn find_recovery(
+    /// Restricts `older` to times of the same store, and after the last recovery of that store.
+    ///
+    /// A recovery can give new times to old values.
+    pub(crate) async fn restrict_times(
         &mut self,
         repository: &Store,
         snapshot: &Snapshot,

@@ -135,7 +135,7 @@ impl Restore {
             Err(error) => return check_exists(&self.repository, &self.snapshot).await.and(Err(error)),
         };
         check_is_not_repository(&self.destination, &self.snapshot).await?;
-        Box::pin(self.overwrite.find_recovery(&self.repository, &self.snapshot, &self.destination)).await?;
+        Box::pin(self.overwrite.restrict_times(&self.repository, &self.snapshot, &self.destination)).await?;
         let is_marked = self.prefix.is_empty() && !self.is_dry_run && Box::pin(self.mark_if_new()).await?;
         // Ids come first. Programs may be started although the restore was interrupted.
         let (stats, records) = self.restore_records(is_opaque).await;

@@ -240,12 +240,15 @@ async fn catch_up(stack: &Stack, opened: &OpenStack) -> Result<()> {
 
 #[expect(clippy::needless_pass_by_value, reason = "it is the argument of `map_err`")]
 fn failed(error: leasehold::Error) -> CliError {
-    let reason = match error.kind() {
+    let message = match error.kind() {
         // Its advice is to move the record away, but the record is probably intact.
-        ErrorKind::Corrupt => "a value is damaged, or needs other layers or keys".to_owned(),
-        _ => error.to_string(),
+        ErrorKind::Corrupt => format!(
+            "ids were not raised (a value is damaged, or needs other layers or keys); if values are lost, see \
+             --replace-damaged in `leasehold snapshot restore --help`; {ADVICE}"
+        ),
+        _ => format!("ids were not raised ({error}); {ADVICE}"),
     };
-    CliError::new(EXIT_FAILED, format!("ids were not raised ({reason}); {ADVICE}"))
+    CliError::new(EXIT_FAILED, message)
 }
 
 /// Parses the value of `--skip-ids`. No command can lower a sequence again.
