@@ -1,6 +1,6 @@
 //! A primary that has lost or damaged files, of which its replica has the last intact copy.
 
-use crate::{second_generation::workspace, workspace::Workspace};
+use crate::{conformance::Bucket, second_generation::workspace, workspace::Workspace};
 
 /// Creates a mirror with `layers`, and runs `script` and a sync. `replica.toml` reads the replica.
 fn mirror(layers: &str, script: &str) -> Workspace {
@@ -73,6 +73,31 @@ fn removals_that_a_replica_has_missed_are_synced() {
 }
 
 #[test]
+fn messages_after_a_replaced_one_do_not_return() {
+    for step in ["true", "$LH log compact jobs"] {
+        let workspace = mirror("", LOG);
+        damage(&workspace, "slots", "rm");
+        let script = format!("echo a | $LH log append jobs; {step}; $LH mirror verify --heal");
+        assert!(workspace.run(&script).expect(0).stderr.contains("1 deleted"));
+        let read = workspace.run("echo b | $LH log append jobs && $LH log read jobs");
+        assert_eq!(read.expect(0).stdout, "1\n2\na\nb\n");
+    }
+}
+
+#[test]
+fn lost_objects_return_to_a_bucket() {
+    let (bucket, workspace) = (Bucket::start(), Workspace::new("true"));
+    let run = |script: &str| workspace.run(&format!("{}; {script}", bucket.shell_settings()));
+    run(&format!(
+        r#"echo 'store = {{ home = "s3://tests/a", copies = ["s3://tests/b"] }}' > stack.toml
+        {LOG}; $LH mirror run; rm -r "$objects"/a%/_cluster%/logs%/jobs%/0%/0%/s*"#
+    ))
+    .expect(0);
+    run("$LH mirror run").expect(4);
+    assert_eq!(run("$LH mirror verify --heal && $LH log read jobs").expect(0).stdout, "1\n2\n3\n4\n");
+}
+
+#[test]
 fn loss_can_be_accepted() {
     let workspace = mirror("", LOG);
     damage(&workspace, "jobs", "rm");
@@ -101,8 +126,10 @@ fn timer_without_the_layer_copies_no_damage() {
 #[test]
 fn truncated_replica_is_synced() {
     let workspace = mirror("", "$LH put a value");
-    workspace.run("truncate -s 2 replica/a; $LH mirror run").expect(0);
-    assert_eq!(workspace.run("$LH --store replica get a").expect(0).stdout, "value");
+    for size in [2, 0] {
+        workspace.run(&format!("truncate -s {size} replica/a; $LH mirror run")).expect(0);
+        assert_eq!(workspace.run("$LH --store replica get a").expect(0).stdout, "value");
+    }
 }
 
 #[test]

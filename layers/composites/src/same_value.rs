@@ -31,6 +31,9 @@ pub(crate) async fn starts_with(
     key: &Key,
 ) -> Result<bool> {
     let Some((Metadata { size, .. }, expected)) = read_digest(short, key).await? else { return Ok(false) };
+    if size == 0 {
+        return Ok(long.head(key).await?.is_some_and(|long| long.size > 0));
+    }
     match long.get(key, GetOptions::default().range(0..size)).await?.found() {
         Some(start) if start.metadata.size > size => Ok(digest(key, start.body, size).await? == expected),
         _ => Ok(false),

@@ -18,7 +18,7 @@ use super::{
     report::PassReport,
     source_mark::{Stored, found_tombstone},
 };
-use crate::marks::mark_body;
+use crate::{marks::mark_body, same_value::starts_with};
 
 /// The progress or the result of [`MirrorStore::run`](super::MirrorStore::run).
 ///
@@ -182,6 +182,7 @@ impl Pass<'_> {
                     // A truncated file keeps the attribute with its version.
                     if copied.size < home.size
                         && copy.home.capabilities().supports(Capability::ExactListSizes)
+                        && Box::pin(starts_with(&*copy.home, &*copy.store, key)).await?
                     {
                         let repair = CopyRules { is_repair: true, ..self.rules };
                         return Ok((Box::pin(copy.copy_unless_older(key, repair)).await?, None));

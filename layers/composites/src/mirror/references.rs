@@ -3,9 +3,10 @@
 //! Both change a [manifest](Order::Manifest) before they delete content. So content that is absent,
 //! and that the manifest still refers to afterwards, was lost.
 
-use std::{collections::HashSet, future::ready, ops::Range, sync::Arc};
+mod logs;
 
-use futures_util::stream::TryStreamExt;
+use std::{collections::HashSet, sync::Arc};
+
 use leasehold_core::{
     Bytes, ErrorKind, Json, Key, Result, Store,
     safety::{Membership, MissingKey, Role},
@@ -15,22 +16,6 @@ use serde::{Deserialize, de::DeserializeOwned};
 use tokio::sync::OnceCell;
 
 use super::{copy::MirrorCopy, manifest::Order};
-
-/// The fields of the root of a partition that say which slots and segments are in use.
-#[derive(Deserialize)]
-struct Root {
-    /// The offset of the first message.
-    first: u64,
-    floor: Floor,
-}
-
-/// The end of the segments, and the start of the slots.
-#[derive(Deserialize)]
-struct Floor {
-    slot: u64,
-    offset: u64,
-    closed: bool,
-}
 
 /// The finished snapshots of a repository.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -68,7 +53,7 @@ impl UsedData {
 impl MirrorCopy {
     /// Returns `true` if no correct operation of a log or a repository has deleted `key`.
     pub(super) async fn is_needed(&self, key: &Key) -> Result<bool> {
-        if !self.scope.contains(key) || !is_permanent(key) && !self.is_referenced(key).await? {
+        if !self.scope.contains(key) || !logs::is_permanent(key) && !self.is_referenced(key).await? {
             return Ok(false);
         }
         // A combined store around the mirror may have moved the key. A hot store keeps a stub then.
@@ -101,35 +86,6 @@ impl MirrorCopy {
         })
     }
 
-    async fn needs_slot(&self, folder: &str, root: &Root, name: &str) -> Result<bool> {
-        let Some(number) = slot_number(name).filter(|it| *it >= root.floor.slot && !root.floor.closed) else {
-            return Ok(false);
-        };
-        // A repair has accepted a gap, and has moved the slots after it.
-        let cut = self.link.home.list(format!("{folder}cut/")).stream();
-        Ok(!cut.try_any(|entry| ready(slot_number(&entry.key) >= Some(number))).await?)
-    }
-
-    /// Segments can overlap, so this one is needed only if the others lack one of its messages.
-    async fn needs_segment(&self, folder: &str, root: &Root, name: &str) -> Result<bool> {
-        let Some(own) = segment_offsets(name) else { return Ok(false) };
-        let mut needed = own.start.max(root.first)..own.end.min(root.floor.offset);
-        let prefix = format!("{folder}segments/");
-        let mut later =
-            self.link.home.list(&prefix).start_after(format!("{prefix}{:020}", needed.start)).stream();
-        while !needed.is_empty()
-            && let Some(entry) = later.try_next().await?
-        {
-            if let Some(other) =
-                entry.key.strip_prefix(&prefix).filter(|it| *it != name).and_then(segment_offsets)
-                && other.contains(&needed.start)
-            {
-                needed.start = other.end;
-            }
-        }
-        Ok(!needed.is_empty())
-    }
-
     async fn read_used_data(&self, folder: &str, catalog: &Catalog) -> Result<HashSet<String>> {
         let mut used = HashSet::new();
         // The primary may have lost an index, too.
@@ -145,18 +101,18 @@ impl MirrorCopy {
         Ok(used)
     }
 
-    async fn read_manifest<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>> {
+    async fn read_manifest<T: DeserializeOwned + Send>(&self, key: &str) -> Result<Option<T>> {
         // The manifest of another region can be old here.
         if !self.scope.contains(&Key::from_stored(key)?) {
             return Ok(None);
         }
-        // The primary may have lost the manifest, too.
-        for store in [&self.link.home, &self.link.copy] {
-            if let Ok(manifest) = Json::from_bytes(&self.read_decoded(store, key).await?) {
-                return Ok(Some(manifest));
-            }
+        let read =
+            |store| async move { self.read_decoded(store, key).await.map(|it| Json::from_bytes(&it).ok()) };
+        match read(&self.link.home).await? {
+            // The primary may have lost the root, too. A lost catalog stops the whole sync.
+            None if logs::is_permanent(key) => read(&self.link.copy).await,
+            manifest => Ok(manifest),
         }
-        Ok(None)
     }
 
     /// Reads `key` through the layers above the mirror. Returns no bytes if they cannot read it.
@@ -174,24 +130,4 @@ impl MirrorCopy {
             read => read,
         }
     }
-}
-
-/// Returns `true` for the settings and the roots of a log. They stay even if the log is deleted.
-fn is_permanent(key: &str) -> bool {
-    matches!(
-        Vec::from_iter(key.split('/'))[..],
-        [.., "_cluster", "logs", _, "settings"] | [.., "_cluster", "logs", _, _, _, "root"]
-    )
-}
-
-/// Parses the end of the key of a slot.
-fn slot_number(key: &str) -> Option<u64> {
-    key.rsplit('/').next()?.parse().ok()
-}
-
-/// Parses the name of a segment, which starts with `END-FIRST`.
-fn segment_offsets(name: &str) -> Option<Range<u64>> {
-    let mut numbers = name.split('-').map(|number| number.parse().ok());
-    let end = numbers.next()??;
-    Some(numbers.next()??..end)
 }
