@@ -123,3 +123,14 @@ fn half_edited_stack_file_overwrites_no_value() {
         assert_eq!(workspace.run("$LH get a").expect(0).stdout, "2");
     }
 }
+
+#[test]
+fn image_of_a_partition_that_has_just_joined_is_refused() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ partitions = ['a', 'b'] }"; $LH put a 1; $LH maintain
+        stack stack.toml "{ partitions = ['a', 'b', 'c'] }"; $LH init; cp -a c image
+        $LH maintain; rm -r c; mv image c"#,
+    );
+    workspace.run("$LH partitions status").expect(2);
+    workspace.run("$LH snapshot create backup").expect(2);
+}

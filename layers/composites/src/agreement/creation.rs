@@ -39,7 +39,9 @@ impl<'a> Creation<'a> {
             }
         };
         first.check(&members[0], settings, &first)?;
-        for (member, _) in members.iter().zip(found).skip(1).filter(|(_, found)| found.is_none()) {
+        let joining = Vec::from_iter((1..members.len()).filter(|index| found[*index].is_none()));
+        for &index in &joining {
+            let member = &members[index];
             let mut wanted = Record::new(first.id.clone(), &member.role, settings, Phase::Active);
             wanted.clone_id.clone_from(&first.clone_id);
             self.add(member, wanted).await?.check(member, settings, &first)?;
@@ -63,6 +65,10 @@ impl<'a> Creation<'a> {
             update(members[0].store, activate).await?;
             if !exists {
                 return Err(replaced(&members[0], settings));
+            }
+        } else {
+            for index in joining {
+                record_origins(&members[index..=index], settings).await?;
             }
         }
         Ok(first)
