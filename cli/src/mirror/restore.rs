@@ -242,7 +242,7 @@ impl RestoreArgs {
             output::print_error(TRANSACTIONS_WARNING);
         }
         let (store, prefix) = self.with_layers(first, &stored).await?;
-        if !self.read_only && self.regions.is_empty() {
+        if !self.read_only {
             adopt_recovered(&stored).await?;
             adopt_recovered(&store).await?;
         }

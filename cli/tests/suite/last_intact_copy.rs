@@ -141,3 +141,18 @@ fn restore_does_not_replace_the_last_copy_of_a_later_value() {
     assert_eq!(workspace.run("$LH get a").expect(0).stdout, "friday");
     workspace.run("$LH del a && $LH snapshot restore backup").expect(0);
 }
+
+#[test]
+fn replaced_region_is_saved_and_keeps_its_earlier_snapshot() {
+    let regions = "{ region = 'eu', regions = [{ name = 'us', url = 'us', keys = ['a'] }, { name = 'eu', url = 'eu' }] }";
+    for (lost, layers) in [("eu", ""), ("us", ""), ("eu", "$app, $secret"), ("eu", "$secret")] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{regions}" "{layers}"; $LH put a 1; $LH put b 1; $LH snapshot create backup
+            $LH maintain; rm -r {lost}; $LH mirror restore --region {lost}"#
+        ));
+        workspace
+            .run("$LH snapshot create backup && $LH snapshot prune backup --keep 1 && $LH check")
+            .expect(0);
+        assert_eq!(workspace.run("$LH snapshot list backup --json").stdout.lines().count(), 2);
+    }
+}
