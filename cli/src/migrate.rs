@@ -55,7 +55,9 @@ again after the end:
 Before the end, stop all processes and give both stores. This cancels the migration, unless keys \
 were written or deleted through it:
 
-  leasehold migrate fs:/srv/data s3://bucket --release")]
+  leasehold migrate fs:/srv/data s3://bucket --release
+
+If the old store is lost before the end, see \"The old store of a migration is lost\" in the runbook.")]
 pub(crate) struct MigrateArgs {
     /// The URL or the stack file of the old store
     #[arg(value_name = "OLD")]

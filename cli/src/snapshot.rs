@@ -147,7 +147,7 @@ fn warn_of_new_encoding(other_user: Option<String>) {
     if let Some(other) = other_user {
         output::print_error(&format!(
             "warning: the key or the layers of the repository have changed, so the backup of {other} needs the new \
-             key and layers, too; check its stack file"
+             key and layers; if it uses another stack file than this command, update that file"
         ));
     }
 }
