@@ -85,6 +85,20 @@ fn messages_after_a_replaced_one_do_not_return() {
 }
 
 #[test]
+fn lost_log_returns_from_the_newest_replica() {
+    for old in ["a", "b"] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{{ home = 'data', copies = ['a', 'b'] }}"; echo 0 | $LH log append jobs
+            $LH mirror run; mv {old} away; {LOG}; mv away {old}"#
+        ));
+        damage(&workspace, "jobs", "rm");
+        let read = workspace.run("$LH mirror verify --heal && $LH log read jobs");
+        assert_eq!(read.expect(0).stdout, "0\n1\n2\n3\n4\n");
+        workspace.run("$LH mirror verify").expect(0);
+    }
+}
+
+#[test]
 fn lost_objects_return_to_a_bucket() {
     let (bucket, workspace) = (Bucket::start(), Workspace::new("true"));
     let run = |script: &str| workspace.run(&format!("{}; {script}", bucket.shell_settings()));

@@ -79,6 +79,8 @@ impl MirrorCopy {
                 let footer = |store| read_at(store, key, home.size - FOOTER_BYTES, FOOTER_BYTES);
                 footer(primary).await? == footer(replica).await?
                     && !has_same_content(&*self.home, &*self.store, key).await?
+                    // A write between these reads has the same result.
+                    && self.home.head(key).await?.is_some_and(|now| now.version == home.version)
             }
         })
     }

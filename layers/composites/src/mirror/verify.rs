@@ -146,9 +146,11 @@ impl MirrorCopy {
     async fn heal(&self, key: &Key, rules: CopyRules<'_>, all: &[Arc<Self>]) -> Result<Option<Copied>> {
         // A replica accepts no change of content while its manifest cannot be copied.
         if let Some(Order::Content { manifest }) = Order::of(key) {
-            unless_damaged(Box::pin(self.restore_lost_content(&Key::from_stored(manifest)?, rules)).await)?;
+            unless_damaged(
+                Box::pin(self.restore_lost_content(&Key::from_stored(manifest)?, rules, all)).await,
+            )?;
         }
-        let mut is_restored = unless_damaged(Box::pin(self.restore_lost_content(key, rules)).await)?;
+        let mut is_restored = unless_damaged(Box::pin(self.restore_lost_content(key, rules, all)).await)?;
         if !is_restored
             && (self.is_damaged(&self.link.home, key).await? || Box::pin(self.is_outvoted(key, all)).await?)
         {
@@ -159,6 +161,11 @@ impl MirrorCopy {
         }
         if is_restored && rules.gate.is_dry_run() {
             return Ok(Some(Copied::Unchanged));
+        }
+        // The value has a new version, and the replicas before this one are not compared again.
+        let earlier = all.iter().take_while(|other| is_restored && !std::ptr::eq(&***other, self));
+        for other in Vec::from_iter(earlier.filter(|other| other.scope.contains(key))) {
+            other.copy_key(key, None).await?;
         }
         self.copy_unless_older(key, rules).await.map(Some)
     }
@@ -185,12 +192,25 @@ impl MirrorCopy {
     }
 
     /// Returns lost data of a log or a snapshot to the primary. Returns `false` for other keys.
-    async fn restore_lost_content(&self, key: &Key, rules: CopyRules<'_>) -> Result<bool> {
+    async fn restore_lost_content(&self, key: &Key, rules: CopyRules<'_>, all: &[Arc<Self>]) -> Result<bool> {
+        let Some(mut newest) = self.head_of_copy(key).await? else { return Ok(false) };
+        let (home, mut source) = (self.home.head(key).await?, self);
+        if !self.has_lost_content(key, &newest, home.as_ref(), rules).await? {
+            return Ok(false);
+        }
+        // An old root would make the later messages in another replica look unused.
+        for other in all.iter().filter(|other| other.scope.contains(key)) {
+            if let Some(copied) = other.head_of_copy(key).await?.filter(|it| it.modified > newest.modified) {
+                (newest, source) = (copied, other);
+            }
+        }
+        source.restore_home(key, &newest.version, home, rules).await
+    }
+
+    /// Returns the metadata that the replicated value had in the primary, if there is such a value.
+    async fn head_of_copy(&self, key: &Key) -> Result<Option<Metadata>> {
         let stored = self.store.head(key).await?.map(|stored| self.read_stored(stored)).transpose()?;
-        let Some(Stored::Copy(copied)) = stored else { return Ok(false) };
-        let home = self.home.head(key).await?;
-        Ok(self.has_lost_content(key, &copied, home.as_ref(), rules).await?
-            && self.restore_home(key, &copied.version, home, rules).await?)
+        Ok(if let Some(Stored::Copy(copied)) = stored { Some(copied) } else { None })
     }
 
     /// Replaces a damaged value in the primary by its copy, if the replica has the same version.
