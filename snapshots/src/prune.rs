@@ -237,8 +237,10 @@ impl Prune {
         }
         let mut unused = quotas.unused();
         for (snapshot, reasons) in history.iter().zip(&mut chosen) {
-            // With its key, this snapshot may be the oldest good one.
-            if !unused.is_empty() && snapshot.missing.encryption_key.is_some() {
+            // With its key, or with the data of a replica, this may be the oldest good snapshot.
+            if !unused.is_empty()
+                && (snapshot.missing.encryption_key.is_some() || snapshot.missing.damaged > 0)
+            {
                 *reasons = vec![KeepReason::Incomplete];
             }
             if unused.is_empty() || !snapshot.is_complete() || *reasons == [KeepReason::Incomplete] {
