@@ -30,9 +30,13 @@ const SNAPSHOTS: &str = "for key in a b; do $LH --store source put $key value-of
 #[test]
 fn lost_messages_stay_in_the_replica_and_return() {
     for layers in ["", "$app, $secret"] {
-        for (folders, command) in
-            [("segments", "rm"), ("slots", "rm"), ("jobs", "rm"), ("jobs", "truncate -s 5")]
-        {
+        for (folders, command) in [
+            ("segments", "rm"),
+            ("slots", "rm"),
+            ("jobs", "rm"),
+            ("jobs", "truncate -s 5"),
+            ("jobs", "shred -xzn0"),
+        ] {
             let workspace = mirror(layers, LOG);
             damage(&workspace, folders, command);
             workspace.run("$LH mirror verify --heal --dry-run").expect(4);
@@ -112,6 +116,49 @@ fn lost_objects_return_to_a_bucket() {
 }
 
 #[test]
+fn damaged_snapshot_that_a_rule_would_keep_is_not_pruned() {
+    let create = "$LH --store source snapshot create stack.toml";
+    let workspace = mirror("", &format!("$LH --store source put a 1; {create} | cut -c1-16 > first"));
+    damage(&workspace, "data", "rm");
+    workspace.run("$LH snapshot verify stack.toml").expect(4);
+    workspace
+        .run(&format!("{create} && $LH --store source snapshot prune stack.toml --keep-yearly 5"))
+        .expect(0);
+    workspace.run("$LH mirror verify --heal && $LH snapshot verify stack.toml $(cat first) --read").expect(0);
+}
+
+#[test]
+fn lost_sequence_fails_the_sync_until_ids_are_raised() {
+    let workspace = mirror("", "$LH ids allocate a 10");
+    damage(&workspace, "ids", "rm");
+    assert!(workspace.run("$LH mirror run").expect(4).stderr.contains("ids can repeat"));
+    workspace.run("$LH mirror verify --heal").expect(4);
+    workspace.run("$LH mirror run --accept-older-home --skip-ids 5").expect(0);
+    assert!(workspace.run("$LH ids allocate a 1 --json").expect(0).json()["start"].as_u64() >= Some(15));
+}
+
+#[test]
+fn log_that_is_created_again_fails_the_sync() {
+    // Only a record from well before the write is evidence.
+    let age = "find data -name settings -exec touch -d yesterday {} +";
+    let workspace = mirror("", &format!("{LOG}; {age}"));
+    damage(&workspace, "jobs", "rm");
+    workspace.run("echo a | $LH log append jobs").expect(0);
+    workspace.run("$LH maintain --grace 0").expect(4);
+    assert!(workspace.run("$LH mirror kept").expect(0).stdout.contains("jobs/settings"));
+}
+
+#[test]
+fn lost_catalog_is_rebuilt_after_the_loss_is_accepted() {
+    let workspace = mirror("", SNAPSHOTS);
+    workspace.run("rm data/_snapshots%/catalog; $LH mirror run").expect(2);
+    workspace
+        .run("$LH mirror run --accept-older-home && $LH snapshot repair stack.toml && $LH maintain")
+        .expect(0);
+    workspace.run("$LH --store new snapshot restore replica && $LH --store new get a").expect(0);
+}
+
+#[test]
 fn loss_can_be_accepted() {
     let workspace = mirror("", LOG);
     damage(&workspace, "jobs", "rm");
@@ -128,6 +175,7 @@ fn timer_without_the_layer_copies_no_damage() {
         ("$secret", ": > data/a"),
         ("$secret", overwrite),
         ("{ verify = {} }", overwrite),
+        ("{ verify = {} }", "shred -xzn0 data/a"),
         ("$lz4", "truncate -s -5 data/a"),
     ] {
         let workspace = mirror(layer, "seq -f %020g 1000 > value; $LH put a @value");

@@ -1,5 +1,8 @@
 //! Distinguishes a loss or damage in the primary from a write that a replica has missed.
 
+use std::future::ready;
+
+use futures_util::stream::TryStreamExt;
 use leasehold_core::{
     Bytes, Error, ErrorKind, Key, Metadata, Result, Store,
     safety::{Frame, InternalFolder},
@@ -26,6 +29,14 @@ impl MirrorCopy {
         let message = if self.has_lost_content(key, copied, home, rules).await? {
             "the primary has lost data of a log or a snapshot, so the replica keeps it; run `leasehold mirror \
              verify --heal` (if it was deleted on purpose, see `leasehold mirror run --help`)"
+        } else if home.is_none()
+            && suspects_loss(key, rules)
+            && is_sequence(key)
+            && self.keeps_its_keys().await?
+        {
+            // The copy can lack the last ids, so a repair must not return it.
+            "the primary has lost this sequence or counter, so ids can repeat; stop the programs, and run `leasehold \
+             mirror run --accept-older-home`, after `leasehold mirror verify --heal` if it has lost more"
         } else if let Some(home) = home
             && (self.scope.is_rejected(&self.link.home, key).await?
                 || rules.own_write.is_none() && self.has_broken_frame(key, copied, home).await?)
@@ -41,7 +52,7 @@ impl MirrorCopy {
         Err(Error::new(ErrorKind::Corrupt, message).with_context("copy", key).with_store(&self.store))
     }
 
-    /// Returns `true` if the primary lacks a [needed](Self::is_needed) value, or the end of it.
+    /// Returns `true` if the primary lacks a [needed](Self::is_needed) value, or has only a remnant.
     pub(super) async fn has_lost_content(
         &self,
         key: &Key,
@@ -49,11 +60,12 @@ impl MirrorCopy {
         home: Option<&Metadata>,
         rules: CopyRules<'_>,
     ) -> Result<bool> {
-        if rules.own_write.is_some() || rules.accepts_older || InternalFolder::of(key).is_none() {
+        if !suspects_loss(key, rules) {
             return Ok(false);
         }
         if let Some(home) = home
             && !self.is_truncated(key, copied, home).await?
+            && !self.is_zeroed(key, copied, home).await?
         {
             return Ok(false);
         }
@@ -73,6 +85,7 @@ impl MirrorCopy {
             // A crash can leave an empty file, but `Compress` also writes an empty value as it is.
             Some(frame) if home.size == 0 => frame.changes_records(),
             Some(_) if home.size < copied.size => self.is_truncated(key, copied, home).await?,
+            Some(_) if self.is_zeroed(key, copied, home).await? => true,
             // With the same version, it is more likely that the replica has changed.
             Some(_) if home.version == copied.version => false,
             Some(_) => {
@@ -85,12 +98,36 @@ impl MirrorCopy {
         })
     }
 
+    /// Returns `true` if the primary's value has its size, but only zeros, as after a crash.
+    async fn is_zeroed(&self, key: &Key, copied: &Metadata, home: &Metadata) -> Result<bool> {
+        if home.size != copied.size || home.size == 0 {
+            return Ok(false);
+        }
+        let Some(object) = self.link.home.get(key).await? else { return Ok(false) };
+        object.body.into_stream().try_all(|chunk| ready(chunk.iter().all(|byte| *byte == 0))).await
+    }
+
     /// Returns `true` if the primary's value has become a mere start of the `copied` one.
     async fn is_truncated(&self, key: &Key, copied: &Metadata, home: &Metadata) -> Result<bool> {
         Ok(home.size < copied.size
             && (home.size == 0
                 || home.version != copied.version && starts_with(&*self.store, &*self.home, key).await?))
     }
+}
+
+/// Returns `true` for a key of Leasehold whose change neither a write nor the operator confirms.
+fn suspects_loss(key: &Key, rules: CopyRules<'_>) -> bool {
+    rules.own_write.is_none()
+        && !rules.accepts_older
+        && InternalFolder::of(key).is_some_and(|folder| folder != InternalFolder::Conformance)
+}
+
+/// Returns `true` for the record of a sequence or a counter. No operation deletes one.
+fn is_sequence(key: &str) -> bool {
+    matches!(
+        Vec::from_iter(key.split('/'))[..],
+        [.., "_cluster", "ids", _, "pool"] | [.., "_cluster", "counters", _]
+    )
 }
 
 /// Returns `false` or `None` if a value is damaged, or if another program wrote it.

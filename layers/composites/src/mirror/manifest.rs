@@ -51,6 +51,14 @@ impl Order {
     }
 }
 
+/// Returns `true` for the settings and the roots of a log. They stay even if the log is deleted.
+pub(super) fn is_log_record(key: &str) -> bool {
+    matches!(
+        Vec::from_iter(key.split('/'))[..],
+        [.., "_cluster", "logs", _, "settings"] | [.., "_cluster", "logs", _, _, _, "root"]
+    )
+}
+
 /// Returns `true` for the catalog of a repository, in any namespace.
 pub(super) fn is_catalog(key: &str) -> bool {
     key.strip_suffix(SNAPSHOT_CATALOG).is_some_and(|start| start.is_empty() || start.ends_with('/'))

@@ -4,6 +4,8 @@ use std::time::{Duration, SystemTime};
 
 use leasehold_core::{Capability, Clock, Key, Metadata, StorageAdapter, safety::InternalFolder};
 
+use super::manifest::is_log_record;
+
 /// The largest error of the difference between two times of one store.
 const TIME_RESOLUTION: Duration = Duration::from_secs(2);
 /// The folders with the records of sequences and of counters.
@@ -78,8 +80,10 @@ impl OwnWrite {
         let is_record = InternalFolder::is_coordination(key) || InternalFolder::Snapshots.contains(key);
         let (previous, started) = match self {
             Self::Checked { previous: previous @ Some(_), started } => (previous, started),
-            // The replica can have missed the deletion of any key, but sequences are never deleted.
-            Self::Created { started } if SEQUENCES.iter().any(|folder| key.contains(folder)) => {
+            // The replica can have missed the deletion of any key, but these are never deleted.
+            Self::Created { started }
+                if is_log_record(key) || SEQUENCES.iter().any(|folder| key.contains(folder)) =>
+            {
                 (None, started)
             }
             _ => return false,

@@ -15,7 +15,10 @@ use parking_lot::Mutex;
 use serde::{Deserialize, de::DeserializeOwned};
 use tokio::sync::OnceCell;
 
-use super::{copy::MirrorCopy, manifest::Order};
+use super::{
+    copy::MirrorCopy,
+    manifest::{Order, is_log_record},
+};
 
 /// The finished snapshots of a repository.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -53,10 +56,14 @@ impl UsedData {
 impl MirrorCopy {
     /// Returns `true` if no correct operation of a log or a repository has deleted `key`.
     pub(super) async fn is_needed(&self, key: &Key) -> Result<bool> {
-        if !self.scope.contains(key) || !logs::is_permanent(key) && !self.is_referenced(key).await? {
-            return Ok(false);
-        }
-        // A combined store around the mirror may have moved the key. A hot store keeps a stub then.
+        Ok(self.scope.contains(key)
+            && (is_log_record(key) || self.is_referenced(key).await?)
+            && self.keeps_its_keys().await?)
+    }
+
+    /// Returns `false` if a combined store around the mirror can move keys out of it.
+    pub(super) async fn keeps_its_keys(&self) -> Result<bool> {
+        // A hot store keeps a stub.
         Ok(Membership::read_enclosing(&self.link.home).await?.is_none_or(|outer| *outer.role() == Role::Hot))
     }
 
@@ -110,7 +117,7 @@ impl MirrorCopy {
             |store| async move { self.read_decoded(store, key).await.map(|it| Json::from_bytes(&it).ok()) };
         match read(&self.link.home).await? {
             // The primary may have lost the root, too. A lost catalog stops the whole sync.
-            None if logs::is_permanent(key) => read(&self.link.copy).await,
+            None if is_log_record(key) => read(&self.link.copy).await,
             manifest => Ok(manifest),
         }
     }

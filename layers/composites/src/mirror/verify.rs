@@ -204,6 +204,11 @@ impl MirrorCopy {
                 (newest, source) = (copied, other);
             }
         }
+        if let Some(log) = key.strip_suffix("/settings") {
+            tracing::warn!(
+                "the replica can have outdated settings of {log:?}; check its retention before it is used"
+            );
+        }
         source.restore_home(key, &newest.version, home, rules).await
     }
 

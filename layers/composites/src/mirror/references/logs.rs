@@ -89,14 +89,6 @@ impl MirrorCopy {
     }
 }
 
-/// Returns `true` for the settings and the roots of a log. They stay even if the log is deleted.
-pub(super) fn is_permanent(key: &str) -> bool {
-    matches!(
-        Vec::from_iter(key.split('/'))[..],
-        [.., "_cluster", "logs", _, "settings"] | [.., "_cluster", "logs", _, _, _, "root"]
-    )
-}
-
 /// Parses the end of the key of a slot.
 fn slot_number(key: &str) -> Option<u64> {
     key.rsplit('/').next()?.parse().ok()
