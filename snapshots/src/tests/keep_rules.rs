@@ -107,7 +107,7 @@ async fn incomplete_snapshot_displaces_no_complete_one() {
     }
     let newer = "2 daily, 3 incomplete, 4 daily, 5 incomplete";
     assert_eq!(kept(&target, &all, &[(Daily, 2)]).await, newer);
-    assert_eq!(kept(&target, &all, &[(Daily, 3)]).await, format!("1 oldest daily, {newer}"));
+    assert_eq!(kept(&target, &all, &[(Daily, 3)]).await, format!("0 incomplete, 1 oldest daily, {newer}"));
 }
 
 #[tokio::test]

@@ -52,7 +52,7 @@ impl MirrorCopy {
         Err(Error::new(ErrorKind::Corrupt, message).with_context("copy", key).with_store(&self.store))
     }
 
-    /// Returns `true` if the primary lacks a [needed](Self::is_needed) value, or has only a remnant.
+    /// Returns `true` if the primary lacks a [needed](Self::is_needed) value, or a part of it.
     pub(super) async fn has_lost_content(
         &self,
         key: &Key,
