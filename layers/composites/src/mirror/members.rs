@@ -8,6 +8,7 @@ use leasehold_core::{
 use super::{
     Mirror, MirrorStore, SETTINGS,
     copy::MirrorCopy,
+    link::Link,
     restore::{RestorePlan, active_record},
 };
 use crate::{
@@ -106,6 +107,9 @@ impl Mirror {
                     if is_copy(&other)
                         && (is_tied || home.is_some_and(|home| home.origin() == other.origin())) =>
                 {
+                    if let Some(home) = home {
+                        check_may_return(&link, &other, home).await?;
+                    }
                     true
                 }
                 Some(other) => {
@@ -166,6 +170,24 @@ impl CopiesPlan {
         let change = MemberChange::begin(anchor, &members, SETTINGS, COMMAND).await?;
         change.commit(&members, SETTINGS, &[]).await?;
         self.mirror.open().await
+    }
+}
+
+/// Refuses a replica that is not a current one, unless its last sync was with this very primary.
+///
+/// To an adopted clone, the replicas of its original look like ones that it has removed.
+async fn check_may_return(link: &Link, replica: &Record, home: &Record) -> Result<()> {
+    if replica.id == home.id && !replica.is_other_clone(home) || home.changing.is_some() {
+        return Ok(());
+    }
+    match link.pass_record().await?.and_then(|record| record.address) {
+        Some(other) if other != link.home.to_string() => {
+            let message = format!(
+                "the store was last synced with {other}, which may still need it; check the URLs, or use an empty store"
+            );
+            Err(Error::invalid_input(message).with_store(&link.copy))
+        }
+        _ => Ok(()),
     }
 }
 
