@@ -4,7 +4,7 @@ use futures_util::future::{join_all, try_join_all};
 use leasehold::{
     Key, OpenStack, Result, Stack,
     layers::MirrorOptions,
-    safety::{Gate, Refusal},
+    safety::{Gate, Refusal, SNAPSHOT_CATALOG},
 };
 
 use crate::{adopt::inner_first, exit::CliError, health::is_in_future, output, routes};
@@ -22,6 +22,21 @@ pub(crate) async fn refuse(stack: &Stack) -> Result<(), CliError> {
     let mut ages = ages_of_leaders(&opened).await;
     ages.extend(join_all(opened.partitioned.iter().map(|partitioned| partitioned.check_age())).await);
     Ok(ages.into_iter().find(is_old).unwrap_or(Ok(()))?)
+}
+
+/// Returns `true` if another store of `repository` is known to have, or to follow, a later state.
+pub(crate) async fn may_lack_snapshots(repository: &Stack) -> Result<bool> {
+    if repository.members().is_empty() {
+        return Ok(false);
+    }
+    let Ok(opened) = Box::pin(repository.clone().without_writes().open_as_member()).await else {
+        return Ok(false);
+    };
+    let is_replaced =
+        |age: &Result<()>| age.as_ref().is_err_and(|error| Refusal::of(error) == Some(Refusal::Foreign));
+    Ok(Box::pin(refuse(repository)).await.is_err()
+        || join_all(opened.mirrors.iter().map(|mirror| mirror.check_age())).await.iter().any(is_replaced)
+        || refuse_older_keys(repository, &opened, &[Key::new(SNAPSHOT_CATALOG)?]).await.is_err())
 }
 
 /// Refuses an outdated hot store, and a primary that was set back after its last sync.

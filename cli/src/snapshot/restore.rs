@@ -68,7 +68,7 @@ impl RestoreArgs {
     pub(super) async fn run(self, url: &str) -> Result<u8, CliError> {
         let repository = open_repository(&self.repository).await?;
         if self.snapshot.is_none()
-            && Box::pin(old_copy::refuse(&Stack::from_url(&self.repository)?)).await.is_err()
+            && Box::pin(old_copy::may_lack_snapshots(&Stack::from_url(&self.repository)?)).await?
         {
             return Err(CliError::usage(
                 "the newest snapshot is unknown, so nothing was written; recover the repository first, or name a snapshot",

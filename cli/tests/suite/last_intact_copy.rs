@@ -218,3 +218,38 @@ fn replaced_region_is_saved_and_keeps_its_earlier_snapshot() {
         assert_eq!(workspace.run("$LH snapshot list backup --json").stdout.lines().count(), 2);
     }
 }
+
+#[test]
+fn adopted_clone_takes_no_replica_of_its_original() {
+    for step in ["true", "stage own; $LH mirror set-copies clone.toml"] {
+        let workspace = mirror(
+            "",
+            &format!(
+                r#"stage() {{ stack clone.toml "{{ home = 'clone', copies = ['$1'] }}"; }}
+            $LH put a 1; $LH maintain; cp -a data clone; cp -a replica second; stage second; $LH adopt clone.toml
+            for n in 1 2 3; do $LH maintain clone.toml; done; {step}; stage replica; $LH put b 1"#
+            ),
+        );
+        workspace.run("$LH mirror set-copies clone.toml").expect_error(2, "was last synced with");
+        workspace.run("$LH maintain && $LH --store replica get b").expect(0);
+    }
+}
+
+#[test]
+fn replaced_primary_of_a_repository_has_no_newest_snapshot() {
+    let workspace = mirror("", SNAPSHOTS);
+    workspace
+        .run("sed s/data/next/ stack.toml > next.toml; mv data away; $LH mirror restore next.toml")
+        .expect(0);
+    workspace.run("mv away data; $LH --store new snapshot restore stack.toml").expect_error(2, "is unknown");
+    workspace.run("$LH --store new snapshot restore next.toml").expect(0);
+}
+
+#[test]
+fn older_files_of_a_repository_have_no_newest_snapshot() {
+    let workspace = mirror("", SNAPSHOTS);
+    let set_back = "cp -al data/_snapshots% image && $LH --store source snapshot create stack.toml &&
+        rm -r data/_snapshots% && mv image data/_snapshots%";
+    workspace.run(set_back).expect(0);
+    workspace.run("$LH --store new snapshot restore stack.toml").expect_error(2, "is unknown");
+}
