@@ -82,8 +82,11 @@ impl VerifyArgs {
                 Ok((store, Some(member))) if !member.has_all_values() => {
                     format!("{store} is only {member}, so first verify the stack file of the repository")
                 }
-                _ if Box::pin(has_replicas(&self.repository)).await? => "if a replica has the data, `leasehold mirror verify --heal` returns it; then verify each \
-                     incomplete snapshot with --read, or create another snapshot".to_owned(),
+                _ if Box::pin(has_replicas(&self.repository)).await? => {
+                    "if a replica has the data, `leasehold mirror verify --heal` returns it; then verify \
+                     each incomplete snapshot with --read, or create another snapshot"
+                        .to_owned()
+                }
                 _ => "create another snapshot".to_owned(),
             };
             let message = format!("in snapshot {}, {count} damaged: {keys}; {next_step}", snapshot.id);

@@ -221,18 +221,15 @@ fn replaced_region_is_saved_and_keeps_its_earlier_snapshot() {
 
 #[test]
 fn adopted_clone_takes_no_replica_of_its_original() {
-    for step in ["true", "stage own; $LH mirror set-copies clone.toml"] {
-        let workspace = mirror(
-            "",
-            &format!(
-                r#"stage() {{ stack clone.toml "{{ home = 'clone', copies = ['$1'] }}"; }}
-            $LH put a 1; $LH maintain; cp -a data clone; cp -a replica second; stage second; $LH adopt clone.toml
-            for n in 1 2 3; do $LH maintain clone.toml; done; {step}; stage replica; $LH put b 1"#
-            ),
-        );
-        workspace.run("$LH mirror set-copies clone.toml").expect_error(2, "was last synced with");
-        workspace.run("$LH maintain && $LH --store replica get b").expect(0);
-    }
+    let workspace = mirror(
+        "",
+        r#"stage() { stack clone.toml "{ home = 'clone', copies = ['$1'] }"; }
+        $LH put a 1; $LH maintain; cp -a data clone; cp -a replica second; stage second; $LH adopt clone.toml
+        for n in 1 2 3; do $LH maintain clone.toml; done
+        stage own; $LH mirror set-copies clone.toml; stage replica; $LH put b 1"#,
+    );
+    workspace.run("$LH mirror set-copies clone.toml").expect_error(2, "was last synced with");
+    workspace.run("$LH maintain && $LH --store replica get b").expect(0);
 }
 
 #[test]

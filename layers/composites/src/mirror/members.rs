@@ -177,7 +177,7 @@ impl CopiesPlan {
 ///
 /// To an adopted clone, the replicas of its original look like ones that it has removed.
 async fn check_may_return(link: &Link, replica: &Record, home: &Record) -> Result<()> {
-    if replica.id == home.id && !replica.is_other_clone(home) || home.changing.is_some() {
+    if replica.id == home.id || home.changing.is_some() {
         return Ok(());
     }
     match link.pass_record().await?.and_then(|record| record.address) {
