@@ -14,8 +14,12 @@ fn workspace(copies: &str, layer: &str) -> Workspace {
 
 /// Changes some bytes of a file, and keeps its version.
 fn damage(workspace: &Workspace, path: &str) {
+    damage_at(workspace, path, "200");
+}
+
+fn damage_at(workspace: &Workspace, path: &str, position: &str) {
     let script = format!(
-        "file={path}; touch -r $file time; printf XXXX | dd of=$file bs=1 seek=200 conv=notrunc; touch -r time $file"
+        "file={path}; touch -r $file time; printf XXXX | dd of=$file bs=1 seek={position} conv=notrunc; touch -r time $file"
     );
     workspace.run(&script).expect(0);
 }
@@ -61,10 +65,35 @@ fn damaged_value_in_the_trash_replaces_no_intact_one() {
 }
 
 #[test]
-fn heal_of_a_segment_can_be_undone() {
+fn heal_follows_the_checksums_of_logs_and_snapshots() {
+    let append = "for n in 1 2; do $LH log append jobs < file; done";
+    let save = "for key in a b c; do $LH --store source put $key @file; done
+        $LH --store source snapshot create stack.toml";
+    let (read, verify) = ("$LH log read jobs", "$LH snapshot verify stack.toml --read");
+    for (script, folder, check) in [
+        (append, "slots", read),
+        (&format!("{append}; $LH log compact jobs"), "segments", read),
+        (save, "data", verify),
+        (save, "index", verify),
+        (&format!("head -c 5000 /dev/zero > file; {save}"), "data", verify),
+    ] {
+        for store in ["data", "a"] {
+            let workspace = workspace("'a'", "$app");
+            let before = workspace.run(&format!("set -e; ({script}; $LH mirror run) > output; {check}"));
+            let path = format!("$(find {store} -path '*/{folder}%/*' -type f -size +1 | head -1)");
+            damage_at(&workspace, &path, "$(($(wc -c < $file) - 20))");
+            workspace.run("$LH mirror verify --contents").expect(4);
+            workspace.run("$LH mirror verify --heal && $LH mirror verify --contents").expect(0);
+            assert_eq!(workspace.run(check).expect(0).stdout, before.expect(0).stdout, "{path}");
+        }
+    }
+}
+
+#[test]
+fn heal_of_a_record_can_be_undone() {
     let workspace = workspace("'a'", "");
     workspace.run("$LH log append jobs < file; $LH maintain").expect(0);
-    damage(&workspace, "$(find data -path '*segments*' -type f -size +1 | head -1)");
+    damage_at(&workspace, "$(find data -name root)", "0");
     let undo = "$LH mirror verify --heal; $LH mirror recover --since 1h; $LH log read jobs | cmp - file";
     workspace.run(undo).expect(0);
 }

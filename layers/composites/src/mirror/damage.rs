@@ -8,7 +8,10 @@ use leasehold_core::{
     safety::{Frame, InternalFolder},
 };
 
-use super::copy::{CopyRules, MirrorCopy};
+use super::{
+    copy::{CopyRules, MirrorCopy},
+    own_write::is_sequence,
+};
 use crate::same_value::{has_same_content, starts_with};
 
 /// The number of bytes at the end of a frame that contain the checksum of its whole value.
@@ -35,8 +38,8 @@ impl MirrorCopy {
             && self.keeps_its_keys().await?
         {
             // The copy can lack the last ids, so a repair must not return it.
-            "the primary has lost this sequence or counter, so ids can repeat; stop the programs, and run `leasehold \
-             mirror run --accept-older-home`, after `leasehold mirror verify --heal` if it has lost more"
+            "the primary has lost this sequence or counter, so ids can repeat; stop the programs, run `leasehold \
+             mirror verify --heal` for other lost keys, and then `leasehold mirror run --accept-older-home`"
         } else if let Some(home) = home
             && (self.scope.is_rejected(&self.link.home, key).await?
                 || rules.own_write.is_none() && self.has_broken_frame(key, copied, home).await?)
@@ -65,11 +68,31 @@ impl MirrorCopy {
         }
         if let Some(home) = home
             && !self.is_truncated(key, copied, home).await?
-            && !self.is_zeroed(key, copied, home).await?
+            && !self.has_wrong_bytes(key, copied, home).await?
         {
             return Ok(false);
         }
         self.is_needed(key).await
+    }
+
+    /// Returns `true` if a key of a log or a snapshot has its size, but not its content.
+    async fn has_wrong_bytes(&self, key: &Key, copied: &Metadata, home: &Metadata) -> Result<bool> {
+        // After a change of the encryption key, all indexes would be read for each data object.
+        if home.size != copied.size || Box::pin(self.decodes_alike(key)).await? {
+            return Ok(false);
+        }
+        let matches = |store| Box::pin(self.matches_checksums(store, key));
+        Ok(match matches(&self.link.home).await? {
+            // A saved value can consist of zeros.
+            Some(true) => false,
+            // The stub of a tiered store has other attributes. Without a layer, both values fail.
+            Some(false)
+                if home.attributes == copied.attributes && matches(&self.link.copy).await? == Some(true) =>
+            {
+                true
+            }
+            _ => self.is_zeroed(key, copied, home).await?,
+        })
     }
 
     /// Returns `true` if the `copied` value is a frame, and the primary has a damaged form of it.
@@ -120,14 +143,6 @@ fn suspects_loss(key: &Key, rules: CopyRules<'_>) -> bool {
     rules.own_write.is_none()
         && !rules.accepts_older
         && InternalFolder::of(key).is_some_and(|folder| folder != InternalFolder::Conformance)
-}
-
-/// Returns `true` for the record of a sequence or a counter. No operation deletes one.
-fn is_sequence(key: &str) -> bool {
-    matches!(
-        Vec::from_iter(key.split('/'))[..],
-        [.., "_cluster", "ids", _, "pool"] | [.., "_cluster", "counters", _]
-    )
 }
 
 /// Returns `false` or `None` if a value is damaged, or if another program wrote it.

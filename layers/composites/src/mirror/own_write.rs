@@ -8,8 +8,6 @@ use super::manifest::is_log_record;
 
 /// The largest error of the difference between two times of one store.
 const TIME_RESOLUTION: Duration = Duration::from_secs(2);
-/// The folders with the records of sequences and of counters.
-const SEQUENCES: [&str; 2] = ["_cluster/ids/", "_cluster/counters/"];
 
 /// A write of this process that the primary has acknowledged.
 ///
@@ -81,11 +79,7 @@ impl OwnWrite {
         let (previous, started) = match self {
             Self::Checked { previous: previous @ Some(_), started } => (previous, started),
             // The replica can have missed the deletion of any key, but these are never deleted.
-            Self::Created { started }
-                if is_log_record(key) || SEQUENCES.iter().any(|folder| key.contains(folder)) =>
-            {
-                (None, started)
-            }
+            Self::Created { started } if is_log_record(key) || is_sequence(key) => (None, started),
             _ => return false,
         };
         let age = copied
@@ -97,6 +91,13 @@ impl OwnWrite {
                 .zip(now.duration_since(started).ok())
                 .is_some_and(|(age, elapsed)| age > elapsed + TIME_RESOLUTION)
     }
+}
+
+/// Returns `true` for the record of a sequence or a counter. No operation deletes one.
+pub(super) fn is_sequence(key: &str) -> bool {
+    let segments = Vec::from_iter(key.split('/'));
+    matches!(segments[..], [.., "_cluster", "ids", _, "pool"])
+        || segments.windows(3).any(|part| matches!(part, ["_cluster", "counters", _]))
 }
 
 #[cfg(test)]

@@ -3,12 +3,13 @@
 //! Both change a [manifest](Order::Manifest) before they delete content. So content that is absent,
 //! and that the manifest still refers to afterwards, was lost.
 
+mod checksums;
 mod logs;
 
-use std::{collections::HashSet, sync::Arc};
+use std::{collections::HashSet, hash::Hash, sync::Arc};
 
 use leasehold_core::{
-    Bytes, ErrorKind, Json, Key, Result, Store,
+    Bytes, Json, Key, Result, Store,
     safety::{Membership, MissingKey, Role},
 };
 use parking_lot::Mutex;
@@ -17,6 +18,7 @@ use tokio::sync::OnceCell;
 
 use super::{
     copy::MirrorCopy,
+    damage::unless_damaged,
     manifest::{Order, is_log_record},
 };
 
@@ -31,10 +33,14 @@ struct CatalogEntry {
     id: String,
 }
 
-#[derive(Deserialize)]
+#[derive(PartialEq, Eq, Hash, Deserialize)]
 struct IndexLine {
     /// The name of the data object with the value.
     data: String,
+    /// The position of the value in that object, in bytes.
+    offset: u64,
+    size: u64,
+    crc64: String,
 }
 
 /// The names of the data objects that one catalog uses.
@@ -71,8 +77,7 @@ impl MirrorCopy {
     ///
     /// Returns `false` if the manifest cannot be read, as without its encryption key.
     async fn is_referenced(&self, key: &Key) -> Result<bool> {
-        let Some(Order::Content { manifest }) = Order::of(key) else { return Ok(false) };
-        let (folder, name) = key.split_at(manifest.rfind('/').map_or(0, |slash| slash + 1));
+        let Some((manifest, folder, name)) = split_content(key) else { return Ok(false) };
         Ok(match name.split_once('/') {
             Some(("slots", name)) if let Some(root) = self.read_manifest(&manifest).await? => {
                 self.needs_slot(folder, &root, name).await?
@@ -86,22 +91,31 @@ impl MirrorCopy {
                 snapshots.iter().any(|snapshot| name.starts_with(&snapshot.id))
             }
             Some(("data", name)) if let Some(catalog) = self.read_manifest(&manifest).await? => {
-                let read = || self.read_used_data(folder, &catalog);
+                let read = || self.read_indexes(folder, &catalog, |line| Some(line.data));
                 self.used_data.of(&catalog).get_or_try_init(read).await?.contains(name)
             }
             _ => false,
         })
     }
 
-    async fn read_used_data(&self, folder: &str, catalog: &Catalog) -> Result<HashSet<String>> {
+    /// Returns the results of `select` for the values of all snapshots in `catalog`.
+    async fn read_indexes<T: Eq + Hash>(
+        &self,
+        folder: &str,
+        catalog: &Catalog,
+        select: impl Fn(IndexLine) -> Option<T>,
+    ) -> Result<HashSet<T>> {
         let mut used = HashSet::new();
         // The primary may have lost an index, too.
         for store in [&self.link.home, &self.link.copy] {
             for CatalogEntry { id } in &catalog.snapshots {
                 for part in store.list(format!("{folder}index/{id}/")).await? {
                     let text = self.read_decoded(store, &part.key).await?;
+                    if !checksums::is_intact_index(&text) {
+                        continue;
+                    }
                     let lines = text.split(|byte| *byte == b'\n').flat_map(Json::<IndexLine>::from_bytes);
-                    used.extend(lines.map(|line| line.data));
+                    used.extend(lines.filter_map(&select));
                 }
             }
         }
@@ -124,17 +138,31 @@ impl MirrorCopy {
 
     /// Reads `key` through the layers above the mirror. Returns no bytes if they cannot read it.
     async fn read_decoded(&self, store: &Store, key: &str) -> Result<Bytes> {
-        let layered = self.scope.above.as_ref().map(|above| above.apply(store, key)).transpose()?.flatten();
-        let (store, key) = layered.unwrap_or((store.clone(), Key::from_stored(key)?));
+        let (store, key) = self.with_layers(store, key)?;
         let read = async {
             let Some(object) = store.get(key).await? else { return Ok(Bytes::new()) };
             object.bytes().await
         };
-        match read.await {
-            Err(error) if error.kind() == ErrorKind::Corrupt || MissingKey::of(&error).is_some() => {
-                Ok(Bytes::new())
-            }
-            read => read,
-        }
+        unless_unreadable(read.await)
+    }
+
+    fn with_layers(&self, store: &Store, key: &str) -> Result<(Store, Key)> {
+        let layered = self.scope.above.as_ref().map(|above| above.apply(store, key)).transpose()?.flatten();
+        Ok(layered.unwrap_or((store.clone(), Key::from_stored(key)?)))
+    }
+}
+
+/// Returns the manifest of the content `key`, the folder of both, and the rest of the key.
+fn split_content(key: &str) -> Option<(String, &str, &str)> {
+    let Order::Content { manifest } = Order::of(key)? else { return None };
+    let (folder, rest) = key.split_at(manifest.rfind('/')? + 1);
+    Some((manifest, folder, rest))
+}
+
+/// Returns the default if a layer rejects a value, or lacks its key.
+fn unless_unreadable<T: Default>(read: Result<T>) -> Result<T> {
+    match read {
+        Err(error) if MissingKey::of(&error).is_some() => Ok(T::default()),
+        read => unless_damaged(read),
     }
 }

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::{
-    future::{join_all, try_join_all},
+    future::join_all,
     stream::{self, StreamExt},
 };
 use leasehold_core::{
@@ -158,7 +158,11 @@ impl MirrorStore {
             copy.link.check_age().await?;
             copy.link.check_was_not_older().await
         });
-        try_join_all(checks).await.map(drop)
+        // A replica that fails must not hide the evidence in another one.
+        let errors = join_all(checks).await.into_iter().filter_map(Result::err);
+        errors
+            .min_by_key(|error| (Refusal::of(error) != Some(Refusal::OldCopy), Refusal::of(error).is_none()))
+            .map_or(Ok(()), Err)
     }
 
     /// Makes the existing backups of regions, or of the parts of a primary, recognisable as old.
@@ -305,7 +309,8 @@ impl MirrorStore {
     /// that copy replaces it. A value counts as damaged if a layer such as `Verify` rejects it, or
     /// if at least two replicas have its version, and all of them have the same other content.
     ///
-    /// Data of a log or a snapshot returns to a primary that has lost it, and still refers to it.
+    /// Data of a log or a snapshot returns to a primary that still refers to it, if it is lost
+    /// there, or fails its checksums.
     ///
     /// Replaced values that are not damaged go to the [trash](MirrorStore::kept).
     ///

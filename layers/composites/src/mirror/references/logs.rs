@@ -2,6 +2,7 @@
 
 use std::{future::ready, ops::Range};
 
+use crc_fast::CrcAlgorithm;
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{Result, Store};
 use serde::Deserialize;
@@ -14,6 +15,11 @@ const SLOT_MAGIC: &[u8] = b"LHSL\x01";
 const OWN_ID: usize = 14;
 /// The position of the id of the previous slot.
 const PREVIOUS_ID: usize = 22;
+/// The size of the header of a segment, which ends with the number of its slots.
+const HEADER_BYTES: usize = 9;
+/// The size of an entry in the index of a segment, which ends with the size of its slot.
+const ENTRY_BYTES: usize = 28;
+const CHECKSUM_BYTES: usize = 4;
 
 /// The fields of the root of a partition that say which slots and segments are in use.
 #[derive(Deserialize)]
@@ -87,6 +93,29 @@ impl MirrorCopy {
             bytes.get(position..).and_then(<[u8]>::first_chunk).filter(|_| bytes.starts_with(SLOT_MAGIC));
         Ok(id.copied().map(u64::from_le_bytes))
     }
+}
+
+/// Returns `true` for an intact slot, or for the intact index of a segment.
+pub(super) fn ends_with_checksum(bytes: &[u8]) -> bool {
+    bytes.split_last_chunk().is_some_and(|(content, stored)| {
+        crc_fast::checksum(CrcAlgorithm::Crc32Iscsi, content) == u64::from(u32::from_le_bytes(*stored))
+    })
+}
+
+pub(super) fn is_intact_segment(bytes: &[u8]) -> bool {
+    split_segment(bytes).is_some_and(|parts| parts.into_iter().all(ends_with_checksum))
+}
+
+/// Returns the index of a segment and its slots, or `None` if their sizes do not fit.
+fn split_segment(mut bytes: &[u8]) -> Option<Vec<&[u8]>> {
+    let last_number = |bytes: &[u8]| bytes.last_chunk().map(|it| u32::from_le_bytes(*it) as usize);
+    let entries = last_number(bytes.get(..HEADER_BYTES)?)?.checked_mul(ENTRY_BYTES)?;
+    let index = bytes.split_off(..entries.checked_add(HEADER_BYTES + CHECKSUM_BYTES)?)?;
+    let mut parts = vec![index];
+    for entry in index[HEADER_BYTES..].as_chunks::<ENTRY_BYTES>().0 {
+        parts.push(bytes.split_off(..last_number(entry)?)?);
+    }
+    Some(parts)
 }
 
 /// Parses the end of the key of a slot.
