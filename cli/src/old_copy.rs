@@ -2,7 +2,7 @@
 
 use futures_util::future::{join_all, try_join_all};
 use leasehold::{
-    Key, OpenStack, Result, Stack,
+    Error, Key, OpenStack, Result, Stack,
     layers::MirrorOptions,
     safety::{Gate, Refusal, SNAPSHOT_CATALOG},
 };
@@ -13,29 +13,35 @@ use crate::{adopt::inner_first, exit::CliError, health::is_in_future, output, ro
 ///
 /// A command that rewrites, moves or saves the old values would make them look current.
 pub(crate) async fn refuse(stack: &Stack) -> Result<(), CliError> {
-    if stack.members().is_empty() {
-        return Ok(());
-    }
-    // The command itself reports a store that fails, or belongs to another clone.
-    let Ok(opened) = Box::pin(stack.clone().without_writes().open_as_member()).await else { return Ok(()) };
+    let Some(opened) = open(stack).await else { return Ok(()) };
     Box::pin(routes::check_ages(stack)).await.map_err(|error| CliError::usage(error.message))?;
     let mut ages = ages_of_leaders(&opened).await;
     ages.extend(join_all(opened.partitioned.iter().map(|partitioned| partitioned.check_age())).await);
     Ok(ages.into_iter().find(is_old).unwrap_or(Ok(()))?)
 }
 
-/// Returns `true` if another store of `repository` is known to have, or to follow, a later state.
+/// Works like [`refuse`], and also refuses a primary whose replica follows another one.
+///
+/// The mirror still works then, but a restore may have replaced this primary.
+pub(crate) async fn refuse_old_or_replaced(stack: &Stack) -> Result<(), CliError> {
+    Box::pin(refuse(stack)).await?;
+    let Some(opened) = open(stack).await else { return Ok(()) };
+    let ages = join_all(opened.mirrors.iter().map(|mirror| mirror.check_age())).await;
+    let is_foreign = |error: &Error| Refusal::of(error) == Some(Refusal::Foreign);
+    ages.into_iter().filter_map(Result::err).find(is_foreign).map_or(Ok(()), |error| Err(error.into()))
+}
+
+/// Returns `true` if another store of `repository` can have a later state.
 pub(crate) async fn may_lack_snapshots(repository: &Stack) -> Result<bool> {
-    if repository.members().is_empty() {
-        return Ok(false);
+    let Some(opened) = open(repository).await else { return Ok(false) };
+    if repository.members()[0].1.has_copy().await.unwrap_or(false) {
+        // A clone can have any age, so its replicas must confirm it.
+        let checks = opened.mirrors.iter().map(|mirror| mirror.check_has_writes_of(|_| true));
+        if try_join_all(checks).await.is_err() {
+            return Ok(true);
+        }
     }
-    let Ok(opened) = Box::pin(repository.clone().without_writes().open_as_member()).await else {
-        return Ok(false);
-    };
-    let is_replaced =
-        |age: &Result<()>| age.as_ref().is_err_and(|error| Refusal::of(error) == Some(Refusal::Foreign));
-    Ok(Box::pin(refuse(repository)).await.is_err()
-        || join_all(opened.mirrors.iter().map(|mirror| mirror.check_age())).await.iter().any(is_replaced)
+    Ok(Box::pin(refuse_old_or_replaced(repository)).await.is_err()
         || refuse_older_keys(repository, &opened, &[Key::new(SNAPSHOT_CATALOG)?]).await.is_err())
 }
 
@@ -43,7 +49,7 @@ pub(crate) async fn may_lack_snapshots(repository: &Stack) -> Result<bool> {
 ///
 /// A job that writes old values there would replace the later ones in the other stores.
 pub(crate) async fn refuse_older_values(stack: &Stack) -> Result<()> {
-    let Ok(opened) = Box::pin(stack.clone().without_writes().open_as_member()).await else { return Ok(()) };
+    let Some(opened) = open(stack).await else { return Ok(()) };
     check_hot_stores(&opened).await?;
     for mirror in &opened.mirrors {
         // A primary that the deletion guard refuses changes no replica.
@@ -62,7 +68,7 @@ pub(crate) async fn refuse_older_values(stack: &Stack) -> Result<()> {
 ///
 /// If the primary has lost the value, the older one of the job would replace its last copy.
 pub(crate) async fn refuse_lost_values(stack: &Stack, prefix: &str) -> Result<(), CliError> {
-    let Ok(opened) = Box::pin(stack.clone().without_writes().open_as_member()).await else { return Ok(()) };
+    let Some(opened) = open(stack).await else { return Ok(()) };
     let prefix = stack.key_prefix() + prefix;
     for mirror in &opened.mirrors {
         if let Some(key) = Box::pin(mirror.find_only_in_replica(&prefix)).await {
@@ -77,7 +83,7 @@ pub(crate) async fn refuse_lost_values(stack: &Stack, prefix: &str) -> Result<()
 
 /// Refuses an outdated hot store, in which a key with a later cold value looks absent.
 pub(crate) async fn refuse_hot_store(stack: &Stack) -> Result<()> {
-    let Ok(opened) = Box::pin(stack.clone().without_writes().open_as_member()).await else { return Ok(()) };
+    let Some(opened) = open(stack).await else { return Ok(()) };
     check_hot_stores(&opened).await
 }
 
@@ -133,4 +139,12 @@ pub(crate) async fn refuse_older_keys(stack: &Stack, opened: &OpenStack, keys: &
     let stored = |key: &Key| Key::from_stored(stack.key_prefix() + key.as_str());
     let keys = keys.iter().map(stored).collect::<Result<Vec<_>>>()?;
     try_join_all(opened.mirrors.iter().map(|mirror| mirror.check_age_of(&keys))).await.map(drop)
+}
+
+/// Opens a combined store without writes. Returns `None` for a single store, and for any error.
+///
+/// The command itself reports a store that fails, or belongs to another clone.
+pub(crate) async fn open(stack: &Stack) -> Option<OpenStack> {
+    stack.members().first()?;
+    Box::pin(stack.clone().without_writes().open_as_member()).await.ok()
 }

@@ -86,7 +86,7 @@ async fn open_repository(url: &str) -> Result<SnapshotRepository, CliError> {
 }
 
 async fn warn_if_outdated(repository: &Stack) {
-    if let Err(old) = Box::pin(old_copy::refuse(repository)).await {
+    if let Err(old) = Box::pin(old_copy::refuse_old_or_replaced(repository)).await {
         output::print_error(&format!("warning: the repository can lack later snapshots: {}", old.message));
     }
 }
@@ -102,9 +102,7 @@ async fn check_may_write(url: &str) -> Result<(), CliError> {
     Box::pin(refuse_cloned_follower(&repository)).await?;
     layer_check::for_key(&repository).await?;
     // A prune would delete data that the later snapshots in the replicas need.
-    if !repository.members().is_empty()
-        && let Ok(opened) = Box::pin(repository.clone().without_writes().open_as_member()).await
-    {
+    if let Some(opened) = old_copy::open(&repository).await {
         Box::pin(old_copy::refuse_older_keys(&repository, &opened, &[Key::new(SNAPSHOT_CATALOG)?])).await?;
     }
     Box::pin(store::refuse_partial_copy(&repository)).await

@@ -277,7 +277,7 @@ async fn check_may_continue_history(stack: &Stack) -> Result<(), CliError> {
         ));
     }
     stack.check_verify_is_used().await?;
-    Box::pin(old_copy::refuse(stack)).await?;
+    Box::pin(old_copy::refuse_old_or_replaced(stack)).await?;
     if stack.encrypts()
         && let Ok(OpenStack { store, .. }) = stack.open_existing().await
     {

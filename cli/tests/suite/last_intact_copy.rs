@@ -238,7 +238,11 @@ fn replaced_primary_of_a_repository_has_no_newest_snapshot() {
     workspace
         .run("sed s/data/next/ stack.toml > next.toml; mv data away; $LH mirror restore next.toml")
         .expect(0);
-    workspace.run("mv away data; $LH --store new snapshot restore stack.toml").expect_error(2, "is unknown");
+    let restore = workspace.run("mv away data; $LH --store new snapshot restore stack.toml");
+    assert!(restore.expect(2).stderr.contains("is unknown"));
+    assert!(
+        workspace.run("$LH snapshot list stack.toml").expect(0).stderr.contains("can lack later snapshots")
+    );
     workspace.run("$LH --store new snapshot restore next.toml").expect(0);
 }
 
@@ -249,4 +253,44 @@ fn older_files_of_a_repository_have_no_newest_snapshot() {
         rm -r data/_snapshots% && mv image data/_snapshots%";
     workspace.run(set_back).expect(0);
     workspace.run("$LH --store new snapshot restore stack.toml").expect_error(2, "is unknown");
+}
+
+#[test]
+fn cloned_primary_of_a_repository_needs_its_replica() {
+    let create = "$LH --store source snapshot create stack.toml";
+    for (later, code) in [("true", 0), (create, 2), (&format!("{create}; $LH maintain; mv replica away"), 2)]
+    {
+        let workspace = mirror("", SNAPSHOTS);
+        workspace.run(&format!("set -e; cp -a data image; {later}; rm -r data; mv image data")).expect(0);
+        workspace.run("$LH --store new snapshot restore stack.toml").expect(code);
+    }
+}
+
+#[test]
+fn timer_of_a_replaced_primary_prunes_no_earlier_snapshot() {
+    let workspace = mirror("", "$LH put a 1; $LH snapshot create backup | cut -c1-16 > first");
+    workspace
+        .run("sed s/data/next/ stack.toml > next.toml; mv data away; $LH mirror restore next.toml")
+        .expect(0);
+    let timer = "mv away data; $LH put a 2; $LH snapshot create backup && $LH snapshot prune backup --keep 1";
+    assert!(workspace.run(timer).expect(0).stderr.contains("the snapshot has no identity"));
+    workspace.run("$LH snapshot verify backup $(cat first)").expect(0);
+    workspace.run("$LH --store new snapshot restore backup").expect_error(2, "several stores");
+}
+
+#[test]
+fn failed_replica_hides_no_outdated_primary() {
+    let workspace = workspace(&format!(
+        r#"stack stack.toml "{{ home = 'data', copies = ['a', 'b'] }}"; $LH init stack.toml; {SNAPSHOTS}
+        $LH maintain; cp -a data image; $LH maintain; rm -r data; mv image data
+        echo damage > $(ls a/_leasehold%/copy-of-*)"#
+    ));
+    assert!(workspace.run("$LH snapshot list stack.toml").expect(0).stderr.contains("is an old copy"));
+}
+
+#[test]
+fn lost_counter_with_a_slash_fails_the_sync() {
+    let workspace = mirror("", "$LH put _cluster/counters/a/b 7 --force");
+    damage(&workspace, "counters", "rm");
+    assert!(workspace.run("$LH mirror run").expect(4).stderr.contains("ids can repeat"));
 }
