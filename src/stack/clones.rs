@@ -175,9 +175,11 @@ impl Stack {
     ///
     /// That is no outage. The path can be that of a clone, whose peers must refuse writes.
     async fn find_misnamed_peer(&self) -> Option<String> {
-        let is_missing = |url: &str| is_local(url) && !Path::new(StoreUrl(url).file_path()).exists();
-        let (missing, peers): (Vec<_>, Vec<_>) = (self.source.members().into_iter())
-            .partition(|member| matches!(&member.first_single().source, Source::Url(url) if is_missing(url)));
+        let is_missing = |member: &&Self| match &member.first_single().source {
+            Source::Url(url) => is_local(url) && !Path::new(StoreUrl(url).file_path()).exists(),
+            _ => false,
+        };
+        let (missing, peers): (Vec<_>, Vec<_>) = self.source.members().into_iter().partition(is_missing);
         let missing = missing.first().filter(|_| self.has_peers())?;
         let role_of_original = async |stack: &Self, is_nested: bool| {
             let read = async {
@@ -203,6 +205,8 @@ impl Stack {
                 && role.id() == first.id()
                 && !named.iter().any(|(other, _)| other.has_role_of(&role))
                 && check_clone_ids(&[peer.clone(), store]).await.is_ok()
+                // Otherwise the original is the missing store itself, which has just returned.
+                && is_missing(missing)
             {
                 return Some(name.to_owned());
             }
