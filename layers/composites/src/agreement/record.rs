@@ -138,7 +138,7 @@ impl Record {
             && other.generation() > self.generation()
         {
             let message = "the primary has removed this replica, or the replica is an old copy; use the current stack \
-                           file, or to return to this one, run `leasehold mirror set-copies` with it";
+                           file (only if the programs are refused, too, run `leasehold mirror set-copies` with theirs)";
             return Err(Error::invalid_input(message).with_store(member.store));
         }
         if other.id != self.id {
@@ -163,7 +163,7 @@ impl Record {
     }
 
     /// Checks that `store`, which has this record, and the store with `other` belong to one clone.
-    pub(super) fn check_clone(&self, store: &Store, other: &Self) -> Result<()> {
+    pub(crate) fn check_clone(&self, store: &Store, other: &Self) -> Result<()> {
         if !self.is_other_clone(other) {
             return Ok(());
         }

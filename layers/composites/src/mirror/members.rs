@@ -177,8 +177,11 @@ impl CopiesPlan {
 ///
 /// To an adopted clone, the replicas of its original look like ones that it has removed.
 async fn check_may_return(link: &Link, replica: &Record, home: &Record) -> Result<()> {
-    if replica.id == home.id || home.changing.is_some() {
+    if home.changing.is_some() {
         return Ok(());
+    }
+    if replica.id == home.id {
+        return if replica.changing.is_some() { Ok(()) } else { replica.check_clone(&link.copy, home) };
     }
     match link.pass_record().await?.and_then(|record| record.address) {
         Some(other) if other != link.home.to_string() => {
