@@ -58,7 +58,8 @@ impl MoveOptions {
 
     /// Accepts stores that were restored from a backup, and the table in the first one.
     ///
-    /// The run still refuses it if a store has a key that the table hides.
+    /// The run still refuses it if a store has a key that the table hides, or if partitions have
+    /// moved to a store that is not named.
     pub fn accept_table(mut self, accepts: bool) -> Self {
         self.accepts_table = accepts;
         self
@@ -186,6 +187,7 @@ impl PartitionedStore {
     async fn open_gates(&self, options: &MoveOptions) -> Result<Vec<Gate>> {
         let settings = GateOptions { dry_run: options.is_dry_run, ..GateOptions::default() };
         if options.accepts_table {
+            self.check_no_store_is_left_out().await?;
             self.check_nothing_is_hidden().await?;
         } else {
             // If one deletion guard refuses a store, no other one makes a checkpoint.
