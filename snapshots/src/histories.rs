@@ -53,7 +53,7 @@ pub(crate) async fn histories(store: &Store, snapshots: Vec<Snapshot>) -> Result
 }
 
 /// Returns `true` if `snapshot` is of the same store as the `newer` ones.
-pub(crate) async fn precedes(store: &Store, snapshot: &Snapshot, newer: &[Snapshot]) -> Result<bool> {
+async fn precedes(store: &Store, snapshot: &Snapshot, newer: &[Snapshot]) -> Result<bool> {
     if let Some(id) = snapshot.source_id() {
         let is_same = |newer: &Snapshot| newer.source_id() == Some(id) && !newer.is_undone();
         return Ok(!snapshot.is_undone() && newer.iter().any(is_same));

@@ -11,12 +11,7 @@ use std::{
 
 use leasehold_core::{Metadata, Result, Store};
 
-use crate::{
-    Snapshot,
-    histories::{any_common_key, precedes},
-    index::SavedValue,
-    origin::Origin,
-};
+use crate::{Snapshot, histories::any_common_key, index::SavedValue, origin::Origin};
 
 /// Returns the time of a value in microseconds since 1970, on the clock of its store.
 pub(crate) fn write_time(listed: &Metadata) -> Option<u64> {
@@ -36,9 +31,8 @@ pub(crate) async fn find_undone<'a>(
         is_same_store && old.values > 0 && old.is_complete() && !old.is_apart_from(new)
     };
     let Some(old) = earlier.iter().rfind(is_previous).filter(|_| new.values > 0) else { return Ok(None) };
-    let is_undone = any_common_key(repository, old, new, has_gone_back).await?
-        && precedes(repository, old, std::slice::from_ref(new)).await?;
-    Ok(is_undone.then_some(&old.id))
+    // The two may be of different stores with one name. Then, too, neither replaces the other.
+    Ok(any_common_key(repository, old, new, has_gone_back).await?.then_some(&old.id))
 }
 
 /// Returns the id of each store's last `recovered` snapshot whose generation another one has, too.

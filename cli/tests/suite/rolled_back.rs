@@ -457,3 +457,13 @@ fn margin_that_leaves_no_ids_is_refused() {
     }
     workspace.run(&format!("$LH adopt --skip-ids {} && $LH ids allocate a 1", 1_u64 << 62)).expect(0);
 }
+
+#[test]
+fn read_only_job_finds_a_rollback_of_all_values() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'" "{ read-only = {} }"; $LH --store data put a 1; touch -d yesterday data/a
+        cp -a data image; $LH --store data put a 2; $LH snapshot create backup; rm -r data; mv image data"#,
+    );
+    assert!(workspace.run("$LH snapshot create backup").expect(0).stderr.contains("ids can repeat"));
+    workspace.run("$LH --store new snapshot restore backup").expect_error(2, "name one");
+}
