@@ -43,6 +43,9 @@ pub(crate) async fn run(arguments: InitArgs, url: String) -> Result<u8, CliError
     for (_, member) in stack.members() {
         Box::pin(member.check_key_files()).await?;
     }
+    if !stack.members().is_empty() {
+        Box::pin(stack.check_new_prefixes()).await?;
+    }
     let (store, created) = match store::probe(stack.open_existing().await).await {
         Err(error) if error.kind() == ErrorKind::StoreNotFound => (create(&stack).await?, true),
         result => (result?, false),

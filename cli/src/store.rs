@@ -129,6 +129,7 @@ pub(crate) async fn open_or_create_stack(stack: &Stack) -> Result<Store, CliErro
 /// Those of [`open_or_create`].
 pub(crate) async fn create_in_empty_directories(stack: &Stack) -> Result<Store, CliError> {
     check_new_paths(stack)?;
+    Box::pin(stack.check_new_prefixes()).await?;
     let store = create(stack).await?;
     output::print_note(&format!("created a new store in {store}"));
     Ok(store)

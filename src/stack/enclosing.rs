@@ -46,6 +46,8 @@ impl Stack {
 
     /// Refuses an empty prefix of a bucket that is mirrored, divided, encrypted or verified.
     ///
+    /// For a combined store, it also refuses one that has snapshots, which would become incomplete.
+    ///
     /// # Errors
     /// Returns [`InvalidInput`](ErrorKind::InvalidInput) for such a store.
     #[doc(hidden)]
@@ -53,12 +55,13 @@ impl Stack {
         let enclosing = self.with_descendants().into_iter().flat_map(|it| it.below_all_layers().enclosing());
         for (outer, prefix) in Vec::from_iter(enclosing) {
             let Ok(OpenStack { store, .. }) = outer.without_writes().open_as_member().await else { continue };
+            let has = async |prefix| store.list(prefix).await.is_ok_and(|records| !records.is_empty());
             let is_affected = match Membership::read(&store).await {
                 Ok(Some(member)) if member.is_current() => {
                     matches!(member.role(), Role::Home | Role::Copy(_) | Role::Region(_))
                         || lacks_keys(&member, &Prefix::new(prefix.as_str())?)
                 }
-                _ => store.list(ENCODED_RECORDS).await.is_ok_and(|records| !records.is_empty()),
+                _ => has(ENCODED_RECORDS).await || !self.members().is_empty() && has(SNAPSHOT_HISTORY).await,
             };
             if is_affected && store.list(&prefix).stream().next().await.is_none() {
                 return Err(Error::invalid_input(format!(

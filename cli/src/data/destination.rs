@@ -50,6 +50,7 @@ pub(crate) async fn refuse_uncombined(stack: &Stack) -> Result<(), CliError> {
     if remaining.is_empty() || !stack.open_existing().await.is_err_and(is_new) {
         return Ok(());
     }
+    Box::pin(stack.check_new_prefixes()).await?;
     while let Some((_, member)) = remaining.pop() {
         let Ok(OpenStack { store, .. }) = member.open_as_member().await else {
             remaining.extend(member.members());

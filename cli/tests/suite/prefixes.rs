@@ -100,6 +100,26 @@ fn trial_restore_fills_no_divided_or_encrypted_prefix() {
 }
 
 #[test]
+fn combined_store_starts_in_no_prefix_of_a_saved_one() {
+    for layer in ["", "$secret"] {
+        let bucket = Bucket::start();
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "'s3://tests/data'" "{layer}"
+            stack mirror.toml "{{ home = 'staging', copies = ['s3://tests/data/inner'] }}"
+            stack parts.toml "{{ partitions = ['s3://tests/first', 's3://tests/data/inner'] }}""#
+        ));
+        let run = |script: &str| workspace.run(&format!("{}; {script}", bucket.shell_settings()));
+        run("$LH put a 1; $LH snapshot create backup").expect(0);
+        for command in
+            ["init mirror.toml", "--store mirror.toml put a 1", "init parts.toml", "maintain parts.toml"]
+        {
+            run(&format!("$LH {command}")).expect_error(2, "is inside of the store");
+        }
+        run("$LH snapshot create backup").expect(0);
+    }
+}
+
+#[test]
 fn restore_into_a_namespace_stops_no_outer_backup() {
     let other_key = "{ encrypt = { keys = [{ id = 'other', file = 'other-key' }] } }, $app";
     for (layers, code) in [
