@@ -16,7 +16,7 @@ use crate::{
     adopt::adopt_recovered,
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
-    layer_check, opened_stores, output,
+    layer_check, old_copy, opened_stores, output,
     pass_report::PassReport,
     progress::Progress,
     store::{StackArg, check_job},
@@ -128,6 +128,11 @@ pub(crate) async fn run(arguments: PartitionsArgs, url: Option<String>) -> Resul
             }
             if arguments.accept_table {
                 Box::pin(refuse_takeover(&stack, partitioned)).await?;
+                if layers.is_some() {
+                    // The replicas or the cold store of a partition can have its later values.
+                    let ages = Box::pin(old_copy::ages_of_leaders(&opened)).await;
+                    ages.into_iter().find(old_copy::is_old).transpose()?;
+                }
             }
             Box::pin(move_partitions(partitioned, arguments)).await?;
             if arguments.accept_table && !arguments.dry_run {

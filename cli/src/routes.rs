@@ -83,7 +83,8 @@ pub(crate) async fn run(arguments: RoutesArgs) -> Result<u8, CliError> {
     if is_clone == Some(true) {
         return Err(CliError::usage(
             "the old store is a clone, so nothing was moved; run `leasehold adopt` if its original is never used \
-             again, or `leasehold detach` to use both",
+             again, or `leasehold detach` to use both (for a backup from before a change of routes, see \"A clone \
+             is outdated\" in docs/runbook.md)",
         ));
     }
     let change = Box::pin(old.plan_route_change(&new, dry_run)).await?;

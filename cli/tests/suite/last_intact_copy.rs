@@ -308,3 +308,14 @@ fn plan_of_new_replicas_refuses_one_of_a_clone() {
         workspace.run("$LH mirror set-copies mixed.toml --dry-run").expect_error(2, "different clones");
     }
 }
+
+#[test]
+fn partition_with_a_later_replica_is_not_accepted() {
+    let workspace = workspace(
+        r#"stack inner.toml "{ home = 'data', copies = ['replica'] }"
+        stack stack.toml "{ partitions = ['inner.toml', 'other'] }"; $LH put a 1; $LH maintain
+        cp -a data image; $LH put a 2; $LH maintain; rm -r data; mv image data"#,
+    );
+    workspace.run("$LH partitions move --accept-table").expect_error(2, "mirror restore");
+    workspace.run("$LH mirror run inner.toml --accept-older-home; $LH partitions move --accept-table && $LH maintain").expect(0);
+}
