@@ -8,7 +8,10 @@ use std::{
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use leasehold_coordination::{IdSkip, SequenceRecord};
-use leasehold_core::{Bytes, Capability, Error, ErrorKind, Key, Result, Store, pair_lists, safety::Frame};
+use leasehold_core::{
+    Bytes, Capability, Error, ErrorKind, Key, Result, Store, pair_lists,
+    safety::{Frame, Membership},
+};
 use leasehold_log::backup::LogKey;
 
 use crate::{
@@ -78,10 +81,9 @@ impl RecordRestore<'_> {
                 if !self.concerns(namespace) || !is_saved(namespace) {
                     continue;
                 }
-                // Programs with other layers or keys could not read their raised records.
                 if value.is_none()
                     && (self.stats.is_opaque || !namespaces.contains(namespace))
-                    && (foreign.contains(namespace) || Frame::is_foreign(self.destination, &key).await?)
+                    && (foreign.contains(namespace) || Box::pin(self.is_foreign(&key)).await?)
                 {
                     foreign.insert(namespace.to_owned());
                     continue;
@@ -107,6 +109,14 @@ impl RecordRestore<'_> {
         let Some(key) = &self.unreadable else { return Ok(()) };
         let message = format!("{key:?} is damaged, so its ids were not raised; restore into a new store");
         Err(Error::new(ErrorKind::Corrupt, message).with_store(self.destination))
+    }
+
+    /// Returns `true` if the namespace of this stored record must receive no raised ones.
+    async fn is_foreign(&self, key: &Key) -> Result<bool> {
+        let Some(namespace) = SequenceRecord::namespace_shown_by(key) else { return Ok(true) };
+        // Programs with other layers or keys could not read them.
+        Ok(Frame::is_foreign(self.destination, key).await?
+            || Membership::is_in_follower(self.destination, namespace).await?)
     }
 
     /// Returns `true` if the restored keys can have ids of the sequences in `namespace`.

@@ -6,7 +6,7 @@ use futures_util::stream::TryStreamExt;
 use leasehold::{
     Entry, Key, Result, Store,
     coordination::{IdSkip, SequenceRecord},
-    safety::{Encoding, Frame, InternalFolder},
+    safety::{Encoding, Frame, InternalFolder, Membership},
 };
 
 use crate::data::stored_form::frame_of;
@@ -16,7 +16,7 @@ pub(super) struct Sequences {
     namespaces: BTreeMap<String, Vec<SequenceRecord>>,
     /// The first sequence that needs other layers or keys.
     first_encoded: Option<Key>,
-    /// Whether a namespace is left out, because one of its records needs these.
+    /// Whether a namespace is left out, because it needs these, or is part of a combined store.
     pub(super) has_foreign: bool,
 }
 
@@ -46,6 +46,11 @@ impl Sequences {
             }
         }
         sample.transpose()?;
+        for namespace in namespaces.keys() {
+            if Box::pin(Membership::is_in_follower(store, namespace)).await? {
+                foreign.insert(namespace.clone());
+            }
+        }
         namespaces.retain(|namespace, _| !foreign.contains(namespace));
         Ok(Self { namespaces, first_encoded, has_foreign: !foreign.is_empty() })
     }

@@ -193,6 +193,34 @@ impl Membership {
         Err(Error::invalid_input(message).with_store(store))
     }
 
+    /// Returns `true` if `namespace` is in an underlying store that allocates no ids, as a replica.
+    ///
+    /// A record that is written there would stop the jobs of its combined store.
+    ///
+    /// # Errors
+    /// The error of the store.
+    ///
+    /// # Cost
+    /// One read for each segment of `namespace`, which is empty or ends with a slash.
+    #[doc(hidden)]
+    pub async fn is_in_follower(store: &Store, namespace: &str) -> Result<bool> {
+        let follows = |member: Self| match member.role {
+            _ if !member.is_current() => false,
+            Role::Store(number) => number > 1 && member.kind() != Some(Kind::Route),
+            role => matches!(role, Role::Copy(_) | Role::Cold | Role::Region(_)),
+        };
+        for (slash, _) in namespace.match_indices('/') {
+            let Ok(inner) = store.namespace(&namespace[..slash]) else { break };
+            match Self::read(&inner).await.map(|member| member.is_some_and(follows)) {
+                Ok(true) => return Ok(true),
+                Err(error) if error.is_retryable() => return Err(error),
+                // The layers of `store` can hide the role. They also reject the other records then.
+                _ => {}
+            }
+        }
+        Ok(false)
+    }
+
     /// Returns the part of the store in the combined store.
     pub fn role(&self) -> &Role {
         &self.role
