@@ -111,7 +111,7 @@ impl Backup {
                 0 => "it is empty; check its URL, and run leasehold snapshot create".to_owned(),
                 others => format!(
                     "it has {} of other stores, or without an identity, or created with other layers or keys; \
-                     see leasehold snapshot list, and use --name for a read-only backup job",
+                     see leasehold snapshot list (after a recovery, create a snapshot; for a read-only job, add --name)",
                     output::count(others, "snapshot", "snapshots")
                 ),
             };

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, slice, time::Duration};
 use leasehold::{
     Key, Stack, Version,
     layers::{MirrorCheck, MirrorStore, MoveOptions, PartitionedStore, TierPassOptions, TieredStore},
+    safety::Identity,
 };
 use tokio::time;
 
@@ -29,8 +30,7 @@ pub(super) async fn divided(part: &mut Part, stack: &Stack) -> Result<(), CliErr
             "An underlying store is a clone, and may lack later writes".to_owned(),
             "see leasehold adopt --help",
         );
-    } else if stack.members().is_empty()
-        && stack.has_copy().await?
+    } else if Box::pin(is_clone(stack)).await?
         && !is_trial(&stack.below_all_layers().open_as_member().await?.store).await
     {
         part.warning(
@@ -56,6 +56,15 @@ pub(super) async fn divided(part: &mut Part, stack: &Stack) -> Result<(), CliErr
         );
     }
     Ok(())
+}
+
+/// Returns `true` for a clone that no deletion guard reports: a single store, or a namespace.
+async fn is_clone(stack: &Stack) -> leasehold::Result<bool> {
+    if stack.members().is_empty() {
+        return stack.has_copy().await;
+    }
+    Ok(!stack.key_prefix().is_empty()
+        && Identity::is_clone(&stack.open_as_member().await?.store).await.unwrap_or(false))
 }
 
 /// Checks that each stub has its cold value, and that the hot store is not an old clone.

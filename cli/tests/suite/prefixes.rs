@@ -120,6 +120,34 @@ fn combined_store_starts_in_no_prefix_of_a_saved_one() {
 }
 
 #[test]
+fn ids_are_not_raised_in_a_replica_below_the_store() {
+    for layers in ["", "$app"] {
+        let bucket = Bucket::start();
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{{ home = 'data', copies = ['s3://tests/replica'] }}" "{layers}""#
+        ));
+        let run = |script: &str| workspace.run(&format!("{}; {script}", bucket.shell_settings()));
+        run("$LH put a 1; $LH ids allocate a 5; $LH maintain; $LH snapshot create backup").expect(0);
+        for command in ["snapshot restore backup", "adopt"] {
+            run(&format!("$LH --store s3://tests {command}")).expect(0);
+            run("$LH maintain && $LH check").expect(0);
+        }
+    }
+}
+
+#[test]
+fn check_reports_a_namespace_that_awaits_its_adoption() {
+    let workspace = workspace(
+        r#"mirror="{ home = 'data', copies = ['replica'] }"; stack stack.toml "$mirror" "$app"
+        stack other.toml "$mirror" "{ namespace = { name = 'other' } }"
+        $LH put a 1; $LH snapshot create backup; $LH --store other.toml put a 1; $LH maintain; rm -r data"#,
+    );
+    workspace.run("$LH mirror restore other.toml").expect(4);
+    assert!(workspace.run("$LH maintain; $LH check").expect(1).stderr.contains("repeat ids"));
+    workspace.run("$LH adopt && $LH check").expect(0);
+}
+
+#[test]
 fn restore_into_a_namespace_stops_no_outer_backup() {
     let other_key = "{ encrypt = { keys = [{ id = 'other', file = 'other-key' }] } }, $app";
     for (layers, code) in [
