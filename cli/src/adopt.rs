@@ -29,7 +29,7 @@ pub(crate) use self::{
 };
 use self::{
     members::{accept_mixed_clones, refuse_empty, refuse_read_only, renew_clone_ids},
-    older::{check_ages, check_cold_values, sync_older},
+    older::{check_ages, check_cold_values, refuse_old_cold_store, sync_older},
     records::Records,
     shared::{check_shared, find_later_write, print_takeovers, record_cold_names},
 };
@@ -64,7 +64,7 @@ such as a cold store. Adopt it if it has replaced the original, as after a move 
 Stop all processes of the original first. To use both, see `leasehold detach`.
 
 The command refuses to take over a shared store while the previous original exists. After a move, \
-rename or remove the old directory first, or use --force.
+rename the old directory first, or use --force. Keep it until `leasehold check` succeeds.
 
 Afterwards, the stores in the stack file refuse all other clones of each other. So you can also \
 adopt a clone of all stores of a tiered store or a mirror, and continue to use the original.
@@ -144,6 +144,9 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
     };
     let is_older = Box::pin(check_ages(&opened, &logs, accept_older)).await?;
     let shared = Box::pin(check_shared(&stack, may_take_over)).await?;
+    if !accept_older && !shared.is_empty() {
+        Box::pin(refuse_old_cold_store(&opened)).await?;
+    }
     if !logs.is_empty() && !force {
         Box::pin(check_may_take_blocks(&stack)).await?;
         // An original that is not found may have moved, or may be on another machine.
@@ -205,7 +208,7 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
             adoption.end().await?;
         }
         for tiered in &opened.tiered {
-            Box::pin(check_cold_values(tiered, accept_older)).await?;
+            Box::pin(check_cold_values(tiered)).await?;
         }
         raised?;
         skip_ids.warn_of_other_namespaces(&stack).await;

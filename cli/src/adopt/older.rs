@@ -58,10 +58,26 @@ pub(super) async fn sync_older(stack: &Stack, skip_ids: SkipIds) -> Result<(), C
     Box::pin(skip_ids.raise_above_kept(stack, &opened)).await.and(synced)
 }
 
+/// Refuses a cold store that lacks values, before a takeover locks out the one that has them.
+pub(super) async fn refuse_old_cold_store(opened: &OpenStack) -> Result<(), CliError> {
+    for tiered in &opened.tiered {
+        // A cloned hot store can be compared only after its adoption.
+        let Ok(pass) = tiered.run_with(TierPassOptions::default().dry_run(true)).await else { continue };
+        if pass.stats.missing > 0 {
+            return Err(CliError::usage(format!(
+                "the cold store lacks {}, so nothing was changed; keep the previous one, stop its timers, and copy \
+                 it again (if it is lost, use --accept-older)",
+                output::values(pass.stats.missing)
+            )));
+        }
+    }
+    Ok(())
+}
+
 /// Warns of cold values that the adopted hot store lacks, as an incomplete copy does.
 ///
-/// Fails if it `is_older`, and a later run has deleted cold values that it still refers to.
-pub(super) async fn check_cold_values(tiered: &TieredStore, is_older: bool) -> Result<(), CliError> {
+/// Fails if it refers to missing ones, because one of the two stores is older than the other.
+pub(super) async fn check_cold_values(tiered: &TieredStore) -> Result<(), CliError> {
     let stats = tiered.run_with(TierPassOptions::default().dry_run(true)).await?.stats;
     if stats.kept + stats.swept > 0 {
         output::print_error(&format!(
@@ -71,13 +87,13 @@ pub(super) async fn check_cold_values(tiered: &TieredStore, is_older: bool) -> R
         ));
     }
     match stats.missing {
-        _ if !is_older => Ok(()),
         0 => Ok(()),
         missing => Err(CliError::new(
             EXIT_FAILED,
             format!(
-                "the store was adopted, but the cold store lacks {}; run `leasehold tier recover` for the later \
-                 values, or restore the keys that `leasehold check` names, and run this command again",
+                "the store was adopted, but the cold store lacks {}; if that store is a clone, copy its original \
+                 again; otherwise run `leasehold tier recover` for the later values, or restore the keys that \
+                 `leasehold check` names, and run this command again",
                 output::values(missing)
             ),
         )),

@@ -161,7 +161,7 @@ impl Shared {
             Previous::Named(previous) if is_wholly_lost(previous, &own).await => return Ok(()),
             Previous::Named(previous) => (
                 format!("is shared with {previous}, which still exists or cannot be checked"),
-                "rename or remove the previous store first, or use --force",
+                "rename the previous store first, or use --force, and keep it until `leasehold check` succeeds",
             ),
             Previous::Unknown => {
                 ("is not known to be a clone, unlike another store of the stack".to_owned(), "use --force")

@@ -319,3 +319,18 @@ fn partition_with_a_later_replica_is_not_accepted() {
     workspace.run("$LH partitions move --accept-table").expect_error(2, "mirror restore");
     workspace.run("$LH mirror run inner.toml --accept-older-home; $LH partitions move --accept-table && $LH maintain").expect(0);
 }
+
+#[test]
+fn outdated_clone_of_a_cold_store_is_not_adopted() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ hot = 'data', cold = 'first', min-idle = '0s', min-bytes = '2KiB' }"
+        sed s/first/second/ stack.toml > moved.toml; seq 2000 > value; $LH put a @value; $LH maintain
+        $LH put b @value; cp -a first second; $LH maintain"#,
+    );
+    workspace.run("$LH adopt moved.toml").expect_error(2, "keep it until");
+    for command in ["$LH adopt moved.toml --force --dry-run", "mv first away; $LH adopt moved.toml"] {
+        workspace.run(command).expect_error(2, "the cold store lacks 1 value");
+    }
+    workspace.run("rm -r second; cp -a away second; $LH adopt moved.toml").expect(0);
+    workspace.run("$LH --store moved.toml get b | cmp - value").expect(0);
+}
