@@ -58,7 +58,7 @@ impl SetCopiesArgs {
         output::print_line("stop copying to all other stores, and leave their values in place")?;
         output::print_note(&format!(
             "this changes the replicas of {}; restart all its programs and jobs with this stack file afterwards, \
-             because a file with a removed replica is refused",
+             because they copy nothing to a replica that their file lacks",
             home.store
         ));
         if self.dry_run {

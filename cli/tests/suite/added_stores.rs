@@ -88,13 +88,18 @@ fn read_only_command_combines_no_store_with_values() {
 }
 
 #[test]
-fn file_with_a_removed_replica_names_the_way_back() {
+fn removed_replica_stops_no_program_of_the_primary() {
     let workspace = workspace(
         r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a 1; $LH maintain
         sed s/replica/other/ stack.toml > staging.toml"#,
     );
     assert!(workspace.run("$LH mirror set-copies staging.toml").expect(0).stderr.contains("/data; restart"));
-    workspace.run("$LH get a").expect_error(2, "has removed this replica");
+    assert_eq!(workspace.run("$LH put a 2 >&2 && $LH get a").expect(0).stdout, "2");
+    assert_eq!(workspace.run("$LH --store replica get a").expect(0).stdout, "1");
+    for job in ["maintain", "check"] {
+        assert!(workspace.run(&format!("$LH {job}")).expect(4).stderr.contains("has removed this replica"));
+    }
+    workspace.run("$LH snapshot create backup").expect(0);
     workspace.run("$LH mirror set-copies; $LH check --read").expect(0);
 }
 
@@ -133,4 +138,15 @@ fn image_of_a_partition_that_has_just_joined_is_refused() {
     );
     workspace.run("$LH partitions status").expect(2);
     workspace.run("$LH snapshot create backup").expect(2);
+}
+
+#[test]
+fn worker_on_a_replica_stops_no_sync() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; seq 3 | $LH log append jobs; $LH maintain"#,
+    );
+    workspace
+        .run("$LH --store replica log consume jobs --group g --until-empty -- true")
+        .expect_error(2, "is a replica");
+    workspace.run("$LH maintain").expect(0);
 }

@@ -78,8 +78,8 @@ pub(crate) async fn agree(members: &[Member<'_>], settings: &str) -> Result<Rese
 /// already.
 ///
 /// Also returns the underlying stores. A store that has failed is checked before its first call.
-/// Until that succeeds, its calls fail. A replica of a mirror that has joined other stores counts
-/// as failed, because the primary needs none of its values.
+/// Until that succeeds, its calls fail. A replica that was removed, or has joined other stores,
+/// counts as failed, because the primary needs none of its values.
 pub(crate) async fn agree_with_available(
     members: &[Member<'_>],
     settings: &str,

@@ -133,14 +133,6 @@ impl Record {
             );
             return Err(Error::invalid_input(message).with_store(member.store));
         }
-        if other.role == Role::Home
-            && other.origin() == self.origin()
-            && other.generation() > self.generation()
-        {
-            let message = "the primary has removed this replica, or the replica is an old copy; use the current stack \
-                           file (only if the programs are refused, too, run `leasehold mirror set-copies` with theirs)";
-            return Err(Error::invalid_input(message).with_store(member.store));
-        }
         if other.id != self.id {
             let message = format!(
                 "the stores used as {} and as {} do not belong together; check all URLs, and that all file \
@@ -175,11 +167,15 @@ impl Record {
         Err(Error::invalid_input(message).with_refusal(Refusal::Foreign).with_store(store))
     }
 
-    /// Checks that `copy`, which has this record, has not joined other stores than `home`.
+    /// Checks that `copy`, which has this record, is still a replica of `home`.
     pub(super) fn check_follows(&self, copy: &Store, home: &Self) -> Result<()> {
-        // With a lower generation, the primary has removed the replica, so the caller's list is
-        // outdated.
-        if self.origin() == home.origin() && self.generation() <= home.generation() {
+        if self.origin() == home.origin() && self.generation() < home.generation() {
+            let message = "the primary has removed this replica, or the replica is an old copy, so nothing is copied to \
+                           it; use the current stack file (only if this is the current one, run `leasehold mirror \
+                           set-copies` with it)";
+            return Err(Error::invalid_input(message).with_store(copy));
+        }
+        if self.origin() == home.origin() && self.generation() == home.generation() {
             return self.check_clone(copy, home);
         }
         let message = format!(
