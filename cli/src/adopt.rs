@@ -29,7 +29,7 @@ pub(crate) use self::{
 };
 use self::{
     members::{accept_mixed_clones, refuse_empty, refuse_read_only, renew_clone_ids},
-    older::{check_ages, check_cold_values, refuse_old_cold_store, sync_older},
+    older::{check_ages, check_cold_values, refuse_outdated_clone, sync_older},
     records::Records,
     shared::{check_shared, find_later_write, print_takeovers, record_cold_names},
 };
@@ -144,9 +144,6 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
     };
     let is_older = Box::pin(check_ages(&opened, &logs, accept_older)).await?;
     let shared = Box::pin(check_shared(&stack, may_take_over)).await?;
-    if !accept_older && !shared.is_empty() {
-        Box::pin(refuse_old_cold_store(&opened)).await?;
-    }
     if !logs.is_empty() && !force {
         Box::pin(check_may_take_blocks(&stack)).await?;
         // An original that is not found may have moved, or may be on another machine.
@@ -164,6 +161,9 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
         Some(refusal) if !accept_older => return Err(refusal),
         refusal => refusal.is_some(),
     };
+    if !accept_older && !shared.is_empty() {
+        Box::pin(refuse_outdated_clone(&stack, &opened)).await?;
+    }
     if has_clone && Box::pin(has_original(&stack)).await {
         output::print_note(
             "the original still exists; if this store replaces it, rename it, so that no old program or backup job \

@@ -1,5 +1,7 @@
 //! Finds the clones in a stack, and protects the stores that they share with their originals.
 
+mod later_writes;
+
 use std::{path::Path, pin::pin, time::Duration};
 
 use futures_util::future::{Either, join_all, select};
@@ -19,7 +21,7 @@ use super::{
 };
 
 /// The time for which the start of a process waits for the records of clones on a server.
-const MAX_SERVER_WAIT: Duration = Duration::from_secs(3);
+pub(super) const MAX_SERVER_WAIT: Duration = Duration::from_secs(3);
 
 /// A store whose original still exists on this machine, or at the same service.
 struct Cloned {
@@ -233,7 +235,11 @@ impl Stack {
     }
 
     /// Returns the result of a `read` of this store, or a timeout if a server exceeds the `limit`.
-    async fn within<T>(&self, limit: Option<Duration>, read: impl Future<Output = Result<T>>) -> Result<T> {
+    pub(super) async fn within<T>(
+        &self,
+        limit: Option<Duration>,
+        read: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
         let is_on_server = !matches!(&self.source, Source::Url(url) if is_local(url));
         let Some(limit) = limit.filter(|_| is_on_server) else { return read.await };
         match select(pin!(read), SystemClock.sleep(limit)).await {
@@ -375,25 +381,4 @@ fn is_bucket(url: &str) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn recorded_name_selects_no_other_server() {
-        let stack = Stack::from_url("s3://clone/a?region=x&endpoint=http://own").unwrap();
-        let url = |name: &str| stack.url_of_original(name, "s3://clone/a?endpoint=http://own");
-        assert_eq!(
-            url("s3://live/b?endpoint=http://own").unwrap(),
-            "s3://live/b?region=x&endpoint=http://own"
-        );
-        assert_eq!(
-            url("s3://live/a b?endpoint=http://own").unwrap(),
-            "s3://live/a b?region=x&endpoint=http://own"
-        );
-        for name in
-            ["s3://live?endpoint=http://other", "s3://live", "etcd://a?endpoint=http://own", "fs:/live"]
-        {
-            assert_eq!(url(name), None, "{name}");
-        }
-    }
-}
+mod tests;

@@ -58,11 +58,20 @@ pub(super) async fn sync_older(stack: &Stack, skip_ids: SkipIds) -> Result<(), C
     Box::pin(skip_ids.raise_above_kept(stack, &opened)).await.and(synced)
 }
 
-/// Refuses a cold store that lacks values, before a takeover locks out the one that has them.
-pub(super) async fn refuse_old_cold_store(opened: &OpenStack) -> Result<(), CliError> {
+/// Refuses a clone that lacks values, before a takeover locks out the store that has them.
+pub(super) async fn refuse_outdated_clone(stack: &Stack, opened: &OpenStack) -> Result<(), CliError> {
+    if let Some((original, key)) = Box::pin(stack.find_later_write_of_original()).await? {
+        return Err(CliError::usage(format!(
+            "the clone of {original} lacks later writes, such as one of {key:?}, so nothing was changed; stop the \
+             programs, and copy the original to a new place (to give up these writes, use --accept-older)"
+        )));
+    }
     for tiered in &opened.tiered {
-        // A cloned hot store can be compared only after its adoption.
-        let Ok(pass) = tiered.run_with(TierPassOptions::default().dry_run(true)).await else { continue };
+        let pass = match tiered.run_with(TierPassOptions::default().dry_run(true)).await {
+            // A cloned hot store can be compared only after its adoption.
+            Err(error) if Refusal::of(&error).is_some() => continue,
+            pass => pass?,
+        };
         if pass.stats.missing > 0 {
             return Err(CliError::usage(format!(
                 "the cold store lacks {}, so nothing was changed; keep the previous one, stop its timers, and copy \
@@ -91,9 +100,10 @@ pub(super) async fn check_cold_values(tiered: &TieredStore) -> Result<(), CliErr
         missing => Err(CliError::new(
             EXIT_FAILED,
             format!(
-                "the store was adopted, but the cold store lacks {}; if that store is a clone, copy its original \
-                 again; otherwise run `leasehold tier recover` for the later values, or restore the keys that \
-                 `leasehold check` names, and run this command again",
+                "the store was adopted, but the cold store lacks {}; if that store is a clone, stop all timers, \
+                 and add the missing files of its original, without replacing any; otherwise run `leasehold tier \
+                 recover` for the later values, or restore the keys that `leasehold check` names, and run this command \
+                 again",
                 output::values(missing)
             ),
         )),

@@ -73,6 +73,7 @@ mod other_layers;
 mod outage_table;
 #[cfg(all(feature = "etcd", feature = "postgres", target_os = "linux"))]
 mod outages;
+mod outdated_clones;
 mod outdated_stores;
 mod overlapping_backups;
 mod partial_clones;
