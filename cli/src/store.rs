@@ -138,6 +138,7 @@ pub(crate) async fn create_in_empty_directories(stack: &Stack) -> Result<Store, 
 /// Refuses to fill a new store inside of another one, whose syncs and snapshots would change.
 pub(crate) async fn refuse_nesting(stack: &Stack) -> Result<(), CliError> {
     paths::refuse_nested_path(stack)?;
+    Box::pin(stack.check_outer_migrations()).await?;
     Ok(Box::pin(stack.check_new_prefixes()).await?)
 }
 
@@ -179,6 +180,7 @@ pub(crate) async fn create(stack: &Stack) -> Result<Store, CliError> {
 
 /// Refuses the stack of a job if the programs use other stores or layers.
 pub(crate) async fn check_job(stack: &Stack) -> Result<(), CliError> {
+    Box::pin(stack.check_outer_migrations()).await?;
     Box::pin(refuse_cloned_follower(stack)).await?;
     Ok(Box::pin(stack.check_layers()).await?)
 }
@@ -240,9 +242,10 @@ pub(crate) async fn is_trial(store: &Store) -> bool {
         })
 }
 
-/// Returns `true` for the old store of a migration or of a change of routes.
+/// Returns `true` for the old store of a migration or of a change of routes, and its prefixes.
 pub(crate) async fn is_replaced(stack: &Stack) -> bool {
     matches!(Box::pin(find_membership(stack)).await, Ok((_, Some(member))) if member.is_replaced())
+        || Box::pin(stack.check_outer_migrations()).await.is_err()
 }
 
 /// Refuses a replica for a command that assigns ids or positions. Its primary assigns them, too.

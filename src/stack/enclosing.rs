@@ -1,20 +1,20 @@
 //! Finds the role of a store of which a stack names only a prefix.
 
-use futures_util::StreamExt;
+use futures_util::{FutureExt, StreamExt, TryFutureExt, future::try_join_all};
 use leasehold_core::{
-    Error, ErrorKind, Prefix, Result, Store,
+    BoxFuture, Error, ErrorKind, Prefix, Result, Store,
     safety::{Frame, Membership, MissingKey, Role, SNAPSHOT_HISTORY},
     store_url::StoreUrl,
 };
 
-use super::{OpenStack, Stack, settings::LayerSettings, source::Source};
+use super::{OpenStack, Stack, clones::MAX_SERVER_WAIT, settings::LayerSettings, source::Source};
 
 /// The folder in which `maintain` and snapshots write records through `encrypt` or `verify`.
 const ENCODED_RECORDS: &str = "_leasehold/encoded/";
 
 impl Stack {
     /// Refuses a namespace or a prefix in a store that was replaced, or that has only some of its
-    /// keys.
+    /// keys. Also refuses an underlying store [in a replaced one](Self::check_outer_migrations).
     ///
     /// It ignores an outer store that cannot be read. A client can have access to only its prefix.
     ///
@@ -41,7 +41,50 @@ impl Stack {
                 )));
             }
         }
-        Ok(())
+        self.check_outer_migrations_of_members().await
+    }
+
+    /// Refuses a stack with a namespace or a prefix of a replaced store, at any depth.
+    ///
+    /// It ignores an outer store that cannot be read.
+    ///
+    /// # Errors
+    /// Returns [`InvalidInput`](ErrorKind::InvalidInput) for such a stack.
+    #[doc(hidden)]
+    pub async fn check_outer_migrations(&self) -> Result<()> {
+        let namespaces = Some(self.key_prefix()).filter(|prefix| !prefix.is_empty());
+        let below = namespaces.map(|prefix| (self.below_all_layers(), prefix));
+        for (outer, prefix) in below.into_iter().chain(self.enclosing()) {
+            let read = async {
+                let store = outer.clone().without_writes().open_as_member().await?.store;
+                Ok(Membership::read_outermost(&store).await?.filter(Membership::is_replaced).map(|_| store))
+            };
+            // The command may not need a replica or a block store that is down.
+            if let Ok(Some(store)) = outer.within(Some(MAX_SERVER_WAIT), read).await {
+                return Err(Error::invalid_input(format!(
+                    "{store} was migrated, so the new store would lack later writes to its prefix {:?}; use that prefix \
+                     of the new store (to use an old store again, see --release in `leasehold migrate --help`)",
+                    prefix.trim_end_matches('/')
+                )));
+            }
+        }
+        self.check_outer_migrations_of_members().await
+    }
+
+    /// Returns this stack, which refuses writes if [that check](Self::check_outer_migrations) fails.
+    #[doc(hidden)]
+    pub async fn following_outer_migrations(mut self) -> Self {
+        if let Err(error) = Box::pin(self.check_outer_migrations()).await {
+            self.refuse_writes(error.kind(), error.message());
+        }
+        self
+    }
+
+    fn check_outer_migrations_of_members(&self) -> BoxFuture<'_, Result<()>> {
+        // The old store of a migration receives no values.
+        let members =
+            self.source.members().into_iter().skip(matches!(self.source, Source::Migration(_)).into());
+        try_join_all(members.map(Self::check_outer_migrations)).map_ok(drop).boxed()
     }
 
     /// Refuses an empty prefix of a bucket that is mirrored, divided, encrypted or verified.
@@ -55,13 +98,13 @@ impl Stack {
         let enclosing = self.with_descendants().into_iter().flat_map(|it| it.below_all_layers().enclosing());
         for (outer, prefix) in Vec::from_iter(enclosing) {
             let Ok(OpenStack { store, .. }) = outer.without_writes().open_as_member().await else { continue };
-            let has = async |prefix| store.list(prefix).await.is_ok_and(|records| !records.is_empty());
+            let is_saved = async { store.list(SNAPSHOT_HISTORY).await.is_ok_and(|it| !it.is_empty()) };
             let is_affected = match Membership::read(&store).await {
                 Ok(Some(member)) if member.is_current() => {
                     matches!(member.role(), Role::Home | Role::Copy(_) | Role::Region(_))
                         || lacks_keys(&member, &Prefix::new(prefix.as_str())?)
                 }
-                _ => has(ENCODED_RECORDS).await || !self.members().is_empty() && has(SNAPSHOT_HISTORY).await,
+                _ => has_encoded_records(&store).await || !self.members().is_empty() && is_saved.await,
             };
             if is_affected && store.list(&prefix).stream().next().await.is_none() {
                 return Err(Error::invalid_input(format!(
@@ -137,6 +180,12 @@ impl Stack {
     }
 }
 
+/// Returns `true` if jobs use `store` through further layers. Those of a server do not count.
+async fn has_encoded_records(store: &Store) -> bool {
+    let Some(Ok(record)) = store.list(ENCODED_RECORDS).stream().next().await else { return false };
+    Frame::is_foreign(store, &record.key).await.unwrap_or(true)
+}
+
 /// Returns whether `store` can read the record of its backup job, or `None` if none is found.
 async fn has_layers_of_backup(store: &Store) -> Option<bool> {
     let record = match store.get(SNAPSHOT_HISTORY).await {
@@ -162,7 +211,7 @@ fn lacks_keys(member: &Membership, prefix: &Prefix) -> bool {
 /// Returns `url` without one or more segments of its prefix, each with these segments.
 fn enclosing_urls(url: &str) -> Vec<(String, String)> {
     let segments_of_bucket = match StoreUrl(url).scheme() {
-        Some("s3" | "gs" | "az" | "etcd") => 0,
+        Some("s3" | "gs" | "az" | "etcd" | "leasehold") => 0,
         Some("r2") => 1,
         _ => return Vec::new(),
     };

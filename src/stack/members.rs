@@ -126,7 +126,7 @@ pub(super) async fn open_members(
         let opened = match attempt {
             Ok(opened) => opened,
             Err(error) if is_known || error.kind() != ErrorKind::StoreNotFound => {
-                let mut opened = member.build().await?.over(deferred(member, stack, &role));
+                let mut opened = member.build().await?.over_member(deferred(member, stack, &role));
                 if !matches!(member.source, Source::Url(_)) {
                     let message = format!(
                         "an underlying store ({role}) is itself combined, and cannot be opened; check that its stores are \

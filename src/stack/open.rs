@@ -65,6 +65,11 @@ impl BuiltLayers {
 }
 
 impl Stack {
+    /// Returns `true` if all stores are new and private, so that none can have a role.
+    fn is_in_memory(&self) -> bool {
+        self.stores().iter().all(|url| *url == "mem:")
+    }
+
     pub(super) fn build(&self) -> BoxFuture<'_, Result<BuiltStack<'_>>> {
         Box::pin(async move {
             let mut members = Vec::new();
@@ -87,13 +92,14 @@ impl<'a> BuiltStack<'a> {
     /// Opens the stack as part of a combined store.
     pub(super) fn open(self, if_missing: IfMissing) -> BoxFuture<'a, Result<OpenStack>> {
         Box::pin(async move {
-            Ok(open_source(self.stack, self.members, if_missing).await?.add_layers(self.layers))
+            let source = open_source(self.stack, self.members, if_missing).await?;
+            Ok(source.add_layers_of_member(self.stack, self.layers))
         })
     }
 
     /// Opens the stack for a program. If it is part of a combined store, its role applies.
     pub(super) async fn open_alone(self, if_missing: IfMissing) -> Result<OpenStack> {
-        if self.stack.stores().iter().all(|url| *url == "mem:") {
+        if self.stack.is_in_memory() {
             return self.open(if_missing).await;
         }
         let checks = RoleChecks::new(!self.members.is_empty());
@@ -111,6 +117,11 @@ impl<'a> BuiltStack<'a> {
     /// Adds the layers to `store`, which takes the place of the store of this stack.
     pub(super) fn over(self, store: Store) -> OpenStack {
         OpenStack::single(store).add_layers(self.layers)
+    }
+
+    /// Works like [`over`](Self::over), with the checks of [`open`](Self::open).
+    pub(super) fn over_member(self, store: Store) -> OpenStack {
+        OpenStack::single(store).add_layers_of_member(self.stack, self.layers)
     }
 }
 
@@ -249,6 +260,16 @@ impl OpenStack {
     fn single(store: Store) -> Self {
         let levels = vec![Level::new(store.to_string(), &store, [])];
         Self::new(store, levels)
+    }
+
+    /// Adds the `layers` of `stack`. A combined store cannot see the role around a namespace.
+    fn add_layers_of_member(mut self, stack: &Stack, layers: BuiltLayers) -> Self {
+        if stack.key_prefix().is_empty() || stack.is_in_memory() {
+            return self.add_layers(layers);
+        }
+        let checks = RoleChecks::of_outer_store(!stack.members().is_empty());
+        self.store = checks.add_above_layers(self.store);
+        self.add_layers(layers.with_checks_below_namespaces(stack, &checks))
     }
 
     fn add_layers(mut self, layers: BuiltLayers) -> Self {

@@ -14,7 +14,7 @@ use std::{
 
 use futures_util::stream::{StreamExt, TryStreamExt};
 use leasehold_core::{
-    Error, ErrorKind, Key, Result, Store,
+    Error, ErrorKind, Key, Prefix, Result, Store,
     safety::{InternalFolder, KeyId, Membership},
 };
 
@@ -264,13 +264,25 @@ impl Stack {
     /// Also the errors of [`open_existing`](Self::open_existing).
     #[doc(hidden)]
     pub async fn check_is_whole(&self) -> Result<()> {
-        match self.memberships().await?.iter().find(|(_, member)| !member.has_all_values()) {
-            None => Ok(()),
-            Some((store, member)) => {
+        for (store, member) in self.memberships().await? {
+            if !member.has_all_values() && !self.is_namespace_within(&store, &member).await? {
                 let message = format!("the store is {member}; use the stack file that the programs use");
-                Err(Error::invalid_input(message).with_store(store))
+                return Err(Error::invalid_input(message).with_store(&store));
             }
         }
+        Box::pin(self.check_outer_migrations()).await
+    }
+
+    /// Returns `true` for a namespace with values, if a route leaves all its keys in `store`.
+    ///
+    /// A repository or a block store can be older than the route around it.
+    async fn is_namespace_within(&self, store: &Store, member: &Membership) -> Result<bool> {
+        let prefix = self.key_prefix();
+        Ok(!prefix.is_empty()
+            && !self.has_atomic()
+            && member.unfinished_command().is_none()
+            && member.has_all_of(&Prefix::new(prefix.as_str())?)
+            && store.list(prefix).stream().try_next().await?.is_some())
     }
 
     /// Returns the roles that the store has below the layers of this stack, and above them.

@@ -3,7 +3,7 @@
 use leasehold_core::{Error, Result, Store, store_url::StoreUrl};
 use leasehold_remote::{Remote, Routing};
 
-use super::{parameters::Parameters, servers::servers};
+use super::{RoleChecks, parameters::Parameters, servers::servers};
 
 /// The variable with the access token.
 const TOKEN: &str = "LEASEHOLD_ACCESS_TOKEN";
@@ -47,6 +47,8 @@ pub(super) async fn open(url: StoreUrl<'_>) -> Result<Store> {
         builder = builder.token(token);
     }
     let store = Store::new(builder.await?);
-    let namespace = url.path().trim_end_matches('/');
-    if namespace.is_empty() { Ok(store) } else { store.namespace(namespace) }
+    let (namespace, checks) = (url.path().trim_end_matches('/'), RoleChecks::of_outer_store(false));
+    namespace
+        .split_terminator('/')
+        .try_fold(store, |outer, name| checks.add_above_layers(outer).namespace(name))
 }

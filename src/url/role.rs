@@ -68,11 +68,19 @@ pub(crate) struct RoleChecks {
     is_ended: Arc<AtomicBool>,
     /// The store combines others. If one of them fails, the keys of the others must stay writable.
     is_combined: bool,
+    /// The caller uses a namespace of the store, whose stubs and tombstones are its own.
+    is_outer: bool,
 }
 
 impl RoleChecks {
     pub(crate) fn new(is_combined: bool) -> Self {
-        Self { is_ended: Arc::default(), is_combined }
+        Self { is_ended: Arc::default(), is_combined, is_outer: false }
+    }
+
+    /// Returns checks for the store around a namespace. They only refuse what a migration forbids.
+    #[cfg(any(feature = "stack", feature = "remote"))]
+    pub(crate) fn of_outer_store(is_combined: bool) -> Self {
+        Self { is_outer: true, ..Self::new(is_combined) }
     }
 
     /// Adds the checks to `store`.
@@ -81,8 +89,8 @@ impl RoleChecks {
         self.add(store, Some(atomic))
     }
 
-    /// Adds the checks a second time, above the layers of a stack.
-    #[cfg(feature = "stack")]
+    /// Works like [`add_to`](Self::add_to), but without the guard of the layer `Atomic`.
+    #[cfg(any(feature = "stack", feature = "remote"))]
     pub(crate) fn add_above_layers(&self, store: Store) -> Store {
         self.add(store, None)
     }
@@ -98,6 +106,7 @@ impl RoleChecks {
             part: OnceLock::new(),
             is_ended: self.is_ended.clone(),
             is_combined: self.is_combined,
+            is_outer: self.is_outer,
         };
         Store::new(RoleAdapter(Arc::new(member))).with_environment(store.environment().clone())
     }
@@ -118,6 +127,7 @@ struct Member {
     atomic: Option<AtomicGuard>,
     is_ended: Arc<AtomicBool>,
     is_combined: bool,
+    is_outer: bool,
 }
 
 impl Member {
@@ -129,6 +139,13 @@ impl Member {
             return Ok(*role);
         }
         let role = match Box::pin(Membership::read_outermost(&self.store)).await {
+            Ok(membership) if self.is_outer => {
+                self.restrict_writes(membership.as_ref());
+                if membership.is_some_and(|it| it.is_current()) {
+                    Box::pin(self.read_enclosing()).await?;
+                }
+                Effect::Plain
+            }
             // This state ends with the recovery, so it is read again.
             Ok(Some(membership)) if Box::pin(self.is_recovering(&membership)).await? => {
                 if membership.kind() == Some(Kind::Route) && self.part.set(membership).is_ok() {
@@ -171,10 +188,15 @@ impl Member {
             Err(_) if self.is_combined => None,
             read => read?,
         };
-        if let Some(effect @ (Effect::Old | Effect::Unfilled)) = enclosing.as_ref().map(Effect::of) {
+        self.restrict_writes(enclosing.as_ref());
+        Ok(enclosing)
+    }
+
+    /// Lets a role in a migration decide about writes, without an effect on reads.
+    fn restrict_writes(&self, membership: Option<&Membership>) {
+        if let Some(effect @ (Effect::Old | Effect::Unfilled)) = membership.map(Effect::of) {
             self.enclosing.get_or_init(|| effect);
         }
-        Ok(enclosing)
     }
 
     /// Returns `true` if a new hot store or primary still lacks values of the lost one, and during
@@ -235,7 +257,8 @@ impl Member {
     ///
     /// `relies_on_absence` is set if the operation would start a missing key again, as a counter.
     async fn check_write(&self, operation: &'static str, key: &Key, relies_on_absence: bool) -> Result<()> {
-        if key.starts_with(FOLDER) {
+        // These records end a role, or move an inner store away.
+        if key.starts_with(FOLDER) || self.is_outer && InternalFolder::Leasehold.contains(key) {
             return Ok(());
         }
         let (role, access) = match self.guard_of(key) {

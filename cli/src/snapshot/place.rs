@@ -57,7 +57,9 @@ fn is_below_prefix(inner: &str, outer: &str) -> bool {
         let endpoint = url.parameters().find(|(name, _)| *name == "endpoint");
         ((url.scheme(), url.hosts(), endpoint), Path::new(url.path().trim_matches('/')))
     });
-    matches!(inner.0.0, Some("s3" | "r2" | "gs" | "az")) && inner.0 == outer.0 && inner.1.starts_with(outer.1)
+    matches!(inner.0.0, Some("s3" | "r2" | "gs" | "az" | "etcd" | "leasehold"))
+        && inner.0 == outer.0
+        && inner.1.starts_with(outer.1)
 }
 
 #[cfg(test)]

@@ -75,6 +75,7 @@ mod outage_table;
 mod outages;
 mod outdated_clones;
 mod outdated_stores;
+mod outer_stores;
 mod overlapping_backups;
 mod partial_clones;
 mod partitions;

@@ -21,7 +21,6 @@ use leasehold_core::{
 pub use layout::{BlockStores, Placement};
 pub(crate) use layout::{Layout, Member};
 pub use opener::Opener;
-pub(crate) use opener::check_is_whole;
 
 use crate::{record, retry::retry, settings::Settings};
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use leasehold_core::{
-    BoxFuture, Capability, Error, Result, Store,
+    BoxFuture, Capability, Error, ErrorKind, Result, Store,
     safety::{Membership, StoreId},
 };
 
@@ -15,6 +15,7 @@ use super::Member;
 use crate::{retry::retry, segment::MAX_SEGMENT_BYTES};
 
 type Open = dyn Fn(String) -> BoxFuture<'static, Result<Store>> + Send + Sync;
+type CheckRole = fn(String) -> BoxFuture<'static, Result<()>>;
 
 /// The way in which this process opens the [block stores](crate::BlockStores) of logs.
 ///
@@ -22,6 +23,7 @@ type Open = dyn Fn(String) -> BoxFuture<'static, Result<Store>> + Send + Sync;
 #[derive(Clone, Default)]
 pub struct Opener {
     open: Option<Arc<Open>>,
+    check_role: Option<CheckRole>,
     opened: Arc<Mutex<HashMap<String, Store>>>,
 }
 
@@ -35,7 +37,16 @@ impl Opener {
     where
         F: Future<Output = Result<Store>> + Send + 'static,
     {
-        Self { open: Some(Arc::new(move |address| Box::pin(open(address)))), opened: Arc::default() }
+        Self { open: Some(Arc::new(move |address| Box::pin(open(address)))), ..Self::default() }
+    }
+
+    /// Sets a function that refuses the address of a store that was migrated or combined.
+    ///
+    /// The log itself sees no role below the layers of a block store, or around its prefix.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn checking_roles(self, check: CheckRole) -> Self {
+        Self { check_role: Some(check), ..self }
     }
 
     /// Fails for the default, which opens no store.
@@ -68,7 +79,7 @@ impl Opener {
         store.require(Capability::Linearizable)?;
         let problem = if store.capabilities().limits().max_value_bytes < MAX_SEGMENT_BYTES {
             "does not accept values of 64 MiB"
-        } else if check_is_whole(&store).await.is_err() {
+        } else if self.check_is_whole(address, &store).await.is_err() {
             "is part of a combined store, which can move or delete its values"
         } else {
             let id = retry(home, || StoreId::ensure(&store)).await?;
@@ -81,6 +92,23 @@ impl Opener {
         Err(Error::invalid_input(format!("block store {address:?} {problem}; use another store")))
     }
 
+    /// Refuses a block store that was migrated, or has become a part of a combined store.
+    pub(crate) async fn check_is_whole(&self, address: &str, store: &Store) -> Result<()> {
+        // A record that was written through other layers cannot be read.
+        let role = match (Membership::read_outermost(store).await.unwrap_or_default(), self.check_role) {
+            (Some(member), _) if !member.has_all_values() => member.to_string(),
+            (_, Some(check))
+                if check(address.to_owned()).await.is_err_and(|it| it.kind() == ErrorKind::InvalidInput) =>
+            {
+                "in a store that was migrated or combined".to_owned()
+            }
+            _ => return Ok(()),
+        };
+        Err(Error::invalid_input(format!(
+            "block store {store} is {role}; name the store with all its values in `leasehold log repair --replace`"
+        )))
+    }
+
     fn function(&self) -> Result<&Open> {
         let missing =
             || Error::invalid_input("the log has its segments in block stores; pass an Opener for them");
@@ -89,17 +117,6 @@ impl Opener {
 
     fn opened(&self) -> MutexGuard<'_, HashMap<String, Store>> {
         self.opened.lock().expect("no holder of the lock panics")
-    }
-}
-
-/// Refuses a block store that was migrated, or has become a part of a combined store.
-pub(crate) async fn check_is_whole(store: &Store) -> Result<()> {
-    // A record that was written through other layers cannot be read.
-    match Membership::read_outermost(store).await.unwrap_or_default() {
-        Some(member) if !member.has_all_values() => Err(Error::invalid_input(format!(
-            "block store {store} is {member}; name the store with all its values in `leasehold log repair --replace`"
-        ))),
-        _ => Ok(()),
     }
 }
 

@@ -70,7 +70,7 @@ impl Log {
         // A running compaction could otherwise count a copy there for its quorum.
         let replaced = layout.stores.remove(index);
         if let Ok(store) = blocks.opener.connect(&replaced).await
-            && crate::blocks::check_is_whole(&store).await.is_ok()
+            && blocks.opener.check_is_whole(&replaced.address, &store).await.is_ok()
         {
             return Err(Error::invalid_input(format!(
                 "block store {old:?} works; replace only one that is lost, migrated or combined"

@@ -188,11 +188,8 @@ impl RouteChange {
                     if Gate::is_record_of_log(key) && self.stores.as_old(index).is_none() {
                         check_is_unused(store, key, false).await?;
                     }
-                    // Programs can name a prefix of a bucket by its own URL. In the other stores of
-                    // a route, it is used through the route, and so can move.
-                    if self.stores.old.is_plain() || is_on_server(store) {
-                        inner.extend(inner_store(store, key).await?.map(str::to_owned));
-                    }
+                    // Nothing shows whether its users name the route, or only this store.
+                    inner.extend(inner_store(store, key).await?.map(str::to_owned));
                 }
                 match self.stores.places(key) {
                     _ if self.reserved.contains(key) => {}
@@ -304,11 +301,6 @@ impl RouteChange {
         self.progress.lock().deleted += 1;
         Ok(())
     }
-}
-
-fn is_on_server(store: &Store) -> bool {
-    let name = store.to_string();
-    name.contains("://") && !name.contains(' ')
 }
 
 /// Refuses an added store if its `key` is seen to be of other programs.

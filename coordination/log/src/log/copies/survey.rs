@@ -7,7 +7,7 @@ use leasehold_core::{Bytes, Error, Result, Store};
 
 use crate::{
     Placement, Position,
-    blocks::{Blocks, Layout, check_is_whole},
+    blocks::{Blocks, Layout},
     partition::{Partition, read_whole},
     retention::list_segments,
     retry::retry,
@@ -87,7 +87,7 @@ impl<'a> Survey<'a> {
         for (member, store) in layout.stores.iter().zip(connected) {
             let check = async {
                 let store = store.clone()?;
-                check_is_whole(&store).await?;
+                blocks.opener.check_is_whole(&member.address, &store).await?;
                 blocks.gate(&store, true).await
             };
             let problem = check.await.err();
