@@ -95,8 +95,9 @@ impl From<Error> for CliError {
         };
         let mut message = error.to_string();
         if error.kind() == ErrorKind::StoreNotFound {
-            // The message ends with the advice to create the store.
-            message.push_str(" with: leasehold init URL");
+            // The message ends with the advice to create the store. A stack opens without a missing
+            // store, but refuses an empty one in its place.
+            message.push_str(" with: leasehold init URL (unless it was part of a combined store)");
         }
         let sources = iter::successors(error.source(), |source| (*source).source());
         let mut causes: Vec<String> = sources.map(ToString::to_string).collect();

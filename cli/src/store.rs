@@ -14,7 +14,7 @@ use leasehold::{
 use serde_json::Value;
 
 pub(crate) use self::{
-    missing::{find_missing_stores, probe},
+    missing::{error_of_member, find_missing_stores, probe},
     paths::{
         check_new_paths, databases, directory_inside, enclosing_store, is_store, refuse_database_inside,
         resolve,

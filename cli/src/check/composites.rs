@@ -17,7 +17,7 @@ use crate::{
     output,
     progress::Progress,
     routes,
-    store::is_trial,
+    store::{error_of_member, is_trial},
 };
 
 /// The time in which a running program has copied its write.
@@ -25,7 +25,7 @@ const COPY_DELAY: Duration = Duration::from_secs(2);
 
 /// Checks that no store of callers is a clone, is old, or has other layers or hidden keys.
 pub(super) async fn divided(part: &mut Part, stack: &Stack) -> Result<(), CliError> {
-    if stack.divides_keys() && stack.has_copy().await? {
+    if stack.divides_keys() && stack.has_copy().await.map_err(error_of_member)? {
         part.problem(
             "An underlying store is a clone, and may lack later writes".to_owned(),
             "see leasehold adopt --help",

@@ -13,7 +13,7 @@ use leasehold::{
 };
 
 use super::{Health, Section, within};
-use crate::exit::CliError;
+use crate::{exit::CliError, store::error_of_member};
 
 /// The state of the stores that a stack combines.
 pub(crate) struct Survey {
@@ -127,8 +127,8 @@ impl Survey {
 }
 
 async fn probe(member: &Stack) -> Result<Probe, CliError> {
-    let store = member.open_as_member().await?.store;
+    let store = member.open_as_member().await.map_err(error_of_member)?.store;
     let start = SystemClock.monotonic();
-    let is_member = is_member(&store).await?;
+    let is_member = is_member(&store).await.map_err(error_of_member)?;
     Ok(Probe { store, is_member, latency: SystemClock.monotonic().saturating_sub(start) })
 }

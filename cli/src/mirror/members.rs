@@ -99,15 +99,7 @@ pub(crate) async fn open_members(
 
 /// Opens an existing store, and shows its tombstones.
 pub(super) async fn open_member(stack: &Stack) -> Result<Store, CliError> {
-    match stack.open_as_member().await {
-        // The usual advice is to create the store, but an empty one would not have the values.
-        Err(error) if error.kind() == ErrorKind::StoreNotFound => {
-            let fact = error.to_string();
-            let fact = fact.split_once("; ").map_or(&*fact, |(fact, _)| fact);
-            Err(CliError::usage(format!("{fact}; check the URL, and that its file system is mounted")))
-        }
-        opened => Ok(opened_stores::add(opened?).store),
-    }
+    Ok(opened_stores::add(stack.open_as_member().await.map_err(store::error_of_member)?).store)
 }
 
 /// Opens a store, and creates it if it is missing.

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use leasehold::{ErrorKind, OpenStack, Stack, Store};
+use leasehold::{Error, ErrorKind, OpenStack, Stack, Store};
 use tokio::time;
 
-use crate::adopt::inner_first;
+use crate::{adopt::inner_first, exit::CliError};
 
 /// The time for which an underlying store may delay the command.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -33,4 +33,14 @@ pub(crate) async fn find_missing_stores(stack: &Stack) -> Vec<String> {
         }
     }
     missing
+}
+
+/// Removes the advice to create a missing underlying store, which would not have the values.
+pub(crate) fn error_of_member(error: Error) -> CliError {
+    if error.kind() != ErrorKind::StoreNotFound {
+        return error.into();
+    }
+    let message = error.to_string();
+    let fact = message.split_once("; ").map_or(&*message, |(fact, _)| fact);
+    CliError::usage(format!("{fact}; check the URL, and that its file system is mounted"))
 }
