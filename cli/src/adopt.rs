@@ -118,7 +118,7 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
     if accept_older && !trust_clock {
         Box::pin(old_copy::refuse_old_clock(&stack)).await?;
     }
-    if accept_older && Box::pin(accept_mixed_clones(&stack, dry_run)).await? && dry_run {
+    if accept_older && Box::pin(accept_mixed_clones(&stack, may_take_over, dry_run)).await? && dry_run {
         // The stack does not open yet, so the rest of the plan is unknown.
         match json {
             true => output::print_json(

@@ -6,14 +6,14 @@ use std::ops::Range;
 
 use clap::{Args, Subcommand};
 use leasehold::{
-    Stack,
+    Stack, Store,
     layers::{MoveOptions, MoveStats, PartitionedStore},
-    safety::Identity,
+    safety::{Gate, Identity},
 };
 use serde_json::json;
 
 use crate::{
-    adopt::adopt_recovered,
+    adopt::{adopt_recovered, is_other_user},
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
     layer_check, old_copy, opened_stores, output,
@@ -154,7 +154,22 @@ async fn refuse_takeover(stack: &Stack, partitioned: &PartitionedStore) -> Resul
     }
     for shared in partitioned.stores() {
         if !Identity::is_clone(shared).await? {
-            return Ok(stack.check_originals_are_gone(&shared.to_string(), false).await?);
+            stack.check_originals_are_gone(&shared.to_string(), false).await?;
+            refuse_user_on_server(shared, partitioned).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Refuses `shared` if a store on another server has used it last. No clone finds such an original.
+async fn refuse_user_on_server(shared: &Store, partitioned: &PartitionedStore) -> Result<(), CliError> {
+    let own = Vec::from_iter(partitioned.stores().iter().map(ToString::to_string));
+    for user in Gate::last_deciders(shared, "").await? {
+        if user.contains("://") && Box::pin(is_other_user(&user, &own)).await {
+            return Err(CliError::usage(format!(
+                "{shared} is used with {user}, which still exists or cannot be checked, so nothing was changed; for \
+                 staging, clone all stores; after a move or a restore, see `leasehold adopt --help`"
+            )));
         }
     }
     Ok(())

@@ -19,12 +19,25 @@ pub(super) async fn renew_clone_ids(stack: &Stack) -> Result<(), CliError> {
 }
 
 /// Makes stores that belong to different clones open together. Returns `true` if there are any.
-pub(super) async fn accept_mixed_clones(stack: &Stack, dry_run: bool) -> Result<bool, CliError> {
+///
+/// Unless `is_forced`, one of them must be a clone. Two originals can each be in use.
+pub(super) async fn accept_mixed_clones(
+    stack: &Stack,
+    is_forced: bool,
+    dry_run: bool,
+) -> Result<bool, CliError> {
     let mut is_mixed = false;
     for combined in inner_first(stack) {
         let stores = open_members(combined).await?;
         match check_clone_ids(&stores).await {
             Err(error) if Refusal::of(&error) == Some(Refusal::Foreign) => {
+                if !is_forced && !Box::pin(combined.has_copy()).await.unwrap_or(false) {
+                    return Err(CliError::usage(
+                        "the stores belong to different clones, and each may still be used with other ones, so nothing \
+                         was changed; correct the URLs, or use the current stack file (only if a backup has replaced \
+                         a lost store, add --force)",
+                    ));
+                }
                 // The combined stores around this one do not open yet.
                 if dry_run {
                     return Ok(true);

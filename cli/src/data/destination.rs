@@ -87,7 +87,7 @@ pub(crate) async fn refuse_accidental_combination(url: &str) -> Result<(), CliEr
     Ok(())
 }
 
-/// Refuses to overwrite the values of an original if one of its stores is missing or foreign.
+/// Refuses to change the values of an original if one of its stores is missing or foreign.
 ///
 /// A stack file for staging looks like that if only some of its URLs were changed.
 pub(crate) async fn refuse_half_edited(stack: &Stack) -> Result<(), CliError> {
@@ -97,13 +97,16 @@ pub(crate) async fn refuse_half_edited(stack: &Stack) -> Result<(), CliError> {
     let mut problem =
         store::find_missing_stores(&stack).await.pop().map(|role| format!("a store ({role}) is missing"));
     for mirror in mirrors {
-        if mirror.check_age().await.is_err_and(|error| Refusal::of(&error) == Some(Refusal::Foreign)) {
-            problem = Some("a replica belongs to another primary".to_owned());
+        let Err(error) = mirror.check_age().await else { continue };
+        if error.kind() == ErrorKind::InvalidInput
+            && matches!(Refusal::of(&error), Some(Refusal::Foreign) | None)
+        {
+            problem = Some("a replica belongs to another primary, or was removed".to_owned());
         }
     }
     match problem {
         Some(problem) if !first.has_copy().await.unwrap_or(false) => Err(CliError::usage(format!(
-            "{store} exists, but {problem}, so nothing was overwritten; for staging, change all URLs, and otherwise \
+            "{store} exists, but {problem}, so nothing was written; for staging, change all URLs, and otherwise \
              see `leasehold check`"
         ))),
         _ => Ok(()),

@@ -26,9 +26,9 @@ pub(crate) async fn check_ages(stack: &Stack) -> Result<(), CliError> {
             && matches!(Refusal::of(&error), Some(Refusal::OldCopy | Refusal::Foreign))
         {
             let message = format!(
-                "{store} is older than the other stores of its route, and lacks later writes; if it has replicas or \
-                 a cold store, first recover it from them, as the runbook describes; then run `leasehold adopt \
-                 --accept-older`, and restore its missing keys from a snapshot"
+                "{store} is older than the other stores of its route, and lacks later writes; if the current store \
+                 exists, use its URL; otherwise recover it from its replicas or cold store, if any, as the runbook \
+                 describes, run `leasehold adopt --accept-older`, and restore its missing keys from a snapshot"
             );
             return Err(CliError::new(EXIT_FAILED, message));
         }

@@ -101,9 +101,8 @@ impl RestoreArgs {
             Box::pin(old_copy::refuse_lost_values(&stack, self.prefix.as_deref().unwrap_or_default()))
                 .await?;
         }
-        if overwrites {
-            Box::pin(destination::refuse_half_edited(&stack)).await?;
-        }
+        // Also without overwrites, a restore brings deleted keys back, and raises all ids.
+        Box::pin(destination::refuse_half_edited(&stack)).await?;
         // A namespace that was lost returns to its place.
         if stack.key_prefix().is_empty()
             || snapshot.key_prefix().is_some_and(|saved| saved != stack.key_prefix())

@@ -132,6 +132,9 @@ pub(super) async fn recover(arguments: RecoverArgs, url: Option<String>) -> Resu
         }
         Box::pin(refuse_cloned_follower(&stack)).await?;
         pair.refuse_hot_of_another_clone().await?;
+        if !cold_is_lost {
+            pair.refuse_new_cold().await?;
+        }
         if pair.has_new_file_times().await? && Box::pin(recover(pair.tiered()).plan()).await?.unchanged > 0 {
             return Err(CliError::usage(
                 "the hot store was copied without its file times, so its values only look later than the cold ones, \

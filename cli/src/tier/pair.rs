@@ -59,6 +59,21 @@ impl<'a> Pair<'a> {
         )))
     }
 
+    /// Refuses an empty store in place of the cold one, which the hot store may still be using.
+    pub(super) async fn refuse_new_cold(&self) -> Result<(), CliError> {
+        let (Some(hot), Some(OpenStack { store: cold, .. })) = (&self.hot.1, &self.cold.1) else {
+            return Ok(());
+        };
+        if !is_member(&hot.store).await? || cold.list("").stream().try_next().await?.is_some() {
+            return Ok(());
+        }
+        Err(CliError::usage(format!(
+            "{cold} is empty, and {} has another cold store, so nothing was changed; check both URLs, and add \
+             --cold-is-lost only if that store is lost",
+            hot.store
+        )))
+    }
+
     /// Refuses a hot store that is no backup, and belongs with another clone of the cold store.
     pub(super) async fn refuse_hot_of_another_clone(&self) -> Result<(), CliError> {
         let (Some(OpenStack { store: hot, .. }), Some(OpenStack { store: cold, .. })) =

@@ -100,6 +100,7 @@ fn removed_replica_stops_no_program_of_the_primary() {
         assert!(workspace.run(&format!("$LH {job}")).expect(4).stderr.contains("has removed this replica"));
     }
     workspace.run("$LH snapshot create backup").expect(0);
+    workspace.run("$LH snapshot restore backup --replace").expect_error(2, "was removed");
     workspace.run("$LH mirror set-copies; $LH check --read").expect(0);
 }
 

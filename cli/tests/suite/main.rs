@@ -56,6 +56,7 @@ mod mirror_damage;
 mod misplaced_layers;
 #[cfg(target_os = "linux")]
 mod mistakes;
+mod mixed_stacks;
 #[cfg(feature = "raft")]
 mod monitoring;
 mod moved_originals;

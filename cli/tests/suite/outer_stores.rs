@@ -5,7 +5,7 @@ use crate::{
 };
 
 /// Serves `store`. Also returns shell commands that set the access token and the URL `$server`.
-fn serve(workspace: &Workspace, store: &str) -> (Running, String) {
+pub(crate) fn serve(workspace: &Workspace, store: &str) -> (Running, String) {
     let token = "export LEASEHOLD_ACCESS_TOKEN=a-long-secret-for-this-test";
     let command = format!("{token}; exec $LH serve store --store {store} --listen 127.0.0.1:0 --json");
     let (server, address) = site::start(workspace.shell(&command));

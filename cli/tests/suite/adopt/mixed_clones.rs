@@ -177,7 +177,8 @@ fn backup_from_before_an_adoption_is_accepted_on_request() {
             machine.succeed("prod", &["adopt"]);
             machine.shell(&format!("rm -r {lost} && mv backup {lost}"));
             machine.refuse("prod", &["maintain", "adopt"]);
-            let force = if [ROUTED, PARTITIONED].contains(&kind) { " --force" } else { "" };
+            // A backup of a cold store or a replica looks like the store from before a move.
+            let force = if [ROUTED, PARTITIONED].contains(&kind) || lost == "two" { " --force" } else { "" };
             machine.succeed("prod", &[&format!("adopt --accept-older{force}"), "maintain", "check --read"]);
             assert_eq!(machine.get("prod.toml", "k/1"), "1");
         }

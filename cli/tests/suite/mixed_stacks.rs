@@ -1,0 +1,74 @@
+//! Stack files that name a store of production beside one that is not its partner.
+
+use crate::{outer_stores::serve, second_generation::workspace, workspace::Workspace};
+
+const MIRROR: &str = "{ home = 'first', copies = ['second'] }";
+const TIERED: &str = "{ hot = 'first', cold = 'second' }";
+const ROUTE: &str = "[{ keys = 'a', url = 'second' }, { url = 'first' }]";
+const PARTITIONS: &str = "{ partitions = ['first', 'second'] }";
+
+/// Creates `store`, and `other.toml`, which has `other` in place of the second store.
+fn production(store: &str) -> Workspace {
+    workspace(&format!(
+        r#"stack stack.toml "{store}"; sed s/second/other/ stack.toml > other.toml
+        $LH put a 1; $LH maintain; $LH snapshot create backup"#
+    ))
+}
+
+#[test]
+fn check_advises_no_new_store_for_a_missing_one() {
+    for store in [MIRROR, TIERED, ROUTE, PARTITIONS] {
+        let errors = production(store).run("$LH check other.toml").expect(4).stderr;
+        assert!(errors.contains("is mounted") && !errors.contains("init"), "{errors}");
+    }
+}
+
+#[test]
+fn stack_file_from_before_a_move_takes_nothing_back() {
+    for store in [MIRROR, TIERED, ROUTE, PARTITIONS] {
+        let workspace = production(store);
+        workspace.run("cp -a second other; $LH adopt other.toml --force").expect(0);
+        workspace.run("$LH adopt --accept-older").expect_error(2, "use the current stack file");
+        workspace.run("$LH maintain other.toml").expect(0);
+        workspace.run("rm -r other; $LH adopt --accept-older --force && $LH maintain").expect(0);
+    }
+}
+
+#[test]
+fn adopted_staging_takes_no_store_of_production() {
+    for store in [ROUTE, PARTITIONS] {
+        let workspace = production(store);
+        let clone = "cp -a first copy; cp -a second other; sed s/first/copy/ other.toml > staging.toml";
+        workspace.run(&format!("{clone}; $LH adopt staging.toml")).expect(0);
+        workspace.run("$LH adopt other.toml --accept-older").expect_error(2, "correct the URLs");
+        workspace.run("$LH maintain && $LH maintain staging.toml").expect(0);
+    }
+}
+
+#[test]
+fn trial_restore_returns_no_key_to_production() {
+    for store in [MIRROR, TIERED] {
+        let workspace = production(store);
+        workspace.run("$LH del a").expect(0);
+        workspace.run("$LH --store other.toml snapshot restore backup").expect_error(2, "is missing");
+        workspace.run("$LH get a").expect(1);
+    }
+}
+
+#[test]
+fn recovery_replaces_no_cold_store_without_its_flag() {
+    let workspace = production(TIERED);
+    workspace.run("$LH init other").expect(0);
+    workspace.run("$LH tier recover other.toml").expect_error(2, "--cold-is-lost");
+    workspace.run("$LH maintain && $LH tier recover other.toml --cold-is-lost").expect(0);
+}
+
+#[test]
+fn table_of_a_clone_stops_no_served_original() {
+    let workspace = workspace(&format!(r#"$LH init data; stack clone.toml "{PARTITIONS}""#));
+    let (_server, settings) = serve(&workspace, "data");
+    let run = |script: &str| workspace.run(&format!("{settings}; {script}"));
+    run("sed s,first,$server, clone.toml > stack.toml; $LH put a 1; $LH maintain; cp -a data first; $LH maintain").expect(0);
+    run("$LH partitions move clone.toml --accept-table").expect_error(2, "cannot be checked");
+    run("$LH maintain").expect(0);
+}
