@@ -195,6 +195,7 @@ impl Found {
         };
         known.origin().clone_into(&mut self.reserved.composite);
         self.reserved.deepen(known.depth());
+        self.reserved.is_new = is_new;
         let first = members[self.records.iter().position(Option::is_some).unwrap_or(0)].store;
         let stores = members.iter().zip(&self.failures).map(|(member, failure)| match failure {
             None => member.store.clone(),

@@ -16,6 +16,8 @@ pub(crate) struct ReservedKeys {
     folder: String,
     /// The random ID of the combined store, if it has been read.
     pub(crate) composite: String,
+    /// This process has created the combined store, or has completed its creation.
+    pub(crate) is_new: bool,
 }
 
 impl ReservedKeys {

@@ -208,6 +208,10 @@ impl Tiered {
         self.require_capabilities()?;
         let (reserved, stores) =
             agree_without_hiding(&self.members(), SETTINGS, &|index, _| index == 1).await?;
+        if reserved.is_new {
+            // These names show later that a cold store is a clone. Each run records them, too.
+            _ = Box::pin(self.gates().record_names()).await;
+        }
         let tiers = Tiers::new(stores[0].clone(), stores[1].clone(), reserved, self.policy);
         let tiers = Arc::new(Tiers { hot_parts: self.hot_parts, ..tiers });
         let store = Store::new(TieredAdapter(tiers.clone())).with_environment(tiers.environment.clone());

@@ -89,6 +89,12 @@ impl<'a> Gates<'a> {
         self.cold.flush().await
     }
 
+    /// Records the names of two stores that were just combined.
+    pub(super) async fn record_names(self) -> Result<()> {
+        self.record_hot_name().await?;
+        self.follow_cold_store().await
+    }
+
     async fn record_hot_name(self) -> Result<()> {
         let (name, (folder, record)) = (self.hot.to_string(), find_record(self.cold, HOT_NAME).await);
         if let Some(record) = record?
