@@ -71,7 +71,7 @@ impl Stack {
         self.check_outer_migrations_of_members().await
     }
 
-    /// Returns this stack, which refuses writes if [that check](Self::check_outer_migrations) fails.
+    /// Makes this stack refuse writes if [that check](Self::check_outer_migrations) fails.
     #[doc(hidden)]
     pub async fn following_outer_migrations(mut self) -> Self {
         if let Err(error) = Box::pin(self.check_outer_migrations()).await {

@@ -29,6 +29,8 @@ enum Sign {
     Role,
     /// The same holds, or it has a log with block stores.
     RoleOrBlocks,
+    /// It has a role, or does not respond.
+    RoleOrSilence,
 }
 
 /// Refuses a takeover from the store `name`, unless it is seen to be lost, or is one of `new`.
@@ -114,13 +116,18 @@ pub(super) async fn is_lost(name: &str) -> bool {
     lacks_sign(name, Sign::Role).await
 }
 
+/// Returns `true` if the store `name` is seen to be gone. An outage is no evidence of that.
+pub(super) async fn is_removed(name: &str) -> bool {
+    lacks_sign(name, Sign::RoleOrSilence).await
+}
+
 /// Returns `true` if all stores in `name` are gone, except those that the store `own` has, too.
 ///
-/// An original with one store that is not mounted is still in use.
+/// An original with one store that is not mounted, or that does not respond, is still in use.
 pub(super) async fn is_wholly_lost(name: &str, own: &str) -> bool {
     let is_own = |part: &&str| parts(own).iter().any(|it| first_url(it) == first_url(part));
     for part in parts(name).into_iter().filter(|part| !is_own(part)) {
-        if !is_gone(part, Sign::Role).await {
+        if !is_gone(part, Sign::RoleOrSilence).await {
             return false;
         }
     }
@@ -172,8 +179,9 @@ async fn is_gone(text: &str, sign: Sign) -> bool {
             // Later readings need not be valid URLs.
             Err(InvalidInput | PermissionDenied) if index == 0 => return false,
             // All readings name the same server, or the same mount.
-            Err(Timeout) => break,
-            Err(Unavailable) if url.contains("://") => break,
+            Err(kind) if kind == Timeout || kind == Unavailable && url.contains("://") => {
+                return sign != Sign::RoleOrSilence;
+            }
             _ => {}
         }
     }

@@ -4,14 +4,14 @@ use std::fs;
 
 use leasehold::{
     ErrorKind, OpenStack, Stack, Store,
-    safety::{FOLDER, Identity, MAX_DEPTH, Refusal, find_record},
+    safety::{FOLDER, Identity, MAX_DEPTH, Membership, Refusal, Role, find_record},
 };
 use serde_json::Value;
 
 use super::{
     members::inner_first,
     open,
-    previous::{is_alias, is_lost, is_wholly_lost},
+    previous::{is_alias, is_lost, is_removed, is_wholly_lost},
 };
 use crate::{exit::CliError, output};
 
@@ -77,7 +77,13 @@ pub(crate) async fn check_follower(leader: &Store, follower: &Store) -> Result<(
     };
     // The name also changes if the store joins or leaves a combined store.
     let name = follower.to_string();
-    if previous.split([' ', ',']).any(|part| part == name) || is_lost(&previous).await {
+    if previous.split([' ', ',']).any(|part| part == name) {
+        return Ok(());
+    }
+    // Unlike a replica, a cold store receives the only copy of a value.
+    let is_cold = Membership::read(follower).await?.is_some_and(|member| *member.role() == Role::Cold);
+    let is_gone = if is_cold { is_removed(&previous).await } else { is_lost(&previous).await };
+    if is_gone {
         return Ok(());
     }
     Err(CliError::usage(format!(
@@ -193,8 +199,12 @@ async fn of_followers(stack: &Stack) -> Result<Vec<Shared>, CliError> {
     {
         renamed = None;
     }
-    for follower in followers {
-        let [of_leader, of_follower] = recorded_names(follower).await?;
+    for (follower, (_, member)) in followers.iter().zip(&stack.members()[1..]) {
+        let [of_leader, mut of_follower] = recorded_names(follower).await?;
+        // The name of a combined store changes with its stores, which know if they are clones.
+        if is_clone && !member.members().is_empty() && !Box::pin(member.has_copy()).await? {
+            of_follower = None;
+        }
         let of_leader = of_leader.map(|name| renamed.clone().unwrap_or(name));
         let is_recorded = of_leader.is_some();
         let (shared, previous) =
