@@ -113,6 +113,10 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
     Box::pin(stack.check_outer_backups(false)).await?;
     let adoption = Box::pin(Adoption::read(&stack)).await;
     let may_take_over = force || adoption.as_ref().is_some_and(|adoption| adoption.is_unfinished);
+    // A replica that is left out would be locked out. A clone can leave that of its original.
+    if !may_take_over && !Box::pin(stack.has_copy()).await.unwrap_or(false) {
+        Box::pin(stack.check_has_all_replicas()).await?;
+    }
     // Accepting stores of different clones already locks the original out.
     let shared = if accept_older { Box::pin(check_shared(&stack, may_take_over)).await? } else { Vec::new() };
     if accept_older && !trust_clock {

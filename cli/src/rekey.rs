@@ -80,6 +80,7 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
     for (index, stack) in stacks.iter().enumerate() {
         // A primary has all values, but does not show which keys its replicas need.
         store::refuse_member(stack).await?;
+        Box::pin(stack.check_has_all_replicas()).await?;
         store::check_job(stack).await?;
         Box::pin(old_copy::refuse(stack)).await?;
         Box::pin(refuse_empty(stack, (index > 0 || url.is_none()) && !is_blocks(index))).await?;

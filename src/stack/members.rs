@@ -1,7 +1,7 @@
 //! Opens the underlying stores of a combined store, also while some of them are down or not
 //! mounted.
 
-use leasehold_composites::{Deferred, Migration, Partitioned, is_member};
+use leasehold_composites::{Deferred, Migration, Mirror, Partitioned, is_member};
 use leasehold_core::{
     Capabilities, Capability, Error, ErrorKind, Limits, Result, Store,
     safety::{Membership, Role},
@@ -71,6 +71,30 @@ impl Stack {
     #[doc(hidden)]
     pub fn waits_for_copies(&self) -> bool {
         matches!(&self.source, Source::Copied(source) if source.waits_for_copies())
+    }
+
+    /// Refuses a stack that names fewer replicas than one of its primaries has recorded.
+    ///
+    /// A primary that fails is skipped.
+    ///
+    /// # Errors
+    /// Returns [`InvalidInput`](ErrorKind::InvalidInput) for such a stack.
+    #[doc(hidden)]
+    pub async fn check_has_all_replicas(&self) -> Result<()> {
+        for stack in self.clone().without_writes().with_descendants() {
+            if let (Source::Copied(_), [home, copies @ ..]) = (&stack.source, &*stack.source.members())
+                && let Ok(OpenStack { store, .. }) = home.open_as_member().await
+                && let Ok(Some(count)) = Mirror::recorded_copies(&store).await
+                && count > copies.len()
+            {
+                return Err(Error::invalid_input(format!(
+                    "{store} has {count} replicas, but the stack file names only {}; use the current stack file (to \
+                     remove a replica, see `leasehold mirror set-copies --help`)",
+                    copies.len()
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// Returns this stack with `member` in place of its combined store, below the same layers.

@@ -43,6 +43,9 @@ pub(super) async fn divided(part: &mut Part, stack: &Stack) -> Result<(), CliErr
     } else if let Err(error) = Box::pin(refuse_cloned_follower(stack)).await {
         part.problem("The stack file names an original and a clone".to_owned(), error.message);
     }
+    if let Err(error) = Box::pin(stack.check_has_all_replicas()).await {
+        part.warning("A replica was not checked".to_owned(), CliError::from(error).message);
+    }
     if let Err(error) = Box::pin(stack.check_layers()).await {
         part.problem("The programs have other layers".to_owned(), CliError::from(error).message);
     }

@@ -1,6 +1,6 @@
 //! Stack files that name a store of production beside one that is not its partner.
 
-use crate::{outer_stores::serve, second_generation::workspace, workspace::Workspace};
+use crate::{conformance::Bucket, outer_stores::serve, second_generation::workspace, workspace::Workspace};
 
 const MIRROR: &str = "{ home = 'first', copies = ['second'] }";
 const TIERED: &str = "{ hot = 'first', cold = 'second' }";
@@ -71,4 +71,57 @@ fn table_of_a_clone_stops_no_served_original() {
     run("sed s,first,$server, clone.toml > stack.toml; $LH put a 1; $LH maintain; cp -a data first; $LH maintain").expect(0);
     run("$LH partitions move clone.toml --accept-table").expect_error(2, "cannot be checked");
     run("$LH maintain").expect(0);
+}
+
+#[test]
+fn first_tier_run_moves_nothing_into_a_clone() {
+    let workspace = workspace(&format!(
+        r#"stack stack.toml "{TIERED}"; sed s/second/other/ stack.toml > other.toml; $LH put a 1; cp -a second other"#
+    ));
+    workspace.run("$LH maintain other.toml").expect_error(2, "is a clone of that");
+    workspace.run("$LH adopt other.toml").expect_error(2, "still exists");
+    workspace.run("$LH maintain").expect(0);
+}
+
+#[test]
+fn outage_of_a_cold_store_is_no_move() {
+    let bucket = Bucket::start();
+    let (workspace, settings) = (workspace("true"), bucket.shell_settings());
+    let run = |script: &str| workspace.run(&format!("{settings}; {script}"));
+    run(&format!(
+        r#"echo "store = {TIERED}" > other.toml; sed s,second,s3://tests, other.toml > stack.toml
+        $LH put a 1; $LH maintain; cp -a "$objects" second; $LH init second"#
+    ))
+    .expect(0);
+    drop(bucket);
+    run("$LH maintain other.toml").expect_error(2, "is a clone of that");
+    run("$LH adopt other.toml").expect_error(2, "cannot be checked");
+    run("$LH adopt other.toml --force && $LH maintain other.toml").expect(0);
+}
+
+#[test]
+fn clone_takes_no_nested_store_that_has_changed() {
+    for store in [MIRROR, TIERED] {
+        let workspace = workspace(&format!(
+            r#"stack inner.toml "{{ home = 'b', copies = ['c'] }}"; stack stack.toml "{}"; $LH put a 1; $LH maintain
+            stack inner.toml "{{ home = 'b', copies = ['d'] }}"; $LH mirror set-copies inner.toml
+            cp -a first clone; sed s/first/clone/ stack.toml > other.toml"#,
+            store.replace("second", "inner.toml")
+        ));
+        workspace.run("$LH adopt other.toml").expect_error(2, "is shared with");
+        workspace.run("$LH maintain").expect(0);
+    }
+}
+
+#[test]
+fn file_without_an_added_replica_retires_no_key() {
+    let workspace = workspace(&format!(
+        r#"stack stack.toml "{MIRROR}" "$secret"; sed "s/'second'/&, 'third'/" stack.toml > new.toml
+        $LH put a 1; $LH maintain; $LH mirror set-copies new.toml"#
+    ));
+    for command in ["rekey", "adopt"] {
+        workspace.run(&format!("$LH {command}")).expect_error(2, "has 2 replicas");
+    }
+    assert!(workspace.run("$LH check").expect(1).stderr.contains("has 2 replicas"));
+    workspace.run("$LH mirror set-copies && $LH rekey && $LH check").expect(0);
 }

@@ -57,6 +57,9 @@ pub(crate) struct Record {
     /// The clone ID that the other underlying stores are receiving. Only the first one has it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) next_clone_id: Option<String>,
+    /// The number of replicas of a primary. `None` until they are changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) copies: Option<usize>,
 }
 
 impl Record {
@@ -73,6 +76,7 @@ impl Record {
             layers: None,
             clone_id: None,
             next_clone_id: None,
+            copies: None,
         }
     }
 

@@ -1,7 +1,7 @@
 //! The operations that change the stores of a mirror: a new primary, and other replicas.
 
 use leasehold_core::{
-    Error, Result,
+    Error, Result, Store,
     safety::{Phase, Role},
 };
 
@@ -32,6 +32,15 @@ pub struct CopiesPlan {
 }
 
 impl Mirror {
+    /// Returns the number of replicas of the primary `home`, or `None` if it has recorded none.
+    ///
+    /// # Errors
+    /// The error of the store.
+    #[doc(hidden)]
+    pub async fn recorded_copies(home: &Store) -> Result<Option<usize>> {
+        Ok(active_record(home).await?.and_then(|record| record.copies))
+    }
+
     /// Copies all values from the replicas to the primary, and opens the mirror.
     ///
     /// It is short for [`plan_restore`](Mirror::plan_restore), [`RestorePlan::run`] and
@@ -196,4 +205,19 @@ async fn check_may_return(link: &Link, replica: &Record, home: &Record) -> Resul
 
 fn is_copy(record: &Record) -> bool {
     record.settings() == SETTINGS && matches!(record.role, Role::Copy(_))
+}
+
+#[cfg(test)]
+mod tests {
+    use leasehold_core::Json;
+
+    use super::*;
+
+    #[test]
+    fn record_with_copies_matches_the_sample() {
+        let sample = include_str!("../../../../tests/samples/0.1.1/composite-copies.json").trim_end();
+        let record: Record = Json::from_bytes(sample.as_bytes()).unwrap();
+        assert_eq!(record.copies, Some(2));
+        assert_eq!(Json(record).to_bytes().unwrap(), sample);
+    }
 }
