@@ -28,7 +28,7 @@ pub(crate) use self::{
     unfinished::Adoption,
 };
 use self::{
-    members::{accept_mixed_clones, refuse_empty, refuse_read_only, renew_clone_ids},
+    members::{accept_mixed_clones, refuse_empty, refuse_omitted_replica, refuse_read_only, renew_clone_ids},
     older::{check_ages, check_cold_values, refuse_outdated_clone, sync_older},
     records::Records,
     shared::{check_shared, find_later_write, print_takeovers, record_cold_names},
@@ -113,9 +113,8 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
     Box::pin(stack.check_outer_backups(false)).await?;
     let adoption = Box::pin(Adoption::read(&stack)).await;
     let may_take_over = force || adoption.as_ref().is_some_and(|adoption| adoption.is_unfinished);
-    // A replica that is left out would be locked out. A clone can leave that of its original.
-    if !may_take_over && !Box::pin(stack.has_copy()).await.unwrap_or(false) {
-        Box::pin(stack.check_has_all_replicas()).await?;
+    if !may_take_over {
+        Box::pin(refuse_omitted_replica(&stack)).await?;
     }
     // Accepting stores of different clones already locks the original out.
     let shared = if accept_older { Box::pin(check_shared(&stack, may_take_over)).await? } else { Vec::new() };

@@ -8,7 +8,7 @@ use leasehold::{
 };
 
 use super::open;
-use crate::exit::CliError;
+use crate::{exit::CliError, snapshot::has_original};
 
 /// Makes the stores of each combined store in `stack` refuse the clones of each other.
 pub(super) async fn renew_clone_ids(stack: &Stack) -> Result<(), CliError> {
@@ -48,6 +48,16 @@ pub(super) async fn accept_mixed_clones(
         }
     }
     Ok(is_mixed)
+}
+
+/// Refuses a stack that lacks a replica, which the adoption would lock out.
+pub(super) async fn refuse_omitted_replica(stack: &Stack) -> Result<(), CliError> {
+    let Err(error) = stack.check_has_all_replicas().await else { return Ok(()) };
+    // A clone for staging leaves that replica to its original.
+    if stack.has_copy().await.unwrap_or(false) && has_original(stack).await {
+        return Ok(());
+    }
+    Err(CliError::usage(format!("{error}, or add --force if the other replicas are not needed")))
 }
 
 /// Refuses a stack whose stores have no key at all. A mistyped prefix of a bucket looks like that.

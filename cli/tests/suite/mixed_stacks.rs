@@ -125,3 +125,15 @@ fn file_without_an_added_replica_retires_no_key() {
     assert!(workspace.run("$LH check").expect(1).stderr.contains("has 2 replicas"));
     workspace.run("$LH mirror set-copies && $LH rekey && $LH check").expect(0);
 }
+
+#[test]
+fn moved_primary_locks_no_added_replica_out() {
+    let workspace = production(MIRROR);
+    let add = r#"sed "s/'second'/&, 'third'/" stack.toml > new.toml; $LH mirror set-copies new.toml"#;
+    let clone = "cp -a first copy; cp -a second other; sed s/first/copy/ other.toml > staging.toml";
+    workspace.run(&format!("{add}; {clone}; $LH adopt staging.toml")).expect(0);
+    workspace
+        .run("cp -a first moved; rm -r first; mv moved first; $LH adopt")
+        .expect_error(2, "has 2 replicas");
+    workspace.run("$LH adopt --force --dry-run && $LH adopt new.toml && $LH maintain new.toml").expect(0);
+}
