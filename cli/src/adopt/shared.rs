@@ -4,7 +4,9 @@ use std::fs;
 
 use leasehold::{
     ErrorKind, OpenStack, Stack, Store,
+    layers::FollowerOrigin,
     safety::{FOLDER, Identity, MAX_DEPTH, Membership, Refusal, Role, find_record},
+    store_url::StoreUrl,
 };
 use serde_json::Value;
 
@@ -82,7 +84,10 @@ pub(crate) async fn check_follower(leader: &Store, follower: &Store) -> Result<(
     }
     // Unlike a replica, a cold store receives the only copy of a value.
     let is_cold = Membership::read(follower).await?.is_some_and(|member| *member.role() == Role::Cold);
-    let is_gone = if is_cold { is_removed(&previous).await } else { is_lost(&previous).await };
+    let is_gone = match is_cold {
+        true => FollowerOrigin(follower).is_clone().await? != Some(true) && is_removed(&previous).await,
+        false => is_lost(&previous).await,
+    };
     if is_gone {
         return Ok(());
     }
@@ -210,8 +215,7 @@ async fn of_followers(stack: &Stack) -> Result<Vec<Shared>, CliError> {
         let (shared, previous) =
             match (other_place(of_leader, leader).await, other_place(of_follower, follower).await) {
                 (Some(previous), None) => (follower, Previous::Named(previous)),
-                // The original still needs its other store, so that one was only renamed.
-                (Some(previous), Some(former)) if is_lost(&former).await && !is_lost(&previous).await => {
+                (Some(previous), Some(former)) if is_renamed(follower, &former, &previous).await? => {
                     (follower, Previous::Named(previous))
                 }
                 (None, Some(previous)) => (leader, Previous::Named(previous)),
@@ -222,6 +226,15 @@ async fn of_followers(stack: &Stack) -> Result<Vec<Shared>, CliError> {
         found.push(Shared { name: shared.to_string(), previous });
     }
     Ok(found)
+}
+
+/// Returns `true` if `follower` may be the store that `leader` still uses under a `former` name.
+async fn is_renamed(follower: &Store, former: &str, leader: &str) -> Result<bool, CliError> {
+    let is_served =
+        [former, &follower.to_string()].iter().any(|it| StoreUrl(it).scheme() == Some("leasehold"));
+    Ok(FollowerOrigin(follower).is_clone().await? != Some(true)
+        && (is_served || is_lost(former).await)
+        && !is_lost(leader).await)
 }
 
 /// Returns the originals among the stores to which callers write, if another of these is a clone.

@@ -270,7 +270,8 @@ fn hot_store_does_not_move_to_a_cloned_cold_store() {
         $LH put a 1; $LH maintain; cp -a cold new-cold; sed s/fs:/fs:new-/g stack.toml > new.toml"#,
     );
     workspace.run("$LH tier move new.toml --from hot").expect_error(2, "is a clone of that");
-    workspace.run("$LH put a 2; rm -r cold; $LH tier move new.toml --from hot").expect(0);
+    workspace.run("$LH put a 2; rm -r cold; sed -i s/fs:cold/fs:new-cold/ stack.toml; $LH adopt").expect(0);
+    workspace.run("$LH tier move new.toml --from hot").expect(0);
 }
 
 #[test]

@@ -18,6 +18,7 @@ mod agreement;
 mod anywhere;
 mod deferred;
 mod detach;
+mod follower_origin;
 mod gates;
 mod geo;
 mod marks;
@@ -44,6 +45,8 @@ pub use agreement::{
 pub use anywhere::{GeoConflict, GeoValue};
 pub use deferred::Deferred;
 pub use detach::{check_detach, detach};
+#[doc(hidden)]
+pub use follower_origin::FollowerOrigin;
 pub use geo::{Geo, GeoPatternChange};
 pub use migration::{
     CopyStats, MigratingStore, Migration, MigrationPlan, Release, RemainingValues, Verification,

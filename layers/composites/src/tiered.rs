@@ -261,8 +261,8 @@ impl TieredStore {
     ///
     /// # Errors
     /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the hot store is a clone or
-    ///   old. Nothing is moved or deleted until it is [adopted](Self::adopt) or
-    ///   [recovered](TierChange::recover).
+    ///   old, or if the cold store is a clone with a new name. Nothing is moved or deleted until
+    ///   the stores are [adopted](Self::adopt) or [recovered](TierChange::recover).
     /// - The error of a store that cannot be reached or listed. Errors of single values are counted
     ///   in the result.
     ///

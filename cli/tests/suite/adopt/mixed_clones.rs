@@ -155,13 +155,14 @@ fn old_cold_store_is_refused_after_a_run_with_the_new_one() {
     // An incomplete clone must not take the place of the cold store.
     machine.combine("moved", TIERED, "one", "early");
     machine.shell("mv two aside");
-    machine.run("maintain moved.toml").expect(4);
+    machine.run("maintain moved.toml").expect(2);
+    machine.run("adopt moved.toml").expect(2);
     machine.shell("mv aside two");
     machine.succeed("prod", &["maintain"]);
 
     machine.shell("cp -a two 2 && mv two aside");
     machine.combine("moved", TIERED, "one", "2");
-    machine.succeed("moved", &["maintain", "put k/3 3"]);
+    machine.succeed("moved", &["adopt", "maintain", "put k/3 3"]);
     machine.shell("mv aside two");
     machine.refuse("prod", &["maintain"]);
     machine.succeed("moved", &["maintain", "check --read"]);

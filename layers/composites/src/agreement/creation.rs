@@ -11,7 +11,7 @@ use super::{
     overlap::{find_overlap, same_store},
     record::{Member, Record, find, replaced, update},
 };
-use crate::reserved_keys::is_origin;
+use crate::{FollowerOrigin, reserved_keys::is_origin};
 
 /// The records that one call has written.
 #[derive(Default)]
@@ -201,8 +201,7 @@ async fn restore(store: &Store, record: Option<Record>) -> Result<()> {
     Membership::update_marker(store).await
 }
 
-/// Makes later clones of the underlying stores that decide keys recognisable. A sync or a run may
-/// never follow.
+/// Makes later clones of the underlying stores recognisable. A sync or a run may never follow.
 ///
 /// An underlying store that is a clone already leaves the history of snapshots to its original.
 pub(super) async fn record_origins(members: &[Member<'_>], settings: &str) -> Result<()> {
@@ -218,6 +217,7 @@ pub(super) async fn record_origins(members: &[Member<'_>], settings: &str) -> Re
         }
         match role {
             Role::Hot | Role::Home => _ = Identity::ensure(store).await?,
+            Role::Cold | Role::Copy(_) => FollowerOrigin(store).record().await?,
             Role::Store(_) | Role::Region(_) | Role::Old | Role::New
                 if !store.capabilities().is_volatile() =>
             {

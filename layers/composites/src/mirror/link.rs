@@ -9,7 +9,7 @@ use leasehold_core::{
 use serde::{Deserialize, Serialize};
 
 use super::options::MirrorOptions;
-use crate::gates::PartGates;
+use crate::{FollowerOrigin, gates::PartGates};
 
 /// The next step if the primary has gone back in time.
 const OLDER_HOME_ADVICE: &str = "if the current primary is lost, run `leasehold mirror restore` with a new, empty \
@@ -107,6 +107,7 @@ impl Link {
     /// Makes the replica follow a primary that was restored from it, or adopted.
     pub(super) async fn replace_home(&self) -> Result<()> {
         self.gates().replace_decider(GateOptions::default()).await?;
+        FollowerOrigin(&self.copy).record().await?;
         let home = self.ensure_home_id().await?;
         let follow = |record: Option<PassRecord>| {
             Change::Put(PassRecord { home: home.clone(), ..record.unwrap_or_default() }.seen_through(self))
@@ -167,6 +168,7 @@ impl Link {
             Err(error) if error.is_conflict() => {}
             result => _ = result?,
         }
+        FollowerOrigin(&self.copy).record().await?;
         // The replica can be a mirror, which copies in the background. Its sync reports failures.
         _ = self.copy.flush().await;
         Ok(())

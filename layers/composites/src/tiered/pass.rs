@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use fastbloom::AtomicBloomFilter;
 use leasehold_core::{
     Entry, ListOptions, Prefix, Result,
-    safety::{GateOptions, SNAPSHOT_HISTORY},
+    safety::{GateOptions, InternalFolder, Refusal, SNAPSHOT_HISTORY},
 };
 use parking_lot::Mutex;
 
@@ -88,6 +88,7 @@ impl<'a> Pass<'a> {
     pub(super) async fn free_space(mut self) -> Result<()> {
         // The original would delete the values that a clone has moved.
         self.tiers.gates().check(true).await?;
+        self.tiers.gates().check_cold_store().await?;
         self.spill_time = self.tiers.spill_time(true).await?;
         self.for_each_hot_key(|entry| self.move_value(entry)).await
     }
@@ -95,6 +96,13 @@ impl<'a> Pass<'a> {
     async fn run_steps(&mut self) -> Result<()> {
         // A hot store that is full accepts the record of the deletion guard only after the moves.
         self.tiers.gates().check(self.options.is_dry_run).await?;
+        match self.tiers.gates().check_cold_store().await {
+            // A dry run shows whether the clone has all values, before it is adopted.
+            Err(error) if self.options.is_dry_run && Refusal::of(&error).is_some() => {
+                self.log.problems.lock().push(error.to_string());
+            }
+            checked => checked?,
+        }
         let policy = &self.tiers.policy;
         if policy.depends_on_reads() {
             let keys = self.tiers.reads.read_within(policy.min_idle, !self.options.is_dry_run).await?;
@@ -166,7 +174,8 @@ impl<'a> Pass<'a> {
         let was_read = || self.read_keys.as_ref().is_some_and(|keys| keys.contains(key.as_str()));
         let is_idle = || policy.is_idle(&metadata, self.tiers.environment.clock.wall()) && !was_read();
         // A recovery would return this record, and its snapshots would replace the whole ones.
-        let must_stay = key.ends_with(SNAPSHOT_HISTORY);
+        // Locks must work without the cold store, and no backup would restore them.
+        let must_stay = key.ends_with(SNAPSHOT_HISTORY) || InternalFolder::Locks.contains(&key);
         if metadata.size < policy.min_bytes || must_stay || !(is_spilled || is_idle()) {
             return Ok(());
         }

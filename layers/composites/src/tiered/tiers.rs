@@ -203,7 +203,8 @@ impl Tiers {
     /// Returns the error for a stub whose value is not in the cold store.
     pub(super) fn missing(&self, key: &Key) -> Error {
         let message = format!(
-            "the cold store {} lacks this value, or has it in another size; check that it is not an old clone, or restore the key from a backup",
+            "the cold store {} lacks this value, or has it in another size; check that it is not an old clone, or \
+             restore the key from a backup (in a mirror, first run `leasehold mirror verify --heal`)",
             self.cold
         );
         Error::new(ErrorKind::Corrupt, message).with_context("get", key)
