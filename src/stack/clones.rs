@@ -23,7 +23,7 @@ use super::{
 /// The time for which the start of a process waits for the records of clones on a server.
 pub(super) const MAX_SERVER_WAIT: Duration = Duration::from_secs(3);
 
-/// A store whose original still exists on this machine, or at the same service.
+/// A store whose original still exists, or cannot be checked.
 struct Cloned {
     clone: Store,
     original: String,
@@ -67,8 +67,9 @@ impl Stack {
 
     /// Refuses a takeover of `shared` stores, if a store of this stack has an original that exists.
     ///
-    /// Only files on this machine, and buckets at the service of their clone, are found. An adopted
-    /// store counts if `includes_adopted` is set.
+    /// Only files on this machine, and buckets at the service of their clone, are found. The
+    /// original of an underlying store also counts if it is at another service. An adopted store
+    /// counts if `includes_adopted` is set.
     ///
     /// # Errors
     /// Also the errors of [`open_existing`](Self::open_existing), and the first one of a store.
@@ -79,9 +80,9 @@ impl Stack {
                 && (includes_adopted || !is_adopted)
             {
                 return Err(Error::invalid_input(format!(
-                    "{clone} is a clone of {original}, which still exists and may use {shared}, so nothing was \
-                     changed; for staging, restore a snapshot instead; after a move or a restore, rename the \
-                     original first, or see `leasehold adopt --help`"
+                    "{clone} is a clone of {original}, which still exists or cannot be checked, and may use {shared}, \
+                     so nothing was changed; for staging, restore a snapshot instead; after a move or a restore, \
+                     rename the original first, or see `leasehold adopt --help`"
                 )));
             }
         }
@@ -158,9 +159,9 @@ impl Stack {
                 return found.filter(|found| found.has_same_role && !found.is_adopted);
             };
             let message = format!(
-                "{} is a clone of {}, which still exists and may use this store, so nothing was written; for \
-                 staging, clone all stores; after a move, rename the original or see `leasehold adopt --help`, and \
-                 restart this process",
+                "{} is a clone of {}, which still exists or cannot be checked, and may use this store, so nothing \
+                 was written; for staging, clone all stores; after a move, rename the original or see `leasehold \
+                 adopt --help`, and restart this process",
                 found.clone, found.original
             );
             let has_peers = self.has_peers();
@@ -252,7 +253,7 @@ impl Stack {
     ///
     /// `limit` is the time for the requests to each of the two.
     async fn find_original(&self, whole: &Self, limit: Option<Duration>) -> Result<Option<Cloned>> {
-        if !matches!(&self.source, Source::Url(url) if is_local(url) || is_bucket(url)) {
+        if !matches!(&self.source, Source::Url(url) if is_local(url) || is_bucket(url) || is_served(url)) {
             return Ok(None);
         }
         let layered = self.with_changing_layers();
@@ -285,9 +286,12 @@ impl Stack {
             Ok((!Identity::is_clone(&clone).await?, role))
         };
         let (is_adopted, own) = self.within(limit, read_role).await?;
+        let is_elsewhere = self.url_of_original(&original, &clone.to_string()).is_none();
         let has_same_role =
             match self.within(limit, self.compare_roles(&clone, own.as_ref(), &original)).await {
                 _ if may_exist_without_url(&original) => Some(own.is_some()),
+                // Only `adopt` shows that an original at another service is not used any more.
+                _ if is_elsewhere && !is_adopted && own.is_some() => Some(true),
                 // Layers or permissions can make the records of an existing store unreadable.
                 Err(error) if matches!(error.kind(), Corrupt | PermissionDenied) => Some(own.is_some()),
                 // The service has responded for the clone, so it would report a deleted bucket.
@@ -350,7 +354,7 @@ impl Stack {
         let [original, own] = [original, own].map(|name| {
             StoreUrl(name.strip_suffix(prefix.trim_end_matches('/')).unwrap_or(name).trim_end_matches('/'))
         });
-        if is_local(url) {
+        if is_local(url) || is_served(url) {
             return is_local(original.0).then(|| original.0.to_owned());
         }
         let (address, service) = original.split_query();
@@ -374,6 +378,10 @@ fn may_exist_without_url(name: &str) -> bool {
     is_local(name)
         && (name.contains(char::REPLACEMENT_CHARACTER)
             || name.contains('?') && name.split_once(':').is_some_and(|(_, path)| Path::new(path).exists()))
+}
+
+fn is_served(url: &str) -> bool {
+    StoreUrl(url).scheme() == Some("leasehold")
 }
 
 fn is_bucket(url: &str) -> bool {

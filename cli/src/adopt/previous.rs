@@ -134,12 +134,14 @@ pub(super) async fn is_wholly_lost(name: &str, own: &str) -> bool {
     is_lost(name).await
 }
 
-/// Returns `true` if one of the stores in `name` is gone.
+/// Returns `true` if one of the stores in `name` is gone. A mirror works without its replicas.
 async fn lacks_sign(name: &str, sign: Sign) -> bool {
+    let mut is_replica = false;
     for part in parts(name) {
-        if is_gone(part, sign).await {
+        if !is_replica && is_gone(part, sign).await {
             return true;
         }
+        is_replica = part.ends_with(" with copies in ") || is_replica && part.ends_with(", ");
     }
     false
 }
