@@ -164,6 +164,7 @@ impl CheckArgs {
         for mirror in open(repository, part).await?.mirrors {
             composites::mirror(part, &mirror, self.max_age, self.read).await?;
         }
+        composites::omitted_replicas(part, repository).await;
         Box::pin(old_copy::refuse(repository)).await
     }
 }

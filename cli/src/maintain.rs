@@ -158,6 +158,9 @@ impl MaintainArgs {
         for error in &opened.failed_members {
             printer.part("store", None, Err(error.clone().into()))?;
         }
+        if let Err(error) = Box::pin(stack.check_has_all_replicas()).await {
+            printer.part("mirror", None, Err(error.into()))?;
+        }
         // New segments would conflict with those of a recovery. Later parts report such a store.
         if !Box::pin(old_copy::ages_of_leaders(opened)).await.iter().any(old_copy::is_old) {
             Box::pin(logs::run(stack, opened, self.dry_run, printer)).await?;

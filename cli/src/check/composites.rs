@@ -43,9 +43,7 @@ pub(super) async fn divided(part: &mut Part, stack: &Stack) -> Result<(), CliErr
     } else if let Err(error) = Box::pin(refuse_cloned_follower(stack)).await {
         part.problem("The stack file names an original and a clone".to_owned(), error.message);
     }
-    if let Err(error) = Box::pin(stack.check_has_all_replicas()).await {
-        part.warning("A replica was not checked".to_owned(), CliError::from(error).message);
-    }
+    omitted_replicas(part, stack).await;
     if let Err(error) = Box::pin(stack.check_layers()).await {
         part.problem("The programs have other layers".to_owned(), CliError::from(error).message);
     }
@@ -59,6 +57,13 @@ pub(super) async fn divided(part: &mut Part, stack: &Stack) -> Result<(), CliErr
         );
     }
     Ok(())
+}
+
+/// Checks that the stack file names all replicas.
+pub(super) async fn omitted_replicas(part: &mut Part, stack: &Stack) {
+    if let Err(error) = Box::pin(stack.check_has_all_replicas()).await {
+        part.warning("A replica was not checked".to_owned(), CliError::from(error).message);
+    }
 }
 
 /// Returns `true` for a clone that no deletion guard reports: a single store, or a namespace.

@@ -123,6 +123,7 @@ fn file_without_an_added_replica_retires_no_key() {
         workspace.run(&format!("$LH {command}")).expect_error(2, "has 2 replicas");
     }
     assert!(workspace.run("$LH check").expect(1).stderr.contains("has 2 replicas"));
+    assert!(workspace.run("$LH maintain").expect(4).stderr.contains("has 2 replicas"));
     workspace.run("$LH mirror set-copies && $LH rekey && $LH check").expect(0);
 }
 
@@ -136,4 +137,24 @@ fn moved_primary_locks_no_added_replica_out() {
         .run("cp -a first moved; rm -r first; mv moved first; $LH adopt")
         .expect_error(2, "has 2 replicas");
     workspace.run("$LH adopt --force --dry-run && $LH adopt new.toml && $LH maintain new.toml").expect(0);
+}
+
+#[test]
+fn check_of_a_repository_reports_an_omitted_replica() {
+    let workspace = workspace(&format!(
+        r#"stack stack.toml "'data'"; stack old.toml "{MIRROR}"; sed "s/'second'/&, 'third'/" old.toml > new.toml
+        $LH put a 1; $LH init old.toml; $LH snapshot create old.toml; $LH mirror set-copies new.toml"#
+    ));
+    workspace.run("$LH check --repository new.toml").expect(0);
+    assert!(workspace.run("$LH check --repository old.toml").expect(1).stderr.contains("has 2 replicas"));
+}
+
+#[test]
+fn new_mirror_contains_no_half_cloned_store() {
+    let workspace = production(TIERED);
+    workspace
+        .run(r#"cp -a second other; echo "store = { home = 'other.toml', copies = ['c'] }" > new.toml"#)
+        .expect(0);
+    workspace.run("$LH init new.toml").expect_error(2, "is a clone of that");
+    workspace.run("$LH maintain").expect(0);
 }
