@@ -5,7 +5,10 @@
 //!
 //! No check fails for an outage. The command may not need that underlying store, or reports it.
 
-use futures_util::{future::try_join, stream::StreamExt};
+use futures_util::{
+    future::try_join,
+    stream::{StreamExt, TryStreamExt},
+};
 use leasehold::{
     Entry, ErrorKind, Key, Stack, Store,
     safety::{Encoding, FOLDER, Frame, InternalFolder, MissingKey, SNAPSHOT_HISTORY},
@@ -15,6 +18,7 @@ use crate::{data::stored_form::frame_of, exit::CliError, output};
 
 /// The number of keys that show the layers of the programs.
 pub(crate) const MAX_SAMPLED_KEYS: usize = 100;
+const MAX_CONCURRENT_READS: usize = 16;
 /// A record that `maintain` and the first snapshot write through `encrypt` or `verify`.
 const ORIGIN: &str = "_leasehold/encoded/origin";
 
@@ -101,6 +105,20 @@ pub(crate) async fn for_job(store: &Store) -> Result<(), CliError> {
         "the values of the store cannot be decrypted, such as {key:?}, so nothing was written; check the \
          encryption keys, or use a new, empty store"
     )))
+}
+
+/// Refuses a store in which any value needs a missing key, for a job that must read all of them.
+pub(crate) async fn for_all_values(store: &Store) -> Result<(), CliError> {
+    if !Encoding::of(store).encrypts() {
+        return Ok(());
+    }
+    let check = |Entry { key, .. }| async move {
+        match frame_of(store, &key).await {
+            Err(error) if MissingKey::of(&error).is_some() && !key.starts_with(FOLDER) => Err(error),
+            _ => Ok(()),
+        }
+    };
+    Ok(store.list("").stream().try_for_each_concurrent(MAX_CONCURRENT_READS, check).await?)
 }
 
 /// Refuses a wrong key file, with which this host writes values that no other one can read.

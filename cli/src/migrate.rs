@@ -16,7 +16,7 @@ use crate::{
     data::{destination, stored_form::frame_of},
     exit::{CliError, EXIT_FAILED, EXIT_NEGATIVE},
     ids::SkipIds,
-    layer_check::MAX_SAMPLED_KEYS,
+    layer_check::{self, MAX_SAMPLED_KEYS},
     log::check_all_logs,
     old_copy, opened_stores, output,
     progress::Progress,
@@ -144,6 +144,7 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
     }
     if !plan.has_started {
         Box::pin(refuse_some_layers(&old_stack, &old)).await?;
+        Box::pin(layer_check::for_all_values(&old)).await?;
     }
     destination::warn_of_other_namespace(&old_stack.key_prefix(), &new_stack.key_prefix());
     if adds_layer && let Ok(Some((key, layer))) = Frame::find(&old, |_| true).await {
