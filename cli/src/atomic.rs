@@ -3,7 +3,12 @@
 use std::future::ready;
 
 use futures_util::stream::TryStreamExt;
-use leasehold::{Entry, Stack, Store, safety::InternalFolder, store_url::StoreUrl};
+use leasehold::{
+    Entry, Stack, Store,
+    safety::{Frame, InternalFolder},
+    snapshots::Snapshot,
+    store_url::StoreUrl,
+};
 
 use crate::{
     exit::{CliError, EXIT_FAILED},
@@ -42,6 +47,18 @@ pub(crate) async fn would_lock_out(stack: &Stack) -> bool {
     };
     let has_values = async { below.open_as_member().await?.store.list("").stream().try_any(is_value).await };
     awaits_first_write(stack).await && Box::pin(has_values).await.unwrap_or(false)
+}
+
+/// Returns `true` if the values of `stack` and of the `snapshot` were both written with the layer.
+///
+/// The record of the layer is too small for a cold store, so it is lost with the hot one.
+pub(crate) async fn has_lost_marker(stack: &Stack, snapshot: &Snapshot) -> bool {
+    let Some(below) = stack.below_atomic() else { return false };
+    let find =
+        async { Frame::find(&below.open_as_member().await?.store, |frame| frame == Frame::Atomic).await };
+    snapshot.source_encoding().is_some_and(|saved| saved.has(Frame::Atomic))
+        && snapshot.key_prefix() == Some(&stack.key_prefix())
+        && matches!(Box::pin(find).await, Ok(Some(_)))
 }
 
 /// Warns before the write that locks out all programs without the layer.

@@ -81,6 +81,23 @@ pub(crate) async fn refuse_lost_values(stack: &Stack, prefix: &str) -> Result<()
     Ok(())
 }
 
+/// Refuses a primary with a damaged value that a replica has, before a job overwrites `prefix`.
+///
+/// The job would replace the last intact copy with an older value, and look like a repair.
+pub(crate) async fn refuse_damaged_values(stack: &Stack, prefix: &str) -> Result<(), CliError> {
+    let Some(opened) = open(stack).await else { return Ok(()) };
+    let prefix = stack.key_prefix() + prefix;
+    for mirror in &opened.mirrors {
+        if let Some(key) = Box::pin(mirror.find_intact_only_in_replica(&prefix)).await {
+            return Err(CliError::usage(format!(
+                "{key:?} is damaged, but a replica has an intact value that may be the newest one, so nothing was \
+                 written; run `leasehold mirror verify --heal`, and check whether you still need a restore"
+            )));
+        }
+    }
+    Ok(())
+}
+
 /// Refuses an outdated hot store, in which a key with a later cold value looks absent.
 pub(crate) async fn refuse_hot_store(stack: &Stack) -> Result<()> {
     let Some(opened) = open(stack).await else { return Ok(()) };

@@ -309,6 +309,9 @@ impl Restore {
         } else if self.overwrite.applies(&self.destination, &value, is_damaged).await? {
             return Ok(Some(value));
         } else {
+            if is_damaged {
+                stats.lock().unreadable.add(value.key.clone());
+            }
             stats.lock().refused.add(value.key);
         }
         self.progress.add_values(1);

@@ -12,6 +12,8 @@ pub struct RestoreStats {
     pub unchanged: u64,
     /// The keys that were not restored, because they exist with another value.
     pub refused: AffectedKeys,
+    /// The refused keys whose existing value is damaged, or needs other layers.
+    pub unreadable: AffectedKeys,
     /// The number of written values that have replaced another one.
     pub replaced: u64,
     /// The number of ids that a new sequence has skipped. All others continue there, or later.

@@ -84,7 +84,8 @@ impl RestoreArgs {
                 snapshot.id
             )));
         }
-        if Box::pin(atomic::would_lock_out(&stack)).await {
+        if Box::pin(atomic::would_lock_out(&stack)).await && !atomic::has_lost_marker(&stack, &snapshot).await
+        {
             return Err(CliError::usage(
                 "the layer atomic would lock out the programs that have written this store without it, so nothing was \
                  written; restore without that layer, or into a new store",
@@ -97,9 +98,10 @@ impl RestoreArgs {
         Box::pin(stack.check_verify_is_used()).await?;
         Box::pin(destination::refuse_uncombined(&Stack::from_url(url)?)).await?;
         Box::pin(old_copy::refuse_older_values(&stack)).await?;
-        if !self.replace {
-            Box::pin(old_copy::refuse_lost_values(&stack, self.prefix.as_deref().unwrap_or_default()))
-                .await?;
+        let prefix = self.prefix.as_deref().unwrap_or_default();
+        match self.replace {
+            true => Box::pin(old_copy::refuse_damaged_values(&stack, prefix)).await?,
+            false => Box::pin(old_copy::refuse_lost_values(&stack, prefix)).await?,
         }
         // Also without overwrites, a restore brings deleted keys back, and raises all ids.
         Box::pin(destination::refuse_half_edited(&stack)).await?;
@@ -171,7 +173,7 @@ impl RestoreArgs {
         let mut mixed_logs = FoundLogs::default();
         // The restore itself reports a store that fails.
         if !self.dry_run
-            && let Ok(logs) = FoundLogs::list(&destination, self.prefix.as_deref().unwrap_or_default()).await
+            && let Ok(logs) = FoundLogs::list(&destination, prefix).await
         {
             mixed_logs = logs.without_settings(&destination).await;
         }
@@ -236,7 +238,13 @@ impl RestoreArgs {
         }
         let count = output::count(stats.refused.count(), "key has another value", "keys have other values");
         let keys = first_keys(&stats.refused);
+        let unreadable = format!(
+            "and {} cannot be read; check the layers and keys, and in a mirror, run `leasehold mirror verify --heal`; \
+             otherwise see --replace-damaged in docs/backup.md",
+            first_keys(&stats.unreadable)
+        );
         let reason = match overwrites {
+            _ if stats.unreadable.count() > 0 => &unreadable,
             true => "because they may be newer; to compare them, restore into a new store",
             false => {
                 "and --replace would overwrite them all (see also --replace-older and --replace-damaged)"

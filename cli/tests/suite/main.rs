@@ -115,6 +115,8 @@ mod tier;
 mod transact;
 mod transfer;
 mod ui;
+mod unreadable_values;
+mod unseen_originals;
 mod update;
 mod upgrade;
 mod value_times;

@@ -1,10 +1,13 @@
-//! Finds the writes that a replica has received, and that a restored primary lacks.
+//! Finds the writes that a replica has received, and that a restored or damaged primary lacks.
 
-use std::sync::Arc;
+use std::{pin::pin, sync::Arc};
 
-use futures_util::{future::join_all, stream::TryStreamExt};
+use futures_util::{
+    future::{join_all, ok},
+    stream::TryStreamExt,
+};
 use leasehold_core::{
-    Error, Key, Metadata, OmittedNames, Result,
+    Entry, Error, Key, Metadata, OmittedNames, Result,
     safety::{InternalFolder, Refusal, SNAPSHOT_HISTORY},
 };
 
@@ -15,7 +18,7 @@ use super::{
     source_mark::Stored,
     store::MirrorStore,
 };
-use crate::{reserved_keys::FOLDER, same_value::read_digest};
+use crate::{pass::MAX_CONCURRENT_KEYS, reserved_keys::FOLDER, same_value::read_digest};
 
 impl MirrorStore {
     /// Checks that the primary has all writes of the replicas with chosen names. Writes nothing.
@@ -64,9 +67,34 @@ impl MirrorStore {
         let found = join_all(self.copies.iter().map(|copy| copy.find_absent_at_home(prefix))).await;
         found.into_iter().flatten().flatten().next()
     }
+
+    /// Works like [`find_only_in_replica`](Self::find_only_in_replica) for a key whose value is
+    /// damaged in the primary, and intact in a replica.
+    ///
+    /// # Cost
+    /// For each replica, a list of the primary, and up to two reads of each value in it.
+    #[doc(hidden)]
+    pub async fn find_intact_only_in_replica(&self, prefix: &str) -> Option<Key> {
+        let found = join_all(self.copies.iter().map(|copy| copy.find_damaged_at_home(prefix))).await;
+        found.into_iter().flatten().flatten().next()
+    }
 }
 
 impl MirrorCopy {
+    async fn find_damaged_at_home(&self, prefix: &str) -> Result<Option<Key>> {
+        self.link.check_gate().await?;
+        let check = |Entry { key, .. }| async move {
+            let is_last = InternalFolder::of(&key).is_none()
+                && self.scope.contains(&key)
+                && self.is_damaged(&self.link.home, &key).await?
+                && !self.is_damaged(&self.link.copy, &key).await?
+                && self.head_of_copy(&key).await?.is_some();
+            Ok(is_last.then_some(key))
+        };
+        let found = self.link.home.list(prefix).stream().map_ok(check).try_buffered(MAX_CONCURRENT_KEYS);
+        pin!(found.try_filter_map(ok)).try_next().await
+    }
+
     async fn find_absent_at_home(self: &Arc<Self>, prefix: &str) -> Result<Option<Key>> {
         self.link.check_gate().await?;
         let is_searched = |key: &Key| key.starts_with(prefix) && InternalFolder::of(key).is_none();

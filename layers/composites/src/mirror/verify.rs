@@ -171,7 +171,7 @@ impl MirrorCopy {
     }
 
     /// Returns `true` if a layer of `store`, or one above the mirror, rejects the value of `key`.
-    async fn is_damaged(&self, store: &Store, key: &Key) -> Result<bool> {
+    pub(super) async fn is_damaged(&self, store: &Store, key: &Key) -> Result<bool> {
         match read_digest(&**store.adapter(), key).await {
             Err(error) if error.kind() == ErrorKind::Corrupt => Ok(true),
             Err(error) => Err(error),
@@ -213,7 +213,7 @@ impl MirrorCopy {
     }
 
     /// Returns the metadata that the replicated value had in the primary, if there is such a value.
-    async fn head_of_copy(&self, key: &Key) -> Result<Option<Metadata>> {
+    pub(super) async fn head_of_copy(&self, key: &Key) -> Result<Option<Metadata>> {
         let stored = self.store.head(key).await?.map(|stored| self.read_stored(stored)).transpose()?;
         Ok(if let Some(Stored::Copy(copied)) = stored { Some(copied) } else { None })
     }
