@@ -24,7 +24,7 @@ pub(crate) use self::{
     moved::follow_move,
     previous::{check_is_lost, is_other_user},
     records::warn_of_cloned_namespaces,
-    shared::{check_follower, is_partial_clone, refuse_cloned_follower},
+    shared::{check_cold_is_lost, check_follower, is_partial_clone, refuse_cloned_follower},
     unfinished::Adoption,
 };
 use self::{
@@ -295,6 +295,10 @@ pub(crate) async fn note_outer_store(store: &Store) {
     let command = match member.role() {
         _ if !member.is_current() => return,
         Role::Home | Role::Region(_) => "mirror restore --help`, because its replicas can have more values",
+        Role::Copy(_) => {
+            "maintain` with the outermost stack file; but if its primary is lost or outdated, first see `leasehold \
+             mirror restore --help`"
+        }
         _ => {
             "adopt --accept-older` with the outermost stack file; but if a mirror contains this store, see \
              `leasehold mirror restore --help`, because its replicas can have more values"

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{exit::CliError, output};
 
-/// The record in which a cold store has its own name.
+/// The record in which a cold store and its hot store have the name of the cold one.
 const COLD_NAME: &str = "cold-store";
 
 /// Returns the names of the stores that `stack` shares with the previous original.
@@ -118,12 +118,29 @@ pub(super) fn print_takeovers(shared: &[String]) -> Result<(), CliError> {
 /// Records the names of the cold stores, so that later clones are compared with these.
 pub(super) async fn record_cold_names(stack: &Stack) -> Result<(), CliError> {
     for tiered in led_by(stack, &["hot"]) {
-        let cold = open(tiered.members()[1].1).await?;
-        let folder = find_record(&cold, COLD_NAME).await.0;
-        cold.put(format!("{folder}{COLD_NAME}"), cold.to_string()).await?;
-        cold.flush().await?;
+        let (hot, cold) = (open(tiered.members()[0].1).await?, open(tiered.members()[1].1).await?);
+        for store in [&hot, &cold] {
+            store.put(find_record(store, COLD_NAME).await.0 + COLD_NAME, cold.to_string()).await?;
+            store.flush().await?;
+        }
     }
     Ok(())
+}
+
+/// Refuses to give an original `hot` store a `new` cold store, unless the previous one is lost.
+pub(crate) async fn check_cold_is_lost(hot: &Store, new: Option<&Store>) -> Result<(), CliError> {
+    let Some(record) = find_record(hot, COLD_NAME).await.1? else { return Ok(()) };
+    let name = record.text().await?;
+    if new.is_some_and(|new| new.to_string() == name)
+        || Identity::is_clone(hot).await?
+        || is_lost(&name).await
+    {
+        return Ok(());
+    }
+    Err(CliError::usage(format!(
+        "{hot} uses {name}, which still exists or cannot be checked, so nothing was changed; check both URLs, and \
+         add --force only if that store is never used again"
+    )))
 }
 
 /// Returns the refusal for a primary that lacks a write of a replica, unless both are clones.

@@ -15,7 +15,8 @@ use super::{
 };
 use crate::{
     adopt::{
-        adopt_recovered, check_follower, check_is_lost, follow_move, note_outer_store, refuse_cloned_follower,
+        adopt_recovered, check_cold_is_lost, check_follower, check_is_lost, follow_move, note_outer_store,
+        refuse_cloned_follower,
     },
     check::require_readable,
     data::destination::{refuse_repeated_layer, warn_of_plain_text},
@@ -134,6 +135,8 @@ pub(super) async fn recover(arguments: RecoverArgs, url: Option<String>) -> Resu
         pair.refuse_hot_of_another_clone().await?;
         if !cold_is_lost {
             pair.refuse_new_cold().await?;
+        } else if let Some(hot) = &pair.hot.1 {
+            Box::pin(check_cold_is_lost(&hot.store, pair.cold.1.as_ref().map(|cold| &cold.store))).await?;
         }
         if pair.has_new_file_times().await? && Box::pin(recover(pair.tiered()).plan()).await?.unchanged > 0 {
             return Err(CliError::usage(

@@ -60,7 +60,8 @@ fn recovery_replaces_no_cold_store_without_its_flag() {
     let workspace = production(TIERED);
     workspace.run("$LH init other").expect(0);
     workspace.run("$LH tier recover other.toml").expect_error(2, "--cold-is-lost");
-    workspace.run("$LH maintain && $LH tier recover other.toml --cold-is-lost").expect(0);
+    workspace.run("$LH tier recover other.toml --cold-is-lost").expect_error(2, "still exists");
+    workspace.run("$LH maintain && rm -r second && $LH tier recover other.toml --cold-is-lost").expect(0);
 }
 
 #[test]

@@ -15,7 +15,7 @@ use crate::{
 const GATE: &str = "tier";
 /// The record in the cold store with the name of the hot store that its deletion guards accept.
 const HOT_NAME: &str = "hot-store";
-/// The record in the cold store with its own name in the last run that found all values there.
+/// The record in both stores with the name of the cold one in the last run that found all values.
 const COLD_NAME: &str = "cold-store";
 
 /// The stores between which the deletion guards are.
@@ -102,6 +102,7 @@ impl<'a> Gates<'a> {
             }
             renew_clone_id(&[self.hot.clone(), self.cold.clone()], false).await?;
         }
+        self.hot.put(find_record(self.hot, COLD_NAME).await.0 + COLD_NAME, name.clone()).await?;
         self.cold.put(format!("{folder}{COLD_NAME}"), name).await?;
         self.cold.flush().await
     }
