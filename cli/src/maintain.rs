@@ -165,17 +165,22 @@ impl MaintainArgs {
         if !Box::pin(old_copy::ages_of_leaders(opened)).await.iter().any(old_copy::is_old) {
             Box::pin(logs::run(stack, opened, self.dry_run, printer)).await?;
         }
-        for partitioned in &opened.partitioned {
+        // The sync reports an outdated primary, too.
+        let may_move = Box::pin(old_copy::refuse_inner_primaries(opened)).await.is_ok();
+        for partitioned in opened.partitioned.iter().filter(|_| may_move) {
             let result = partitions::run_moves(partitioned, MoveOptions::default(), self.dry_run).await;
             printer.part("partitions", name(partitioned.store(), &opened.partitioned).as_deref(), result)?;
         }
-        for tiered in &opened.tiered {
+        for tiered in opened.tiered.iter().filter(|_| may_move) {
             let result = Box::pin(tier::run_pass(tiered, self.dry_run, false)).await;
             printer.part("tier", name(tiered.store(), &opened.tiered).as_deref(), result)?;
         }
         // The mirrors come last, so that the replicas receive the changes of the other parts.
         let options = self.grace.map_or_else(MirrorOptions::default, |it| MirrorOptions::default().grace(it));
         let options = if self.dry_run { options.dry_run() } else { options };
+        // If the cold store is a mirror, its trash can have the last copy of a missing value.
+        let lacks_values = opened.tiered.iter().any(|tiered| tiered.progress().missing > 0);
+        let options = if lacks_values { options.keep_trash() } else { options };
         for mirror in &opened.mirrors {
             let mut result = mirror::copy_keys(mirror, options, self.dry_run).await;
             // --quiet hides the note about the trash.

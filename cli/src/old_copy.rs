@@ -3,7 +3,7 @@
 use futures_util::future::{join_all, try_join_all};
 use leasehold::{
     Error, Key, OpenStack, Result, Stack,
-    layers::MirrorOptions,
+    layers::{MirrorOptions, is_member},
     safety::{Gate, Refusal, SNAPSHOT_CATALOG},
 };
 
@@ -29,6 +29,18 @@ pub(crate) async fn refuse_old_or_replaced(stack: &Stack) -> Result<(), CliError
     let ages = join_all(opened.mirrors.iter().map(|mirror| mirror.check_age())).await;
     let is_foreign = |error: &Error| Refusal::of(error) == Some(Refusal::Foreign);
     ages.into_iter().filter_map(Result::err).find(is_foreign).map_or(Ok(()), |error| Err(error.into()))
+}
+
+/// Refuses to move values while an underlying store is a mirror with an outdated primary.
+///
+/// Its replicas would not receive them, so a restore of that mirror would lose their only copies.
+pub(crate) async fn refuse_inner_primaries(opened: &OpenStack) -> Result<()> {
+    for mirror in &opened.mirrors {
+        if is_member(mirror.store()).await.unwrap_or(false) {
+            Some(mirror.check_age().await).filter(is_old).transpose()?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns `true` if another store of `repository` can have a later state.

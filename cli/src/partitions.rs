@@ -119,6 +119,7 @@ pub(crate) async fn run(arguments: PartitionsArgs, url: Option<String>) -> Resul
         PartitionsCommand::Plan(options) => print_plan(partitioned, &stores, options.json).await?,
         PartitionsCommand::Move(arguments) => {
             check_job(&stack).await?;
+            Box::pin(old_copy::refuse_inner_primaries(&opened)).await?;
             layer_check::for_key_of_job(&stack).await?;
             // Until the first move, programs can still use the first store alone.
             if !stack.key_prefix().is_empty()

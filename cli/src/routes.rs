@@ -78,7 +78,9 @@ pub(crate) async fn run(arguments: RoutesArgs) -> Result<u8, CliError> {
         Box::pin(stack.check_key_files()).await?;
     }
     Box::pin(refuse_cloned_follower(&old)).await?;
-    Box::pin(old_copy::refuse(&old)).await?;
+    for stack in [&old].into_iter().chain(new.members().into_iter().map(|(_, member)| member)) {
+        Box::pin(old_copy::refuse(stack)).await?;
+    }
     let is_clone = Box::pin(old.has_copy()).await.ok();
     if is_clone == Some(true) {
         return Err(CliError::usage(

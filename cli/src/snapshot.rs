@@ -28,7 +28,7 @@ use crate::{
 pub(crate) use create::name_of;
 
 /// The record that each restore, recovery and adoption leaves in a namespace.
-const ID_FLOOR: &str = "_cluster/id-floor";
+pub(crate) const ID_FLOOR: &str = "_cluster/id-floor";
 
 #[derive(Args, Debug)]
 #[command(after_help = "\

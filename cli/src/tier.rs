@@ -6,14 +6,14 @@ mod pair;
 use clap::{Args, Subcommand};
 use indicatif::HumanBytes;
 use leasehold::{
-    Stack,
+    OpenStack, Stack,
     layers::{TierPass, TierPassOptions, TieredStore, TieringStats},
 };
 use serde_json::json;
 
 use crate::{
     exit::{CliError, EXIT_FAILED},
-    layer_check, opened_stores, output,
+    layer_check, old_copy, opened_stores, output,
     pass_report::{PassReport, print_problems},
     progress::with_progress,
     store::{StackArg, check_job},
@@ -77,7 +77,9 @@ pub(crate) async fn run(arguments: TierArgs, url: Option<String>) -> Result<u8, 
     let mut code = 0;
     match arguments.command {
         TierCommand::Run(arguments) => {
-            for tiered in open(&arguments.options, url).await? {
+            let opened = open(&arguments.options, url).await?;
+            Box::pin(old_copy::refuse_inner_primaries(&opened)).await?;
+            for tiered in opened.tiered {
                 let mut report = run_pass(&tiered, arguments.dry_run, arguments.sweep_unowned).await?;
                 // The JSON has the numbers of the notes.
                 report.notes.retain(|_| !arguments.options.json);
@@ -85,7 +87,7 @@ pub(crate) async fn run(arguments: TierArgs, url: Option<String>) -> Result<u8, 
             }
         }
         TierCommand::Status(options) => {
-            for tiered in open(&options, url).await? {
+            for tiered in open(&options, url).await?.tiered {
                 code = code.max(print_status(&tiered, options.json).await?);
             }
         }
@@ -96,7 +98,7 @@ pub(crate) async fn run(arguments: TierArgs, url: Option<String>) -> Result<u8, 
     Ok(code)
 }
 
-async fn open(options: &TierOptions, url: Option<String>) -> Result<Vec<TieredStore>, CliError> {
+async fn open(options: &TierOptions, url: Option<String>) -> Result<OpenStack, CliError> {
     let url = options.file.or(url)?;
     let stack = Stack::from_url(&url)?;
     let opened = opened_stores::add_complete(stack.open_existing().await?)?;
@@ -105,7 +107,7 @@ async fn open(options: &TierOptions, url: Option<String>) -> Result<Vec<TieredSt
     if opened.tiered.is_empty() {
         return Err(CliError::usage(format!("{url} has no hot and cold store; see leasehold tier --help")));
     }
-    Ok(opened.tiered)
+    Ok(opened)
 }
 
 /// Moves the values of one pair of stores.

@@ -9,13 +9,15 @@ use leasehold::{
     coordination::{IdSkip, SequenceRecord},
     layers::KeptCopy,
     memory::Memory,
-    safety::{Encoding, Frame, Identity, Membership},
+    safety::{Encoding, Frame, Identity, Kind, Membership, Role},
 };
 
 use super::sequences::Sequences;
 use crate::{
     exit::{CliError, EXIT_FAILED},
-    output, store,
+    output,
+    snapshot::ID_FLOOR,
+    store,
 };
 
 const ADVICE: &str = "before programs use this store, run `leasehold adopt` with a stack file that \
@@ -188,8 +190,17 @@ pub(crate) fn warn_of_clock() {
     );
 }
 
+/// Returns `true` if only the combined store around `store` knows where the records of ids belong.
 async fn is_part(store: &Store) -> bool {
-    Membership::read(store).await.is_ok_and(|it| it.is_some_and(|it| !it.has_all_values()))
+    let Ok(Some(member)) = Membership::read(store).await else { return false };
+    let floor = Key::new(ID_FLOOR).expect("the key is valid");
+    let lacks_floor = |outer: Membership| match outer.kind() {
+        _ if !outer.is_current() => false,
+        Some(Kind::Partitions) => *outer.role() != Role::Store(1),
+        _ => outer.routes_elsewhere(&floor),
+    };
+    !member.has_all_values()
+        || Membership::read_enclosing(store).await.is_ok_and(|it| it.is_some_and(lacks_floor))
 }
 
 /// Raises the sequences that `store` can read. Also returns whether values need another layer.

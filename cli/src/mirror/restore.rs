@@ -24,7 +24,7 @@ use crate::{
     ids::SkipIds,
     layer_check,
     log::{adopt_restored_blocks, cut_restored_logs},
-    opened_stores, output,
+    old_copy, opened_stores, output,
     progress::with_progress,
     store::require_url,
 };
@@ -169,9 +169,10 @@ impl RestoreArgs {
     ) -> Result<(CopiedStores, Vec<Store>, RestorePlan), CliError> {
         let (stores, members) = self.open(first, is_dry_run).await?;
         let mut plan = with_progress(self.plan(&stores), || "counting the values".to_owned()).await?;
-        if self.regions.is_empty() && Box::pin(self.has_only_partial_clones(first)).await? {
+        if self.regions.is_empty() && Box::pin(self.has_no_whole_replica(first)).await? {
             plan.gaps.push(
-                "an underlying store of the replica is a clone, which can be older than the last sync"
+                "an underlying store of the replica is a clone or has gone back in time, so it can be older than \
+                 the last sync"
                     .to_owned(),
             );
         }
@@ -187,14 +188,14 @@ impl RestoreArgs {
     }
 
     /// Returns `true` if the record of the last sync speaks for only a part of each replica.
-    async fn has_only_partial_clones(&self, first: &Stack) -> Result<bool, CliError> {
+    async fn has_no_whole_replica(&self, first: &Stack) -> Result<bool, CliError> {
         let mut replicas =
             self.copies.iter().map(|url| Stack::from_url(url)).collect::<Result<Vec<_>, _>>()?;
         if replicas.is_empty() {
             replicas.extend(first.members().into_iter().skip(1).map(|(_, replica)| replica.clone()));
         }
         for replica in &replicas {
-            if !is_partial_clone(replica).await? {
+            if !is_partial_clone(replica).await? && Box::pin(old_copy::refuse(replica)).await.is_ok() {
                 return Ok(false);
             }
         }

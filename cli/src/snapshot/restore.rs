@@ -239,7 +239,7 @@ impl RestoreArgs {
         let count = output::count(stats.refused.count(), "key has another value", "keys have other values");
         let keys = first_keys(&stats.refused);
         let unreadable = format!(
-            "and {} cannot be read; check the layers and keys, and in a mirror, run `leasehold mirror verify --heal`; \
+            "and {} cannot be read; check the layers and keys, and in a mirror, see \"Damaged values\" in docs/mirrors.md; \
              otherwise see --replace-damaged in docs/backup.md",
             first_keys(&stats.unreadable)
         );

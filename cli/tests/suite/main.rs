@@ -35,6 +35,7 @@ mod geo;
 mod gossip;
 mod groups_ahead;
 mod ids;
+mod inner_mirrors;
 mod last_intact_copy;
 mod layer_matrix;
 mod lock;

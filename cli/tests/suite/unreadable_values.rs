@@ -17,7 +17,7 @@ fn restore_replaces_no_last_intact_copy_in_a_replica() {
             $LH put a old; $LH snapshot create backup; seq 1000 > new; $LH put a @new; $LH maintain; {damage}"#
         ));
         let advice = workspace.run("$LH snapshot restore backup").expect(1).stderr;
-        assert!(advice.contains("\"a\" cannot be read") && advice.contains("--heal"), "{advice}");
+        assert!(advice.contains("\"a\" cannot be read") && advice.contains("mirror"), "{advice}");
         assert!(workspace.run("$LH snapshot restore backup --replace").expect(2).stderr.contains("--heal"));
         workspace.run(&format!("{repair} && $LH get a | cmp - new")).expect(0);
         workspace.run("$LH snapshot restore backup --replace").expect(0);

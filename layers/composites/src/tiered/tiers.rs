@@ -204,7 +204,7 @@ impl Tiers {
     pub(super) fn missing(&self, key: &Key) -> Error {
         let message = format!(
             "the cold store {} lacks this value, or has it in another size; check that it is not an old clone, or \
-             restore the key from a backup (in a mirror, first run `leasehold mirror verify --heal`)",
+             restore the key from a backup (a replica may have it; see \"Damaged values\" in docs/mirrors.md)",
             self.cold
         );
         Error::new(ErrorKind::Corrupt, message).with_context("get", key)
