@@ -288,6 +288,7 @@ async fn barrier_ignores_cancelled_and_dead_parties() {
         if text.contains("\"session\"") {
             break text;
         }
+        assert!(!waiting.is_finished(), "the party has not arrived: {:?}", waiting.await);
         tokio::task::yield_now().await;
     };
     let start = record.find("\"arrived\":[").unwrap() + "\"arrived\":[".len();
@@ -296,7 +297,10 @@ async fn barrier_ignores_cancelled_and_dead_parties() {
         .put("_cluster/barriers/b", format!("{}{dead}{}", &record[..start], &record[start..]))
         .await
         .unwrap();
-    while store.get("_cluster/barriers/b").await.unwrap().unwrap().text().await.unwrap().contains("dead") {
+    // Without its quotes, the name could also be a part of a random hexadecimal id.
+    let name = r#""dead""#;
+    while store.get("_cluster/barriers/b").await.unwrap().unwrap().text().await.unwrap().contains(name) {
+        assert!(!waiting.is_finished(), "the dead party was not removed: {:?}", waiting.await);
         tokio::task::yield_now().await;
     }
     assert_eq!(a.barrier("b", 3).within(Duration::from_millis(1500)).await.unwrap(), None);
