@@ -171,16 +171,17 @@ impl MaintainArgs {
             let result = partitions::run_moves(partitioned, MoveOptions::default(), self.dry_run).await;
             printer.part("partitions", name(partitioned.store(), &opened.partitioned).as_deref(), result)?;
         }
+        let mut has_cold_values = may_move;
         for tiered in opened.tiered.iter().filter(|_| may_move) {
             let result = Box::pin(tier::run_pass(tiered, self.dry_run, false)).await;
+            has_cold_values &= result.as_ref().is_ok_and(|report| report.problems.is_empty());
             printer.part("tier", name(tiered.store(), &opened.tiered).as_deref(), result)?;
         }
         // The mirrors come last, so that the replicas receive the changes of the other parts.
         let options = self.grace.map_or_else(MirrorOptions::default, |it| MirrorOptions::default().grace(it));
         let options = if self.dry_run { options.dry_run() } else { options };
         // If the cold store is a mirror, its trash can have the last copy of a missing value.
-        let lacks_values = opened.tiered.iter().any(|tiered| tiered.progress().missing > 0);
-        let options = if lacks_values { options.keep_trash() } else { options };
+        let options = if has_cold_values { options } else { options.keep_trash() };
         for mirror in &opened.mirrors {
             let mut result = mirror::copy_keys(mirror, options, self.dry_run).await;
             // --quiet hides the note about the trash.

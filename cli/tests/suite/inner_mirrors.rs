@@ -36,6 +36,9 @@ fn no_value_moves_into_an_outdated_primary() {
 fn trash_stays_while_a_cold_value_is_missing() {
     let workspace = around_mirror(TIERED, "$LH put a @value; $LH maintain; $LH maintain; rm -r primary/a%");
     workspace.run("$LH maintain --grace 0s; $LH maintain --grace 0s").expect(4);
+    // The run refuses a clone before it looks for missing values.
+    workspace.run("mv data away; cp -a away data; $LH maintain --grace 0s").expect(4);
+    workspace.run("rm -r data; mv away data").expect(0);
     workspace.run("$LH mirror recover --since 1h && $LH get a | cmp - value").expect(0);
 }
 
