@@ -110,7 +110,6 @@ async fn with_ids<T>(
     change: impl AsyncFnOnce(&IdAllocator) -> leasehold::Result<T>,
 ) -> Result<T, CliError> {
     let (store, stack) = (store::open_shared(url).await?, Stack::from_url(url)?);
-    Box::pin(store::refuse_replica(&stack)).await?;
     layer_check::for_new_record(&store, &format!("_cluster/ids/{name}/")).await?;
     let is_clone = match stack.members().is_empty() {
         true => Box::pin(stack.has_copy()).await.unwrap_or(false),

@@ -137,7 +137,6 @@ fn messages(count: u64) -> String {
 /// Opens the store for a command that creates the log `name` if it is missing.
 async fn store_for_new_log(url: &str, name: &str) -> Result<Store, CliError> {
     let (store, stack) = (store::open_or_create(url).await?, Stack::from_url(url)?);
-    Box::pin(store::refuse_replica(&stack)).await?;
     layer_check::for_checksums(&stack).await?;
     layer_check::for_new_record(&store, &format!("_cluster/logs/{name}/")).await?;
     Ok(store)

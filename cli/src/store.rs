@@ -248,19 +248,6 @@ pub(crate) async fn is_replaced(stack: &Stack) -> bool {
         || Box::pin(stack.check_outer_migrations()).await.is_err()
 }
 
-/// Refuses a replica for a command that assigns ids or positions. Its primary assigns them, too.
-pub(crate) async fn refuse_replica(stack: &Stack) -> Result<(), CliError> {
-    match find_membership(stack).await {
-        Ok((store, Some(member))) if member.is_current() && matches!(member.role(), Role::Copy(_)) => {
-            Err(CliError::usage(format!(
-                "{store} is a replica, whose primary allocates the same ids and positions; use the stack file of the \
-                 mirror"
-            )))
-        }
-        _ => Ok(()),
-    }
-}
-
 /// Fails after many writes, if the store was replaced meanwhile. A handle reads its role only once.
 pub(crate) async fn check_still_in_use(url: &str) -> Result<(), CliError> {
     if !is_replaced(&Stack::from_url(url)?).await {

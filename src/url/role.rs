@@ -283,11 +283,18 @@ impl Member {
                      id or hide a value; wait for its command, or run it again",
                 )
             }
+            Ok(_) if self.part_with_record(key).is_some_and(|it| matches!(it.role(), Role::Copy(_))) => {
+                Error::invalid_input(
+                    "the store is a replica, whose primary has the same locks, ids and logs; use the stack file of \
+                     the mirror",
+                )
+            }
             Ok(_) if relies_on_absence && self.may_be_elsewhere(key) => Error::invalid_input(
                 "the store is part of a route or of partitions, and another part can have this key; use their stack file",
             ),
             Ok(_) => {
                 if !self.is_ended.load(Ordering::Relaxed)
+                    && !key.contains(CHECK_FOLDER)
                     && self.must_warn.swap(false, Ordering::Relaxed)
                     && let Some(part) = self.part.get()
                 {
@@ -306,12 +313,14 @@ impl Member {
 
     /// Returns `true` if a new `key` could be a second lock, sequence or log of the same name.
     fn may_be_elsewhere(&self, key: &Key) -> bool {
-        let Some(part) = self.part.get().filter(|_| !self.is_ended.load(Ordering::Relaxed)) else {
-            return false;
-        };
-        InternalFolder::is_coordination(key)
-            && !key.contains(CHECK_FOLDER)
-            && (part.kind() == Some(Kind::Partitions) || part.routes_elsewhere(key))
+        self.part_with_record(key)
+            .is_some_and(|part| part.kind() == Some(Kind::Partitions) || part.routes_elsewhere(key))
+    }
+
+    /// Returns the role of a store that is used alone, if `key` is a lock, a sequence or a log.
+    fn part_with_record(&self, key: &Key) -> Option<&Membership> {
+        let is_record = || InternalFolder::is_coordination(key) && !key.contains(CHECK_FOLDER);
+        self.part.get().filter(|_| !self.is_ended.load(Ordering::Relaxed) && is_record())
     }
 
     /// Names the caller's own call in the error of a check, because it knows nothing about records.

@@ -142,7 +142,6 @@ impl ConsumeArgs {
         let (node, ttl) =
             (Node::new(self.node.clone().unwrap_or_else(node_name::process))?, Ttl::new(self.ttl)?);
         let store = store::open_shared(url).await?;
-        Box::pin(store::refuse_replica(&store::shared(url)?)).await?;
         let (log, from) = match self.until_empty {
             true => (Log::open(&store, &self.name).await?.with_opener(&opener()), self.from),
             false => wait_for_log(&store, &self.name, self.from).await?,

@@ -73,13 +73,16 @@ fn member_with_a_space_in_its_namespace_is_not_lost() {
 }
 
 #[test]
-fn replica_accepts_no_append() {
+fn replica_accepts_no_append_and_no_lock() {
     let workspace = workspace(
         r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH log create jobs; $LH maintain"#,
     );
     workspace.run("echo job | $LH --store replica log append jobs").expect_error(2, "is a replica");
-    let warning = workspace.run("$LH --store replica lock a -- true").expect(0).stderr;
-    assert!(warning.contains("may acquire the same locks"), "{warning}");
+    workspace.run("$LH lock used -- true; $LH maintain").expect(0);
+    for command in ["lock new", "lock used", "elect leader"] {
+        workspace.run(&format!("$LH --store replica {command} -- true")).expect_error(2, "is a replica");
+    }
+    workspace.run("$LH maintain && $LH mirror verify").expect(0);
 }
 
 #[test]
