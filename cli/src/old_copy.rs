@@ -83,7 +83,7 @@ pub(crate) async fn refuse_lost_values(stack: &Stack, prefix: &str) -> Result<()
     let Some(opened) = open(stack).await else { return Ok(()) };
     let prefix = stack.key_prefix() + prefix;
     for mirror in &opened.mirrors {
-        if let Some(key) = Box::pin(mirror.find_only_in_replica(&prefix)).await {
+        if let Some(key) = Box::pin(mirror.find_only_in_replica(&prefix)).await? {
             return Err(CliError::usage(format!(
                 "only a replica has {key:?}, whose value may be the newest one, so nothing was written; run \
                  `leasehold mirror run`, and if the primary has lost such keys, `leasehold mirror recover`"
@@ -100,7 +100,7 @@ pub(crate) async fn refuse_damaged_values(stack: &Stack, prefix: &str) -> Result
     let Some(opened) = open(stack).await else { return Ok(()) };
     let prefix = stack.key_prefix() + prefix;
     for mirror in &opened.mirrors {
-        if let Some(key) = Box::pin(mirror.find_intact_only_in_replica(&prefix)).await {
+        if let Some(key) = Box::pin(mirror.find_intact_only_in_replica(&prefix)).await? {
             return Err(CliError::usage(format!(
                 "{key:?} is damaged, but a replica has an intact value that may be the newest one, so nothing was \
                  written; run `leasehold mirror verify --heal`, and check whether you still need a restore"

@@ -97,6 +97,7 @@ pub(crate) async fn copy_keys(
         "deleted": stats.deleted,
         "kept": stats.kept,
         "expired": stats.expired,
+        "restored": stats.restored,
         "omitted": stats.omitted,
         "complete": stats.is_complete(),
         "dry_run": is_dry_run,
@@ -117,6 +118,10 @@ fn describe(stats: MirrorStats, is_dry_run: bool) -> String {
     let mut text = format!("compared {}, {copied} {}", keys(stats.compared), stats.copied);
     if stats.deleted > 0 {
         text += &format!(", {deleted} {}", stats.deleted);
+    }
+    if stats.restored > 0 {
+        let restored = if is_dry_run { "would restore" } else { "restored" };
+        text += &format!(", {restored} {} in the primary", stats.restored);
     }
     if stats.expired > 0 {
         let expired = output::count(stats.expired, "value in the trash", "values in the trash");

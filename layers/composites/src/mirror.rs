@@ -34,6 +34,7 @@ mod store;
 #[cfg(test)]
 mod tests;
 mod verify;
+mod write_once;
 
 use std::{sync::Arc, time::Duration};
 

@@ -41,6 +41,7 @@ use policy::Policy;
 use tiers::Tiers;
 
 pub use change::{TierChange, TierChangeReport};
+pub(crate) use cold_name::is_cold_key;
 pub use pass::TierPassOptions;
 pub use pass_record::{TierPass, TieringStats};
 pub use usage::TierUsage;

@@ -13,7 +13,10 @@ use leasehold_core::{
     batch_by_key, forward_calls, safety::InternalFolder,
 };
 
-use super::{copy_task::CopyTask, own_write::OwnWrite, read_copy::ReadRequest, read_order::ReadOrder};
+use super::{
+    copy_task::CopyTask, own_write::OwnWrite, read_copy::ReadRequest, read_order::ReadOrder,
+    write_once::is_write_once,
+};
 use crate::{
     pass::MAX_CONCURRENT_KEYS,
     reserved_attributes::{ATTRIBUTE_BYTES, ReservedAttributes},
@@ -21,7 +24,7 @@ use crate::{
 };
 
 /// The longest time for which a flush waits for replicas.
-const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(crate) struct MirrorAdapter {
@@ -211,6 +214,9 @@ impl StorageAdapter for MirrorAdapter {
     async fn put(&self, key: &Key, body: Body, options: PutOptions) -> Result<Version> {
         self.reserved.check(key)?;
         self.attributes.check(&options.attributes).map_err(|error| error.with_context("put", key))?;
+        if is_write_once(key) {
+            Box::pin(try_join_all(self.copies.iter().map(|task| task.copy.check_follows_home()))).await?;
+        }
         let if_absent = options.precondition == Precondition::Absent;
         self.write(key, if_absent, || self.home.put(key, body, options)).await
     }

@@ -5,7 +5,7 @@ use std::future::ready;
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
     Bytes, Error, ErrorKind, Key, Metadata, Result, Store,
-    safety::{Frame, InternalFolder},
+    safety::{Frame, InternalFolder, MissingKey},
 };
 
 use super::{
@@ -67,12 +67,16 @@ impl MirrorCopy {
             return Ok(false);
         }
         if let Some(home) = home
-            && !self.is_truncated(key, copied, home).await?
-            && !self.has_wrong_bytes(key, copied, home).await?
+            && !self.lacks_bytes(key, copied, home).await?
         {
             return Ok(false);
         }
         self.is_needed(key).await
+    }
+
+    /// Returns `true` if the primary's value is truncated, is zeroed, or fails its checksums.
+    pub(super) async fn lacks_bytes(&self, key: &Key, copied: &Metadata, home: &Metadata) -> Result<bool> {
+        Ok(self.is_truncated(key, copied, home).await? || self.has_wrong_bytes(key, copied, home).await?)
     }
 
     /// Returns `true` if a key of a log or a snapshot has its size, but not its content.
@@ -152,6 +156,14 @@ pub(super) fn unless_damaged<T: Default>(result: Result<T>) -> Result<T> {
             Ok(T::default())
         }
         result => result,
+    }
+}
+
+/// Returns the default if a layer rejects a value, or lacks its key.
+pub(super) fn unless_unreadable<T: Default>(read: Result<T>) -> Result<T> {
+    match read {
+        Err(error) if MissingKey::of(&error).is_some() => Ok(T::default()),
+        read => unless_damaged(read),
     }
 }
 

@@ -3,7 +3,7 @@
 use std::{pin::pin, sync::Arc};
 
 use futures_util::{
-    future::{join_all, ok},
+    future::{join_all, ok, try_join_all},
     stream::TryStreamExt,
 };
 use leasehold_core::{
@@ -13,6 +13,7 @@ use leasehold_core::{
 
 use super::{
     copy::{MirrorCopy, WRITER_DELAY},
+    damage::unless_unreadable,
     link::Link,
     pairs::visit_pairs,
     source_mark::Stored,
@@ -58,45 +59,60 @@ impl MirrorStore {
 
     /// Returns a key of an application with `prefix` that a replica has, and the primary lacks.
     ///
-    /// Skips a replica that fails or refuses the primary, because it receives no write.
+    /// Skips a replica that is down or refuses the primary, because it receives no write.
+    ///
+    /// # Errors
+    /// The first error of the primary, or of another replica.
     ///
     /// # Cost
     /// A list of both stores, and two `head` requests for each recently deleted key.
     #[doc(hidden)]
-    pub async fn find_only_in_replica(&self, prefix: &str) -> Option<Key> {
-        let found = join_all(self.copies.iter().map(|copy| copy.find_absent_at_home(prefix))).await;
-        found.into_iter().flatten().flatten().next()
+    pub async fn find_only_in_replica(&self, prefix: &str) -> Result<Option<Key>> {
+        let followers = self.followers().await;
+        let found = try_join_all(followers.iter().map(|copy| copy.find_absent_at_home(prefix))).await?;
+        Ok(found.into_iter().flatten().next())
     }
 
     /// Works like [`find_only_in_replica`](Self::find_only_in_replica) for a key whose value is
     /// damaged in the primary, and intact in a replica.
     ///
+    /// # Errors
+    /// The errors of that function.
+    ///
     /// # Cost
     /// For each replica, a list of the primary, and up to two reads of each value in it.
     #[doc(hidden)]
-    pub async fn find_intact_only_in_replica(&self, prefix: &str) -> Option<Key> {
-        let found = join_all(self.copies.iter().map(|copy| copy.find_damaged_at_home(prefix))).await;
-        found.into_iter().flatten().flatten().next()
+    pub async fn find_intact_only_in_replica(&self, prefix: &str) -> Result<Option<Key>> {
+        let followers = self.followers().await;
+        let found = try_join_all(followers.iter().map(|copy| copy.find_damaged_at_home(prefix))).await?;
+        Ok(found.into_iter().flatten().next())
+    }
+
+    /// Returns the replicas that respond, and accept the writes of the primary.
+    async fn followers(&self) -> Vec<&Arc<MirrorCopy>> {
+        let gates = join_all(self.copies.iter().map(|copy| copy.link.check_gate())).await;
+        self.copies.iter().zip(gates).filter_map(|(copy, gate)| gate.is_ok().then_some(copy)).collect()
     }
 }
 
 impl MirrorCopy {
     async fn find_damaged_at_home(&self, prefix: &str) -> Result<Option<Key>> {
-        self.link.check_gate().await?;
         let check = |Entry { key, .. }| async move {
-            let is_last = InternalFolder::of(&key).is_none()
-                && self.scope.contains(&key)
-                && self.is_damaged(&self.link.home, &key).await?
-                && !self.is_damaged(&self.link.copy, &key).await?
-                && self.head_of_copy(&key).await?.is_some();
-            Ok(is_last.then_some(key))
+            let is_last = async {
+                Ok(InternalFolder::of(&key).is_none()
+                    && self.scope.contains(&key)
+                    && self.is_damaged(&self.link.home, &key).await?
+                    && !self.is_damaged(&self.link.copy, &key).await?
+                    && self.head_of_copy(&key).await?.is_some())
+            };
+            // A value that needs a missing key must not hide the damage of later ones.
+            Ok(unless_unreadable(is_last.await)?.then_some(key))
         };
         let found = self.link.home.list(prefix).stream().map_ok(check).try_buffered(MAX_CONCURRENT_KEYS);
         pin!(found.try_filter_map(ok)).try_next().await
     }
 
     async fn find_absent_at_home(self: &Arc<Self>, prefix: &str) -> Result<Option<Key>> {
-        self.link.check_gate().await?;
         let is_searched = |key: &Key| key.starts_with(prefix) && InternalFolder::of(key).is_none();
         let mut batches = self.pairs(&OmittedNames::default());
         while let Some(batch) = batches.try_next().await? {

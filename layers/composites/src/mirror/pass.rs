@@ -39,6 +39,8 @@ pub struct MirrorStats {
     pub kept: u64,
     /// The number of values that were deleted from the trash, because their grace period has ended.
     pub expired: u64,
+    /// The number of cold values and blocks that the primary lacked, and has received again.
+    pub restored: u64,
     /// The number of files or objects in the primary whose names are not valid keys. They are not
     /// copied.
     pub omitted: u64,
@@ -197,6 +199,12 @@ impl Pass<'_> {
                     return Ok((Copied::Unchanged, None));
                 }
                 _ => {}
+            }
+        }
+        if listed.is_some() && Box::pin(copy.restore_write_once(key, self.rules)).await? {
+            self.stats.lock().restored += 1;
+            if self.rules.gate.is_dry_run() {
+                return Ok((Copied::Unchanged, None));
             }
         }
         // This must be decided before the primary is read.

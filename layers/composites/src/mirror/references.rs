@@ -10,7 +10,7 @@ use std::{collections::HashSet, hash::Hash, sync::Arc};
 
 use leasehold_core::{
     Bytes, Json, Key, Result, Store,
-    safety::{Membership, MissingKey, Role},
+    safety::{Membership, Role},
 };
 use parking_lot::Mutex;
 use serde::{Deserialize, de::DeserializeOwned};
@@ -18,7 +18,7 @@ use tokio::sync::OnceCell;
 
 use super::{
     copy::MirrorCopy,
-    damage::unless_damaged,
+    damage::unless_unreadable,
     manifest::{Order, is_log_record},
 };
 
@@ -69,8 +69,9 @@ impl MirrorCopy {
 
     /// Returns `false` if a combined store around the mirror can move keys out of it.
     pub(super) async fn keeps_its_keys(&self) -> Result<bool> {
-        // A hot store keeps a stub.
-        Ok(Membership::read_enclosing(&self.link.home).await?.is_none_or(|outer| *outer.role() == Role::Hot))
+        // A hot store keeps a stub, and a cold store only loses unused values.
+        let outer = Membership::read_enclosing(&self.link.home).await?;
+        Ok(outer.is_none_or(|outer| matches!(outer.role(), Role::Hot | Role::Cold)))
     }
 
     /// Returns `true` if `key` is content that its manifest refers to.
@@ -157,12 +158,4 @@ fn split_content(key: &str) -> Option<(String, &str, &str)> {
     let Order::Content { manifest } = Order::of(key)? else { return None };
     let (folder, rest) = key.split_at(manifest.rfind('/')? + 1);
     Some((manifest, folder, rest))
-}
-
-/// Returns the default if a layer rejects a value, or lacks its key.
-fn unless_unreadable<T: Default>(read: Result<T>) -> Result<T> {
-    match read {
-        Err(error) if MissingKey::of(&error).is_some() => Ok(T::default()),
-        read => unless_damaged(read),
-    }
 }

@@ -66,7 +66,8 @@ impl MirrorStore {
     ///
     /// The values that a sync deletes or overwrites stay in the [trash](MirrorStore::kept) for 7
     /// days. The records of [multi-primary](crate::Geo::write_anywhere) keys are read in all
-    /// regions, and merged.
+    /// regions, and merged. If the mirror is a cold store or a block store, a value that the
+    /// primary lacks returns to it.
     ///
     /// # Errors
     /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if a replica belongs to another
@@ -310,7 +311,7 @@ impl MirrorStore {
     /// if at least two replicas have its version, and all of them have the same other content.
     ///
     /// Data of a log or a snapshot returns to a primary that still refers to it, if it is lost
-    /// there, or fails its checksums.
+    /// there, or fails its checksums. So do all cold values and blocks.
     ///
     /// Replaced values that are not damaged go to the [trash](MirrorStore::kept).
     ///

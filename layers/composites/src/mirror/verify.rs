@@ -150,7 +150,8 @@ impl MirrorCopy {
                 Box::pin(self.restore_lost_content(&Key::from_stored(manifest)?, rules, all)).await,
             )?;
         }
-        let mut is_restored = unless_damaged(Box::pin(self.restore_lost_content(key, rules, all)).await)?;
+        let mut is_restored = unless_damaged(Box::pin(self.restore_lost_content(key, rules, all)).await)?
+            || unless_damaged(Box::pin(self.restore_write_once(key, rules)).await)?;
         if !is_restored
             && (self.is_damaged(&self.link.home, key).await? || Box::pin(self.is_outvoted(key, all)).await?)
         {
@@ -225,7 +226,7 @@ impl MirrorCopy {
     }
 
     /// Replaces the `current` value in the primary, if the replica has an intact copy of `version`.
-    async fn restore_home(
+    pub(super) async fn restore_home(
         &self,
         key: &Key,
         version: &Version,

@@ -107,6 +107,11 @@ impl fmt::Display for ColdName {
     }
 }
 
+/// Returns `true` if `key` has the form that the values in a cold store have.
+pub(crate) fn is_cold_key(key: &Key) -> bool {
+    ColdName::split(key).is_some()
+}
+
 /// Returns 128 bits of the SHA-256 hash of a version, as 32 hexadecimal digits.
 fn version_hash(version: &Version) -> String {
     let digest = Sha256::digest(version.as_str());

@@ -7,8 +7,11 @@ use futures_util::stream::TryStreamExt;
 use leasehold_core::{Json, Key, Result, Store};
 use serde::Deserialize;
 
-use super::{IndexLine, logs, split_content, unless_unreadable};
-use crate::{mirror::copy::MirrorCopy, same_value::has_same_content};
+use super::{IndexLine, logs, split_content};
+use crate::{
+    mirror::{copy::MirrorCopy, damage::unless_unreadable, write_once::is_block},
+    same_value::has_same_content,
+};
 
 /// The first line of a part of an index.
 #[derive(Deserialize)]
@@ -26,12 +29,16 @@ impl MirrorCopy {
         store: &Store,
         key: &Key,
     ) -> Result<Option<bool>> {
-        let Some((manifest, folder, path)) = split_content(key) else { return Ok(None) };
-        let is_intact = match path.split_once('/') {
+        let content = split_content(key);
+        let is_intact = match content.as_ref().and_then(|(_, _, path)| path.split_once('/')) {
+            None if is_block(key) => logs::is_intact_segment,
             Some(("slots", _)) => logs::ends_with_checksum,
             Some(("segments", _)) => logs::is_intact_segment,
             Some(("index", _)) => is_intact_index,
-            Some(("data", name)) if let Some(catalog) = self.read_manifest(&manifest).await? => {
+            Some(("data", name))
+                if let Some((manifest, folder, _)) = &content
+                    && let Some(catalog) = self.read_manifest(manifest).await? =>
+            {
                 let values = self.read_indexes(folder, &catalog, |line| (line.data == name).then_some(line));
                 return unless_unreadable(self.has_values(store, key, values.await?).await);
             }
