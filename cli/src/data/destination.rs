@@ -7,7 +7,7 @@ use leasehold::{
     Error, ErrorKind, OpenStack, Stack, Store,
     layers::{Release, is_member},
     memory::Memory,
-    safety::{Encoding, Frame, Refusal},
+    safety::{Encoding, Frame, Refusal, SNAPSHOT_CATALOG},
 };
 
 use crate::{
@@ -69,7 +69,8 @@ pub(crate) async fn refuse_uncombined(stack: &Stack) -> Result<(), CliError> {
 
 /// Refuses to combine a store by accident, because it then refuses some uses of its own URL.
 ///
-/// That is the case with a read-only stack, and after the cancellation of a migration.
+/// That is the case with a read-only stack, after the cancellation of a migration, and if the hot
+/// store has the backups or the blocks of others, which a tier run would move away.
 pub(crate) async fn refuse_accidental_combination(url: &str) -> Result<(), CliError> {
     // The command reports an invalid store if it needs one.
     let Ok(stack) = Stack::from_url(url) else { return Ok(()) };
@@ -80,11 +81,31 @@ pub(crate) async fn refuse_accidental_combination(url: &str) -> Result<(), CliEr
             };
             Release::has_cancelled(&new.clone().without_writes().open_as_member().await?.store).await
         };
-        if stack.is_read_only() || is_cancelled.await.unwrap_or(false) {
+        if stack.is_read_only()
+            || is_cancelled.await.unwrap_or(false)
+            || Box::pin(has_shared_hot_store(combined)).await
+        {
             refuse_uncombined(combined).await?;
         }
     }
     Ok(())
+}
+
+/// Returns `true` if the hot store is a repository or a block store.
+///
+/// Leaves out a server, for which each command would wait without its time limit.
+async fn has_shared_hot_store(stack: &Stack) -> bool {
+    let is_local = |hot: &Stack| hot.stores().iter().all(|url| !url.contains("://"));
+    if let Some((_, hot)) = stack.members().into_iter().find(|(role, hot)| role == "hot" && is_local(hot))
+        && let Ok(OpenStack { store, .. }) = hot.below_all_layers().without_writes().open_as_member().await
+    {
+        for prefix in [SNAPSHOT_CATALOG, "_cluster/blocks/"] {
+            if let Ok(Some(_)) = store.list(prefix).stream().try_next().await {
+                return true;
+            }
+        }
+    }
+    false
 }
 
 /// Refuses to change the values of an original if one of its stores is missing or foreign.

@@ -66,6 +66,20 @@ fn dry_run_refuses_a_path_that_cannot_become_a_store() {
 }
 
 #[test]
+fn repository_or_block_store_becomes_hot_only_by_init() {
+    for (hot, job) in [("backup", "snapshot create backup"), ("blocks", "maintain")] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{{ hot = '{hot}', cold = 'cold' }}"; $LH init cold; export LEASEHOLD_STORE=data
+            $LH log create jobs --block-store blocks; seq 3 | $LH log append jobs; $LH {job}"#
+        ));
+        for command in ["put a 1", "ls", "tier run stack.toml"] {
+            workspace.run(&format!("$LH {command}")).expect_error(2, "is not combined");
+        }
+        workspace.run(&format!("$LH --store data {job}; $LH init; $LH tier run")).expect(0);
+    }
+}
+
+#[test]
 fn read_only_command_combines_no_store_with_values() {
     for store in [
         "{ home = 'data', copies = ['other'] }",
