@@ -84,8 +84,8 @@ pub(crate) async fn repair(store: &Store, is_dry_run: bool, key_is_lost: bool) -
         // With a wrong encryption key, an intact catalog looks damaged, too.
         Some(_) if !can_read => {
             let message = "neither the catalog nor a snapshot can be read, so nothing was repaired; name the \
-                           stack file with the layers and keys through which the snapshots were created, or if \
-                           these keys are lost, use a new repository";
+                           stack file with the layers and keys through which the snapshots were created; to add \
+                           encryption, or if these keys are lost, use a new repository";
             return Err(Error::new(ErrorKind::Corrupt, message).with_store(store));
         }
         _ if is_dry_run => return Ok(found),

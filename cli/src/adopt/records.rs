@@ -90,7 +90,8 @@ pub(super) async fn refuse_shared_blocks(stack: &Stack) -> Result<(), CliError> 
     let Some(log) = logs.first().filter(|_| !copied_origins.is_empty()) else { return Ok(()) };
     Err(CliError::usage(format!(
         "log {:?} has its messages in block stores, in which the original can delete them, so nothing was \
-         changed; for an independent store, restore a snapshot of the original",
+         changed; for an independent store, restore a snapshot of the original (if the original is lost, run `leasehold \
+         log repair NAME --adopt` first)",
         log.name()
     )))
 }

@@ -23,6 +23,14 @@ fn jobs_refuse_a_prefix_of_a_divided_bucket() {
 }
 
 #[test]
+fn init_warns_of_a_new_prefix_in_a_replica() {
+    let bucket = Bucket::start();
+    let workspace = workspace(r#"stack stack.toml "{ home = 'data', copies = ['s3://tests/all'] }""#);
+    let script = format!("{}; $LH init; $LH init s3://tests/all/staging", bucket.shell_settings());
+    assert!(workspace.run(&script).expect(0).stderr.contains("is inside of the store"));
+}
+
+#[test]
 fn namespace_follows_the_migration_of_an_outer_one() {
     for layers in ["$(within prod/shop)", "$(within prod), $(within shop)"] {
         let workspace = workspace(&format!(
