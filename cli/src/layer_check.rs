@@ -145,13 +145,17 @@ pub(crate) async fn for_takeover(stack: &Stack) -> Result<(), CliError> {
     for_key(stack).await
 }
 
-/// Refuses to raise the ids of an original with a key that none of its programs has used.
+/// Returns the id of the first key if no program has used it, and the store is an original.
 ///
 /// A clone may receive a key of its own, or be a backup from before a rotation.
+pub(crate) async fn unused_key_of_original(stack: &Stack) -> Option<String> {
+    let key = Box::pin(stack.check_keys_of_job()).await.ok()??;
+    Box::pin(stack.has_copy()).await.is_ok_and(|has_clone| !has_clone).then(|| key.into())
+}
+
+/// Refuses to raise the ids of an original with a key that none of its programs has used.
 pub(crate) async fn for_raised_ids(stack: &Stack) -> Result<(), CliError> {
-    if let Ok(Some(key)) = Box::pin(stack.check_keys_of_job()).await
-        && Box::pin(stack.has_copy()).await.is_ok_and(|has_clone| !has_clone)
-    {
+    if let Some(key) = unused_key_of_original(stack).await {
         return Err(CliError::usage(format!(
             "no program has written with the key {key:?}, and the store is no clone, so nothing was changed; check \
              its URL, and run this command with that key at the end of `keys`"

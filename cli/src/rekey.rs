@@ -52,9 +52,13 @@ pub(crate) struct RekeyArgs {
     /// List what needs an old key, and write nothing
     #[arg(short = 'n', long)]
     dry_run: bool,
-    /// Accept a store or a repository that others use, or a repository whose new key differs
+    /// Accept a store or a repository that others use, or a repository that lacks the last snapshot
+    /// or whose new key differs
     #[arg(long)]
     force: bool,
+    /// Accept a first key that no program has written with yet, if all programs have it
+    #[arg(long)]
+    unused_key: bool,
     /// Accept a server whose layers change values, if you know that none of them encrypts
     #[arg(long)]
     trust_server: bool,
@@ -67,7 +71,7 @@ pub(crate) struct RekeyArgs {
 }
 
 pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8, CliError> {
-    let RekeyArgs { repositories, dry_run, force, trust_server, reinstate, json } = arguments;
+    let RekeyArgs { repositories, dry_run, force, unused_key, trust_server, reinstate, json } = arguments;
     let url = if repositories.is_empty() { Some(store::require_url(url)?) } else { url };
     let stacks = url.iter().chain(&repositories).map(|url| Stack::from_url(url));
     let stacks = stacks.collect::<Result<Vec<_>, _>>()?;
@@ -105,7 +109,12 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
             }
         }
     }
-    let mut warning = if reinstate { None } else { Box::pin(describe_unused_key(&stacks[0])).await };
+    for repository in stacks.iter().skip(1).filter(|_| url.is_some() && !force) {
+        Box::pin(refuse_outdated(repository, &stacks[0])).await?;
+    }
+    if !unused_key && !reinstate {
+        Box::pin(refuse_unused_key(&stacks[0])).await?;
+    }
     for stack in &stacks {
         if reinstate {
             Box::pin(stack.reinstate_keys()).await?;
@@ -115,9 +124,6 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
         let report =
             Progress::of_keys("values checked").follow(rekey, || checked.load(Ordering::Relaxed)).await;
         let mut report = report.map_err(explain_missing_store)?;
-        if let Some(warning) = warning.take() {
-            output::print_error(&warning);
-        }
         first_error = first_error.or(report.first_error.take());
         findings.add(report);
     }
@@ -145,13 +151,27 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
     Ok(if findings.needed.is_empty() { 0 } else { EXIT_NEGATIVE })
 }
 
-/// Returns a warning if no program has used the first key. It may be that of a clone for staging.
-async fn describe_unused_key(stack: &Stack) -> Option<String> {
-    let (key, store) = (stack.check_keys_of_job().await.ok()??, stack.open_existing().await.ok()?.store);
-    Some(format!(
-        "warning: no program has written to {store} with the key {key:?}, and each one needs it at the start of \
-         `keys` after this change; to undo the change, move that key to the end, and add --reinstate"
-    ))
+/// Refuses a first key that no program has used. It may be that of a clone for staging.
+async fn refuse_unused_key(stack: &Stack) -> Result<(), CliError> {
+    let Some(key) = layer_check::unused_key_of_original(stack).await else { return Ok(()) };
+    let store = stack.open_existing().await?.store;
+    Err(CliError::usage(format!(
+        "{store} is no clone, and no program has written to it with the key {key:?}, so nothing was written; check its \
+         URL, and wait until its programs have written (if all of them have that key, add --unused-key)"
+    )))
+}
+
+/// Refuses a clone of a repository. The snapshots in its original would still need the old key.
+async fn refuse_outdated(repository: &Stack, stack: &Stack) -> Result<(), CliError> {
+    let (repository, source) = (repository.open_existing().await?.store, stack.open_existing().await?.store);
+    let Ok(snapshots) = SnapshotRepository::new(repository.clone()) else { return Ok(()) };
+    if !snapshots.is_behind(&source).await? {
+        return Ok(());
+    }
+    Err(CliError::usage(format!(
+        "{repository} lacks the last snapshot of {source}, so it may be a clone, and nothing was written; name the \
+         repository of the backup job (if that snapshot was deleted or resumed, wait for the next one, or add --force)"
+    )))
 }
 
 /// Refuses a store whose URL may be mistyped. It is no evidence that a key is unused.

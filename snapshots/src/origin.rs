@@ -75,9 +75,9 @@ impl Encodings {
 }
 
 #[derive(Default, Serialize, Deserialize)]
-struct SourceRecord {
+pub(crate) struct SourceRecord {
     format: u32,
-    id: String,
+    pub(crate) id: String,
     generation: u64,
     /// Whether a snapshot was created through a layer that changes values. Previews have only this.
     is_framed: bool,
@@ -116,6 +116,15 @@ impl SourceRecord {
             Some(stamp) => self.last_stamps.contains(&(last.generation, stamp)),
             None => self.has_passed(last),
         }
+    }
+
+    /// Returns `true` if a later snapshot was started in the repository whose `last` one this was.
+    pub(crate) fn has_successor_of(&self, last: &Origin) -> bool {
+        let is_replaced = |stamp| !self.last_stamps.contains(&(last.generation, stamp));
+        // A preview drops the stamps.
+        last.generation < self.generation
+            && !self.last_stamps.is_empty()
+            && last.stamp.is_some_and(is_replaced)
     }
 
     /// Returns the record with which the history starts, if the source has a new `adoption`.
@@ -310,7 +319,7 @@ pub(crate) async fn read_id(source: &Store) -> Result<Option<String>> {
     Ok(read_record(source).await?.map(|record| record.id))
 }
 
-async fn read_record(source: &Store) -> Result<Option<SourceRecord>> {
+pub(crate) async fn read_record(source: &Store) -> Result<Option<SourceRecord>> {
     let read = async {
         let Some(stored) = source.get(SOURCE).await? else { return Ok(None) };
         parse(&stored.bytes().await?).map(Some)

@@ -8,7 +8,7 @@ use crate::{
     data::StoredData,
     histories::{histories, with_failures},
     limits::find_unfit,
-    origin::is_behind,
+    origin::{is_behind, read_record},
     repair::{read_current, repair},
     sharing::last_with_other_encoding,
     source::check_source,
@@ -199,6 +199,22 @@ impl SnapshotRepository {
         // In the other order, a concurrent snapshot would look like a later state.
         let catalog = Catalog::read(&self.0).await?;
         is_behind(source, |id| catalog.last_origin(id)).await
+    }
+
+    /// Returns `true` if `source` has continued these snapshots with one that the catalog lacks.
+    ///
+    /// The repository is then an outdated clone, unless that snapshot was deleted or resumed.
+    ///
+    /// # Errors
+    /// The error of either store.
+    #[doc(hidden)]
+    pub async fn is_behind(&self, source: &Store) -> Result<bool> {
+        // In the other order, a concurrent snapshot would look like a missing one.
+        let Some(record) = read_record(source).await? else { return Ok(false) };
+        let catalog = Catalog::read(&self.0).await?;
+        // A snapshot receives its origin after the source has counted it.
+        let is_starting = catalog.unfinished.iter().any(|new| new.origin.is_none());
+        Ok(!is_starting && catalog.last_origin(&record.id).is_some_and(|last| record.has_successor_of(last)))
     }
 
     /// Returns the snapshots that are being created, and those whose creation was interrupted.

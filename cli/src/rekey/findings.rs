@@ -118,7 +118,7 @@ impl Findings {
             output::print_note(&format!(
                 "a backup job may still write to {repository} what needs an old key; when it has ended, run this command \
                  again; if it was killed, first delete its snapshot with `leasehold --store STORE snapshot prune \
-                 REPOSITORY SNAPSHOT`"
+                 REPOSITORY SNAPSHOT`, and create a new one"
             ));
         }
         let used: BTreeSet<_> = snapshots.iter().filter_map(Snapshot::encryption_keys).flatten().collect();

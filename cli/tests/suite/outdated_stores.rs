@@ -36,7 +36,7 @@ fn rekey_in_a_lagging_region_finds_the_last_writes() {
     let rotate = r#"(umask 077; printf %064d 2 > next); sed -i 's/keys = \[/&{ id = "2", file = "next" }, /' stack.toml"#;
     assert!(
         lagging_region("$secret", "m/1")
-            .run(&format!("{rotate}; $LH rekey"))
+            .run(&format!("{rotate}; $LH rekey --unused-key"))
             .expect(4)
             .stderr
             .contains("m/1")

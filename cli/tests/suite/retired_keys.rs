@@ -12,7 +12,7 @@ fn after_rekey(edit: &str) -> Workspace {
     Workspace::new(&format!(
         r#"{ENCRYPTED}; encrypted old.toml fs:data 1; encrypted both.toml fs:data 1 2; encrypted stack.toml fs:data 2 1
         sed -i '{edit}' *.toml
-        $LH --store old.toml put a 1; $LH --store both.toml rekey; $LH rekey"#
+        $LH --store old.toml put a 1; $LH --store both.toml rekey; $LH rekey --unused-key"#
     ))
 }
 
@@ -40,7 +40,7 @@ fn retired_key_writes_nothing_until_it_is_reinstated() {
 
 #[test]
 fn new_key_can_have_the_id_of_a_retired_one() {
-    after_rekey("").run("printf %064d 3 > key1; $LH --store both.toml rekey").expect(0);
+    after_rekey("").run("printf %064d 3 > key1; $LH --store both.toml rekey --unused-key").expect(0);
 }
 
 #[test]
@@ -49,7 +49,7 @@ fn tier_run_with_a_retired_key_moves_no_value() {
         r#"{ENCRYPTED}; encrypted old-cold.toml fs:cold 1 2; encrypted cold.toml fs:cold 2 1
         echo 'store = {{ hot = "fs:hot", cold = "cold.toml", min-idle = "0s", min-bytes = "64B" }}' > stack.toml
         sed s/cold.toml/old-cold.toml/ stack.toml > old.toml
-        $LH --store old.toml put b 1; $LH rekey; encrypted cold.toml fs:cold 2; seq 100 | $LH put a -"#
+        $LH --store old.toml put b 1; $LH rekey --unused-key; encrypted cold.toml fs:cold 2; seq 100 | $LH put a -"#
     ));
     assert!(workspace.run("$LH maintain old.toml").expect(4).stderr.contains("has replaced the key"));
     workspace.run("$LH maintain; $LH check --read").expect(0);
@@ -90,6 +90,22 @@ fn rekey_returns_to_an_earlier_key_only_on_request() {
 }
 
 #[test]
+fn rekey_refuses_an_outdated_clone_of_a_repository() {
+    let workspace = Workspace::new(&format!(
+        "{ENCRYPTED}; for store in data backup other; do encrypted $store.toml $store 1; $LH init $store; done
+        export LEASEHOLD_STORE=data.toml; $LH put a 1; $LH snapshot create backup.toml; cp -a backup clone
+        $LH snapshot create backup.toml; $LH snapshot create other.toml
+        for store in data backup other clone; do encrypted $store.toml $store 2 1; done; $LH put a 2"
+    ));
+    for arguments in ["clone.toml", "other.toml clone.toml --dry-run"] {
+        workspace
+            .run(&format!("$LH --store data.toml rekey {arguments}"))
+            .expect_error(2, "lacks the last snapshot");
+    }
+    workspace.run("$LH --store data.toml rekey backup.toml other.toml").expect(0);
+}
+
+#[test]
 fn outdated_file_of_a_repository_retires_no_key() {
     let workspace = Workspace::new(&format!(
         "{ENCRYPTED}; encrypted stack.toml fs:data 2 1; encrypted backup.toml fs:backup 2 1
@@ -105,16 +121,20 @@ fn rekey_of_a_repository_checks_the_store_with_its_keys() {
         "{ENCRYPTED}; encrypted old.toml fs:data 1; encrypted stack.toml fs:data 2 1; encrypted backup.toml fs:backup 3
         $LH init backup; $LH --store old.toml put a 1; $LH --store data snapshot create backup.toml"
     ));
-    workspace.run("$LH --store data rekey backup.toml --force").expect_error(2, "the layer encrypt");
-    let alone = workspace.run("unset LEASEHOLD_STORE; $LH rekey backup.toml --force").expect(0);
+    workspace
+        .run("$LH --store data rekey --unused-key backup.toml --force")
+        .expect_error(2, "the layer encrypt");
+    let alone = workspace.run("unset LEASEHOLD_STORE; $LH rekey --unused-key backup.toml --force").expect(0);
     assert!(alone.stdout.contains("not checked: key \"1\""), "{alone:?}");
-    assert!(workspace.run("$LH rekey backup.toml").expect(1).stdout.contains("needed by snapshots"));
+    assert!(
+        workspace.run("$LH rekey --unused-key backup.toml").expect(1).stdout.contains("needed by snapshots")
+    );
 }
 
 #[test]
 fn rekey_advises_no_new_store_for_an_unmounted_one() {
     let workspace = after_rekey(r#"1s/=.*/= { hot = "fs:hot", cold = "fs:cold" }/"#);
-    workspace.run("rm -r cold; $LH rekey").expect_error(4, "is mounted");
+    workspace.run("rm -r cold; $LH rekey --unused-key").expect_error(4, "is mounted");
 }
 
 #[test]
@@ -152,7 +172,7 @@ fn repository_without_old_snapshots_retires_the_key_of_its_store() {
     let workspace = Workspace::new(&format!(
         "{ENCRYPTED}; encrypted old.toml fs:data 1; encrypted stack.toml fs:data 2 1
         encrypted backup.toml fs:backup 2 1; encrypted timer.toml fs:backup 1 2
-        $LH --store old.toml put a 1; $LH init backup.toml; $LH snapshot create backup.toml; $LH rekey backup.toml"
+        $LH --store old.toml put a 1; $LH init backup.toml; $LH snapshot create backup.toml; $LH rekey --unused-key backup.toml"
     ));
     workspace.run("$LH snapshot create timer.toml").expect_error(2, "has replaced the key");
 }
@@ -165,8 +185,8 @@ fn block_store_of_two_stores_is_not_rekeyed() {
             $LH log create jobs --block-store blocks.toml; seq 3 | $LH log append jobs; $LH maintain
         done"
     ));
-    workspace.run("$LH rekey").expect_error(2, "several stores");
-    workspace.run("$LH rekey --force").expect(0);
+    workspace.run("$LH rekey --unused-key").expect_error(2, "several stores");
+    workspace.run("$LH rekey --unused-key --force").expect(0);
 }
 
 #[test]
@@ -191,8 +211,8 @@ fn repository_with_a_mistyped_key_file_is_not_rekeyed() {
         encrypted stack.toml fs:data 2 1; encrypted backup.toml fs:backup 2 1
         (umask 077; printf %064d 3 > other); sed s/key2/other/ backup.toml > mistyped.toml"
     ));
-    workspace.run("$LH rekey mistyped.toml").expect_error(2, "has other bytes");
-    workspace.run("$LH rekey backup.toml").expect(0);
+    workspace.run("$LH rekey --unused-key mistyped.toml").expect_error(2, "has other bytes");
+    workspace.run("$LH rekey --unused-key backup.toml").expect(0);
 }
 
 #[test]
@@ -202,8 +222,8 @@ fn namespace_rekeys_no_underlying_store_of_another_one() {
         (cat all.toml; echo 'layer = [{{ namespace = {{ name = "a" }} }}]') > stack.toml
         $LH put a 1; $LH --store all.toml put b/b 1; encrypted cold.toml fs:cold 2 1"#
     ));
-    workspace.run("$LH rekey").expect_error(2, "all namespaces");
-    workspace.run("$LH rekey --force").expect(0);
+    workspace.run("$LH rekey --unused-key").expect_error(2, "all namespaces");
+    workspace.run("$LH rekey --unused-key --force").expect(0);
 }
 
 #[test]
@@ -212,7 +232,7 @@ fn store_with_verify_above_encrypt_is_rekeyed() {
         r#"{ENCRYPTED}; keys() {{ encrypted stack.toml fs:data $@; encrypted backup.toml fs:backup $@
             sed -i 's/ }}]$/ }}, {{ verify = {{ strict = true }} }}]/' stack.toml; grep -q strict stack.toml; }}
         keys 1; $LH put a 1; $LH init backup.toml; $LH snapshot create backup.toml
-        keys 2 1; $LH rekey backup.toml; keys 2"#
+        keys 2 1; $LH rekey --unused-key backup.toml; keys 2"#
     ));
     workspace.run("$LH check --read --repository backup.toml").expect(0);
 }
@@ -260,7 +280,7 @@ fn maintain_gives_no_unknown_key_to_an_underlying_store() {
             seq 99999 | $LH put a -; $LH maintain; encrypted other.toml fs:other 2 1"#
         ));
         workspace.run("$LH maintain").expect_error(2, "no program has written");
-        workspace.run("$LH rekey || [ $? = 1 ]; $LH maintain").expect(0);
+        workspace.run("$LH rekey --unused-key || [ $? = 1 ]; $LH maintain").expect(0);
     }
 }
 
@@ -335,9 +355,10 @@ fn values_of_two_files_with_one_key_id_are_rekeyed() {
         "{ENCRYPTED}; {WRONG}; keys() {{ encrypted stack.toml fs:data $@; wrong stack.toml; }}
         keys 2 1; $LH put a right; $LH --store wrong-stack.toml put b wrong; keys 3 2 1"
     ));
-    workspace.run("$LH --store wrong-stack.toml rekey").expect(4);
-    let values = workspace
-        .run(&format!("{ENCRYPTED}; $LH rekey >&2; encrypted stack.toml fs:data 3; $LH get a; $LH get b"));
+    workspace.run("$LH --store wrong-stack.toml rekey --unused-key").expect(4);
+    let values = workspace.run(&format!(
+        "{ENCRYPTED}; $LH rekey --unused-key >&2; encrypted stack.toml fs:data 3; $LH get a; $LH get b"
+    ));
     assert_eq!(values.expect(0).stdout, "rightwrong");
 }
 
@@ -359,7 +380,13 @@ fn unfinished_snapshot_by_url_needs_the_old_key() {
         seq 99999 | $LH put b -; encrypted stack.toml fs:data 2 1"
     ));
     workspace.run("trap '' XFSZ; ulimit -f 100; $LH --store data snapshot create backup").expect(2);
-    assert!(workspace.run("$LH rekey backup").expect(1).stdout.contains("needed by unfinished snapshots"));
+    assert!(
+        workspace
+            .run("$LH rekey --unused-key backup")
+            .expect(1)
+            .stdout
+            .contains("needed by unfinished snapshots")
+    );
 }
 
 #[test]
@@ -503,7 +530,9 @@ fn backup_job_shows_no_key_to_be_in_use() {
     assert!(backup.stderr.contains("no value has the key"), "{backup:?}");
     workspace.run("$LH --store timer.toml lock backup --once-per 1d -- true").expect(0);
     workspace.run("$LH maintain timer.toml").expect_error(2, "no program has written");
-    workspace.run("$LH log read jobs; $LH --store timer.toml rekey; $LH maintain timer.toml").expect(0);
+    workspace
+        .run("$LH log read jobs; $LH --store timer.toml rekey --unused-key; $LH maintain timer.toml")
+        .expect(0);
 }
 
 #[test]
@@ -540,15 +569,17 @@ fn check_warns_of_a_wrong_file_for_an_old_repository_key() {
 }
 
 #[test]
-fn rekey_with_an_unused_key_warns_and_can_be_undone() {
+fn rekey_with_an_unused_key_needs_a_clone_or_a_flag() {
     let workspace = workspace(&format!(
         "{ENCRYPTED}; encrypted stack.toml data 1; encrypted staging.toml data 2 1; encrypted undo.toml data 1 2
-        $LH put a 1"
+        $LH put a 1; $LH maintain; cp -a data clone; encrypted clone.toml clone 2 1"
     ));
-    for (flag, code) in [("--dry-run", 1), ("", 0)] {
-        let warning = workspace.run(&format!("$LH --store staging.toml rekey {flag}")).expect(code).stderr;
-        assert!(warning.contains(r#"/data with the key "2""#), "{warning}");
+    for flag in ["--dry-run", "", "--force"] {
+        workspace.run(&format!("$LH --store staging.toml rekey {flag}")).expect_error(2, "/data is no clone");
     }
+    workspace
+        .run("$LH --store clone.toml rekey; $LH put a 1; $LH --store staging.toml rekey --unused-key")
+        .expect(0);
     workspace.run("$LH --store undo.toml rekey --reinstate; $LH get a; $LH put a 2").expect(0);
 }
 

@@ -132,7 +132,7 @@ fn snapshot_below_verify_may_need_the_old_key() {
         sed -i 's/layer = \[/&{{ verify = {{}} }}, /' *.toml
         $LH --store old.toml put a 1; $LH --store data snapshot create backup"
     ));
-    assert!(workspace.run("$LH rekey backup").expect(1).stdout.contains("needed by snapshots"));
+    assert!(workspace.run("$LH rekey --unused-key backup").expect(1).stdout.contains("needed by snapshots"));
 }
 
 #[test]

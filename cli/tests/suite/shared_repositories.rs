@@ -106,8 +106,8 @@ fn rekey_refuses_the_repositories_of_other_namespaces() {
         r#"stack stack.toml "'data'"; stack repo.toml "'backup'" "$secret, $app"; stack all.toml "'backup'" "$secret"
         {ROTATE}; rotate all.toml; $LH put a 1; $LH snapshot create repo.toml"#
     ));
-    workspace.run("$LH --store all.toml rekey").expect_error(2, "the namespace \"app\"");
-    workspace.run("$LH snapshot create repo.toml; $LH --store all.toml rekey --force").expect(0);
+    workspace.run("$LH --store all.toml rekey --unused-key").expect_error(2, "the namespace \"app\"");
+    workspace.run("$LH snapshot create repo.toml; $LH --store all.toml rekey --unused-key --force").expect(0);
 }
 
 #[test]
@@ -116,8 +116,14 @@ fn rekey_finds_an_old_key_under_another_id() {
         r#"stack stack.toml "'data'" "$secret"; sed 's/data/backup/; s/"1"/"same"/' stack.toml > repo.toml
         $LH put a 1; $LH snapshot create repo.toml; {ROTATE}; rotate stack.toml"#
     ));
-    assert!(workspace.run("$LH rekey repo.toml").expect(1).stdout.contains("key \"same\" is needed by"));
-    workspace.run(&format!("{ROTATE}; rotate repo.toml; $LH rekey repo.toml")).expect(0);
+    assert!(
+        workspace
+            .run("$LH rekey --unused-key repo.toml")
+            .expect(1)
+            .stdout
+            .contains("key \"same\" is needed by")
+    );
+    workspace.run(&format!("{ROTATE}; rotate repo.toml; $LH rekey --unused-key repo.toml")).expect(0);
 }
 
 #[test]
@@ -161,7 +167,7 @@ fn rekey_that_reads_no_value_retires_no_key() {
         r#"stack stack.toml "'data'" "$app, $secret"; stack swapped.toml "'data'" "$secret, $app"
         {ROTATE}; rotate swapped.toml; $LH put a 1"#
     ));
-    workspace.run("$LH --store swapped.toml rekey").expect(4);
+    workspace.run("$LH --store swapped.toml rekey --unused-key").expect(4);
     workspace.run("$LH put a 2").expect(0);
 }
 

@@ -57,7 +57,7 @@ fn rekey_after_a_change_of_routes_needs_no_old_key() {
         tail -n 1 keys.toml >> stack.toml
         $LH init backup; $LH --store old.toml put a 1; $LH --store old.toml snapshot create backup"#
     ));
-    workspace.run("$LH routes change old.toml stack.toml; $LH rekey").expect(0);
+    workspace.run("$LH routes change old.toml stack.toml; $LH rekey --unused-key").expect(0);
 }
 
 #[test]
@@ -211,7 +211,7 @@ fn rekey_finds_an_old_key_that_is_first_in_another_file() {
         echo 'store = [{{ keys = "a", url = "one.toml" }}, {{ url = "two.toml" }}]' > stack.toml
         $LH put a 1; $LH put b 2; $LH init backup; $LH snapshot create backup.toml; encrypted one.toml fs:one 2 1"#
     ));
-    let report = workspace.run("$LH rekey backup.toml").expect(1).stdout;
+    let report = workspace.run("$LH rekey --unused-key backup.toml").expect(1).stdout;
     assert!(report.contains("/two: 1, such as \"b\"") && report.contains("by snapshot objects"), "{report}");
 }
 

@@ -53,7 +53,7 @@ fn rekey_refuses_one_key_with_two_ids() {
     let workspace = Workspace::new(&format!(
         "{ENCRYPTED}; encrypted stack.toml data 1; $LH put a 1; encrypted stack.toml data 2 1; cp key1 key2"
     ));
-    workspace.run("$LH rekey").expect_error(2, "the same bytes");
+    workspace.run("$LH rekey --unused-key").expect_error(2, "the same bytes");
 }
 
 #[test]

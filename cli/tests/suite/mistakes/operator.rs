@@ -214,7 +214,7 @@ impl Operator {
                 self.key += 1;
                 self.use_keys(&[self.key, self.key - 1]);
                 self.take(Step::BackUp);
-                self.expect_success("--store production.toml rekey repository.toml --force");
+                self.expect_success("--store production.toml rekey repository.toml --unused-key --force");
                 self.use_keys(&[self.key]);
             }
             Step::ForgetLayer => {
