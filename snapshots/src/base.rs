@@ -6,7 +6,7 @@ use std::{
 };
 
 use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
-use leasehold_core::{Capability, ErrorKind, Metadata, Result, Store};
+use leasehold_core::{Capability, ErrorKind, Metadata, Result, Store, safety::MissingKey};
 
 use crate::{
     Snapshot, UnfinishedSnapshot,
@@ -75,6 +75,11 @@ pub(crate) fn settled_stamp(source: &Store, listed: &Metadata, read: &Metadata) 
             None => local_age().is_some_and(|age| age >= SETTLED_LOCAL_AGE),
         };
     stamp(source, listed).filter(|_| is_settled && read.version == listed.version)
+}
+
+/// Returns `true` if a value is damaged, or needs an encryption key that its store lacks.
+pub(crate) fn is_unreadable<T>(result: &Result<T>) -> bool {
+    is_damaged(result) || result.as_ref().is_err_and(|error| MissingKey::of(error).is_some())
 }
 
 pub(crate) fn is_damaged<T>(result: &Result<T>) -> bool {

@@ -14,7 +14,7 @@ use leasehold_log::{
 
 use crate::{
     AffectedKeys, RestoreStats, Snapshot, SnapshotProgress,
-    base::is_damaged,
+    base::{is_damaged, is_unreadable},
     checksum::{Checksum, ChecksumReader, verified},
     data::{data_key, read_group, read_large},
     index::{SavedValue, read_index},
@@ -64,7 +64,7 @@ impl LogArchiver<'_> {
                 Some((folder, LogKey::Segment(name))) => self.segments.push((folder.to_owned(), name)),
                 Some((folder, LogKey::Settings)) => {
                     let archive = self.archive(folder, saved).await;
-                    *value = if is_damaged(&archive) { Err(saved.key.clone()) } else { Ok(archive?) };
+                    *value = if is_unreadable(&archive) { Err(saved.key.clone()) } else { Ok(archive?) };
                 }
                 _ => {}
             }

@@ -24,7 +24,7 @@ use tokio::sync::Semaphore;
 
 use crate::{
     Snapshot, SnapshotProgress,
-    base::{Trust, is_damaged, reusable_values, settled_stamp, stamp},
+    base::{Trust, is_damaged, is_unreadable, reusable_values, settled_stamp, stamp},
     catalog::{CATALOG, Catalog},
     checksum::{Checksum, ChecksumReader},
     data::data_key,
@@ -146,7 +146,7 @@ impl SnapshotWriter {
         Ok(values)
     }
 
-    /// Reads a value, unless it is damaged or needs a layer that the source lacks.
+    /// Reads a value, unless it is damaged or needs a layer or a key that the source lacks.
     async fn read_unless_damaged(
         &self,
         entry: Entry,
@@ -157,7 +157,7 @@ impl SnapshotWriter {
             self.has_earlier_time.store(true, Ordering::Relaxed);
         }
         let mut result = self.read(entry, known).await;
-        if is_damaged(&result) && is_identity_of_namespace(&key) {
+        if is_unreadable(&result) && is_identity_of_namespace(&key) {
             return Ok(None);
         }
         let lacks_layer = match &mut result {
@@ -167,7 +167,7 @@ impl SnapshotWriter {
             }
             _ => false,
         };
-        if lacks_layer || is_damaged(&result) { Ok(Some(ReadValue::Damaged(key))) } else { result }
+        if lacks_layer || is_unreadable(&result) { Ok(Some(ReadValue::Damaged(key))) } else { result }
     }
 
     /// Returns `true` if `value` has a frame with which it must not be saved.

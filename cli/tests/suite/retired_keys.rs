@@ -593,3 +593,13 @@ fn repair_writes_no_catalog_with_an_unused_key() {
     workspace.run("$LH snapshot repair staging.toml").expect_error(2, "no backup job has written");
     workspace.run("$LH snapshot repair both.toml; $LH snapshot create backup.toml").expect(0);
 }
+
+#[test]
+fn value_with_a_missing_key_leaves_a_snapshot_of_the_others() {
+    let workspace = workspace(&format!(
+        "{ENCRYPTED}; encrypted stack.toml data 1; encrypted other.toml data 2; $LH put a 1; $LH --store other.toml put b 2"
+    ));
+    let snapshot = workspace.run("$LH snapshot create backup --json").expect(4).json();
+    workspace.run(&format!("$LH --store new snapshot restore backup {}", snapshot["id"])).expect(4);
+    assert_eq!(workspace.run("$LH --store new ls").expect(0).stdout, "a\n");
+}
