@@ -19,6 +19,7 @@ use leasehold::{
 
 use crate::{
     adopt::refuse_cloned_follower,
+    atomic,
     exit::{CliError, EXIT_FAILED},
     layer_check, old_copy, output,
     progress::Progress,
@@ -93,14 +94,20 @@ async fn warn_if_outdated(repository: &Stack) {
 
 /// Refuses an underlying store of a combined repository, in which intact snapshots look damaged.
 ///
-/// Also refuses a missing layer of such a store, a wrong key, and a clone that may share some of
-/// these stores with its original.
+/// Also refuses a missing layer of such a store, a further `atomic`, a wrong key, and a clone that
+/// may share some of these stores with its original.
 async fn check_may_write(url: &str) -> Result<(), CliError> {
     let repository = Stack::from_url(url)?;
     Box::pin(repository.check_is_whole()).await?;
     Box::pin(repository.check_needed_layers()).await?;
     Box::pin(refuse_cloned_follower(&repository)).await?;
     layer_check::for_key(&repository).await?;
+    if Box::pin(atomic::would_lock_out(&repository)).await {
+        return Err(CliError::usage(
+            "the layer atomic would lock out the jobs that have written this repository without it, so nothing was \
+             written; use a stack file without that layer",
+        ));
+    }
     // A prune would delete data that the later snapshots in the replicas need.
     if let Some(opened) = old_copy::open(&repository).await {
         Box::pin(old_copy::refuse_older_keys(&repository, &opened, &[Key::new(SNAPSHOT_CATALOG)?])).await?;

@@ -3,7 +3,7 @@
 use futures_util::{FutureExt, StreamExt, TryFutureExt, future::try_join_all};
 use leasehold_core::{
     BoxFuture, Error, ErrorKind, Prefix, Result, Store,
-    safety::{Frame, Membership, MissingKey, Role, SNAPSHOT_HISTORY},
+    safety::{Frame, Membership, MissingKey, Role, SNAPSHOT_CATALOG, SNAPSHOT_HISTORY},
     store_url::StoreUrl,
 };
 
@@ -182,8 +182,12 @@ impl Stack {
 
 /// Returns `true` if jobs use `store` through further layers. Those of a server do not count.
 async fn has_encoded_records(store: &Store) -> bool {
-    let Some(Ok(record)) = store.list(ENCODED_RECORDS).stream().next().await else { return false };
-    Frame::is_foreign(store, &record.key).await.unwrap_or(true)
+    for prefix in [ENCODED_RECORDS, SNAPSHOT_CATALOG] {
+        if let Some(Ok(record)) = store.list(prefix).stream().next().await {
+            return Frame::is_foreign(store, &record.key).await.unwrap_or(true);
+        }
+    }
+    false
 }
 
 /// Returns whether `store` can read the record of its backup job, or `None` if none is found.

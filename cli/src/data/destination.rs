@@ -69,8 +69,8 @@ pub(crate) async fn refuse_uncombined(stack: &Stack) -> Result<(), CliError> {
 
 /// Refuses to combine a store by accident, because it then refuses some uses of its own URL.
 ///
-/// That is the case with a read-only stack, after the cancellation of a migration, and if the hot
-/// store has the backups or the blocks of others, which a tier run would move away.
+/// That is the case with a read-only stack, after the cancellation of a migration, and if the store
+/// has the snapshots or the blocks of others.
 pub(crate) async fn refuse_accidental_combination(url: &str) -> Result<(), CliError> {
     // The command reports an invalid store if it needs one.
     let Ok(stack) = Stack::from_url(url) else { return Ok(()) };
@@ -83,7 +83,7 @@ pub(crate) async fn refuse_accidental_combination(url: &str) -> Result<(), CliEr
         };
         if stack.is_read_only()
             || is_cancelled.await.unwrap_or(false)
-            || Box::pin(has_shared_hot_store(combined)).await
+            || Box::pin(moves_data_of_others(combined)).await
         {
             refuse_uncombined(combined).await?;
         }
@@ -91,16 +91,17 @@ pub(crate) async fn refuse_accidental_combination(url: &str) -> Result<(), CliEr
     Ok(())
 }
 
-/// Returns `true` if the hot store is a repository or a block store.
+/// Returns `true` if a repository or a block store would no longer have all its values.
 ///
-/// Leaves out a server, for which each command would wait without its time limit.
-async fn has_shared_hot_store(stack: &Stack) -> bool {
-    let is_local = |hot: &Stack| hot.stores().iter().all(|url| !url.contains("://"));
-    if let Some((_, hot)) = stack.members().into_iter().find(|(role, hot)| role == "hot" && is_local(hot))
-        && let Ok(OpenStack { store, .. }) = hot.below_all_layers().without_writes().open_as_member().await
-    {
+/// Leaves out servers, for which each command would wait without its time limit.
+async fn moves_data_of_others(stack: &Stack) -> bool {
+    let members = stack.members();
+    let is_mirror = members.first().is_some_and(|(role, _)| role == "home");
+    let is_local = |member: &Stack| member.stores().iter().all(|url| !url.contains("://"));
+    for (_, member) in members.into_iter().filter(|(_, member)| !is_mirror && is_local(member)) {
+        let Ok(opened) = member.below_all_layers().without_writes().open_as_member().await else { continue };
         for prefix in [SNAPSHOT_CATALOG, "_cluster/blocks/"] {
-            if let Ok(Some(_)) = store.list(prefix).stream().try_next().await {
+            if let Ok(Some(_)) = opened.store.list(prefix).stream().try_next().await {
                 return true;
             }
         }

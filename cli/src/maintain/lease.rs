@@ -60,17 +60,21 @@ async fn place(stack: &Stack, store: &Store) -> Result<Store> {
 
 /// Refuses a store that lacks `encrypt` or `verify`. Its programs could not read the new records.
 async fn check_layers(store: &Store) -> Result<()> {
-    match Frame::find(store, Frame::changes_records).await? {
-        // A repository can have its own layers.
-        Some((key, layer))
-            if !InternalFolder::Snapshots.contains(&key) || key.as_str() == SNAPSHOT_HISTORY =>
-        {
-            Err(Error::invalid_input(format!(
-                "{key:?} was written through the layer {layer}; use the stack file that has this layer"
-            )))
-        }
-        _ => Ok(()),
+    let Some((key, layer)) = Frame::find(store, Frame::changes_records).await? else { return Ok(()) };
+    // A repository can have its own layers. So can a namespace, if earlier runs had these ones.
+    let is_in_repository = InternalFolder::Snapshots.contains(&key) && key.as_str() != SNAPSHOT_HISTORY;
+    let may_be_in_namespace = key.contains('/') && InternalFolder::at_root(&key).is_none();
+    if is_in_repository || may_be_in_namespace && has_readable_lease(store).await? {
+        return Ok(());
     }
+    Err(Error::invalid_input(format!(
+        "{key:?} was written through the layer {layer}; use the stack file that has this layer"
+    )))
+}
+
+async fn has_readable_lease(store: &Store) -> Result<bool> {
+    let record = format!("_locks/{NAME}");
+    Ok(!Frame::is_foreign(store, &record).await? && store.head(&record).await?.is_some())
 }
 
 fn first_member(stack: &Stack) -> Option<&Stack> {

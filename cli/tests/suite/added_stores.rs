@@ -66,16 +66,22 @@ fn dry_run_refuses_a_path_that_cannot_become_a_store() {
 }
 
 #[test]
-fn repository_or_block_store_becomes_hot_only_by_init() {
-    for (hot, job) in [("backup", "snapshot create backup"), ("blocks", "maintain")] {
+fn repository_or_block_store_is_combined_only_by_init() {
+    for (store, job) in [
+        ("{ hot = 'backup', cold = 'other' }", "snapshot create backup"),
+        ("[{ keys = 'a', url = 'other' }, { url = 'backup' }]", "snapshot create backup"),
+        ("{ partitions = ['backup', 'other'] }", "snapshot create backup"),
+        ("{ old = 'backup', new = 'other' }", "snapshot create backup"),
+        ("{ hot = 'blocks', cold = 'other' }", "maintain"),
+    ] {
         let workspace = workspace(&format!(
-            r#"stack stack.toml "{{ hot = '{hot}', cold = 'cold' }}"; $LH init cold; export LEASEHOLD_STORE=data
+            r#"stack stack.toml "{store}"; $LH init other; export LEASEHOLD_STORE=data
             $LH log create jobs --block-store blocks; seq 3 | $LH log append jobs; $LH {job}"#
         ));
         for command in ["put a 1", "ls", "tier run stack.toml"] {
             workspace.run(&format!("$LH {command}")).expect_error(2, "is not combined");
         }
-        workspace.run(&format!("$LH --store data {job}; $LH init; $LH tier run")).expect(0);
+        workspace.run(&format!("$LH --store data {job}; $LH init; $LH ls")).expect(0);
     }
 }
 

@@ -381,3 +381,25 @@ fn forgotten_layer_of_a_cold_store_marks_no_snapshot() {
     }
     workspace.run("$LH --store new snapshot restore tiers.toml").expect(0);
 }
+
+#[test]
+fn encrypted_namespace_stops_no_maintenance_around_it() {
+    let workspace = workspace(r#"stack stack.toml "'data'" "$app, $secret"; $LH put a 1"#);
+    // Without an earlier run, nothing shows that the top of the store is plain.
+    workspace.run("$LH maintain data").expect(4);
+    workspace
+        .run("rm -r data; $LH --store data put a 1; $LH maintain data; $LH put a 1; $LH maintain data")
+        .expect(0);
+}
+
+#[test]
+fn job_adds_no_atomic_to_a_repository() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; stack atomic.toml "'backup'" "{ atomic = {} }"; $LH put a 1
+        $LH snapshot create backup; $LH snapshot create backup"#,
+    );
+    for job in ["create atomic.toml", "prune atomic.toml --keep 1", "repair atomic.toml"] {
+        workspace.run(&format!("$LH snapshot {job}")).expect_error(2, "would lock out");
+    }
+    workspace.run("$LH snapshot create backup").expect(0);
+}

@@ -31,6 +31,18 @@ fn init_warns_of_a_new_prefix_in_a_replica() {
 }
 
 #[test]
+fn restore_fills_no_prefix_of_an_encrypted_repository() {
+    let bucket = Bucket::start();
+    let workspace = workspace(
+        r#"stack repo.toml "'s3://tests/all'" "$secret"; stack trial.toml "'s3://tests/all/trial'" "$secret"
+        $LH --store data put a 1"#,
+    );
+    let run = |script: &str| workspace.run(&format!("{}; {script}", bucket.shell_settings()));
+    run("$LH --store data snapshot create repo.toml").expect(0);
+    run("$LH --store trial.toml snapshot restore repo.toml").expect_error(2, "is inside of the store");
+}
+
+#[test]
 fn namespace_follows_the_migration_of_an_outer_one() {
     for layers in ["$(within prod/shop)", "$(within prod), $(within shop)"] {
         let workspace = workspace(&format!(
