@@ -127,12 +127,12 @@ impl Stack {
         self.layers.iter().filter_map(prefix).collect()
     }
 
-    /// Lets `stores` read through the layers of this stack that detect damage.
+    /// Lets `stores` read through the layers of this stack that detect damage or change keys.
     fn declare_layers(&self, stores: CopiedStores) -> CopiedStores {
         // A value of `Atomic` cannot be read in one underlying store alone.
         let layers = self.layers.iter().take_while(|(_, layer)| !matches!(layer, LayerSettings::Atomic(_)));
         let above = Self { layers: layers.cloned().collect(), ..self.clone() };
-        if above.changing_layers().iter().all(|name| *name == "namespace") {
+        if above.changing_layers().is_empty() {
             return stores;
         }
         let (prefix, encrypt) = (above.key_prefix(), OnceLock::new());

@@ -67,6 +67,24 @@ fn lost_cold_value_or_block_returns_to_the_primary() {
 }
 
 #[test]
+fn lost_block_returns_through_the_layers_of_its_store() {
+    for layers in ["$app", "$secret", "$secret, $app"] {
+        let mirror = format!(r#"stack inner.toml "{{ home = 'primary', copies = ['replica'] }}" "{layers}""#);
+        around_mirror("'data'", &format!("{mirror}; {LOG}; rm $(find primary -path '*/0%/0%/*' -type f)"))
+            .run("$LH check && exit 9; $LH maintain inner.toml --grace 0s; $LH check --read")
+            .expect(0);
+    }
+}
+
+#[test]
+fn block_that_a_log_deletes_in_the_primary_alone_does_not_return() {
+    let script = LOG.replace("--block-store inner.toml", "--block-store primary");
+    let workspace = around_mirror("'data'", &format!("{script}; $LH log delete jobs --force"));
+    let sync = workspace.run("$LH mirror run inner.toml --json").expect(0).json();
+    assert!(sync["restored"] == 0 && sync["deleted"] != 0, "{sync}");
+}
+
+#[test]
 fn repair_follows_the_checksums_of_a_block() {
     let rot = "file=$(find primary/_cluster%/blocks%/*/0% -type f ! -name '.*'); cp -a $file saved
         printf x | dd of=$file bs=1 seek=12 conv=notrunc; touch -r saved $file";

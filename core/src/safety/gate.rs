@@ -81,6 +81,12 @@ impl Gate {
             .is_some_and(|name| name.starts_with(Self::OF_LOG))
     }
 
+    /// Returns the keys that the guard `name` can have in a target whose records are in `folder`.
+    #[doc(hidden)]
+    pub fn records(folder: &str, name: &str) -> [String; 2] {
+        ["", ENCODED].map(|level| format!("{folder}{level}gates/{name}"))
+    }
+
     /// Checks that `decider` may decide about `target`, and makes a
     /// [`checkpoint`](Self::checkpoint).
     ///

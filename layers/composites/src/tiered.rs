@@ -42,6 +42,7 @@ use tiers::Tiers;
 
 pub use change::{TierChange, TierChangeReport};
 pub(crate) use cold_name::is_cold_key;
+pub(crate) use gates::GATE as TIER_GATE;
 pub use pass::TierPassOptions;
 pub use pass_record::{TierPass, TieringStats};
 pub use usage::TierUsage;

@@ -19,6 +19,10 @@ impl LayersAbove {
         Self { prefix: prefix.to_owned(), add: Arc::new(add) }
     }
 
+    pub(super) fn prefix(&self) -> &str {
+        &self.prefix
+    }
+
     /// Returns `store` with these layers, and the name of `key` there.
     ///
     /// Returns `None` if the key is outside of their namespace.

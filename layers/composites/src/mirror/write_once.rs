@@ -6,22 +6,30 @@
 use std::pin::pin;
 
 use futures_util::future::{Either, select};
-use leasehold_core::{Key, Result, safety::Refusal};
+use leasehold_core::{
+    Key, Result,
+    safety::{Gate, Refusal},
+};
 
 use super::{
     adapter::FLUSH_TIMEOUT,
     copy::{CopyRules, MirrorCopy},
 };
-use crate::{same_value::has_same_content, tiered::is_cold_key};
+use crate::{
+    reserved_keys::FOLDER,
+    same_value::has_same_content,
+    tiered::{TIER_GATE, is_cold_key},
+};
 
 /// Returns `true` for the key of a cold value or of a block, in any namespace.
 pub(super) fn is_write_once(key: &Key) -> bool {
-    is_cold_key(key) || is_block(key)
+    is_cold_key(key) || log_of_block(key).is_some()
 }
 
-/// Returns `true` for the key of a segment in a block store.
-pub(super) fn is_block(key: &str) -> bool {
-    key.rsplit('/').skip(4).take(2).eq(["blocks", "_cluster"])
+/// Returns the id of the log whose block has `key`, or `None` for any other key.
+pub(super) fn log_of_block(key: &str) -> Option<&str> {
+    let mut segments = key.rsplit('/');
+    segments.nth(3).filter(|_| segments.take(2).eq(["blocks", "_cluster"]))
 }
 
 impl MirrorCopy {
@@ -42,8 +50,25 @@ impl MirrorCopy {
             }
         };
         Ok(is_lost
+            && self.receives_deletions_of(key).await?
             && self.keeps_its_keys().await?
             && self.restore_home(key, &copied.version, home, rules).await?)
+    }
+
+    /// Returns `true` if the owner of `key` has its deletion guard above the mirror.
+    ///
+    /// An owner that names only the primary would have each of its deletions undone.
+    async fn receives_deletions_of(&self, key: &Key) -> Result<bool> {
+        let guard =
+            log_of_block(key).map_or_else(|| TIER_GATE.to_owned(), |log| format!("{}{log}", Gate::OF_LOG));
+        let namespace = self.scope.above.as_ref().map(|above| above.prefix()).filter(|it| !it.is_empty());
+        let folder = namespace.unwrap_or(self.scope.reserved.folder());
+        for record in Gate::records(&format!("{folder}{FOLDER}"), &guard) {
+            if self.link.copy.head(record).await?.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Refuses a primary that the replica knows to be outdated. Accepts a replica that fails.

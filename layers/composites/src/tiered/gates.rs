@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// The name of the deletion guard through which runs delete.
-const GATE: &str = "tier";
+pub(crate) const GATE: &str = "tier";
 /// The record in the cold store with the name of the hot store that its deletion guards accept.
 const HOT_NAME: &str = "hot-store";
 /// The record in both stores with the name of the cold one in the last run that found all values.

@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use super::{IndexLine, logs, split_content};
 use crate::{
-    mirror::{copy::MirrorCopy, damage::unless_unreadable, write_once::is_block},
+    mirror::{copy::MirrorCopy, damage::unless_unreadable, write_once::log_of_block},
     same_value::has_same_content,
 };
 
@@ -31,7 +31,7 @@ impl MirrorCopy {
     ) -> Result<Option<bool>> {
         let content = split_content(key);
         let is_intact = match content.as_ref().and_then(|(_, _, path)| path.split_once('/')) {
-            None if is_block(key) => logs::is_intact_segment,
+            None if log_of_block(key).is_some() => logs::is_intact_segment,
             Some(("slots", _)) => logs::ends_with_checksum,
             Some(("segments", _)) => logs::is_intact_segment,
             Some(("index", _)) => is_intact_index,
