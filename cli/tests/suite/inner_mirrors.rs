@@ -85,6 +85,13 @@ fn block_that_a_log_deletes_in_the_primary_alone_does_not_return() {
 }
 
 #[test]
+fn repair_keeps_a_cold_value_of_zeros() {
+    let script = "head -c 4000 /dev/zero > value; $LH put a @value; $LH maintain; $LH maintain
+        printf x | dd of=$(ls replica/a%/leasehold-*) bs=1 seek=9 conv=notrunc";
+    around_mirror(TIERED, script).run("$LH mirror verify --heal; $LH get a | cmp - value").expect(0);
+}
+
+#[test]
 fn repair_follows_the_checksums_of_a_block() {
     let rot = "file=$(find primary/_cluster%/blocks%/*/0% -type f ! -name '.*'); cp -a $file saved
         printf x | dd of=$file bs=1 seek=12 conv=notrunc; touch -r saved $file";

@@ -41,9 +41,11 @@ impl MirrorCopy {
         }
         let Some(copied) = self.head_of_copy(key).await? else { return Ok(false) };
         let home = self.home.head(key).await?;
+        // A cold value can consist of zeros, so only a new version shows which store has changed.
+        let follows_checksums = rules.is_repair && log_of_block(key).is_some();
         let is_lost = match &home {
             None => true,
-            Some(home) if home.version == copied.version && !rules.is_repair => false,
+            Some(home) if home.version == copied.version && !follows_checksums => false,
             Some(home) => {
                 self.lacks_bytes(key, &copied, home).await?
                     && !has_same_content(&*self.home, &*self.store, key).await?
