@@ -66,7 +66,7 @@ jobs:
       - name: Run the installed Debian package in the container
         if: runner.os == 'Linux'
         run: |
-          docker build --file Containerfile --tag leasehold target/dist
+          docker build --file scripts/packaging/Containerfile --tag leasehold target/dist
           docker run --rm --init leasehold demo --input /usr/share/doc
       - uses: actions/upload-artifact@v5
         with:

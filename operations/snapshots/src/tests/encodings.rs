@@ -244,7 +244,7 @@ async fn snapshot_reuses_no_changed_bytes() {
 
 #[test]
 fn encodings_in_the_catalog_match_the_sample() {
-    let sample = include_str!("../../../tests/samples/0.1.1/snapshot-encodings.json");
+    let sample = include_str!("../../../../tests/samples/0.1.1/snapshot-encodings.json");
     let snapshot: crate::Snapshot = serde_json::from_str(sample).unwrap();
     assert_eq!(serde_json::to_string(&snapshot).unwrap(), sample.trim_end());
     assert!(snapshot.is_of_a_copy() && snapshot.encodings().unwrap().repository.encrypts());
@@ -253,7 +253,7 @@ fn encodings_in_the_catalog_match_the_sample() {
 
 #[test]
 fn recovery_in_the_catalog_matches_the_sample() {
-    let sample = include_str!("../../../tests/samples/0.1.1/snapshot-recovery.json");
+    let sample = include_str!("../../../../tests/samples/0.1.1/snapshot-recovery.json");
     let [snapshot, other]: [crate::Snapshot; 2] =
         [sample, &sample.replace("8f3a", "0000")].map(|text| serde_json::from_str(text).unwrap());
     assert_eq!(serde_json::to_string(&snapshot).unwrap(), sample.trim_end());
@@ -262,7 +262,7 @@ fn recovery_in_the_catalog_matches_the_sample() {
 
 #[test]
 fn rollback_in_the_catalog_and_the_index_matches_the_sample() {
-    let sample = include_str!("../../../tests/samples/0.1.1/snapshot-rollback.jsonl");
+    let sample = include_str!("../../../../tests/samples/0.1.1/snapshot-rollback.jsonl");
     let (entry, line) = sample.trim_end().split_once('\n').unwrap();
     let snapshot: crate::Snapshot = serde_json::from_str(entry).unwrap();
     let value: crate::index::SavedValue = serde_json::from_str(line).unwrap();
@@ -273,7 +273,7 @@ fn rollback_in_the_catalog_and_the_index_matches_the_sample() {
 
 #[test]
 fn end_of_a_log_in_the_index_matches_the_sample() {
-    let sample = include_str!("../../../tests/samples/0.1.1/snapshot-log-end.json").trim_end();
+    let sample = include_str!("../../../../tests/samples/0.1.1/snapshot-log-end.json").trim_end();
     let value: crate::index::SavedValue = serde_json::from_str(sample).unwrap();
     assert_eq!((value.appended, &*serde_json::to_string(&value).unwrap()), (Some(3), sample));
 }

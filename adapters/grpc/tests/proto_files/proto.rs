@@ -4,7 +4,7 @@ use crate::{Definitions, files, read_code, repository, words};
 
 pub(crate) fn definitions() -> Definitions {
     let mut definitions = Definitions::new();
-    for path in files(&repository().join("proto"), "proto") {
+    for path in files(&repository().join("adapters/grpc/proto"), "proto") {
         let code = read_code(&path);
         let mut package = "";
         // The kinds and names of the open blocks, the outermost first.

@@ -8,7 +8,7 @@ use crate::{Definitions, files, read_code, repository, words};
 const PACKAGE: &str = "leasehold.v1";
 /// The folders of the crates with messages, and the package of each.
 const CRATES: [(&str, &str); 3] =
-    [("support/grpc", PACKAGE), ("adapters/remote", PACKAGE), ("adapters/raft", "leasehold.group.v1")];
+    [("adapters/grpc", PACKAGE), ("adapters/remote", PACKAGE), ("adapters/raft", "leasehold.group.v1")];
 
 pub(crate) fn definitions() -> Definitions {
     let mut definitions = Definitions::new();
