@@ -7,6 +7,7 @@
 //! cargo run -p leasehold --features remote,shard-data --example sharded_service
 //!
 //! # One host. Start others in other terminals, such as: /tmp/cluster b /tmp/b
+//! leasehold init /tmp/cluster    # once
 //! cargo run -p leasehold --features remote,shard-data --example sharded_service -- \
 //!   /tmp/cluster a /tmp/a
 //! # With the port that a host printed. Try the next host if another one has the shard.
@@ -41,7 +42,7 @@ const SHARDS: u32 = 8;
 async fn main() -> Result<()> {
     let arguments: Vec<_> = std::env::args().skip(1).collect();
     if let [cluster, name, directory, coordinator @ ..] = &arguments[..] {
-        let (cluster, local) = (leasehold::open(cluster).await?, leasehold::open(directory).await?);
+        let (cluster, local) = (leasehold::open_existing(cluster).await?, leasehold::open(directory).await?);
         let coordinator = coordinator.first().map_or("leader", String::as_str);
         return run_host(cluster, name, local, coordinator, pending::<()>()).await;
     }

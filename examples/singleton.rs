@@ -3,9 +3,10 @@
 //! A process can be paused for longer than its lease lasts. The store then rejects its writes,
 //! because another process may have taken over.
 //!
-//! Run it in several terminals at the same time, with a different name in each:
+//! Create the store once. Then run it in several terminals, with a different name in each:
 //!
 //! ```sh
+//! leasehold init /tmp/cluster
 //! cargo run -p leasehold --example singleton -- /tmp/cluster node-1
 //! ```
 
@@ -22,7 +23,8 @@ async fn main() -> Result<()> {
     let path = arguments.next().unwrap_or_else(|| "cluster".to_owned());
     let name = arguments.next().unwrap_or_else(|| format!("process-{}", std::process::id()));
 
-    let store = leasehold::open(&path).await?;
+    // With `open`, a mistyped path would become a new store with a lease of its own.
+    let store = leasehold::open_existing(&path).await?;
     let leases = Leases::connect(store.clone(), Node::new(&name)?).await?;
     let ttl = Ttl::new(Duration::from_secs(5))?;
     let Some(lease) = leases.acquire("report").ttl(ttl).within(Duration::from_secs(60)).await? else {

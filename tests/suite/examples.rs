@@ -14,7 +14,9 @@ pub(crate) fn example_path(name: &str) -> PathBuf {
 fn examples_succeed_with_expected_output() {
     let directory = tempfile::tempdir().expect("there is a temporary directory");
     let store = directory.path().join("cluster").display().to_string();
-    let runs: [(&str, &[&str], &str); 10] = [
+    let runs: [(&str, &[&str], &str); 12] = [
+        ("adapter", &[], " passed, 0 failed"),
+        ("stack", &[], "8 reports are cold"),
         ("bank", &[], &"the accounts have 300\n".repeat(5)),
         ("counter", &[&store], ""),
         ("singleton", &[&store, "node-1"], "step 3 is written"),

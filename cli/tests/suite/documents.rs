@@ -63,7 +63,9 @@ fn root() -> &'static Path {
 }
 
 fn documents() -> Vec<PathBuf> {
-    let entries = WalkDir::new(root()).max_depth(1).into_iter().chain(WalkDir::new(root().join("docs")));
+    let folders = [("", 1), ("examples", 1), ("docs", usize::MAX)];
+    let entries =
+        folders.into_iter().flat_map(|(name, depth)| WalkDir::new(root().join(name)).max_depth(depth));
     let paths = entries.map(|entry| entry.unwrap().into_path());
     paths.filter(|path| path.extension().is_some_and(|extension| extension == "md")).collect()
 }
