@@ -12,7 +12,7 @@
 //! };
 //!
 //! # #[tokio::main] async fn main() -> Result<()> {
-//! let store = leasehold::open("mem:").await?; // or "/srv/shared", or "s3://bucket"
+//! let store = leasehold::open_existing("mem:").await?; // or "/srv/shared", or "s3://bucket"
 //!
 //! // Compare-and-swap: each write succeeds only if no other writer was faster.
 //! let version = store.put("config", "workers = 4").if_absent().await?;
@@ -85,7 +85,7 @@
 //!
 //! The repository has more:
 //!
-//! - `examples` has small complete programs: a shared counter, a cron job, a worker pool, a leader.
+//! - `examples` has small complete programs: a stack of layers, an adapter, a cron job, a leader.
 //! - `README.md` introduces the command-line tool.
 //! - `docs/README.md` lists the pages of the manual, such as those on layers and on writing an
 //!   adapter.
@@ -181,6 +181,7 @@ pub use leasehold_sqlite as sqlite;
 /// Compiles and runs the Rust examples of the documents.
 #[cfg(doctest)]
 mod documents {
+    #[cfg(all(feature = "composites", feature = "compress"))]
     #[doc = include_str!("../README.md")]
     struct Readme;
 
