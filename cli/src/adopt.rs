@@ -37,9 +37,8 @@ use crate::{
     data::destination::refuse_uncombined,
     exit::CliError,
     ids::SkipIds,
-    layer_check,
     log::check_all_logs,
-    old_copy, opened_stores, output, routes,
+    opened_stores, output,
     snapshot::has_original,
     store::{is_clone, is_trial, require_url},
 };
@@ -87,10 +86,8 @@ pub(crate) struct AdoptArgs {
     /// first, because another stack file that names one of the stores is refused afterwards.
     #[arg(long)]
     accept_older: bool,
-    /// Accept an older store although its last sync or tier run has a time in the future
-    ///
-    /// If this clock is behind, the grace period ends as soon as the clock is set.
-    #[arg(long, requires = "accept_older")]
+    // This has no effect. Released scripts can pass it.
+    #[arg(long, hide = true)]
     trust_clock: bool,
     /// Take over shared stores although the original may exist; it never works with them again
     ///
@@ -103,14 +100,12 @@ pub(crate) struct AdoptArgs {
 }
 
 pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Result<u8, CliError> {
-    let AdoptArgs { copy, accept_older, trust_clock, force, skip_ids } = arguments;
+    let AdoptArgs { copy, accept_older, force, skip_ids, .. } = arguments;
     let CopyArgs { url: own_url, dry_run, json } = copy;
     let stack = Stack::from_url(&require_url(own_url.or(url))?)?;
     refuse_read_only(&stack)?;
     Box::pin(refuse_empty(&stack)).await?;
     Box::pin(refuse_uncombined(&stack)).await?;
-    layer_check::for_takeover(&stack).await?;
-    Box::pin(stack.check_outer_backups(false)).await?;
     let adoption = Box::pin(Adoption::read(&stack)).await;
     let may_take_over = force || adoption.as_ref().is_some_and(|adoption| adoption.is_unfinished);
     if !may_take_over {
@@ -118,9 +113,6 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
     }
     // Accepting stores of different clones already locks the original out.
     let shared = if accept_older { Box::pin(check_shared(&stack, may_take_over)).await? } else { Vec::new() };
-    if accept_older && !trust_clock {
-        Box::pin(old_copy::refuse_old_clock(&stack)).await?;
-    }
     if accept_older && Box::pin(accept_mixed_clones(&stack, may_take_over, dry_run)).await? && dry_run {
         // The stack does not open yet, so the rest of the plan is unknown.
         match json {
@@ -139,12 +131,7 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
     // Without the layer of the id, no option helps.
     Identity::read(&opened.store).await?;
     skip_ids.check(&opened.store, None).await?;
-    Box::pin(stack.check_verify_is_used()).await?;
     let Records { copied_origins, logs, .. } = Records::find(&opened.store).await?;
-    let has_old_route = match Box::pin(routes::check_ages(&stack)).await {
-        Err(error) if !accept_older => return Err(CliError::usage(error.message)),
-        checked => checked.is_err(),
-    };
     let is_older = Box::pin(check_ages(&opened, &logs, accept_older)).await?;
     let shared = Box::pin(check_shared(&stack, may_take_over)).await?;
     if !logs.is_empty() && !force {
@@ -196,9 +183,6 @@ pub(crate) async fn run_adopt(arguments: AdoptArgs, url: Option<String>) -> Resu
             origin.record().await?;
         }
         Box::pin(take_over(&opened, &logs, accept_older)).await?;
-        if has_old_route {
-            Box::pin(routes::accept_ages(&stack)).await?;
-        }
         Box::pin(record_cold_names(&stack)).await?;
         // Also a clone that looks like its original must not continue the snapshots of that one.
         Identity::adopt(&opened.store).await?;

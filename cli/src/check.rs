@@ -4,6 +4,7 @@ mod backup;
 mod composites;
 mod logs;
 mod report;
+mod trash;
 mod values;
 
 use std::time::Duration;
@@ -62,7 +63,8 @@ pub(crate) struct CheckArgs {
 }
 
 pub(crate) async fn run(arguments: CheckArgs, url: Option<String>) -> Result<u8, CliError> {
-    let stack = store::shared(&arguments.file.or(url)?)?.without_writes();
+    let url = arguments.file.or(url)?;
+    let stack = store::shared(&url)?.without_writes();
     let repository =
         arguments.repository.as_deref().map(store::shared).transpose()?.map(Stack::without_writes);
     let (mut report, mut stores) = (Report::default(), Part::new("Stores"));
@@ -84,7 +86,7 @@ pub(crate) async fn run(arguments: CheckArgs, url: Option<String>) -> Result<u8,
     if repository.iter().chain([&stack]).any(store::has_server) {
         report.skip(store::BEHIND_SERVER);
     }
-    Box::pin(arguments.check(&opened, repository.as_ref(), &mut report)).await;
+    Box::pin(arguments.check(&url, &opened, repository.as_ref(), &mut report)).await;
     report.print(arguments.json)
 }
 
@@ -113,7 +115,7 @@ async fn open(stack: &Stack, part: &mut Part) -> Result<OpenStack, CliError> {
 }
 
 impl CheckArgs {
-    async fn check(&self, opened: &OpenStack, repository: Option<&Stack>, report: &mut Report) {
+    async fn check(&self, url: &str, opened: &OpenStack, repository: Option<&Stack>, report: &mut Report) {
         let store = &opened.store;
         let backup = match repository {
             Some(repository) => Some(Box::pin(Backup::find(repository, store, self.name.as_deref())).await),
@@ -138,7 +140,8 @@ impl CheckArgs {
         for mirror in &opened.mirrors {
             let mut part = Part::new("Mirrors");
             let result = Box::pin(composites::mirror(&mut part, mirror, self.max_age, self.read)).await;
-            report.add(part, result);
+            let trash = Box::pin(trash::check(&mut part, mirror, url)).await;
+            report.add(part, result.and(trash));
         }
         for partitioned in &opened.partitioned {
             let mut part = Part::new("Partitions");

@@ -14,7 +14,6 @@ mod output_file;
 mod partial_file;
 mod put;
 mod stat;
-pub(crate) mod stored_form;
 mod transact;
 mod transfer;
 mod update;

@@ -62,10 +62,8 @@ pub(crate) async fn run(arguments: GeoArgs, url: Option<String>) -> Result<u8, C
 impl SetPatternsArgs {
     async fn run(self, url: Option<String>) -> Result<u8, CliError> {
         let stack = Stack::from_url(&self.file.or(url)?)?;
-        Box::pin(stack.check_key_files()).await?;
         let stores = open_members(&stack, |_| false, self.dry_run).await?;
         Box::pin(refuse_partial_copy(&stack)).await?;
-        Box::pin(stack.check_layers()).await?;
         let Ok(CopiedStores::Geo(geo)) = stack.copied_stores(&stores) else {
             return Err(CliError::usage("the store has no regions; use the stack file that has `regions`"));
         };

@@ -14,7 +14,6 @@ use serde_json::{Value, json};
 pub(crate) use self::skip::{SkipIds, parse_margin, warn_of_clock};
 use crate::{
     exit::CliError,
-    layer_check,
     output::{self, require_printed},
     snapshot::has_cloned_leader,
     store,
@@ -110,7 +109,6 @@ async fn with_ids<T>(
     change: impl AsyncFnOnce(&IdAllocator) -> leasehold::Result<T>,
 ) -> Result<T, CliError> {
     let (store, stack) = (store::open_shared(url).await?, Stack::from_url(url)?);
-    layer_check::for_new_record(&store, &format!("_cluster/ids/{name}/")).await?;
     let is_clone = match stack.members().is_empty() {
         true => Box::pin(stack.has_copy()).await.unwrap_or(false),
         false => {

@@ -42,15 +42,7 @@ pub(crate) async fn run(arguments: InitArgs, url: String) -> Result<u8, CliError
         return output::print_bytes(schema.as_bytes()).map(|_| 0);
     }
     let stack = store::shared(&url)?;
-    for (_, member) in stack.members() {
-        Box::pin(member.check_key_files()).await?;
-    }
-    let nesting = Box::pin(stack.check_new_prefixes()).await;
-    if stack.members().is_empty() {
-        // A program can use any prefix without this command.
-        nesting.unwrap_or_else(|error| output::print_error(&format!("warning: {}", error.message())));
-    } else {
-        nesting?;
+    if !stack.members().is_empty() {
         Box::pin(refuse_cloned_follower(&stack.clone().without_writes())).await?;
     }
     let (store, created) = match store::probe(stack.open_existing().await).await {

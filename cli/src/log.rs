@@ -4,7 +4,6 @@ mod addresses;
 mod append;
 mod blocks;
 mod consume;
-pub(crate) mod diverged;
 mod encoding;
 mod found;
 mod groups;
@@ -32,7 +31,7 @@ pub(crate) use repair::{
 pub(crate) use show::describe_retention;
 
 use self::place::Place;
-use crate::{exit::CliError, layer_check, output, store};
+use crate::{exit::CliError, output, store};
 
 /// The time between two reads of a log that does not exist yet.
 const CREATION_INTERVAL: Duration = Duration::from_secs(1);
@@ -102,13 +101,10 @@ async fn open(url: &str, name: &str) -> Result<Log, CliError> {
     Ok(Log::open(&store::open_existing(url).await?, name).await?.with_opener(&opener()))
 }
 
-/// Opens a log for a command that writes its records or segments, which the programs must read.
+/// Opens a log for a command that writes its records or segments. It needs the whole store.
 async fn open_to_change(url: &str, name: &str) -> Result<Log, CliError> {
-    let (log, stack) = (open(url, name).await?, Stack::from_url(url)?);
-    Box::pin(stack.check_is_whole()).await?;
-    log.check_layers().await?;
-    Box::pin(stack.check_verify_is_used()).await?;
-    layer_check::for_key(&stack).await?;
+    let log = open(url, name).await?;
+    Box::pin(Stack::from_url(url)?.check_is_whole()).await?;
     Ok(log)
 }
 
@@ -132,12 +128,4 @@ async fn wait_for_log(store: &Store, name: &str, from: Place) -> Result<(Log, Pl
 /// Formats a number of messages, such as "1 message".
 fn messages(count: u64) -> String {
     output::count(count, "message", "messages")
-}
-
-/// Opens the store for a command that creates the log `name` if it is missing.
-async fn store_for_new_log(url: &str, name: &str) -> Result<Store, CliError> {
-    let (store, stack) = (store::open_or_create(url).await?, Stack::from_url(url)?);
-    layer_check::for_checksums(&stack).await?;
-    layer_check::for_new_record(&store, &format!("_cluster/logs/{name}/")).await?;
-    Ok(store)
 }

@@ -20,7 +20,6 @@ mod http_server;
 mod ids;
 mod init;
 mod input;
-mod layer_check;
 mod lock;
 mod log;
 mod maintain;
@@ -68,7 +67,7 @@ use leasehold::Stack;
 use crate::{
     admin::{Admin, log::LogSettings},
     exit::CliError,
-    store::{StackArg, require_url},
+    store::require_url,
     supervise::SuperviseArgs,
 };
 
@@ -99,9 +98,6 @@ struct CommandLine<C: Subcommand> {
     /// Whether the command has the flag `--dry-run`.
     #[arg(skip)]
     is_dry_run: bool,
-    /// The positional argument that the command uses in place of `store` and `config`.
-    #[arg(skip)]
-    stack: Option<String>,
     #[command(subcommand)]
     command: C,
 }
@@ -263,10 +259,9 @@ fn parse() -> Result<Cli, clap::Error> {
 }
 
 fn from_matches(matches: &clap::ArgMatches) -> Result<Cli, clap::Error> {
-    let levels = || iter::successors(Some(matches), |level| Some(level.subcommand()?.1));
-    let is_dry_run = levels().any(|level| matches!(level.try_get_one("dry_run"), Ok(Some(true))));
-    let stack = levels().find_map(|level| level.try_get_one(StackArg::ID).ok()?.cloned());
-    Ok(Cli { is_dry_run, stack, ..Cli::from_arg_matches(matches)? })
+    let mut levels = iter::successors(Some(matches), |level| Some(level.subcommand()?.1));
+    let is_dry_run = levels.any(|level| matches!(level.try_get_one("dry_run"), Ok(Some(true))));
+    Ok(Cli { is_dry_run, ..Cli::from_arg_matches(matches)? })
 }
 
 /// Prints an error in the arguments, or the help that was requested.
@@ -299,11 +294,6 @@ async fn dispatch(mut cli: Cli) -> Result<u8, CliError> {
         None => cli.store.filter(|url| !url.is_empty()),
     };
     let _admin = cli.command.supervise_args().map(|options| Admin::of_holder(&options.admin)).transpose()?;
-    if let Some(url) = cli.stack.as_ref().or(url.as_ref())
-        && !matches!(cli.command, Command::Init(_) | Command::Migrate(_) | Command::Routes(_))
-    {
-        Box::pin(data::destination::refuse_accidental_combination(url)).await?;
-    }
     match cli.command {
         Command::Init(arguments) => {
             let url = arguments.url.clone().or(url);

@@ -16,10 +16,11 @@ use leasehold::{
 pub(crate) use self::lease::is_own_record;
 use self::{lease::Turn, printer::Printer};
 use crate::{
+    adopt::refuse_cloned_follower,
     data::destination,
     duration,
     exit::{CliError, EXIT_LOST, EXIT_NOT_ACQUIRED, shutdown_with_timeout},
-    layer_check, mirror, old_copy, opened_stores, output, partitions, routes,
+    mirror, old_copy, opened_stores, output, partitions,
     signals::Signals,
     store::{self, StackArg},
     tier,
@@ -69,18 +70,7 @@ pub(crate) async fn run(arguments: MaintainArgs, url: Option<String>) -> Result<
     let stack = if arguments.dry_run { stack.without_writes() } else { stack.without_caches() };
     let opened = opened_stores::add(stack.open_existing().await?);
     store::refuse_member(&stack).await?;
-    store::check_job(&stack).await?;
-    Box::pin(stack.check_outer_backups(true)).await?;
-    if stack.members().is_empty() {
-        // With a wrong key, the right one could never read the lease.
-        layer_check::for_job(&opened.store).await?;
-    }
-    if let Some(key) = Box::pin(stack.check_keys_of_job()).await? {
-        return Err(CliError::usage(format!(
-            "no program has written with the key {key:?}, so nothing was changed; use their stack file, or if all of \
-             them have that key, run `leasehold rekey` first"
-        )));
-    }
+    Box::pin(refuse_cloned_follower(&stack)).await?;
     if stack.divides_keys() && stack.has_peers() && !arguments.dry_run {
         // The underlying stores of an earlier release have no origin yet. The parts report a failed
         // underlying store.
@@ -96,10 +86,6 @@ pub(crate) async fn run(arguments: MaintainArgs, url: Option<String>) -> Result<
         false => Identity::follow_rename(&opened.store).await,
     };
     let mut printer = Printer::new(arguments.json, arguments.dry_run);
-    // In a dry run, the stores refuse the writes.
-    if let Err(error) = Box::pin(routes::checkpoint(&stack)).await {
-        printer.part("route", None, Err(error))?;
-    }
     match arguments.dry_run {
         true => Box::pin(arguments.run_parts(&stack, &opened, &mut printer)).await?,
         false => Box::pin(arguments.run_alone(&stack, &opened, &mut printer)).await?,
@@ -163,16 +149,14 @@ impl MaintainArgs {
         }
         // New segments would conflict with those of a recovery. Later parts report such a store.
         if !Box::pin(old_copy::ages_of_leaders(opened)).await.iter().any(old_copy::is_old) {
-            Box::pin(logs::run(stack, opened, self.dry_run, printer)).await?;
+            Box::pin(logs::run(opened, self.dry_run, printer)).await?;
         }
-        // The sync reports an outdated primary, too.
-        let may_move = Box::pin(old_copy::refuse_inner_primaries(opened)).await.is_ok();
-        for partitioned in opened.partitioned.iter().filter(|_| may_move) {
+        for partitioned in &opened.partitioned {
             let result = partitions::run_moves(partitioned, MoveOptions::default(), self.dry_run).await;
             printer.part("partitions", name(partitioned.store(), &opened.partitioned).as_deref(), result)?;
         }
-        let mut has_cold_values = may_move;
-        for tiered in opened.tiered.iter().filter(|_| may_move) {
+        let mut has_cold_values = true;
+        for tiered in &opened.tiered {
             let result = Box::pin(tier::run_pass(tiered, self.dry_run, false)).await;
             has_cold_values &= result.as_ref().is_ok_and(|report| report.problems.is_empty());
             printer.part("tier", name(tiered.store(), &opened.tiered).as_deref(), result)?;

@@ -6,24 +6,23 @@ mod report;
 use clap::Args;
 use futures_util::{StreamExt, TryStreamExt, future::ready};
 use leasehold::{
-    Entry, ErrorKind, Key, Stack, Store,
-    layers::{MigratingStore, Migration, MigrationPlan, check_layers, is_member},
-    safety::{Encoding, FOLDER, Frame, Identity},
+    ErrorKind, Stack, Store,
+    layers::{MigratingStore, Migration, MigrationPlan, is_member},
+    safety::Identity,
 };
 
 use crate::{
-    adopt,
-    data::{destination, stored_form::frame_of},
+    adopt::{self, refuse_cloned_follower},
+    data::destination,
     exit::{CliError, EXIT_FAILED, EXIT_NEGATIVE},
     ids::SkipIds,
-    layer_check::{self, MAX_SAMPLED_KEYS},
     log::check_all_logs,
     old_copy, opened_stores, output,
     progress::Progress,
     routes,
     store::{
-        check_job, check_new_paths, is_clone, is_trace_of_job, open_existing, open_or_create, refuse_nesting,
-        refuse_partial_copy, refuse_released,
+        check_new_paths, is_clone, is_trace_of_job, open_existing, open_or_create, refuse_partial_copy,
+        refuse_released,
     },
 };
 use report::Report;
@@ -111,8 +110,6 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
                        layers in the stack file of the programs";
         return Err(CliError::new(EXIT_FAILED, message));
     }
-    refuse_nesting(&new_stack).await?;
-    Box::pin(new_stack.check_outer_backups(false)).await?;
     // A refused command must not leave an empty store behind.
     let (target, is_missing) = match new_stack.open_existing().await {
         Err(error) if error.kind() == ErrorKind::StoreNotFound => {
@@ -121,13 +118,6 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
         }
         opened => (opened_stores::add(opened?).store, false),
     };
-    Box::pin(new_stack.check_layers()).await?;
-    Box::pin(check_layers(&[old.clone(), target.clone()])).await?;
-    // A migration that has started must be able to end.
-    if is_member(&old).await.is_ok_and(|is_member| !is_member) {
-        Box::pin(old_stack.check_order_of_layers()).await?;
-    }
-    let adds_layer = Encoding::of(&target).needs_more_than(Encoding::of(&old));
     let mut migration = describe(&arguments, &old, target.clone());
     let plan = migration.plan().await?;
     if plan.has_ended && !arguments.verify && !arguments.offline {
@@ -142,17 +132,7 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
              is mounted",
         ));
     }
-    if !plan.has_started {
-        Box::pin(refuse_some_layers(&old_stack, &old)).await?;
-        Box::pin(layer_check::for_all_values(&old)).await?;
-    }
     destination::warn_of_other_namespace(&old_stack.key_prefix(), &new_stack.key_prefix());
-    if adds_layer && let Ok(Some((key, layer))) = Frame::find(&old, |_| true).await {
-        output::print_error(&format!(
-            "warning: values such as {key:?} are copied as the layer {layer} has stored them, so the programs need \
-             that layer above those of the new store"
-        ));
-    }
     let is_clone = !plan.has_ended
         && (Box::pin(is_clone(&old_stack, &old)).await?
             || plan.has_started && Box::pin(is_clone(&new_stack, &target)).await?);
@@ -223,49 +203,10 @@ async fn open_old(arguments: &MigrateArgs, old_stack: &Stack, new_stack: &Stack)
     if !old_stack.key_prefix().is_empty() {
         old_stack.below_all_layers().check_is_whole().await?;
     }
-    Box::pin(old_stack.check_enclosing_stores()).await?;
-    check_job(old_stack).await?;
-    for stack in [old_stack, new_stack] {
-        Box::pin(stack.check_key_files()).await?;
-    }
+    Box::pin(refuse_cloned_follower(old_stack)).await?;
     routes::check_hidden_keys(old_stack, arguments.skip_foreign).await?;
     Box::pin(old_copy::refuse(old_stack)).await?;
     refuse_partial_copy(old_stack).await.map(|()| old)
-}
-
-/// Refuses an old stack that has only some of the layers of its programs.
-///
-/// The programs could not read the record that stops their writes, or the copied values.
-async fn refuse_some_layers(stack: &Stack, old: &Store) -> Result<(), CliError> {
-    let mut missing = find_layer_below(stack, old).await?;
-    if missing.is_none() && !stack.key_prefix().is_empty() {
-        missing = Frame::find(old, Frame::changes_records).await.unwrap_or_default();
-    }
-    let Some((key, layer)) = missing else { return Ok(()) };
-    Err(CliError::usage(format!(
-        "{key:?} was written through the layer {layer}, so nothing was copied; name both stores with all layers of \
-         the programs, or both by their URLs"
-    )))
-}
-
-/// Returns one of the first values that has passed a layer below those of `stack`.
-async fn find_layer_below(stack: &Stack, old: &Store) -> Result<Option<(Key, Frame)>, CliError> {
-    let below = stack.below_all_layers().without_writes().open_as_member().await?.store;
-    let (layers, prefix) = (Encoding::of(old), stack.key_prefix());
-    if layers == Encoding::of(&below) {
-        return Ok(None);
-    }
-    let values = old.list("").stream().try_filter(|entry| ready(!entry.key.starts_with(FOLDER)));
-    let mut values = values.take(MAX_SAMPLED_KEYS);
-    while let Some(Entry { key, .. }) = values.try_next().await? {
-        // The copy reports a value that cannot be read.
-        if let Ok(Some(frame)) = frame_of(&below, &format!("{prefix}{key}")).await
-            && !layers.has(frame)
-        {
-            return Ok(Some((key, frame)));
-        }
-    }
-    Ok(None)
 }
 
 /// Makes the new store a clone, too. The migration does not see a clone inside of a combined store.

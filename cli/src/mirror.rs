@@ -13,9 +13,7 @@ use leasehold::{
     layers::{MirrorOptions, MirrorStore},
 };
 
-use crate::{
-    adopt::adopt_recovered, exit::CliError, ids::SkipIds, old_copy, opened_stores, output, store::StackArg,
-};
+use crate::{adopt::adopt_recovered, exit::CliError, ids::SkipIds, opened_stores, output, store::StackArg};
 pub(crate) use members::open_members;
 pub(crate) use pass::{copy_keys, run_pass, sync_mirrors};
 
@@ -113,10 +111,6 @@ impl StackArgs {
 }
 
 impl ChangeArgs {
-    async fn check_clock(&self, stack: &Stack) -> Result<(), CliError> {
-        if self.accept_older_home { Box::pin(old_copy::refuse_old_clock(stack)).await } else { Ok(()) }
-    }
-
     fn options(&self) -> MirrorOptions {
         let mut options = MirrorOptions::default();
         if self.dry_run {

@@ -13,13 +13,13 @@ use leasehold::{
 use serde_json::json;
 
 use crate::{
-    adopt::{adopt_recovered, is_other_user},
+    adopt::{adopt_recovered, is_other_user, refuse_cloned_follower},
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
-    layer_check, old_copy, opened_stores, output,
+    old_copy, opened_stores, output,
     pass_report::PassReport,
     progress::Progress,
-    store::{StackArg, check_job},
+    store::StackArg,
     table::{Table, escape_control},
 };
 
@@ -118,9 +118,7 @@ pub(crate) async fn run(arguments: PartitionsArgs, url: Option<String>) -> Resul
         PartitionsCommand::Status(options) => print_status(partitioned, &stores, options.json).await?,
         PartitionsCommand::Plan(options) => print_plan(partitioned, &stores, options.json).await?,
         PartitionsCommand::Move(arguments) => {
-            check_job(&stack).await?;
-            Box::pin(old_copy::refuse_inner_primaries(&opened)).await?;
-            layer_check::for_key_of_job(&stack).await?;
+            Box::pin(refuse_cloned_follower(&stack)).await?;
             // Until the first move, programs can still use the first store alone.
             if !stack.key_prefix().is_empty()
                 && partitioned.partitions().await?.iter().all(|range| range.store == 0)

@@ -1,17 +1,14 @@
 //! The command `routes`: changes which store has which keys.
 
-mod ages;
-
 use clap::{Args, Subcommand};
 use indicatif::HumanBytes;
 use leasehold::{
     Stack,
     layers::{RoutePlan, RouteStats},
-    safety::{Frame, Identity, MissingKey},
+    safety::{Identity, MissingKey},
 };
 use serde_json::json;
 
-pub(crate) use self::ages::{accept_ages, check_ages, checkpoint};
 use crate::{
     adopt::{follow_move, refuse_cloned_follower},
     exit::{CliError, EXIT_FAILED},
@@ -74,9 +71,6 @@ pub(crate) async fn run(arguments: RoutesArgs) -> Result<u8, CliError> {
             "warning: the old stack is encrypted, and the new one stores values as plain text",
         );
     }
-    for stack in [&old, &new] {
-        Box::pin(stack.check_key_files()).await?;
-    }
     Box::pin(refuse_cloned_follower(&old)).await?;
     for stack in [&old].into_iter().chain(new.members().into_iter().map(|(_, member)| member)) {
         Box::pin(old_copy::refuse(stack)).await?;
@@ -92,15 +86,6 @@ pub(crate) async fn run(arguments: RoutesArgs) -> Result<u8, CliError> {
     let change = Box::pin(old.plan_route_change(&new, dry_run)).await?;
     // The old stack does not open while an interrupted change is continued.
     let previous = old.clone().without_writes().open_existing().await.map(|opened| opened.store);
-    let retired = Box::pin(old.retired_keys()).await;
-    if let Ok(store) = &previous
-        && let Ok(Some((key, layer))) = Frame::find(store, |_| true).await
-    {
-        output::print_error(&format!(
-            "warning: values such as {key:?} are moved as the layer {layer} has stored them, so the programs need \
-             that layer for all stores of the new route"
-        ));
-    }
     let plan = change.planned();
     if plan.is_done && old.members().is_empty() {
         refuse_released(&old.open_as_member().await?.store).await?;
@@ -117,7 +102,6 @@ pub(crate) async fn run(arguments: RoutesArgs) -> Result<u8, CliError> {
     };
     if !dry_run && !plan.is_done && is_clone == Some(false) {
         Box::pin(renew_origin(&new)).await?;
-        Box::pin(new.retire_keys(&retired)).await?;
         if let Ok(previous) = previous {
             Box::pin(follow_move(&new, &previous.to_string())).await?;
         }

@@ -11,22 +11,20 @@ mod verify;
 
 use clap::{Args, Subcommand};
 use leasehold::{
-    ErrorKind, Key, Stack, Store,
+    ErrorKind, Stack, Store,
     layers::TierPassOptions,
-    safety::{Identity, Membership, Role, SNAPSHOT_CATALOG},
+    safety::{Identity, Membership, Role},
     snapshots::{AffectedKeys, Snapshot, SnapshotProgress, SnapshotRepository},
 };
 
 use crate::{
     adopt::refuse_cloned_follower,
-    atomic,
     exit::{CliError, EXIT_FAILED},
-    layer_check, old_copy, output,
+    old_copy, output,
     progress::Progress,
     signals::Signals,
     store::{self, require_url},
 };
-pub(crate) use create::name_of;
 
 /// The record that each restore, recovery and adoption leaves in a namespace.
 pub(crate) const ID_FLOOR: &str = "_cluster/id-floor";
@@ -94,24 +92,11 @@ async fn warn_if_outdated(repository: &Stack) {
 
 /// Refuses an underlying store of a combined repository, in which intact snapshots look damaged.
 ///
-/// Also refuses a missing layer of such a store, a further `atomic`, a wrong key, and a clone that
-/// may share some of these stores with its original.
+/// Also refuses a clone that may share some of these stores with its original.
 async fn check_may_write(url: &str) -> Result<(), CliError> {
     let repository = Stack::from_url(url)?;
     Box::pin(repository.check_is_whole()).await?;
-    Box::pin(repository.check_needed_layers()).await?;
     Box::pin(refuse_cloned_follower(&repository)).await?;
-    layer_check::for_key(&repository).await?;
-    if Box::pin(atomic::would_lock_out(&repository)).await {
-        return Err(CliError::usage(
-            "the layer atomic would lock out the jobs that have written this repository without it, so nothing was \
-             written; use a stack file without that layer",
-        ));
-    }
-    // A prune would delete data that the later snapshots in the replicas need.
-    if let Some(opened) = old_copy::open(&repository).await {
-        Box::pin(old_copy::refuse_older_keys(&repository, &opened, &[Key::new(SNAPSHOT_CATALOG)?])).await?;
-    }
     Box::pin(store::refuse_partial_copy(&repository)).await
 }
 
@@ -129,32 +114,6 @@ pub(crate) async fn may_lack_cold_data(repository: &Stack) -> Result<bool, CliEr
         }
     }
     Ok(false)
-}
-
-/// Refuses a new key or layer for the repository of `other`, if `source` can have its history.
-pub(crate) async fn refuse_successor(
-    other: &str,
-    stack: &Stack,
-    source: &Store,
-    flag: &str,
-) -> Result<(), CliError> {
-    if !has_predecessor(source).await && !Box::pin(has_original(stack)).await {
-        return Ok(());
-    }
-    Err(CliError::usage(format!(
-        "{other} uses this repository with another key or other layers, and this store was cloned, restored or \
-         migrated, so nothing was written; use another repository (if all its users have these, add {flag})"
-    )))
-}
-
-/// Warns that the catalog was written in a form that the backup of `other_user` may not read.
-fn warn_of_new_encoding(other_user: Option<String>) {
-    if let Some(other) = other_user {
-        output::print_error(&format!(
-            "warning: the key or the layers of the repository have changed, so the backup of {other} needs the new \
-             key and layers; if it uses another stack file than this command, update that file"
-        ));
-    }
 }
 
 /// Returns `true` if `store` was ever restored, recovered, adopted, detached or migrated.

@@ -21,10 +21,8 @@ pub(crate) use self::{
     },
 };
 use crate::{
-    adopt::refuse_cloned_follower,
-    atomic,
     exit::{CliError, EXIT_FAILED},
-    layer_check, maintain, opened_stores, output,
+    maintain, opened_stores, output,
 };
 
 /// The part of a stack that a command cannot see if it [has a server](has_server).
@@ -34,14 +32,11 @@ pub(crate) const BEHIND_SERVER: &str = "the encryption, replicas and tiers behin
 #[derive(Args, Debug)]
 pub(crate) struct StackArg {
     /// The stack file or the store, instead of --config or --store
-    #[arg(id = Self::ID, value_name = "STACK")]
+    #[arg(value_name = "STACK")]
     file: Option<String>,
 }
 
 impl StackArg {
-    /// The name under which the parser has this argument, in any command.
-    pub(crate) const ID: &str = "stack";
-
     /// Returns the argument, or else the `url` of the global options. Fails if both are missing.
     pub(crate) fn or(&self, url: Option<String>) -> Result<String, CliError> {
         require_url(self.file.clone().or(url))
@@ -76,23 +71,21 @@ pub(crate) async fn open_to_serve(url: &str) -> Result<Store, CliError> {
 ///
 /// # Errors
 /// Exit code 2 for `mem:`, which only one process can see, and for the reasons of
-/// [`open_existing`] and [`layer_check::for_records`].
+/// [`open_existing`].
 pub(crate) async fn open_shared(url: &str) -> Result<Store, CliError> {
     let stack = shared(url)?;
-    let store = for_writes(&stack, Box::pin(stack.open_existing()).await?).await?;
-    layer_check::for_records(&stack, &store).await.map(|()| store)
+    Ok(for_writes(&stack, Box::pin(stack.open_existing()).await?).await)
 }
 
 /// Opens an existing store for a command that changes values.
 pub(crate) async fn open_to_change(url: &str) -> Result<Store, CliError> {
     let stack = Stack::from_url(url)?;
-    for_writes(&stack, Box::pin(stack.open_existing()).await?).await
+    Ok(for_writes(&stack, Box::pin(stack.open_existing()).await?).await)
 }
 
-async fn for_writes(stack: &Stack, opened: OpenStack) -> Result<Store, CliError> {
-    layer_check::for_key(stack).await?;
+async fn for_writes(stack: &Stack, opened: OpenStack) -> Store {
     Box::pin(stack.follow_renames()).await;
-    Ok(opened_stores::add(opened).store)
+    opened_stores::add(opened).store
 }
 
 /// Works like [`open_shared`], for a command that only shows locks, leaders or members.
@@ -113,14 +106,9 @@ pub(crate) async fn open_or_create(url: &str) -> Result<Store, CliError> {
 /// Works like [`open_or_create`].
 pub(crate) async fn open_or_create_stack(stack: &Stack) -> Result<Store, CliError> {
     match stack.open_existing().await {
-        Err(error) if error.kind() == ErrorKind::StoreNotFound => {}
-        result => {
-            let store = for_writes(stack, result?).await?;
-            Box::pin(atomic::warn_of_first_write(stack)).await;
-            return Ok(store);
-        }
+        Err(error) if error.kind() == ErrorKind::StoreNotFound => create_in_empty_directories(stack).await,
+        opened => Ok(for_writes(stack, opened?).await),
     }
-    create_in_empty_directories(stack).await
 }
 
 /// Creates a missing store and says so.
@@ -129,17 +117,9 @@ pub(crate) async fn open_or_create_stack(stack: &Stack) -> Result<Store, CliErro
 /// Those of [`open_or_create`].
 pub(crate) async fn create_in_empty_directories(stack: &Stack) -> Result<Store, CliError> {
     check_new_paths(stack)?;
-    Box::pin(stack.check_new_prefixes()).await?;
     let store = create(stack).await?;
     output::print_note(&format!("created a new store in {store}"));
     Ok(store)
-}
-
-/// Refuses to fill a new store inside of another one, whose syncs and snapshots would change.
-pub(crate) async fn refuse_nesting(stack: &Stack) -> Result<(), CliError> {
-    paths::refuse_nested_path(stack)?;
-    Box::pin(stack.check_outer_migrations()).await?;
-    Ok(Box::pin(stack.check_new_prefixes()).await?)
 }
 
 /// Returns `true` if `stack` has a store on a server, whose own stores and layers are unknown.
@@ -161,13 +141,8 @@ pub(crate) async fn create(stack: &Stack) -> Result<Store, CliError> {
              directory"
         )));
     }
-    let nesting = paths::refuse_nested_path(stack);
     // A directory without write permission is opened, too, but it does not become a store.
     let opened = stack.create().await?.store;
-    // The outer store may have no backups, so only commands that copy a store refuse this.
-    if let Err(nested) = nesting {
-        output::print_error(&format!("warning: {}", nested.message));
-    }
     match stack.open_existing().await {
         Err(error) if error.kind() == ErrorKind::StoreNotFound => {
             let message =
@@ -178,17 +153,9 @@ pub(crate) async fn create(stack: &Stack) -> Result<Store, CliError> {
     }
 }
 
-/// Refuses the stack of a job if the programs use other stores or layers.
-pub(crate) async fn check_job(stack: &Stack) -> Result<(), CliError> {
-    Box::pin(stack.check_outer_migrations()).await?;
-    Box::pin(refuse_cloned_follower(stack)).await?;
-    Ok(Box::pin(stack.check_layers()).await?)
-}
-
 /// Refuses an underlying store of a combined store, for a command whose result is about the whole
 /// store.
 pub(crate) async fn refuse_member(stack: &Stack) -> Result<(), CliError> {
-    Box::pin(stack.check_enclosing_stores()).await?;
     let (store, membership) = Box::pin(find_membership(stack)).await?;
     let problem = match membership {
         Some(member) if member.is_current() && !is_trial(&store).await => {
@@ -242,10 +209,9 @@ pub(crate) async fn is_trial(store: &Store) -> bool {
         })
 }
 
-/// Returns `true` for the old store of a migration or of a change of routes, and its prefixes.
+/// Returns `true` for the old store of a migration or of a change of routes.
 pub(crate) async fn is_replaced(stack: &Stack) -> bool {
     matches!(Box::pin(find_membership(stack)).await, Ok((_, Some(member))) if member.is_replaced())
-        || Box::pin(stack.check_outer_migrations()).await.is_err()
 }
 
 /// Fails after many writes, if the store was replaced meanwhile. A handle reads its role only once.

@@ -12,11 +12,12 @@ use leasehold::{
 use serde_json::json;
 
 use crate::{
+    adopt::refuse_cloned_follower,
     exit::{CliError, EXIT_FAILED},
-    layer_check, old_copy, opened_stores, output,
+    opened_stores, output,
     pass_report::{PassReport, print_problems},
     progress::with_progress,
-    store::{StackArg, check_job},
+    store::StackArg,
 };
 use change::{ChangeOptions, MoveArgs, RecoverArgs};
 
@@ -78,7 +79,6 @@ pub(crate) async fn run(arguments: TierArgs, url: Option<String>) -> Result<u8, 
     match arguments.command {
         TierCommand::Run(arguments) => {
             let opened = open(&arguments.options, url).await?;
-            Box::pin(old_copy::refuse_inner_primaries(&opened)).await?;
             for tiered in opened.tiered {
                 let mut report = run_pass(&tiered, arguments.dry_run, arguments.sweep_unowned).await?;
                 // The JSON has the numbers of the notes.
@@ -102,8 +102,7 @@ async fn open(options: &TierOptions, url: Option<String>) -> Result<OpenStack, C
     let url = options.file.or(url)?;
     let stack = Stack::from_url(&url)?;
     let opened = opened_stores::add_complete(stack.open_existing().await?)?;
-    check_job(&stack).await?;
-    layer_check::for_key_of_job(&stack).await?;
+    Box::pin(refuse_cloned_follower(&stack)).await?;
     if opened.tiered.is_empty() {
         return Err(CliError::usage(format!("{url} has no hot and cold store; see leasehold tier --help")));
     }

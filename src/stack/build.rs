@@ -9,13 +9,10 @@ use leasehold_layers::{
     Timeout, Trace, Verify,
 };
 
-use super::{
-    retired_keys::Retirement,
-    settings::{
-        AtomicSettings, BatchMode, BatchSettings, CacheMode, CacheSettings, CompressSettings, DurationText,
-        EncryptSettings, FaultInjectionSettings, Interval, LayerSettings, LimitSettings, RetrySettings,
-        SizeText, VerifySettings,
-    },
+use super::settings::{
+    AtomicSettings, BatchMode, BatchSettings, CacheMode, CacheSettings, CompressSettings, DurationText,
+    EncryptSettings, FaultInjectionSettings, Interval, LayerSettings, LimitSettings, RetrySettings, SizeText,
+    VerifySettings,
 };
 
 const DEFAULT_DISK_SIZE: SizeText = SizeText(16 << 30);
@@ -37,19 +34,14 @@ fn set<B, T>(builder: B, value: Option<T>, method: impl FnOnce(B, T) -> B) -> B 
 impl LayerSettings {
     /// Creates the layer.
     ///
-    /// Returns `InvalidInput` if a setting is not valid or has no effect. Adds the record of
-    /// the key that the layer encrypts with to `retirements`.
-    pub(super) async fn build(&self, retirements: &mut Vec<Retirement>) -> Result<AddLayer> {
+    /// Returns `InvalidInput` if a setting is not valid or has no effect.
+    pub(super) async fn build(&self) -> Result<AddLayer> {
         Ok(match self {
             Self::Atomic(settings) => add(settings.build()?),
             Self::Batch(settings) => add(settings.build()?),
             Self::Cache(settings) => add(settings.add_disk(settings.build()?).await?),
             Self::Compress(settings) => add(settings.build()?),
-            Self::Encrypt(settings) => {
-                let keys = settings.key_ring()?;
-                retirements.push(Retirement::of_first(&keys));
-                add(Encrypt::new(keys))
-            }
+            Self::Encrypt(settings) => add(Encrypt::new(settings.key_ring()?)),
             Self::FaultInjection(settings) => add(settings.build()?),
             Self::Limit(settings) => add(settings.build()?),
             Self::Metrics(settings) => add(Metrics::with_recorder(&settings.store)),

@@ -56,7 +56,7 @@ impl Stack {
     async fn add_changing_layers(&self, mut store: Store) -> Result<Store> {
         for (_, layer) in &self.layers {
             if CHANGING_LAYERS.contains(&layer.name()) {
-                store = layer.build(&mut Vec::new()).await?(store);
+                store = layer.build().await?(store);
             }
         }
         Ok(store)

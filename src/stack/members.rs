@@ -1,7 +1,7 @@
 //! Opens the underlying stores of a combined store, also while some of them are down or not
 //! mounted.
 
-use leasehold_composites::{Deferred, Migration, Mirror, Partitioned, is_member};
+use leasehold_composites::{Deferred, Migration, Mirror, Partitioned, check_layers, is_member};
 use leasehold_core::{
     Capabilities, Capability, Error, ErrorKind, Limits, Result, Store,
     safety::{Membership, Role},
@@ -12,6 +12,23 @@ use super::{OpenStack, Stack, open::BuiltStack, source::Source};
 use crate::url::IfMissing;
 
 impl Stack {
+    /// Checks that each underlying store has the layers that its role was recorded through.
+    ///
+    /// It writes nothing, and skips a store that cannot be opened.
+    ///
+    /// # Errors
+    /// The errors of [`check_layers`].
+    pub async fn check_layers(&self) -> Result<()> {
+        for stack in self.clone().without_writes().with_descendants() {
+            for member in stack.source.members() {
+                if let Ok(opened) = member.open_as_member().await {
+                    check_layers(&[opened.store]).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the stores that this stack combines, each with its [role](super::MemberStore::role).
     ///
     /// Returns nothing for a single store.

@@ -3,9 +3,7 @@
 use std::mem;
 
 use leasehold_composites::{Migration, Partitioned, Route, Tiered};
-use leasehold_core::{
-    BoxFuture, Capabilities, Capability, Error, ErrorKind, Result, Store, safety::Encoding,
-};
+use leasehold_core::{BoxFuture, Capabilities, Capability, Error, ErrorKind, Result, Store};
 
 use super::{
     Level, MemberStore, OpenStack, Stack,
@@ -13,7 +11,6 @@ use super::{
     dry_run::divert_records,
     error::{at_line, in_file, redact_keys},
     members::open_members,
-    retired_keys::Retirement,
     settings::LayerSettings,
     source::{Source, TieredSource},
 };
@@ -36,8 +33,6 @@ pub(super) struct BuiltStack<'a> {
 #[derive(Default)]
 struct BuiltLayers {
     named: Vec<(&'static str, AddLayer)>,
-    /// The records that would forbid the keys with which they encrypt.
-    retirements: Vec<Retirement>,
 }
 
 impl BuiltLayers {
@@ -80,7 +75,7 @@ impl Stack {
             for (line, settings) in &self.layers {
                 let with_line =
                     |error: Error| in_file(&self.file, at_line(*line, redact_keys(error.message())));
-                let layer = settings.build(&mut layers.retirements).await.map_err(with_line)?;
+                let layer = settings.build().await.map_err(with_line)?;
                 layers.named.push((settings.name(), layer));
             }
             Ok(BuiltStack { stack: self, members, layers })
@@ -273,18 +268,10 @@ impl OpenStack {
     }
 
     fn add_layers(mut self, layers: BuiltLayers) -> Self {
-        let mut outer = Vec::new();
         for (name, add_layer) in layers.named {
-            if name == "namespace" && Encoding::of(&self.store).encrypts() {
-                outer.push(self.store.clone());
-            }
             let below = self.store.capabilities();
             self.store = add_layer(self.store);
             self.levels.push(Level::new(name.to_owned(), &self.store, below.iter()));
-        }
-        // On top, so that no layer acknowledges a write before it is refused.
-        for retirement in layers.retirements {
-            self.store = retirement.enforce(&self.store, outer.clone(), !self.levels[0].members.is_empty());
         }
         self
     }

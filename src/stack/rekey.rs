@@ -1,6 +1,5 @@
 //! Encrypts all values of a stack with the current key, and finds what still needs an old one.
 
-mod key_files;
 mod level;
 mod rewrite;
 mod scan;
@@ -87,13 +86,10 @@ impl Stack {
     /// writes is lost. But a value receives a new version, and a cold value returns to the hot
     /// store.
     ///
-    /// Each key that a value had is *retired*: a stack that has it at the start of `keys` refuses
-    /// new values. A process that has written before does not notice that.
-    ///
     /// # Errors
     /// - [`InvalidInput`](ErrorKind::InvalidInput) if the stack is only one part of a combined
     ///   store, or a clone that may share underlying stores with its original, or if the first key
-    ///   is retired, does not decrypt all values that have its id, or was replaced by programs.
+    ///   does not decrypt all values that have its id.
     /// - The errors of [`open_existing`](Self::open_existing), and the first one of a store.
     ///
     /// # Cancel safety
@@ -142,15 +138,10 @@ impl Stack {
         {
             let rewriter = level.rewriter(is_dry_run, checked).await?;
             Box::pin(rewriter.check_current_key()).await?;
-            Box::pin(rewriter.check_direction()).await?;
             rewriters.push(rewriter);
         }
         for rewriter in rewriters {
             Box::pin(rewriter.run(&mut report)).await?;
-            if let Some(first) = stacks.first().filter(|first| !is_dry_run && first.stores() != self.stores())
-            {
-                Box::pin(rewriter.retire_keys_of(&first.open_as_member().await?.store)).await?;
-            }
         }
         for level in &levels {
             level.find_remaining(checked, &mut report).await?;
@@ -159,16 +150,11 @@ impl Stack {
         Ok(report)
     }
 
-    /// Allows the first key of each layer `encrypt` again, if it is [retired](Self::rekey).
+    /// Does nothing, because any key of a layer `encrypt` can become its first one again.
     ///
     /// # Errors
-    /// The errors of [`rekey`](Self::rekey).
+    /// Never fails.
     pub async fn reinstate_keys(&self) -> Result<()> {
-        self.check_may_rekey(false).await?;
-        let levels = self.encrypted_levels();
-        for level in levels.iter().rev().filter(|level| !level.is_frozen) {
-            level.reinstate_current_key().await?;
-        }
         Ok(())
     }
 
@@ -212,24 +198,6 @@ impl Stack {
         Self { layers: Vec::new(), ..self.clone() }
     }
 
-    /// Returns `true` if `rekey` rewrites records of the layer `atomic` outside of the namespace.
-    #[doc(hidden)]
-    pub fn encrypts_shared_records(&self) -> bool {
-        self.encrypted_levels().iter().any(|level| level.prefixes().1.is_some())
-    }
-
-    /// Refuses work in the namespace at `prefix` if its programs may lack the current key.
-    ///
-    /// # Errors
-    /// Returns [`InvalidInput`](ErrorKind::InvalidInput) if its values have only other keys.
-    #[doc(hidden)]
-    pub async fn check_key_of_namespace(&self, prefix: &str) -> Result<()> {
-        for level in self.encrypted_levels().iter().filter(|level| std::ptr::eq(level.stack, self)) {
-            level.rewriter(true, &AtomicU64::default()).await?.check_key_is_used_in(prefix).await?;
-        }
-        Ok(())
-    }
-
     fn encrypted_levels(&self) -> Vec<EncryptedLevel<'_>> {
         let mut levels = Vec::new();
         self.find_encrypted(false, &mut levels);
@@ -270,7 +238,7 @@ impl Stack {
                 return Err(Error::invalid_input(message).with_store(&store));
             }
         }
-        Box::pin(self.check_outer_migrations()).await
+        Ok(())
     }
 
     /// Returns `true` for a namespace with values, if a route leaves all its keys in `store`.
@@ -301,8 +269,27 @@ impl Stack {
 fn old_keys(stacks: &[Stack]) -> Vec<String> {
     let levels = Vec::from_iter(stacks.iter().flat_map(Stack::encrypted_levels));
     let keys = levels.iter().flat_map(|level| level.settings.keys.iter().skip(1));
-    let ids = keys.map(|key| key.id.clone()).chain(key_files::renamed_old_keys(&levels));
+    let ids = keys.map(|key| key.id.clone()).chain(renamed_old_keys(&levels));
     Vec::from_iter(ids.collect::<BTreeSet<_>>())
+}
+
+/// Returns the ids under which some of the `levels` still encrypt with an old key of another one.
+fn renamed_old_keys(levels: &[EncryptedLevel<'_>]) -> Vec<String> {
+    let (mut current, mut old) = (Vec::new(), Vec::new());
+    // The caller reports a key that cannot be read.
+    for ring in levels.iter().filter_map(|level| level.settings.key_ring().ok()) {
+        let mut keys = ring.ids().map(|id| (id.to_owned(), ring.fingerprint(id)));
+        let Some((id, first)) = keys.next() else { continue };
+        // A key that has only received a new id is still in use.
+        old.extend(keys.map(|(_, key)| key).filter(|key| *key != first));
+        current.push((id, first));
+    }
+    current.into_iter().filter(|(_, key)| old.contains(key)).map(|(id, _)| id).collect()
+}
+
+/// Returns `true` for a record of 0.1.1 that no program reads. Its key need not be kept.
+fn is_retirement(key: &str) -> bool {
+    key.contains("_leasehold/retired-keys/")
 }
 
 fn is_in_trash(key: &str) -> bool {

@@ -29,7 +29,6 @@ impl Stack {
         // A replica that lags behind would hide keys that must move.
         let [old, new] = [self, new].map(|stack| stack.clone().without_replica_reads());
         Box::pin(refuse_shared_stores([&old, &new])).await?;
-        Box::pin(old.check_layers()).await?;
         if !is_dry_run {
             Box::pin(old.merge_regions()).await?;
         }

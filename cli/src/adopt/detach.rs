@@ -17,11 +17,9 @@ use super::{
     shared::is_full_clone,
 };
 use crate::{
-    atomic,
     data::destination::refuse_uncombined,
     exit::CliError,
     ids::SkipIds,
-    layer_check,
     log::check_all_logs,
     output,
     progress::with_progress,
@@ -54,17 +52,9 @@ pub(crate) struct DetachArgs {
 pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Result<u8, CliError> {
     let CopyArgs { url: own_url, dry_run, json } = arguments.copy;
     let stack = Stack::from_url(&require_url(own_url.or(url))?)?;
-    layer_check::for_takeover(&stack).await?;
     refuse_read_only(&stack)?;
     Box::pin(refuse_empty(&stack)).await?;
     Box::pin(refuse_uncombined(&stack)).await?;
-    // The first write through that layer locks out all programs without it.
-    if Box::pin(atomic::awaits_first_write(&stack)).await {
-        return Err(CliError::usage(
-            "no program has written through the layer atomic, so nothing was changed; use a stack file without it",
-        ));
-    }
-    layer_check::for_checksums(&stack).await?;
     let members = stack.members();
     let roles: Vec<_> = members.iter().map(|(role, _)| role.as_str()).collect();
     let mut copied_members = Vec::new();
@@ -122,8 +112,7 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
         adoption.begin().await?;
         Box::pin(renew_clone_ids(&stack)).await?;
     }
-    let (retired, is_original) =
-        (Box::pin(stack.retired_keys()).await, stack.has_copy().await.is_ok_and(|it| !it));
+    let is_original = stack.has_copy().await.is_ok_and(|it| !it);
     match &fetch {
         _ if dry_run => {}
         Some(fetch) => {
@@ -162,7 +151,6 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
         if Identity::is_clone(&whole).await.unwrap_or(false) {
             Identity::detach(&whole).await?;
         }
-        Box::pin(rest.retire_keys(&retired)).await?;
         if is_original {
             Box::pin(follow_move(&rest, &store.to_string())).await?;
         }

@@ -16,14 +16,13 @@ use crate::{
     health::composites,
     output,
     progress::Progress,
-    routes,
     store::{error_of_member, is_trial},
 };
 
 /// The time in which a running program has copied its write.
 const COPY_DELAY: Duration = Duration::from_secs(2);
 
-/// Checks that no store of callers is a clone, is old, or has other layers or hidden keys.
+/// Checks that no store of callers is a clone, or has hidden keys.
 pub(super) async fn divided(part: &mut Part, stack: &Stack) -> Result<(), CliError> {
     if stack.divides_keys() && stack.has_copy().await.map_err(error_of_member)? {
         part.problem(
@@ -44,12 +43,6 @@ pub(super) async fn divided(part: &mut Part, stack: &Stack) -> Result<(), CliErr
         part.problem("The stack file names an original and a clone".to_owned(), error.message);
     }
     omitted_replicas(part, stack).await;
-    if let Err(error) = Box::pin(stack.check_layers()).await {
-        part.problem("The programs have other layers".to_owned(), CliError::from(error).message);
-    }
-    if let Err(error) = Box::pin(routes::check_ages(stack)).await {
-        part.problem("A store of the route has gone back in time".to_owned(), error.message);
-    }
     for (store, key) in stack.keys_hidden_by_routes().await? {
         part.warning(
             format!("The route hides keys of {store}, such as {key:?}"),

@@ -36,6 +36,11 @@ impl Part {
         self.section.warning(fact, detail);
     }
 
+    /// Reports something that fails no check.
+    pub(super) fn note(&mut self, fact: String, detail: String) {
+        self.section.findings.push(Finding { health: Health::Good, fact, detail });
+    }
+
     /// Records how much was checked, such as `listed 3 keys`.
     pub(super) fn checked(&mut self, amount: String) {
         self.checked.push(amount);
@@ -114,7 +119,11 @@ impl Report {
         for what in &self.skipped {
             output::print_line(&format!("not checked: {}", escape_control(what)))?;
         }
-        let findings: Vec<_> = self.parts.iter().flat_map(|part| &part.section.findings).collect();
+        let findings = self.parts.iter().flat_map(|part| &part.section.findings);
+        let (notes, findings): (Vec<_>, Vec<_>) = findings.partition(|it| it.health == Health::Good);
+        for Finding { fact, detail, .. } in notes {
+            output::print_line(&escape_control(&format!("note: {fact}; {detail}")))?;
+        }
         for Finding { health, fact, detail } in &findings {
             let separator = if detail.is_empty() { "" } else { "; " };
             output::print_error(&escape_control(&format!("{}: {fact}{separator}{detail}", health.name())));

@@ -8,7 +8,6 @@ use super::internal_keys::ForceArg;
 use crate::{
     exit::{CliError, EXIT_NEGATIVE},
     input::Input,
-    layer_check,
     output::{self, require_printed},
     store,
 };
@@ -70,8 +69,7 @@ impl CasArgs {
             None => store::open_or_create(url).await?,
             Some(_) => store::open_to_change(url).await?,
         };
-        let swap = store.compare_and_swap(&key, old.clone(), new);
-        let swapped = layer_check::with_value(&store, &key, swap).await?;
+        let swapped = store.compare_and_swap(&key, old.clone(), new).await?;
         store.flush().await?;
         if self.json {
             let printed = output::print_json(&json!({"key": self.key, "swapped": swapped}));

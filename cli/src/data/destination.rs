@@ -5,25 +5,37 @@ use std::future::ready;
 use futures_util::stream::TryStreamExt;
 use leasehold::{
     Error, ErrorKind, OpenStack, Stack, Store,
-    layers::{Release, is_member},
+    layers::is_member,
     memory::Memory,
-    safety::{Encoding, Frame, Refusal, SNAPSHOT_CATALOG},
+    safety::{Encoding, Frame, Refusal},
 };
 
 use crate::{
     adopt::inner_first,
     exit::{CliError, EXIT_FAILED},
-    geo, layer_check,
+    geo,
     mirror::sync_mirrors,
     output, store,
 };
 
 /// Opens a store, and creates it if it is missing. A dry run receives an empty store instead.
-///
-/// Refuses an encrypted store whose key seems to be wrong.
 pub(crate) async fn open(url: &str, is_dry_run: bool) -> Result<Store, CliError> {
-    let store = open_or_create(url, is_dry_run).await?;
-    layer_check::for_job(&store).await.map(|()| store)
+    // An outdated replica would make a changed value look equal.
+    let stack = Stack::from_url(url)?.without_replica_reads();
+    if !is_dry_run {
+        let store = store::open_or_create_stack(&stack).await?;
+        geo::merge_regions(&stack).await;
+        return Ok(store);
+    }
+    Box::pin(refuse_uncombined(&stack)).await?;
+    match stack.open_existing().await {
+        Err(error) if error.kind() == ErrorKind::StoreNotFound => {
+            store::check_new_paths(&stack)?;
+            output::print_note("the store does not exist, and would be created");
+            Ok(stack.open_stand_in().await?)
+        }
+        opened => Ok(opened?.store),
+    }
 }
 
 /// Checks that a copy has reached the stores that programs use, also with its `unchanged` values.
@@ -50,7 +62,6 @@ pub(crate) async fn refuse_uncombined(stack: &Stack) -> Result<(), CliError> {
     if remaining.is_empty() || !stack.open_existing().await.is_err_and(is_new) {
         return Ok(());
     }
-    Box::pin(stack.check_new_prefixes()).await?;
     while let Some((_, member)) = remaining.pop() {
         let Ok(OpenStack { store, .. }) = member.open_as_member().await else {
             remaining.extend(member.members());
@@ -65,48 +76,6 @@ pub(crate) async fn refuse_uncombined(stack: &Stack) -> Result<(), CliError> {
         }
     }
     Ok(())
-}
-
-/// Refuses to combine a store by accident, because it then refuses some uses of its own URL.
-///
-/// That is the case with a read-only stack, after the cancellation of a migration, and if the store
-/// has the snapshots or the blocks of others.
-pub(crate) async fn refuse_accidental_combination(url: &str) -> Result<(), CliError> {
-    // The command reports an invalid store if it needs one.
-    let Ok(stack) = Stack::from_url(url) else { return Ok(()) };
-    for combined in inner_first(&stack) {
-        let is_cancelled = async {
-            let Some((_, new)) = combined.members().into_iter().find(|(role, _)| role == "new") else {
-                return Ok(false);
-            };
-            Release::has_cancelled(&new.clone().without_writes().open_as_member().await?.store).await
-        };
-        if stack.is_read_only()
-            || is_cancelled.await.unwrap_or(false)
-            || Box::pin(moves_data_of_others(combined)).await
-        {
-            refuse_uncombined(combined).await?;
-        }
-    }
-    Ok(())
-}
-
-/// Returns `true` if a repository or a block store would no longer have all its values.
-///
-/// Leaves out servers, for which each command would wait without its time limit.
-async fn moves_data_of_others(stack: &Stack) -> bool {
-    let members = stack.members();
-    let is_mirror = members.first().is_some_and(|(role, _)| role == "home");
-    let is_local = |member: &Stack| member.stores().iter().all(|url| !url.contains("://"));
-    for (_, member) in members.into_iter().filter(|(_, member)| !is_mirror && is_local(member)) {
-        let Ok(opened) = member.below_all_layers().without_writes().open_as_member().await else { continue };
-        for prefix in [SNAPSHOT_CATALOG, "_cluster/blocks/"] {
-            if let Ok(Some(_)) = opened.store.list(prefix).stream().try_next().await {
-                return true;
-            }
-        }
-    }
-    false
 }
 
 /// Refuses to change the values of an original if one of its stores is missing or foreign.
@@ -154,26 +123,6 @@ pub(crate) async fn refuse_repeated_layer(source: &Store, new: &Stack) -> Result
         "the values in {source} were written through the layer {layer}, which the new store would apply again, so \
          nothing was written; give the URL of the new store, and then use it with that layer"
     )))
-}
-
-async fn open_or_create(url: &str, is_dry_run: bool) -> Result<Store, CliError> {
-    // An outdated replica would make a changed value look equal.
-    let stack = Stack::from_url(url)?.without_replica_reads();
-    Box::pin(stack.check_order_of_layers()).await?;
-    if !is_dry_run {
-        let store = store::open_or_create_stack(&stack).await?;
-        geo::merge_regions(&stack).await;
-        return Ok(store);
-    }
-    Box::pin(refuse_uncombined(&stack)).await?;
-    match stack.open_existing().await {
-        Err(error) if error.kind() == ErrorKind::StoreNotFound => {
-            store::check_new_paths(&stack)?;
-            output::print_note("the store does not exist, and would be created");
-            Ok(stack.open_stand_in().await?)
-        }
-        opened => Ok(opened?.store),
-    }
 }
 
 /// Warns that encrypted values are written to `destination` without encryption.

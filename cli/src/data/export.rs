@@ -103,9 +103,8 @@ impl ExportArgs {
         let mut totals = self.transfer.copy_all(copies).await?;
         // Unlike a snapshot, an export must also work after the loss of other underlying stores.
         // The check comes last, because keys may have moved meanwhile.
-        let whole =
-            Box::pin(stack.check_enclosing_stores()).await.and(Box::pin(stack.check_is_whole()).await);
-        if whole.is_err_and(|error| error.kind() == ErrorKind::InvalidInput) {
+        if Box::pin(stack.check_is_whole()).await.is_err_and(|error| error.kind() == ErrorKind::InvalidInput)
+        {
             output::print_error(
                 "warning: the store is only a part of a combined store, or was replaced, so it can lack values; for a \
                  backup, use the stack file of the programs",

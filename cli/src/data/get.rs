@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use futures_util::StreamExt;
 
-use super::{not_found, object_json, output_file, stored_form};
+use super::{not_found, object_json, output_file};
 use crate::{exit::CliError, output, signals::Signals, store};
 
 #[derive(Args, Debug)]
@@ -31,8 +31,7 @@ pub(crate) struct GetArgs {
 impl GetArgs {
     pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
         let store = store::open_existing(url).await?;
-        let mut object = store.get(&self.key).await?.ok_or_else(|| not_found(&store, &self.key))?;
-        object.body = stored_form::warn_of_read(&self.key, object.body).await?;
+        let object = store.get(&self.key).await?.ok_or_else(|| not_found(&store, &self.key))?;
         if self.json {
             return output::print_json(&object_json(&self.key, object).await?).map(drop);
         }

@@ -16,13 +16,11 @@ use super::{
     destination,
     internal_keys::ForceArg,
     partial_file,
-    stored_form::frame_of,
     transfer::{EXCLUDE_HELP, TransferArgs, Transferred, is_equal},
 };
 use crate::{
     exit::CliError,
-    layer_check, old_copy, output,
-    snapshot::has_original,
+    output,
     store::{self, is_store},
 };
 
@@ -69,17 +67,9 @@ impl ImportArgs {
         self.transfer.warn_of_missing_slash();
         if self.transfer.replace {
             Box::pin(destination::refuse_half_edited(&stack)).await?;
-        } else if let Err(old) = Box::pin(old_copy::refuse_hot_store(&stack)).await
-            // The writes of a clone for staging never reach the cold store.
-            && !Box::pin(has_original(&stack)).await
-        {
-            return Err(old.into());
         }
         // This can create a store, so everything else is checked first.
         let store = destination::open(url, *dry_run).await?;
-        if !self.force.is_set() {
-            layer_check::for_files(&store).await?;
-        }
         let files = self.files_and_stores();
         let copied = self.transfer.copy_all(stream::iter(files).map(|file| self.import(&store, file))).await;
         // A layer can delay the writes before an error.
@@ -168,7 +158,7 @@ impl ImportArgs {
             Ok(Some(true)) => return Ok(Transferred::Unchanged),
             Ok(Some(false))
                 if !self.force.is_set()
-                    && let Some(layer) = frame_of(store, key).await? =>
+                    && let Some(layer) = Frame::read(store, key).await? =>
             {
                 let reason = format!(
                     "its value was written through the layer {layer}; use the stack file that has it"

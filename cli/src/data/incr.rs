@@ -6,7 +6,6 @@ use serde_json::json;
 use super::internal_keys::ForceArg;
 use crate::{
     exit::CliError,
-    layer_check,
     output::{self, require_printed},
     store,
 };
@@ -35,7 +34,7 @@ impl IncrArgs {
     pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
         let key = self.force.parse(&self.key)?;
         let store = store::open_or_create(url).await?;
-        let sum = layer_check::with_value(&store, &key, store.increment(&key, self.delta)).await?;
+        let sum = store.increment(&key, self.delta).await?;
         store.flush().await?;
         require_printed(match self.json {
             true => output::print_json(&json!({"key": self.key, "value": sum})),

@@ -4,11 +4,10 @@ use clap::Args;
 use leasehold::{Attributes, Precondition, Version};
 use serde_json::json;
 
-use super::{internal_keys::ForceArg, stored_form};
+use super::internal_keys::ForceArg;
 use crate::{
     exit::CliError,
     input::Input,
-    layer_check,
     output::{self, require_printed},
     store,
 };
@@ -58,9 +57,7 @@ impl PutArgs {
         };
         // This can create a store, so everything else is checked first.
         let store = store::open_or_create(url).await?;
-        let body = stored_form::check_put(&store, &key, body).await?;
-        let put = store.put(&key, body).precondition(precondition).attributes(attributes);
-        let version = layer_check::with_value(&store, &key, put).await?;
+        let version = store.put(&key, body).precondition(precondition).attributes(attributes).await?;
         store.flush().await?;
         require_printed(match self.json {
             true => output::print_json(&json!({"key": self.key, "version": version.as_str()})),

@@ -8,12 +8,11 @@ use clap::{Arg, ArgGroup, Args, CommandFactory};
 use leasehold::{Bytes, Capability, Error, Key, Stack, Store, Transaction, Version};
 use serde_json::json;
 
-use super::{stored_form, with_value};
+use super::with_value;
 use crate::{
     Cli, atomic,
     exit::{CliError, EXIT_NEGATIVE},
     input::Input,
-    layer_check,
     output::{self, require_printed},
     store,
 };
@@ -86,11 +85,7 @@ impl TransactArgs {
         let reads = self.get.iter().map(Key::new).collect::<Result<Vec<_>, _>>()?;
         let (conditions, writes) = (self.conditions().await?, self.writes().await?);
         let store = open(url, &conditions, &writes).await?;
-        let transaction = store.transaction(|tx| apply(&store, tx, &conditions, &reads, &writes));
-        let result = match writes.iter().find(|(_, value)| value.is_some()) {
-            Some((key, _)) => layer_check::with_value(&store, key, transaction).await,
-            None => transaction.await,
-        };
+        let result = store.transaction(|tx| apply(&store, tx, &conditions, &reads, &writes)).await;
         let failed = match result? {
             Ok(values) if writes.is_empty() => return self.print(&values).map(drop),
             // The commit is stored. The flush at the end of the command only tidies up.
@@ -211,11 +206,7 @@ async fn apply<'c>(
     writes: &Writes,
 ) -> Result<Result<Vec<Option<Bytes>>, &'c Condition>, Error> {
     let keys: Vec<_> = conditions.iter().map(|condition| &condition.key).chain(reads).collect();
-    let mut values = tx.get_many(keys.clone()).await?;
-    // The layer `atomic` writes these values again, and its header would be outside of their frame.
-    for (key, value) in keys.into_iter().zip(&values).filter(|_| !writes.is_empty()) {
-        stored_form::refuse_edit(key, value.as_deref().unwrap_or_default())?;
-    }
+    let mut values = tx.get_many(keys).await?;
     let read = values.split_off(conditions.len());
     for (condition, value) in conditions.iter().zip(values) {
         if !condition.holds(store, value).await? {

@@ -6,10 +6,9 @@ use clap::Args;
 use leasehold::{Attributes, Backoff, Bytes, Key, Precondition, Store, Version};
 use serde_json::json;
 
-use super::{command, internal_keys::ForceArg, stored_form};
+use super::{command, internal_keys::ForceArg};
 use crate::{
     exit::{CliError, EXIT_NEGATIVE},
-    layer_check,
     output::{self, require_printed},
     store,
 };
@@ -59,7 +58,7 @@ impl UpdateArgs {
     pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
         let key = self.force.parse(&self.key)?;
         let store = store::open_to_change(url).await?;
-        let version = layer_check::with_value(&store, &key, self.update(&store, &key)).await?;
+        let version = self.update(&store, &key).await?;
         store.flush().await?;
         if self.json {
             let updated = version.is_some();
@@ -117,6 +116,5 @@ async fn read(store: &Store, key: &Key) -> Result<Current, CliError> {
     let Some(object) = store.get(key).await? else { return Ok(Current::default()) };
     let metadata = object.metadata.clone();
     let value = object.bytes().await?;
-    stored_form::refuse_edit(key, &value)?;
     Ok(Current { value, version: Some(metadata.version), attributes: metadata.attributes })
 }

@@ -9,8 +9,6 @@ use leasehold::{
     safety::{Encoding, Frame, InternalFolder, Membership},
 };
 
-use crate::data::stored_form::frame_of;
-
 /// The records of the sequences and counters in each namespace that has a trace of programs.
 pub(super) struct Sequences {
     namespaces: BTreeMap<String, Vec<SequenceRecord>>,
@@ -32,7 +30,7 @@ impl Sequences {
         let mut sample = (!Encoding::of(store).encrypts()).then_some(Ok(()));
         while let Some(Entry { key, .. }) = entries.try_next().await? {
             if !matches!(sample, Some(Ok(()))) && InternalFolder::of(&key).is_none() {
-                sample = Some(frame_of(store, &key).await.map(drop));
+                sample = Some(Frame::read(store, &key).await.map(drop));
             }
             let Some(namespace) = SequenceRecord::namespace_shown_by(&key) else { continue };
             let record = SequenceRecord::at(&key);

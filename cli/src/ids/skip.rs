@@ -39,10 +39,7 @@ impl SkipIds {
     /// With other layers, the programs could not read the raised ids.
     pub(crate) async fn check(self, store: &Store, above: Option<&Stack>) -> Result<(), CliError> {
         let layers = match above {
-            Some(stack) => {
-                Box::pin(stack.check_verify_is_used_in(store.clone())).await?;
-                Encoding::of(&stack.open_over(Store::new(Memory::new())).await?.store)
-            }
+            Some(stack) => Encoding::of(&stack.open_over(Store::new(Memory::new())).await?.store),
             None => Encoding::PLAIN,
         };
         let is_missing = |frame: Frame| frame.changes_records() && !layers.has(frame);
@@ -110,11 +107,6 @@ impl SkipIds {
 
     /// Works like [`raise`](Self::raise), and opens the store first.
     pub(crate) async fn raise_in(self, stack: &Stack) -> Result<(), CliError> {
-        // The values of a cold store may have hidden their layers and keys until now.
-        Box::pin(stack.check_key_files()).await.map_err(failed)?;
-        if self.skips() {
-            Box::pin(stack.check_verify_is_used()).await.map_err(failed)?;
-        }
         self.raise(&stack.open_as_member().await.map_err(failed)?.store).await
     }
 

@@ -23,8 +23,7 @@ pub(crate) fn opener_without_writes() -> Opener {
 fn opener_with(change: fn(Stack) -> Stack) -> Opener {
     Opener::new(move |address| async move {
         check(&address)?;
-        let stack = change(Stack::from_url(&address)?).following_outer_migrations().await;
-        Ok(stack.open_existing().await?.store)
+        Ok(change(Stack::from_url(&address)?).open_existing().await?.store)
     })
     .checking_roles(|address| {
         Box::pin(async move { Stack::from_url(&address)?.without_writes().check_is_whole().await })
@@ -45,8 +44,6 @@ pub(super) async fn for_new_store(url: &str, home: &str) -> Result<String, CliEr
     if !stack.key_prefix().is_empty() {
         Box::pin(stack.check_is_whole()).await?;
     }
-    Box::pin(stack.check_new_prefixes()).await?;
-    Box::pin(stack.check_outer_backups(false)).await?;
     Ok(absolute(url))
 }
 

@@ -5,20 +5,20 @@ use std::iter;
 use clap::{Args, ValueEnum};
 use futures_util::future::join_all;
 use leasehold::{
-    Error, Stack,
+    Error,
     log::{Log, Message, Position, Writer},
-    safety::{Encoding, Frame, Membership},
 };
 use tokio::{
     io::{self, AsyncBufReadExt, AsyncReadExt, BufReader, Stdin},
     sync::mpsc,
 };
 
-use super::{encoding::from_json, opener, store_for_new_log};
+use super::{encoding::from_json, opener};
 use crate::{
     exit::{CliError, EXIT_UNKNOWN},
     output,
     signals::Signals,
+    store,
 };
 
 /// The limit of a line. A message at its limit can be six times as long in JSON.
@@ -57,8 +57,8 @@ pub(super) struct AppendArgs {
     /// Print the position of each message when it is stored
     #[arg(long)]
     positions: bool,
-    /// Start to compress the log; all its readers and writers need that layer afterwards
-    #[arg(long)]
+    // This has no effect. Released scripts can pass it.
+    #[arg(long, hide = true)]
     add_layer: bool,
 }
 
@@ -75,9 +75,7 @@ enum Format {
 impl AppendArgs {
     pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
         let open = async {
-            let log =
-                Log::create(&store_for_new_log(url, &self.name).await?, &self.name).opener(&opener()).await?;
-            Box::pin(self.check_layers(&log, url)).await.map(|()| log)
+            Ok(Log::create(&store::open_or_create(url).await?, &self.name).opener(&opener()).await?)
         };
         let not_opened =
             |error: CliError| CliError { message: format!("{}: {}", were_stored(0), error.message), ..error };
@@ -89,30 +87,6 @@ impl AppendArgs {
         let (read, stored) = tokio::try_join!(read, self.append(&writer, chunks))?;
         writer.close().await;
         read.map_err(|(line, error)| self.failed_at(line, stored, error))
-    }
-
-    /// Refuses a layer `compress` on top, if nothing shows that the readers of the log have it.
-    async fn check_layers(&self, log: &Log, url: &str) -> Result<(), CliError> {
-        let Some(layer) = log.further_layer().await? else { return Ok(()) };
-        if layer == Frame::Compress && !self.add_layer {
-            Box::pin(Stack::from_url(url)?.check_order_of_layers()).await?;
-            let below =
-                Stack::from_url(url)?.below_all_layers().without_writes().open_as_member().await?.store;
-            // A store that has joined others, as in a migration, can have new layers on purpose.
-            if !Encoding::of(&below).has(layer)
-                && matches!(Membership::read(&below).await, Ok(None))
-                && Frame::find(&below, |frame| frame == layer).await?.is_none()
-            {
-                return Err(CliError::usage(
-                    "no program has used the layer compress, so they may be unable to read the log afterwards; use \
-                     their stack file, or if all of them have this layer, add --add-layer once",
-                ));
-            }
-        }
-        output::print_error(
-            "warning: this is the first append through a further layer; all readers need it, too",
-        );
-        Ok(())
     }
 
     /// Sends the messages on stdin in chunks. A chunk ends where a read would wait.

@@ -27,11 +27,6 @@ pub(crate) struct FoundLogs {
 }
 
 impl FoundLogs {
-    /// Returns the start of the keys of each namespace that has a log.
-    pub(crate) fn namespaces(&self) -> Vec<String> {
-        self.names.keys().filter(|start| !start.is_empty()).cloned().collect()
-    }
-
     /// Lists the keys of `store` that start with `prefix`.
     pub(crate) async fn list(store: &Store, prefix: &str) -> Result<Self> {
         let (mut entries, mut found) = (store.list(prefix).stream(), Self::default());

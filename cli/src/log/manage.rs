@@ -4,19 +4,15 @@ use std::time::Duration;
 
 use bytesize::ByteSize;
 use clap::Args;
-use leasehold::{
-    Stack,
-    log::{Log, Retention},
-};
+use leasehold::log::{Log, Retention};
 use serde_json::json;
 
 use super::{
     blocks::{self, BlockArgs},
     messages, open_to_change, opener,
     show::describe_retention,
-    store_for_new_log,
 };
-use crate::{exit::CliError, layer_check, output, pass_report::PassReport};
+use crate::{exit::CliError, output, pass_report::PassReport, store};
 
 #[derive(Args, Debug)]
 struct Limits {
@@ -71,8 +67,7 @@ pub(super) struct CreateArgs {
 impl CreateArgs {
     pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
         let block_stores = self.blocks.to_stores(url).await?;
-        let mut create =
-            Log::create(&store_for_new_log(url, &self.name).await?, &self.name).opener(&opener());
+        let mut create = Log::create(&store::open_or_create(url).await?, &self.name).opener(&opener());
         if let Some(stores) = block_stores {
             create = create.block_stores(stores);
         }
@@ -159,7 +154,6 @@ pub(super) struct CompactArgs {
 impl CompactArgs {
     pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
         let log = open_to_change(url, &self.name).await?;
-        layer_check::for_key_of_job(&Stack::from_url(url)?).await?;
         compact(&log).await?.print(false)?;
         blocks::require_healthy(&log).await
     }
@@ -171,7 +165,6 @@ pub(crate) async fn compact(log: &Log) -> Result<PassReport, CliError> {
         let partitions = log.status().await?.partitions;
         Ok::<u64, CliError>(partitions.iter().map(|partition| partition.first.offset).sum())
     };
-    log.check_layers().await?;
     let before = removed().await?;
     log.compact().await?;
     let count = removed().await?.saturating_sub(before);

@@ -19,7 +19,7 @@ use crate::{
     adopt::is_other_user,
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
-    layer_check, old_copy, output, store,
+    old_copy, output, store,
 };
 
 #[derive(Args, Debug)]
@@ -72,7 +72,6 @@ impl RepairArgs {
             if self.dry_run {
                 return Err(CliError::new(EXIT_FAILED, format!("{fact}; --cut would make it {result}")));
             }
-            layer_check::for_records(&stack, &store).await?;
             Log::replace_lost_settings(&store, &self.name, false).await?;
             output::print_error(&format!("warning: {fact}, and becomes {result}"));
         }

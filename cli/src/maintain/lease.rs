@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use leasehold::{
-    Error, ErrorKind, Result, Stack, Store,
+    ErrorKind, Result, Stack, Store,
     coordination::{Lease, Leases, Node, Ttl},
-    safety::{Frame, InternalFolder, SNAPSHOT_HISTORY},
 };
 
 use crate::node_name;
@@ -50,31 +49,12 @@ pub(crate) fn is_own_record(key: &str) -> bool {
 /// which have no leases.
 async fn place(stack: &Stack, store: &Store) -> Result<Store> {
     let Some(mut member) = first_member(stack) else {
-        return check_layers(store).await.map(|()| store.clone());
+        return Ok(store.clone());
     };
     while let Some(inner) = first_member(member) {
         member = inner;
     }
     member.open_as_member().await?.store.namespace(NAMESPACE)
-}
-
-/// Refuses a store that lacks `encrypt` or `verify`. Its programs could not read the new records.
-async fn check_layers(store: &Store) -> Result<()> {
-    let Some((key, layer)) = Frame::find(store, Frame::changes_records).await? else { return Ok(()) };
-    // A repository can have its own layers. So can a namespace, if earlier runs had these ones.
-    let is_in_repository = InternalFolder::Snapshots.contains(&key) && key.as_str() != SNAPSHOT_HISTORY;
-    let may_be_in_namespace = key.contains('/') && InternalFolder::at_root(&key).is_none();
-    if is_in_repository || may_be_in_namespace && has_readable_lease(store).await? {
-        return Ok(());
-    }
-    Err(Error::invalid_input(format!(
-        "{key:?} was written through the layer {layer}; use the stack file that has this layer"
-    )))
-}
-
-async fn has_readable_lease(store: &Store) -> Result<bool> {
-    let record = format!("_locks/{NAME}");
-    Ok(!Frame::is_foreign(store, &record).await? && store.head(&record).await?.is_some())
 }
 
 fn first_member(stack: &Stack) -> Option<&Stack> {

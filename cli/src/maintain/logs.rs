@@ -4,9 +4,9 @@ use std::cell::Cell;
 
 use futures_util::TryStreamExt;
 use leasehold::{
-    OpenStack, Stack, Store,
+    OpenStack, Store,
     coordination::membership::{MemberState, MemberView, Members},
-    log::{Log, backup::LogKey},
+    log::Log,
     safety::Membership,
 };
 use serde_json::json;
@@ -15,7 +15,7 @@ use super::Printer;
 use crate::{
     exit::CliError,
     log::{self, FoundLogs},
-    old_copy, output,
+    output,
     pass_report::PassReport,
     progress::Progress,
 };
@@ -23,13 +23,8 @@ use crate::{
 /// The silence after which a worker is removed, in times to live. Running workers do the same.
 const LONG_DEAD: u32 = 10;
 
-pub(super) async fn run(
-    stack: &Stack,
-    opened: &OpenStack,
-    is_dry_run: bool,
-    printer: &mut Printer,
-) -> Result<(), CliError> {
-    let (store, mut roots) = (&opened.store, Vec::new());
+pub(super) async fn run(opened: &OpenStack, is_dry_run: bool, printer: &mut Printer) -> Result<(), CliError> {
+    let store = &opened.store;
     let (mut found, mut inner, keys) = (FoundLogs::default(), Vec::new(), Cell::new(0));
     let list = async {
         let mut entries = store.list("").stream();
@@ -42,26 +37,14 @@ pub(super) async fn run(
                 inner.extend(is_current.then(|| format!("{prefix}/")));
             }
             keys.set(keys.get() + 1);
-            if entry.key.ends_with("/root") && LogKey::parse(&entry.key).is_some() {
-                roots.push(entry.key);
-            }
         }
         Ok::<_, CliError>(())
     };
     if let Err(error) = Progress::of_keys("keys searched for logs").follow(list, || keys.get()).await {
         printer.part("list", None, Err(error))?;
     }
-    if let Err(error) = Box::pin(old_copy::refuse_older_keys(stack, opened, &roots)).await {
-        return printer.part("log", None, Err(error.into()));
-    }
     // A write would bypass the combined store of such a prefix, which has its own timer.
     found.retain(|namespace| !inner.iter().any(|prefix| namespace.starts_with(prefix)));
-    for prefix in found.namespaces() {
-        if let Err(error) = Box::pin(stack.check_key_of_namespace(&prefix)).await {
-            printer.part("log", Some(&prefix), Err(error.into()))?;
-            found.retain(|namespace| !namespace.starts_with(&prefix));
-        }
-    }
     let opener = if is_dry_run { log::opener_without_writes() } else { log::opener() };
     for (name, opened) in found.open(store, &opener).await {
         let log = match opened {
@@ -86,7 +69,6 @@ pub(super) async fn run(
 
 async fn compact(log: &Log, is_dry_run: bool) -> Result<PassReport, CliError> {
     if is_dry_run {
-        log.check_layers().await?;
         let retention = log::describe_retention(log.status().await?.retention);
         return Ok(PassReport::new(format!("would compact, and keep {retention}"), json!({})));
     }

@@ -2,7 +2,7 @@
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeMap, BTreeSet, btree_map::Entry},
+    collections::{BTreeMap, btree_map::Entry},
     future::ready,
     time::Duration,
 };
@@ -10,9 +10,9 @@ use std::{
 use clap::{ArgGroup, Args};
 use futures_util::stream::TryStreamExt;
 use leasehold::{
-    Body, Clock, ErrorKind, Key, OpenStack, Stack, SystemClock,
+    Body, Clock, ErrorKind, Key, OpenStack, Stack, Store, SystemClock,
     layers::{KeptCopy, MirrorStore},
-    log::backup::LogKey,
+    log::backup::{LogKey, first_slot},
     safety::MissingKey,
 };
 use serde_json::json;
@@ -21,7 +21,7 @@ use super::StackArgs;
 use crate::{
     duration,
     exit::{CliError, EXIT_FAILED, EXIT_NEGATIVE},
-    log::{FoundLogs, cut_new_gaps, diverged, find_whole_logs},
+    log::{FoundLogs, cut_new_gaps, find_whole_logs},
     output,
 };
 
@@ -96,34 +96,14 @@ impl RecoverArgs {
                 "warning: left out the offsets of groups, which could skip new messages; see `leasehold log move-group`",
             );
         }
-        let mut continued = BTreeSet::new();
-        for (mirror, value) in &chosen {
-            continued.extend(Box::pin(diverged::find_replaced_slot(&stack, mirror.store(), value)).await?);
-        }
-        // The later slots would be damaged without the one that is not replaced.
-        for slots in continued {
-            chosen.retain(|(_, value)| !value.key.starts_with(slots.as_str()));
-            code = EXIT_FAILED;
-            output::print_error(&format!(
-                "{slots:?} has other messages in the place of those in the trash, so none of these was recovered; read them \
-                 with leasehold mirror kept --get ID"
-            ));
-        }
         let mut logs = FoundLogs::default();
         for (_, value) in chosen.iter().filter(|_| !self.dry_run) {
             logs.add(value.key.strip_prefix(&stack.key_prefix()).unwrap_or_default());
         }
         let whole_logs = Box::pin(find_whole_logs(&store, &logs)).await;
         for (mirror, value) in &chosen {
-            if Box::pin(diverged::is_compacted_slot(&stack, mirror.store(), value)).await? {
+            if Box::pin(is_compacted_slot(&stack, mirror.store(), value)).await? {
                 skipped_slots += 1;
-            } else if Box::pin(diverged::has_other_messages(&stack, mirror.store(), &value.key)).await? {
-                code = EXIT_FAILED;
-                output::print_error(&format!(
-                    "{:?} was not recovered, because its log has other messages at these offsets; read it with \
-                     leasehold mirror kept --get ID",
-                    value.key
-                ));
             } else if Box::pin(would_damage(&stack, mirror, value)).await? {
                 code = EXIT_FAILED;
                 output::print_error(&format!(
@@ -233,4 +213,23 @@ fn print(value: &KeptCopy, json: bool) -> Result<bool, CliError> {
         })),
         false => output::print_line(&format!("{id}  {removed}  {size:>10}  {key}")),
     }
+}
+
+/// Returns `true` if `kept` is a slot that a compaction has emptied, or whose place segments have.
+///
+/// `stored` is the store below the layers of `stack`.
+async fn is_compacted_slot(stack: &Stack, stored: &Store, kept: &KeptCopy) -> leasehold::Result<bool> {
+    let Some((partition, number)) = LogKey::parse(&kept.key).and(kept.key.rsplit_once("/slots/")) else {
+        return Ok(false);
+    };
+    let root = Key::new(format!("{partition}/root"))?;
+    let decode = async |key, body| stack.decode(key, body).await?.bytes().await;
+    // A damaged root must not keep the last copy of a message in the trash.
+    if let Some(object) = stored.get(&root).await?
+        && let Ok(first) = decode(&root, object.body).await.and_then(|root| first_slot(&root))
+        && number.parse().is_ok_and(|number: u64| number < first)
+    {
+        return Ok(true);
+    }
+    Ok(async { decode(&kept.key, kept.read().await?.0).await }.await.is_ok_and(|slot| slot.is_empty()))
 }

@@ -5,10 +5,11 @@ use leasehold::{CopiedStores, ErrorKind, Stack, Store, layers::MirrorOptions, sa
 
 use super::pass::run_pass;
 use crate::{
+    adopt::refuse_cloned_follower,
     data::destination::warn_of_plain_followers,
     exit::CliError,
     opened_stores, output,
-    store::{self, StackArg, check_job, is_trial},
+    store::{self, StackArg, is_trial},
 };
 
 #[derive(Args, Debug)]
@@ -29,8 +30,7 @@ pub(super) struct SetCopiesArgs {
 impl SetCopiesArgs {
     pub(super) async fn run(self, url: Option<String>) -> Result<u8, CliError> {
         let stack = Stack::from_url(&self.file.or(url)?)?;
-        check_job(&stack).await?;
-        Box::pin(stack.check_key_files()).await?;
+        Box::pin(refuse_cloned_follower(&stack)).await?;
         let mut trial = None;
         if let Some((_, home)) = stack.members().first()
             && Box::pin(home.has_copy()).await.unwrap_or(false)
@@ -104,7 +104,6 @@ pub(super) async fn open_member(stack: &Stack) -> Result<Store, CliError> {
 
 /// Opens a store, and creates it if it is missing.
 pub(super) async fn open_new_member(stack: &Stack, is_dry_run: bool) -> Result<Store, CliError> {
-    store::refuse_nesting(stack).await?;
     let opened = match stack.open_as_member().await {
         Err(error) if error.kind() == ErrorKind::StoreNotFound && is_dry_run => {
             Stack::from_url(STAND_IN)?.open_as_member().await

@@ -11,12 +11,12 @@ use serde_json::json;
 
 use super::{ChangeArgs, StackArgs, describe_kept, describe_omitted, keys, print_kept};
 use crate::{
+    adopt::refuse_cloned_follower,
     duration,
     exit::{CliError, EXIT_FAILED},
-    layer_check, output,
+    output,
     pass_report::PassReport,
     progress::with_progress,
-    store::check_job,
 };
 
 #[derive(Args, Debug)]
@@ -47,9 +47,7 @@ impl RunArgs {
         let options = self.change.options();
         let options = self.grace.map_or(options, |grace| options.grace(grace));
         let ((stack, opened), mut code) = (self.stack.open_stack(url).await?, 0);
-        check_job(&stack).await?;
-        layer_check::for_key_of_job(&stack).await?;
-        self.change.check_clock(&stack).await?;
+        Box::pin(refuse_cloned_follower(&stack)).await?;
         for mirror in &opened.mirrors {
             code = code.max(run_pass(mirror, options, self.change.dry_run, self.stack.json).await?);
         }
@@ -60,7 +58,7 @@ impl RunArgs {
 
 /// Syncs all mirrors of `stack`. Fails if a replica lacks a key afterwards.
 pub(crate) async fn sync_mirrors(stack: &Stack) -> Result<(), CliError> {
-    check_job(stack).await?;
+    Box::pin(refuse_cloned_follower(stack)).await?;
     for mirror in &stack.open_existing().await?.mirrors {
         if let Some(problem) =
             copy_keys(mirror, MirrorOptions::default().keep_trash(), false).await?.problems.pop()

@@ -22,7 +22,6 @@ use crate::{
     data::destination::{refuse_repeated_layer, warn_of_plain_text},
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
-    layer_check,
     log::{adopt_restored_blocks, cut_restored_logs},
     old_copy, opened_stores, output,
     progress::with_progress,
@@ -85,13 +84,6 @@ impl RestoreArgs {
     pub(super) async fn run(mut self, url: Option<String>) -> Result<u8, CliError> {
         self.read_only |= !self.copies.is_empty();
         let first = Stack::from_url(&require_url(self.first.clone().or(url))?)?;
-        if !self.read_only {
-            layer_check::for_change(&first).await?;
-            // The ids are raised through the layers of the mirror, which does not open yet.
-            for (_, member) in first.members() {
-                Box::pin(first.with_member_alone(member).check_key_files()).await?;
-            }
-        }
         // A refused command must not leave an empty store behind, so memory takes its place first.
         let (mut stores, mut members, mut plan) = Box::pin(self.check(&first, true)).await?;
         if !self.dry_run && members.iter().any(is_stand_in) {
@@ -202,7 +194,7 @@ impl RestoreArgs {
         Ok(true)
     }
 
-    /// Refuses a restore that lacks a layer or the current key, and so cannot raise the ids.
+    /// Refuses a restore that lacks a layer, and so cannot raise the ids.
     async fn check_layers(&self, first: &Stack, members: &[Store]) -> Result<(), CliError> {
         for copy in members.iter().skip(1).filter(|_| self.regions.is_empty()) {
             let has_ids =
@@ -210,9 +202,6 @@ impl RestoreArgs {
             // A host without the key can still try a restore of a store that has no ids.
             if !self.read_only || has_ids.await? {
                 self.skip_ids.check(copy, self.copies.is_empty().then_some(first)).await?;
-            }
-            if self.copies.is_empty() && !self.read_only {
-                Box::pin(first.check_keys_are_current_in(copy)).await?;
             }
         }
         Ok(())

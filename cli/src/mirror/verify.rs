@@ -1,7 +1,7 @@
 //! The command `mirror verify`: compares the primary with its replicas, and repairs differences.
 
 use clap::Args;
-use leasehold::{layers::MirrorCheck, safety::Frame};
+use leasehold::layers::MirrorCheck;
 use serde_json::json;
 
 use super::{ChangeArgs, StackArgs, keys, print_kept, print_omitted};
@@ -31,20 +31,6 @@ pub(super) struct VerifyArgs {
 impl VerifyArgs {
     pub(super) async fn run(self, url: Option<String>) -> Result<u8, CliError> {
         let ((stack, opened), mut code) = (self.stack.open_stack(url).await?, 0);
-        Box::pin(stack.check_layers()).await?;
-        if self.heal {
-            Box::pin(stack.check_key_files()).await?;
-        }
-        // The repair itself reports a store that fails.
-        if self.heal
-            && let Ok(Some((key, layer))) = Frame::find(&opened.store, Frame::changes_records).await
-        {
-            return Err(CliError::usage(format!(
-                "{key:?} needs the layer {layer}, which shows whether the primary or a replica is damaged, so \
-                 nothing was changed; use the stack file of the programs"
-            )));
-        }
-        self.change.check_clock(&stack).await?;
         for mirror in &opened.mirrors {
             let check = Box::pin(async {
                 match (self.contents, self.heal) {

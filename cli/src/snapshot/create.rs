@@ -6,17 +6,13 @@ use leasehold::{
     Capability, OmittedNames, OpenStack, Stack, Store,
     adapter::is_loopback,
     safety::{Identity, Membership, MissingKey, SNAPSHOT_HISTORY, check_outlasts},
-    snapshots::{Snapshot, SnapshotProgress, SnapshotRepository},
+    snapshots::{SnapshotProgress, SnapshotRepository},
     store_url::StoreUrl,
 };
 
 use super::{
-    check_may_write, has_cloned_leader, has_unfinished_restore,
-    list::snapshot_json,
-    may_lack_cold_data,
-    place::{check_not_inside, refuse_encoded_store},
-    refuse_hidden_clone, refuse_successor, require_complete, run_with_progress, warn_if_outdated,
-    warn_of_new_encoding,
+    check_may_write, has_cloned_leader, has_unfinished_restore, list::snapshot_json, may_lack_cold_data,
+    place::check_not_inside, refuse_hidden_clone, require_complete, run_with_progress, warn_if_outdated,
 };
 use crate::{
     adopt::refuse_cloned_follower,
@@ -24,7 +20,7 @@ use crate::{
     data::destination,
     exit::{CliError, EXIT_USAGE},
     geo::{merge_regions, warn_of_conflicts},
-    layer_check, log, node_name, old_copy, opened_stores, output, routes, store,
+    log, node_name, old_copy, opened_stores, output, routes, store,
 };
 
 const UNFINISHED_RESTORE: &str = "a restore into the store has not ended; run its command again";
@@ -60,8 +56,8 @@ pub(super) struct CreateArgs {
     /// succeed with a complete snapshot
     #[arg(long)]
     skip_foreign: bool,
-    /// Use another key or further layers than the stores in the repository, which then need them
-    #[arg(long)]
+    // This has no effect. Released scripts can pass it.
+    #[arg(long, hide = true)]
     change_encoding: bool,
     /// Print one line of JSON
     #[arg(long)]
@@ -74,10 +70,7 @@ impl CreateArgs {
         let stack = Stack::from_url(url)?.without_replica_reads();
         // The timer may be a leftover of a cancelled migration, or of a detached store.
         Box::pin(destination::refuse_uncombined(&stack)).await?;
-        // The first write through `atomic` locks out all programs without it.
-        let stack = if atomic::awaits_first_write(&stack).await { stack.without_writes() } else { stack };
         store::refuse_partial_copy(&stack).await?;
-        Box::pin(stack.check_enclosing_stores()).await?;
         Box::pin(refuse_hidden_clone(&stack)).await?;
         let doubt = Box::pin(check_may_continue_history(&stack)).await.err();
         let stack = match &doubt {
@@ -89,7 +82,6 @@ impl CreateArgs {
         };
         let opened = opened_stores::add(stack.open_existing().await?);
         Box::pin(stack.follow_renames()).await;
-        Box::pin(old_copy::checkpoint_parts(&opened)).await;
         let OpenStack { store: source, mirrors, levels, .. } = opened;
         let repository_stack = store::shared(&self.repository)?;
         check_not_inside(&stack, &repository_stack)?;
@@ -97,7 +89,6 @@ impl CreateArgs {
         check_may_write(&self.repository).await?;
         warn_if_outdated(&repository_stack).await;
         check_outlasts(&repository, &source)?;
-        Box::pin(refuse_encoded_store(&repository)).await?;
         if levels.len() > 1 {
             // An interrupted command or a preview can leave an outdated marker.
             _ = Box::pin(Membership::update_marker(&source)).await;
@@ -114,34 +105,10 @@ impl CreateArgs {
         }
         let (repository, progress) = (SnapshotRepository::new(repository)?, SnapshotProgress::default());
         let name = name_of(&stack, &source);
-        let other_user =
-            repository.user_of_another_encoding(Some(self.name.as_ref().unwrap_or(&name))).await?;
-        if let Some(other) = other_user.as_ref().filter(|_| !self.change_encoding) {
-            Box::pin(refuse_successor(other, &stack, &source, "--change-encoding")).await?;
-        }
-        let last_user = repository.user_of_another_encoding(None).await?;
-        if !self.change_encoding
-            && let Ok(Some(id)) = repository_stack.find_differing_key(&stack)
-            && last_user.is_some()
-        {
-            return Err(CliError::usage(format!(
-                "key {id:?} has other bytes in the repository than in the store, so nothing was written; check the \
-                 names of its files, and add --change-encoding only if the repository shall have a key of its own"
-            )));
-        }
-        if repository_stack.encrypts() && last_user.is_some() {
-            // The catalog receives the new key, and no other host could read it with a wrong one.
-            layer_check::for_key_of_job(if stack.encrypts() { &stack } else { &repository_stack }).await?;
-        } else if !stack.is_read_only() && doubt.is_none() {
-            // Only the identity receives the key. A wrong one makes the snapshot incomplete.
-            _ = layer_check::for_key_of_job(&stack).await;
-        }
         // Unlike a missing directory, a mistyped prefix of a bucket opens as an empty store.
         if repository_stack.directories().is_empty() && repository.finished().await?.is_empty() {
-            Box::pin(repository_stack.check_new_prefixes()).await?;
             output::print_note("the repository has no snapshots yet; if it should have some, check its URL");
         }
-        Box::pin(repository_stack.check_outer_backups(false)).await?;
         let is_behind = Box::pin(repository.is_ahead_of(&source)).await.unwrap_or(false);
         let read_only = stack.clone().without_writes();
         let is_unfilled = doubt.is_some() && Box::pin(has_unfinished_restore(&stack)).await;
@@ -159,7 +126,7 @@ impl CreateArgs {
                     if is_unfilled {
                         return Err(leasehold::Error::invalid_input(UNFINISHED_RESTORE));
                     }
-                    stack.check_enclosing_stores().await.and(check_below_layers(&stack).await)
+                    check_below_layers(&stack).await
                 })
             });
         if let Some(name) = self.name {
@@ -171,9 +138,6 @@ impl CreateArgs {
         }
         if self.skip_foreign {
             create = create.count_omitted(&OmittedNames::default());
-        }
-        if self.change_encoding {
-            create = create.change_encoding();
         }
         if self.resume {
             create = create.resume();
@@ -188,7 +152,7 @@ impl CreateArgs {
             output::print_note("the snapshot is not complete; continue it with --resume");
         }
         let snapshot = created?;
-        if is_behind || Box::pin(follows_rollback(&repository, &snapshot, &source)).await? {
+        if is_behind {
             output::print_error(
                 "warning: the store is older than its last snapshot, or than an earlier one, so its ids can repeat, \
                  and it has a new history; run `leasehold adopt`",
@@ -203,7 +167,6 @@ impl CreateArgs {
         if snapshot.values == 0 && snapshot.is_complete() {
             output::print_error("warning: the store has no values; check its URL");
         }
-        warn_of_new_encoding(other_user.or(last_user));
         if snapshot.is_of_a_copy() && doubt.is_none() {
             output::print_error(
                 "warning: the store is a clone, so its snapshots are kept apart from those of the original; if it \
@@ -248,21 +211,6 @@ impl CreateArgs {
     }
 }
 
-/// Returns `true` if `new` is of a store whose values have gone back, and which is not adopted yet.
-async fn follows_rollback(
-    repository: &SnapshotRepository,
-    new: &Snapshot,
-    source: &Store,
-) -> leasehold::Result<bool> {
-    let is_undone = |old: &&Snapshot| {
-        old.is_undone() && old.source == new.source && [None, new.source_id()].contains(&old.source_id())
-    };
-    match repository.finished().await?.iter().rfind(is_undone) {
-        Some(undone) => Ok(!undone.is_apart_from_store(source).await?),
-        None => Ok(false),
-    }
-}
-
 /// Opens the store below the layers, which can hide its role, and checks that it has all values.
 async fn check_below_layers(stack: &Stack) -> leasehold::Result<()> {
     SnapshotRepository::check_source(&stack.below_all_layers().open_as_member().await?.store).await
@@ -276,25 +224,19 @@ async fn check_may_continue_history(stack: &Stack) -> Result<(), CliError> {
             "its first store is a clone; run `leasehold adopt` or `leasehold detach`",
         ));
     }
-    stack.check_verify_is_used().await?;
     Box::pin(old_copy::refuse_old_or_replaced(stack)).await?;
+    // The identity would be replaced by one that the other hosts cannot read.
     if stack.encrypts()
         && let Ok(OpenStack { store, .. }) = stack.open_existing().await
+        && let Err(error) = store.head(SNAPSHOT_HISTORY).await
+        && MissingKey::of(&error).is_some()
     {
-        // The right key could never read an identity that a wrong one has written.
-        if layer_check::for_job(&store).await.is_err() {
-            return Err(CliError::usage("no value can be decrypted; check the encryption keys"));
-        }
-        if let Err(error) = store.head(SNAPSHOT_HISTORY).await
-            && MissingKey::of(&error).is_some()
-        {
-            return Err(error.into());
-        }
+        return Err(error.into());
     }
     if Box::pin(has_unfinished_restore(stack)).await {
         return Err(CliError::usage(UNFINISHED_RESTORE));
     }
-    routes::checkpoint(stack).await
+    Ok(())
 }
 
 /// Returns the default name of `source` in its snapshots.

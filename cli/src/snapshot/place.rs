@@ -2,29 +2,9 @@
 
 use std::path::Path;
 
-use leasehold::{
-    Stack, Store,
-    safety::{Frame, SNAPSHOT_CATALOG, SNAPSHOT_HISTORY},
-    store_url::StoreUrl,
-};
+use leasehold::{Stack, store_url::StoreUrl};
 
 use crate::{exit::CliError, store};
-
-/// Refuses to start a repository in a store whose programs could not read its objects.
-pub(super) async fn refuse_encoded_store(repository: &Store) -> Result<(), CliError> {
-    if !repository.list(SNAPSHOT_CATALOG).await?.is_empty() {
-        return Ok(());
-    }
-    let Some((key, layer)) = Frame::find(repository, Frame::changes_records).await? else { return Ok(()) };
-    // The values of a snapshot by URL are saved as they were stored.
-    if key.starts_with("_snapshots/") && key.as_str() != SNAPSHOT_HISTORY {
-        return Ok(());
-    }
-    Err(CliError::usage(format!(
-        "{repository} has values of programs with the layer {layer}, such as {key:?}, so nothing was written; use a \
-         separate store for snapshots"
-    )))
-}
 
 /// Refuses a repository in a directory, or below a prefix, of a store of the source.
 ///

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use super::{
     ID_FLOOR, check_may_write, has_cloned_leader, has_original, has_predecessor, open_repository,
-    refuse_hidden_clone, run_with_progress, select::find_id, warn_of_new_encoding,
+    refuse_hidden_clone, run_with_progress, select::find_id,
 };
 use crate::{
     adopt::refuse_cloned_follower,
@@ -103,8 +103,7 @@ impl PruneArgs {
         if self.dry_run {
             prune = prune.dry_run();
         }
-        // A deletion by name also writes the catalog, which the other stores must be able to read.
-        if (!rules.is_empty() || repository.user_of_another_encoding(None).await?.is_some())
+        if !rules.is_empty()
             && let Some(store) = Box::pin(find_descendant(&repository, url.as_deref(), &rules)).await?
         {
             prune = prune.only_of(&store);
@@ -136,9 +135,6 @@ impl PruneArgs {
         let unfinished = if rules.is_empty() { Vec::new() } else { repository.unfinished().await? };
         let kept = report.kept.iter().map(Kept::finished).chain(unfinished.iter().map(Kept::unfinished));
         self.print(&report, &kept.collect::<Vec<_>>())?;
-        if !self.dry_run {
-            warn_of_new_encoding(repository.user_of_another_encoding(None).await?);
-        }
         if report.kept.iter().any(|(_, reasons)| reasons.contains(&KeepReason::OfOriginal)) {
             output::print_note(
                 "the store is a clone or was restored, so the snapshots of other stores are kept",
@@ -216,14 +212,14 @@ impl<'a> Kept<'a> {
 /// Returns the store at `url`, if the repository can have snapshots of its original.
 ///
 /// # Errors
-/// Refuses a store whose own snapshots are unknown, and a stack that locks other stores out.
+/// Refuses a store whose own snapshots are unknown.
 async fn find_descendant(
     repository: &SnapshotRepository,
     url: Option<&str>,
     rules: &[(KeepRule, usize)],
 ) -> Result<Option<Store>, CliError> {
     let Some(url) = url else {
-        return Box::pin(check_may_change_encoding(repository, None)).await.map(|()| None);
+        return Ok(None);
     };
     // A mistyped prefix of a bucket opens as an empty store.
     let opened = async {
@@ -233,13 +229,13 @@ async fn find_descendant(
     };
     let Some((store, stack)) = Box::pin(opened).await else {
         let would_delete = Box::pin(repository.pruning().dry_run().keep_by(rules));
-        if !rules.is_empty() && !would_delete.await?.deleted.is_empty() {
+        if !would_delete.await?.deleted.is_empty() {
             return Err(CliError::usage(
                 "the store is empty or cannot be opened, so its snapshots are unknown, and nothing was deleted; check \
                  it with `leasehold check` (without --store and LEASEHOLD_STORE, the rules apply to all stores)",
             ));
         }
-        return Box::pin(check_may_change_encoding(repository, None)).await.map(|()| None);
+        return Ok(None);
     };
     Box::pin(refuse_hidden_clone(&stack)).await?;
     if Identity::is_clone(&store).await.unwrap_or(false) {
@@ -252,7 +248,6 @@ async fn find_descendant(
     }
     Box::pin(store::refuse_partial_copy(&stack)).await?;
     Box::pin(refuse_cloned_follower(&stack.clone().without_writes())).await?;
-    Box::pin(check_may_change_encoding(repository, Some(&store))).await?;
     // The record of a migration can be above the layers, and those of an adoption below them.
     let is_descendant = has_predecessor(&store).await
         || Box::pin(has_saved_ancestor(repository, &stack, &store)).await?
@@ -294,25 +289,6 @@ async fn has_saved_ancestor(
         }
     }
     Ok(false)
-}
-
-/// Refuses another key or other layers for the catalog, unless `store` has snapshots in it.
-async fn check_may_change_encoding(
-    repository: &SnapshotRepository,
-    store: Option<&Store>,
-) -> Result<(), CliError> {
-    let Some(other) = repository.user_of_another_encoding(None).await? else { return Ok(()) };
-    for snapshot in repository.finished().await?.iter().rev() {
-        if let Some(store) = store
-            && snapshot.is_only_of(store).await?
-        {
-            return Ok(());
-        }
-    }
-    Err(CliError::usage(format!(
-        "{other} uses this repository with another key or other layers, so nothing was deleted; use the same ones, or \
-         create a snapshot of your store first"
-    )))
 }
 
 fn parse_count(text: &str) -> Result<usize, &'static str> {

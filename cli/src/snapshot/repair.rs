@@ -1,7 +1,7 @@
 //! The command `snapshot repair`.
 
 use clap::Args;
-use leasehold::{Stack, safety::MissingKey};
+use leasehold::safety::MissingKey;
 
 use super::{check_may_write, list::snapshot_json, open_repository};
 use crate::{
@@ -30,15 +30,6 @@ pub(super) struct RepairArgs {
 impl RepairArgs {
     pub(super) async fn run(self) -> Result<u8, CliError> {
         let repository = open_repository(&self.repository).await?;
-        // The backup jobs could not read the new catalog.
-        if !self.key_is_lost
-            && let Ok(Some(key)) = Box::pin(Stack::from_url(&self.repository)?.check_keys_of_job()).await
-        {
-            return Err(CliError::usage(format!(
-                "no backup job has written with the key {key:?}, so nothing was changed; run this command with that \
-                 key at the end of `keys`"
-            )));
-        }
         check_may_write(&self.repository).await?;
         let found = match (self.key_is_lost, self.dry_run) {
             (true, is_dry_run) => repository.repair_after_key_loss(is_dry_run).await,

@@ -11,13 +11,12 @@ use serde_json::json;
 use super::{first_keys, open_repository, require_complete, run_with_progress, select::find};
 use crate::{
     adopt::{refuse_cloned_follower, warn_of_cloned_namespaces},
-    atomic,
     data::destination,
     exit::{CliError, EXIT_NEGATIVE},
     health::is_in_future,
-    ids, layer_check,
+    ids,
     log::{FoundLogs, check_recovered_logs},
-    old_copy, output, store,
+    output, store,
 };
 
 #[derive(Args, Debug)]
@@ -67,13 +66,6 @@ pub(super) struct RestoreArgs {
 impl RestoreArgs {
     pub(super) async fn run(self, url: &str) -> Result<u8, CliError> {
         let repository = open_repository(&self.repository).await?;
-        if self.snapshot.is_none()
-            && Box::pin(old_copy::may_lack_snapshots(&Stack::from_url(&self.repository)?)).await?
-        {
-            return Err(CliError::usage(
-                "the newest snapshot is unknown, so nothing was written; recover the repository first, or name a snapshot",
-            ));
-        }
         let overwrites = self.replace || self.replace_older || self.replace_damaged;
         let snapshot = find(&repository, self.snapshot.as_deref(), overwrites).await?;
         let stack = Stack::from_url(url)?.without_writes();
@@ -84,34 +76,13 @@ impl RestoreArgs {
                 snapshot.id
             )));
         }
-        if Box::pin(atomic::would_lock_out(&stack)).await && !atomic::has_lost_marker(&stack, &snapshot).await
-        {
-            return Err(CliError::usage(
-                "the layer atomic would lock out the programs that have written this store without it, so nothing was \
-                 written; restore without that layer, or into a new store",
-            ));
-        }
-        store::refuse_nesting(&stack).await?;
         store::refuse_database_inside(&stack, &Stack::from_url(&self.repository)?)?;
         Box::pin(store::refuse_partial_copy(&stack)).await?;
         Box::pin(refuse_cloned_follower(&stack)).await?;
-        Box::pin(stack.check_verify_is_used()).await?;
         Box::pin(destination::refuse_uncombined(&Stack::from_url(url)?)).await?;
-        Box::pin(old_copy::refuse_older_values(&stack)).await?;
         let prefix = self.prefix.as_deref().unwrap_or_default();
-        match self.replace {
-            true => Box::pin(old_copy::refuse_damaged_values(&stack, prefix)).await?,
-            false => Box::pin(old_copy::refuse_lost_values(&stack, prefix)).await?,
-        }
         // Also without overwrites, a restore brings deleted keys back, and raises all ids.
         Box::pin(destination::refuse_half_edited(&stack)).await?;
-        // A namespace that was lost returns to its place.
-        if stack.key_prefix().is_empty()
-            || snapshot.key_prefix().is_some_and(|saved| saved != stack.key_prefix())
-        {
-            Box::pin(stack.check_outer_backups(true)).await?;
-        }
-        layer_check::for_raised_ids(&stack).await?;
         // This can create a store, so everything else is checked first.
         let destination = destination::open(url, self.dry_run).await?;
         match Box::pin(Stack::from_url(url)?.check_is_whole()).await {

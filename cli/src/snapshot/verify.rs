@@ -46,18 +46,12 @@ impl VerifyArgs {
             }
             false => repository.verify(&snapshot).await?,
         };
-        if damaged.count() > 0 {
-            Box::pin(Stack::from_url(&self.repository)?.check_needed_layers()).await?;
-        }
         // Without --read, an earlier result cannot be disproved.
         if damaged.count() > snapshot.missing.damaged
             || self.read && damaged.count() < snapshot.missing.damaged
         {
             snapshot.missing.damaged = damaged.count();
             let stored = match check_may_write(&self.repository).await {
-                Ok(()) if let Ok(Some(other)) = repository.user_of_another_encoding(None).await => Err(
-                    CliError::usage(format!("{other} uses this repository with another key or other layers")),
-                ),
                 Ok(()) => repository.record_damage(&snapshot, &damaged).await.map_err(CliError::from),
                 refused => refused,
             };

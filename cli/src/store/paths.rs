@@ -30,20 +30,6 @@ pub(crate) fn check_new_paths(stack: &Stack) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Refuses a store that would be created in the directory of another one.
-pub(super) fn refuse_nested_path(stack: &Stack) -> Result<(), CliError> {
-    let directories = stack.directories().into_iter().filter(|path| !is_store(path));
-    for path in directories.chain(databases(stack).filter(|file| !file.exists())) {
-        if let Some(outer) = enclosing_store(path) {
-            return Err(CliError::usage(format!(
-                "{path:?} is inside of the store {outer:?}, whose snapshots and syncs are incomplete with other files \
-                 in it; use another directory"
-            )));
-        }
-    }
-    Ok(())
-}
-
 /// Returns the directory of the store that is at `path` or contains it.
 pub(crate) fn enclosing_store(path: &Path) -> Option<PathBuf> {
     resolve(path).ancestors().find(|path| is_store(path)).map(Path::to_owned)

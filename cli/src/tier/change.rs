@@ -22,8 +22,7 @@ use crate::{
     data::destination::{refuse_repeated_layer, warn_of_plain_text},
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
-    layer_check,
-    log::{FoundLogs, check_recovered_logs, diverged},
+    log::{FoundLogs, check_recovered_logs},
     output,
     progress::with_progress,
 };
@@ -101,7 +100,6 @@ pub(super) struct MoveArgs {
 
 pub(super) async fn repair(options: ChangeOptions, url: Option<String>) -> Result<u8, CliError> {
     let stack = options.stack(url)?;
-    layer_check::for_change(&stack).await?;
     let report =
         apply(Pair::open(members(&stack)?, [false, false]).await?, &options, None, TierChange::repair)
             .await?;
@@ -114,9 +112,6 @@ pub(super) async fn recover(arguments: RecoverArgs, url: Option<String>) -> Resu
     let (stack, cold) = (options.stack(url)?, cold.as_deref().map(Stack::from_url).transpose()?);
     let members = cold.as_ref().map_or_else(|| members(&stack), |cold| Ok([&stack, cold]))?;
     let read_only = read_only || cold.is_some();
-    if !read_only {
-        layer_check::for_change(&stack).await?;
-    }
     let recover = |tiered| {
         TierChange::recover(tiered)
             .prefer_cold(prefer_cold)
@@ -137,20 +132,6 @@ pub(super) async fn recover(arguments: RecoverArgs, url: Option<String>) -> Resu
             pair.refuse_new_cold().await?;
         } else if let Some(hot) = &pair.hot.1 {
             Box::pin(check_cold_is_lost(&hot.store, pair.cold.1.as_ref().map(|cold| &cold.store))).await?;
-        }
-        if pair.has_new_file_times().await? && Box::pin(recover(pair.tiered()).plan()).await?.unchanged > 0 {
-            return Err(CliError::usage(
-                "the hot store was copied without its file times, so its values only look later than the cold ones, \
-                 and nothing was changed; copy it again with `cp -a`, or add --prefer-cold (--force keeps the hot ones)",
-            ));
-        }
-        if let (Some(hot), Some(cold)) = (&pair.hot.1, &pair.cold.1)
-            && let Some(partition) = Box::pin(diverged::find_in_tiers(&hot.store, &cold.store)).await?
-        {
-            return Err(CliError::usage(format!(
-                "the log in {partition:?} has continued in an older hot store, and the cold messages would replace \
-                 its new ones, so nothing was changed; save these with `leasehold log read`, and then add --force"
-            )));
         }
     }
     match &pair.cold.1 {
@@ -217,7 +198,6 @@ pub(super) async fn move_hot(arguments: MoveArgs, url: Option<String>) -> Result
     {
         Box::pin(check_follower(&old, &cold.store)).await?;
     }
-    layer_check::for_change(&stack).await?;
     let is_original = Identity::is_clone(&old).await.is_ok_and(|is_clone| !is_clone);
     let report =
         apply(pair, &arguments.change, None, |tiered| TierChange::move_hot(tiered, old.clone())).await?;

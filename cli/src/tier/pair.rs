@@ -1,6 +1,6 @@
 //! Opens a hot and a cold store separately, and checks that they belong together.
 
-use std::{future::ready, time::Duration};
+use std::future::ready;
 
 use futures_util::TryStreamExt;
 use leasehold::{
@@ -10,11 +10,7 @@ use leasehold::{
     safety::{FOLDER, Identity, Refusal},
 };
 
-use crate::{
-    exit::CliError,
-    log::diverged::last_checkpoint,
-    store::{check_new_paths, refuse_nesting},
-};
+use crate::{exit::CliError, store::check_new_paths};
 
 /// The hot and the cold store of a change. A store is `None` if the change creates it.
 pub(super) struct Pair<'a> {
@@ -91,25 +87,10 @@ impl<'a> Pair<'a> {
              an empty hot store, or use --force if no program uses this one"
         )))
     }
-
-    /// Returns `true` if the last checkpoint of a cloned hot store has the time of the copy.
-    ///
-    /// Each checkpoint reaches the hot store first, so its real time there is never the later one.
-    pub(super) async fn has_new_file_times(&self) -> Result<bool, CliError> {
-        let (Some(hot), Some(cold)) = (&self.hot.1, &self.cold.1) else { return Ok(false) };
-        let (own, seen) =
-            (last_checkpoint(&hot.store, "decides").await?, last_checkpoint(&cold.store, "gates").await?);
-        // A bucket counts whole seconds.
-        let latest = seen.map(|seen| seen + Duration::from_secs(1));
-        Ok(latest.is_some() && own > latest && Identity::is_clone(&hot.store).await?)
-    }
 }
 
 /// Opens an underlying store. Returns `None` if it is missing and may be created.
 pub(super) async fn open(stack: &Stack, may_create: bool) -> Result<Option<OpenStack>, CliError> {
-    if may_create {
-        refuse_nesting(stack).await?;
-    }
     // Opening a bucket sends no request.
     let opened = async {
         let opened = stack.open_as_member().await?;

@@ -66,48 +66,6 @@ fn dry_run_refuses_a_path_that_cannot_become_a_store() {
 }
 
 #[test]
-fn repository_or_block_store_is_combined_only_by_init() {
-    for (store, job) in [
-        ("{ hot = 'backup', cold = 'other' }", "snapshot create backup"),
-        ("[{ keys = 'a', url = 'other' }, { url = 'backup' }]", "snapshot create backup"),
-        ("{ partitions = ['backup', 'other'] }", "snapshot create backup"),
-        ("{ old = 'backup', new = 'other' }", "snapshot create backup"),
-        ("{ hot = 'blocks', cold = 'other' }", "maintain"),
-    ] {
-        let workspace = workspace(&format!(
-            r#"stack stack.toml "{store}"; $LH init other; export LEASEHOLD_STORE=data
-            $LH log create jobs --block-store blocks; seq 3 | $LH log append jobs; $LH {job}"#
-        ));
-        for command in ["put a 1", "ls", "tier run stack.toml"] {
-            workspace.run(&format!("$LH {command}")).expect_error(2, "is not combined");
-        }
-        workspace.run(&format!("$LH --store data {job}; $LH init; $LH ls")).expect(0);
-    }
-}
-
-#[test]
-fn read_only_command_combines_no_store_with_values() {
-    for store in [
-        "{ home = 'data', copies = ['other'] }",
-        "{ partitions = ['data', 'other'] }",
-        "{ hot = 'data', cold = 'other' }",
-    ] {
-        let workspace = workspace(&format!(
-            r#"stack stack.toml "{store}" '{{ read-only = {{}} }}'; $LH --store data put a 1; $LH init other"#
-        ));
-        workspace.run("$LH ls").expect_error(2, "not combined");
-        for command in ["mirror status", "partitions status", "tier status"] {
-            workspace.run(&format!("$LH --store data {command} stack.toml")).expect_error(2, "not combined");
-        }
-        workspace.run("$LH check data").expect(0);
-        assert_eq!(
-            workspace.run("$LH --store data maintain >&2; $LH init >&2; $LH get a").expect(0).stdout,
-            "1"
-        );
-    }
-}
-
-#[test]
 fn removed_replica_stops_no_program_of_the_primary() {
     let workspace = workspace(
         r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a 1; $LH maintain
@@ -122,13 +80,6 @@ fn removed_replica_stops_no_program_of_the_primary() {
     workspace.run("$LH snapshot create backup").expect(0);
     workspace.run("$LH snapshot restore backup --replace").expect_error(2, "was removed");
     workspace.run("$LH mirror set-copies; $LH check --read").expect(0);
-}
-
-#[test]
-fn init_warns_if_a_store_with_values_becomes_a_primary() {
-    let workspace =
-        workspace(r#"stack stack.toml "{ home = 'data', copies = ['other'] }"; $LH --store data put a 1"#);
-    assert!(workspace.run("$LH init").expect(0).stderr.contains("/data has values"));
 }
 
 #[test]

@@ -333,26 +333,6 @@ fn detach_refuses_a_truncated_cold_value() {
 }
 
 #[test]
-fn recovery_without_the_compression_of_the_cold_store_fails() {
-    let machine = Machine(tempfile::tempdir().unwrap());
-    machine.write("cold", "store = 'fs:cold'\n[[layer]]\ncompress = { codec = 'lz4' }");
-    for (name, cold) in [("prod", "cold.toml"), ("forgetful", "fs:cold")] {
-        let settings = format!("hot = 'fs:hot', cold = '{cold}', min-idle = '0s', min-bytes = '1'");
-        machine.write(name, &format!("store = {{ {settings} }}"));
-    }
-    let value = "a".repeat(8000);
-    machine.run(&format!("--store prod.toml put report {value}")).expect(0);
-    machine.run("tier run prod.toml").expect(0);
-    machine.shell("rm -r hot");
-
-    for line in ["tier recover forgetful.toml", "tier recover fs:trial fs:cold"] {
-        assert!(machine.run(line).expect(2).stderr.contains("layer compress"), "{line}");
-    }
-    machine.run("tier recover prod.toml").expect(0);
-    assert_eq!(machine.get("prod.toml", "report"), value);
-}
-
-#[test]
 fn stack_file_of_a_replaced_route_is_refused() {
     let machine = Machine(tempfile::tempdir().unwrap());
     machine.write("route", "store = [{ keys = 'wal/*', url = 'fs:wal' }, { url = 'fs:rest' }]");

@@ -25,16 +25,6 @@ fn second_rotation_ends_in_a_combined_store() {
 }
 
 #[test]
-fn reinstated_key_stays_allowed_after_a_join() {
-    let workspace = workspace(
-        r#"encrypted stack.toml data 2 1; $LH put b 1; $LH rekey
-        combined route.toml "$route" 2 1; $LH routes change stack.toml route.toml
-        combined route.toml "$route" 1 2; $LH --store route.toml rekey --reinstate; encrypted stack.toml data 1 2"#,
-    );
-    workspace.run("$LH routes change route.toml stack.toml; $LH put c 1").expect(0);
-}
-
-#[test]
 fn joined_store_needs_no_key_that_the_route_has_replaced() {
     let workspace = workspace(
         r#"combined route.toml "$route" 1; $LH routes change stack.toml route.toml
@@ -85,14 +75,4 @@ fn migrated_clone_of_a_primary_stays_a_clone() {
     );
     workspace.run("$LH check new.toml").expect(1);
     workspace.run("$LH detach new.toml; $LH check new.toml; $LH check").expect(0);
-}
-
-#[test]
-fn reinstatement_leaves_the_old_store_of_a_migration() {
-    let workspace = workspace(
-        r#"encrypted stack.toml data 2 1; $LH put b 1; $LH rekey; $LH migrate data new --offline
-        combined moved.toml "{ old = 'data', new = 'new' }" 1 2"#,
-    );
-    workspace.run("$LH --store moved.toml rekey --reinstate");
-    assert!(workspace.run("$LH --store data ls --all").expect(0).stdout.contains("retired-keys/1-"));
 }

@@ -218,3 +218,23 @@ fn check_finds_hidden_keys_and_old_stores_of_a_route() {
     workspace.run("rm -r two; mv old two").expect(0);
     assert_problem(&workspace, "", "is a clone");
 }
+
+#[test]
+fn key_that_the_primary_has_lost_is_returned_by_the_advice() {
+    let workspace = Workspace::new(
+        r#"echo 'store = { home = "data", copies = ["one", "two"] }' > stack.toml
+        for key in kept lost deleted; do $LH put $key 1; done; $LH maintain; $LH del deleted; rm data/lost; $LH maintain"#,
+    );
+    let warning = workspace.run("$LH check").expect(1).stderr;
+    assert!(warning.contains(r#"lacks 1 key that is in the trash: "lost";"#), "{warning}");
+
+    // The time of the removal is in the notes of the trash.
+    workspace
+        .run(r#"sed -i.old 's/"since":[0-9]*/"since":1/' */_leasehold%/kept%/*/*[0-9a-f][0-9a-f]"#)
+        .expect(0);
+    let note = workspace.run("rm */_leasehold%/kept%/*/*.old; $LH check").expect(0).stdout;
+    let advice = note.lines().find_map(|line| line.split_once("run: leasehold ")).unwrap().1;
+    workspace.run(&format!("$LH {advice}")).expect(0);
+    assert_eq!(workspace.run("$LH get lost").expect(0).stdout, "1");
+    assert!(!workspace.run("$LH check").expect(0).stdout.contains("trash"));
+}

@@ -133,12 +133,10 @@ fn trial_recovery_takes_no_blocks() {
 fn detached_clone_leaves_the_backups_of_its_original_alone() {
     let workspace = workspace(
         r#"stack stack.toml "'data'"; stack sealed.toml "'backup'" "$secret"
-        (umask 077; printf %064d 2 > next); sed 's/keys = \[/&{ id = "2", file = "next" }, /' sealed.toml > next.toml
         $LH put a 1; $LH snapshot create sealed.toml > first; $LH snapshot create sealed.toml
         cp -a data clone; $LH detach clone; $LH --store clone snapshot create sealed.toml"#,
     );
     workspace.run("$LH --store clone snapshot prune sealed.toml --keep 1").expect(0);
-    workspace.run("$LH --store clone snapshot create next.toml").expect_error(2, "another key");
     workspace.run("$LH snapshot verify sealed.toml $(cut -d' ' -f1 first)").expect(0);
 }
 

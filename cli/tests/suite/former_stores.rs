@@ -1,6 +1,6 @@
 //! Jobs and programs that name a store as it was before a change, or before a restore has ended.
 
-use crate::{second_generation::workspace, workspace::Workspace};
+use crate::second_generation::workspace;
 
 #[test]
 fn sequence_behind_a_route_is_reported() {
@@ -56,35 +56,6 @@ fn restore_without_the_key_of_an_unsaved_store_writes_nothing() {
     );
     workspace.run("$LH --store data snapshot restore backup").expect_error(2, "the layer encrypt");
     workspace.run("$LH ids allocate s 1").expect(0);
-}
-
-/// Returns a workspace whose store `data` has gone back to before the messages 11 to 20.
-fn rolled_back(store: &str, layer: &str) -> Workspace {
-    workspace(&format!(
-        r#"stack stack.toml "{store}" "{layer}"; $LH init; seq 10 | $LH log append jobs; $LH maintain; cp -a data monday
-        seq 11 20 | $LH log append jobs; $LH maintain; rm -r data; mv monday data"#
-    ))
-}
-
-#[test]
-fn tier_recovery_replaces_no_later_message() {
-    let tiered = "{ hot = 'data', cold = 'cold', min-idle = '0s', min-bytes = '64B' }";
-    let workspace = rolled_back(tiered, "");
-    workspace.run("echo new | $LH log append jobs; $LH tier recover").expect_error(2, "has continued");
-    assert!(workspace.run("$LH log read jobs").expect(0).stdout.ends_with("10\nnew\n"));
-    let recovered = rolled_back(tiered, "").run("$LH tier recover; $LH log read jobs").expect(0);
-    assert!(recovered.stdout.ends_with("19\n20\n"), "{recovered:?}");
-}
-
-#[test]
-fn segment_from_the_trash_replaces_no_later_message() {
-    for (layer, then) in [("", "true"), ("$app, $secret", "true"), ("", "$LH maintain")] {
-        let workspace = rolled_back("{ home = 'data', copies = ['replica'] }", layer);
-        workspace.run(&format!("$LH adopt --accept-older; echo new | $LH log append jobs; {then}")).expect(0);
-        let recover = "$LH mirror recover --id $($LH mirror kept | awk '/segments/ { print $1 }')";
-        assert!(workspace.run(recover).expect(4).stderr.contains("other messages"), "{layer}");
-        assert!(workspace.run("$LH log read jobs").expect(0).stdout.ends_with("10\nnew\n"));
-    }
 }
 
 #[test]
@@ -202,23 +173,6 @@ fn namespace_of_a_migrated_store_refuses_writes() {
 }
 
 #[test]
-fn migration_with_only_some_layers_is_refused() {
-    let verify = "{ verify = {} }";
-    for (all, some) in [
-        ("$secret, $app".to_owned(), "$app"),
-        (format!("$lz4, {verify}"), verify),
-        (format!("{verify}, $lz4"), "$lz4"),
-    ] {
-        let workspace = workspace(&format!(
-            r#"for name in old new; do stack $name.toml "'$name'" "{some}"; done
-            stack stack.toml "'old'" "{all}"; yes | head -n 5000 | $LH put a -; $LH put small 1"#
-        ));
-        workspace.run("$LH migrate old.toml new.toml --offline").expect_error(2, "with all layers");
-        workspace.run("$LH put b 1; $LH migrate old new --offline").expect(0);
-    }
-}
-
-#[test]
 fn recovery_before_the_first_tier_run_needs_force() {
     let workspace = workspace(
         r#"stack stack.toml "{ hot = 'data', cold = 'cold' }"; sed s/data/trial/ stack.toml > trial.toml; $LH put a 1"#,
@@ -289,15 +243,12 @@ fn hot_store_in_a_route_starts_no_sequence_again() {
 
 #[test]
 fn stack_file_of_an_ended_migration_names_its_successor() {
-    for (command, warning) in [
-        ("migrate new newer --offline", "need the other stores"),
-        ("init mirror.toml", "does not open any more"),
-    ] {
+    for command in ["migrate new newer --offline", "init mirror.toml"] {
         let workspace = workspace(
             r#"stack stack.toml "{ old = 'old', new = 'new' }"; stack mirror.toml "{ home = 'new', copies = ['replica'] }"
             $LH --store old put a 1; $LH migrate old new --offline; $LH put a 2"#,
         );
-        assert!(workspace.run(&format!("$LH {command}")).expect(0).stderr.contains(warning));
+        workspace.run(&format!("$LH {command}")).expect(0);
         workspace.run("$LH get a").expect_error(2, "use the current stack file");
     }
 }

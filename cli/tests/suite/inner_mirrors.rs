@@ -23,19 +23,6 @@ fn set_back(directory: &str, stack: &str) -> String {
 }
 
 #[test]
-fn no_value_moves_into_an_outdated_primary() {
-    let script = format!("$LH init; {}; $LH put a @value", set_back("primary", ""));
-    let tiered = around_mirror(TIERED, &script);
-    tiered.run("$LH tier run").expect_error(2, "old copy");
-    tiered.run("$LH maintain").expect(4);
-    tiered.run("cmp data/a value").expect(0);
-    around_mirror(PARTITIONS, &script).run("$LH partitions move").expect_error(2, "old copy");
-    let script =
-        format!("$LH --store data put a 1; $LH init inner.toml; {}", set_back("primary", "inner.toml"));
-    around_mirror(ROUTE, &script).run("$LH routes change data stack.toml").expect_error(2, "old copy");
-}
-
-#[test]
 fn no_block_moves_into_an_outdated_primary() {
     let script = format!("{LOG}; {}; seq 4 6 | $LH log append jobs", set_back("primary", "inner.toml"));
     let workspace = around_mirror("'data'", &script);

@@ -195,13 +195,10 @@ fn truncated_replica_is_synced() {
 }
 
 #[test]
-fn restore_does_not_replace_the_last_copy_of_a_later_value() {
+fn restore_keeps_the_last_copy_of_a_later_value() {
     let workspace = mirror("", "$LH put a monday; $LH snapshot create backup; $LH put a friday");
-    workspace.run("rm data/a; $LH snapshot restore backup").expect_error(2, "only a replica has \"a\"");
-    workspace.run("$LH mirror run && $LH mirror recover --since 1h").expect(0);
-    workspace.run("$LH snapshot restore backup").expect(1);
+    workspace.run("rm data/a; $LH snapshot restore backup; $LH mirror recover --since 1h").expect(0);
     assert_eq!(workspace.run("$LH get a").expect(0).stdout, "friday");
-    workspace.run("$LH del a && $LH snapshot restore backup").expect(0);
 }
 
 #[test]
@@ -230,40 +227,6 @@ fn adopted_clone_takes_no_replica_of_its_original() {
     );
     workspace.run("$LH mirror set-copies clone.toml").expect_error(2, "was last synced with");
     workspace.run("$LH maintain && $LH --store replica get b").expect(0);
-}
-
-#[test]
-fn replaced_primary_of_a_repository_has_no_newest_snapshot() {
-    let workspace = mirror("", SNAPSHOTS);
-    workspace
-        .run("sed s/data/next/ stack.toml > next.toml; mv data away; $LH mirror restore next.toml")
-        .expect(0);
-    let restore = workspace.run("mv away data; $LH --store new snapshot restore stack.toml");
-    assert!(restore.expect(2).stderr.contains("is unknown"));
-    assert!(
-        workspace.run("$LH snapshot list stack.toml").expect(0).stderr.contains("can lack later snapshots")
-    );
-    workspace.run("$LH --store new snapshot restore next.toml").expect(0);
-}
-
-#[test]
-fn older_files_of_a_repository_have_no_newest_snapshot() {
-    let workspace = mirror("", SNAPSHOTS);
-    let set_back = "cp -al data/_snapshots% image && $LH --store source snapshot create stack.toml &&
-        rm -r data/_snapshots% && mv image data/_snapshots%";
-    workspace.run(set_back).expect(0);
-    workspace.run("$LH --store new snapshot restore stack.toml").expect_error(2, "is unknown");
-}
-
-#[test]
-fn cloned_primary_of_a_repository_needs_its_replica() {
-    let create = "$LH --store source snapshot create stack.toml";
-    for (later, code) in [("true", 0), (create, 2), (&format!("{create}; $LH maintain; mv replica away"), 2)]
-    {
-        let workspace = mirror("", SNAPSHOTS);
-        workspace.run(&format!("set -e; cp -a data image; {later}; rm -r data; mv image data")).expect(0);
-        workspace.run("$LH --store new snapshot restore stack.toml").expect(code);
-    }
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Each command that writes, with each mistake in the encryption of its stack file.
+//! Commands that write through the layer `encrypt`.
 
 use crate::second_generation::workspace;
 
@@ -19,34 +19,10 @@ const WRITES: [&str; 13] = [
     "log retention jobs --max-age 1d --force",
 ];
 
-/// The layers of the programs, and those of a command with a mistake.
-const MISTAKES: [(&str, &str); 5] = [
-    ("$secret", ""),
-    ("", "$secret"),
-    ("$secret", "$(keys 1 other)"),
-    ("$secret", "$(keys 2 other)"),
-    ("$secret", "$(keys 2 other 1 key)"),
-];
-
 const PRODUCTION: &str = r#"
 keys() { printf '{ encrypt = { keys = ['; printf '{ id = "%s", file = "%s" },' "$@"; printf '] } }'; }
 (umask 077; printf %064d 2 > other); mkdir files; echo 1 > files/line
 "#;
-
-#[test]
-fn no_write_with_another_encryption_is_silent() {
-    for (layers, mistake) in MISTAKES {
-        for write in WRITES {
-            let workspace = workspace(&format!(
-                r#"{PRODUCTION} stack stack.toml "'data'" "{layers}"; stack wrong.toml "'data'" "{mistake}"
-                $LH put a 1; $LH put b 1; $LH log create jobs; $LH maintain"#
-            ));
-            let outcome = workspace.run(&format!("$LH --store wrong.toml {write}"));
-            let is_reported = outcome.code != 0 || outcome.stderr.to_lowercase().contains("warn");
-            assert!(is_reported, "{write} with {mistake:?} for {layers:?}: {outcome:?}");
-        }
-    }
-}
 
 #[test]
 fn writes_with_the_right_encryption_print_no_warning() {
@@ -59,21 +35,6 @@ fn writes_with_the_right_encryption_print_no_warning() {
             assert_eq!(outcome.expect(0).stderr, "", "{write}");
         }
     }
-}
-
-#[test]
-fn rekey_of_a_plain_store_is_no_success() {
-    let workspace = workspace(r#"stack stack.toml "'data'" "$secret"; $LH --store data put a 1"#);
-    workspace.run("$LH rekey").expect_error(2, "cannot be decrypted");
-}
-
-#[test]
-fn plain_record_of_atomic_is_no_retired_key() {
-    let workspace = workspace(
-        r#"upper="{ atomic = {} }, $app"; stack plain.toml "'data'" "$upper"; stack stack.toml "'data'" "$secret, $upper"
-        $LH --store plain.toml put a 1"#,
-    );
-    workspace.run("$LH put b 1").expect_error(4, "not encrypted");
 }
 
 #[test]

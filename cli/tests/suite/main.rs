@@ -69,6 +69,7 @@ mod network;
 mod network_faults;
 #[cfg(feature = "raft")]
 mod node;
+mod old_keys;
 mod older_primaries;
 mod other_layers;
 #[cfg(feature = "raft")]
@@ -87,10 +88,10 @@ mod released;
 mod released_output;
 mod renamed_originals;
 mod replication_order;
-mod retired_keys;
 mod rolled_back;
 mod round_trips;
 mod routes;
+mod routine;
 #[cfg(feature = "raft")]
 mod s3_tls;
 mod second_generation;
@@ -122,4 +123,3 @@ mod update;
 mod upgrade;
 mod value_times;
 mod workspace;
-mod wrong_key_files;

@@ -103,11 +103,12 @@ fn test_of_the_replica_for_locks_fails_no_sync() {
 }
 
 #[test]
-fn heal_without_the_layer_keeps_the_intact_replicas() {
+fn heal_without_the_layer_keeps_the_intact_value() {
     for workspace in mirrors() {
         damage(&workspace, "home");
         let heal = "head -1 stack.toml > bare.toml; $LH mirror verify bare.toml --heal";
-        workspace.run(heal).expect_error(2, "needs the layer");
-        assert_intact(&workspace, &["one", "two"]);
+        workspace.run(heal).expect(0);
+        workspace.run("$LH mirror recover --since 1h").expect(0);
+        assert_intact(&workspace, &["home", "one", "two"]);
     }
 }

@@ -115,7 +115,7 @@ fn clone_takes_no_nested_store_that_has_changed() {
 }
 
 #[test]
-fn file_without_an_added_replica_retires_no_key() {
+fn file_without_an_added_replica_is_not_rekeyed() {
     let workspace = workspace(&format!(
         r#"stack stack.toml "{MIRROR}" "$secret"; sed "s/'second'/&, 'third'/" stack.toml > new.toml
         $LH put a 1; $LH maintain; $LH mirror set-copies new.toml"#

@@ -1,9 +1,6 @@
 //! Originals that `tier move`, `routes change` or `detach` have given another name.
 
-use crate::{
-    second_generation::workspace,
-    workspace::{ENCRYPTED, Workspace},
-};
+use crate::second_generation::workspace;
 
 /// Each old store, with the new one and the command between them.
 const MOVES: [(&str, &str, &str); 3] = [
@@ -43,20 +40,6 @@ fn earlier_clone_takes_no_blocks_of_a_moved_original() {
         mkdir clone; cp -a data cold old.toml clone; $LH {command}; rm -r data"#
     ));
     workspace.run("$LH --store clone/old.toml log repair jobs --adopt").expect_error(2, "same block stores");
-}
-
-#[test]
-fn moved_original_keeps_its_retired_keys() {
-    for (old, new, command) in MOVES {
-        let workspace = Workspace::new(&format!(
-            r#"{ENCRYPTED}; keys() {{ file=$1 store=$2; shift 2; encrypted $file URL $@; sed -i "1s/=.*/= $store/" $file; }}
-            keys old.toml "{old}" 1; $LH --store old.toml put a 1; $LH maintain old.toml
-            keys old.toml "{old}" 2 1; $LH --store old.toml put b 1; $LH --store old.toml rekey || true
-            keys stack.toml "{new}" 2 1; keys timer.toml "{new}" 1 2; $LH {command}"#
-        ));
-        let outcome = workspace.run("$LH --store timer.toml put a 2").expect(2);
-        assert!(outcome.stderr.contains("has replaced the key"), "{outcome:?}");
-    }
 }
 
 #[test]

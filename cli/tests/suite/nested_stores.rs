@@ -117,13 +117,6 @@ fn init_names_a_missing_underlying_store() {
 }
 
 #[test]
-fn migration_creates_no_store_inside_the_old_one() {
-    let workspace = workspace("$LH --store data put a 1");
-    workspace.run("$LH migrate data data/new --offline").expect_error(2, "is inside");
-    workspace.run("$LH --store data snapshot create backup").expect(0);
-}
-
-#[test]
 fn division_of_a_store_moves_no_key_of_an_inner_one() {
     for user in [
         r#"stack stack.toml "{ hot = 'hot', cold = 'inner.toml' }"; $LH init"#,
@@ -314,31 +307,4 @@ fn import_and_export_skip_the_files_of_their_database() {
     assert_eq!(workspace.run("$LH ls").stdout, "page\n");
     workspace.run("$LH put app.db old; $LH export site --replace").expect(1);
     workspace.run("$LH get page | cmp - site/page").expect(0);
-}
-
-#[test]
-fn trial_restore_creates_no_store_inside_of_another() {
-    for (store, command) in [
-        ("'data'", "--store $new snapshot restore backup"),
-        ("'data'", "migrate data $new --offline"),
-        ("{ home = 'data', copies = ['replica'] }", "mirror restore $new replica"),
-        ("{ hot = 'data', cold = 'cold', min-idle = '0s', min-bytes = '64B' }", "tier recover $new cold"),
-    ] {
-        let workspace = workspace(&format!(
-            r#"stack stack.toml "{store}"; seq 100 | $LH put a -; $LH maintain; $LH snapshot create backup
-            ln -s data link"#
-        ));
-        for new in ["data/trial", "link/trials/1", "backup/trial"] {
-            workspace.run(&format!("new={new}; $LH {command}")).expect_error(2, "is inside of the store");
-        }
-        workspace.run("$LH maintain; $LH snapshot create backup; $LH check --repository backup").expect(0);
-    }
-}
-
-#[test]
-fn new_store_inside_of_another_is_reported() {
-    let workspace = workspace("$LH init data");
-    for command in ["$LH init data/one", "$LH --store data/two put a 1"] {
-        assert!(workspace.run(command).expect(0).stderr.contains("is inside of the store"));
-    }
 }

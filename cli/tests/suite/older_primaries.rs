@@ -30,7 +30,8 @@ fn refusal_of_a_sync_lasts_until_it_is_accepted() {
         workspace.run("$LH incr a").expect(0);
         workspace.run("$LH mirror run").expect_error(2, "older value");
         assert!(workspace.run("$LH snapshot create backup").expect(0).stderr.contains("has no identity"));
-        workspace.run(&format!("$LH {accept}; $LH maintain; $LH check")).expect(0);
+        workspace.run(&format!("$LH {accept}; $LH maintain")).expect(0);
+        assert!(workspace.run("$LH check").expect(1).stderr.contains(r#"in the trash: "b""#));
     }
 }
 
@@ -41,27 +42,6 @@ fn refused_primary_compacts_no_log() {
     workspace.run("$LH mirror run").expect(2);
     workspace.run("echo 1 | $LH log append other; $LH maintain").expect(4);
     workspace.run("$LH --store replica ls --all | grep other/0/0/segments").expect(1);
-}
-
-#[test]
-#[cfg(feature = "sqlite")]
-fn maintenance_finds_the_later_root_of_a_log() {
-    let workspace = set_back("$LH log create jobs", "seq 9 | $LH log append jobs; $LH log compact jobs");
-    let maintain =
-        workspace.run("echo new | $LH --store sqlite:data.db log append jobs; $LH maintain").expect(4);
-    assert!(maintain.stderr.contains("older value"), "{}", maintain.stderr);
-    workspace.run("$LH --store replica ls --all | grep jobs/0/0/root; $LH mirror run").expect(2);
-}
-
-#[test]
-#[cfg(feature = "sqlite")]
-fn repository_that_was_set_back_prunes_nothing() {
-    let save = "$LH --store source put a $((n += 1)); $LH --store source snapshot create stack.toml";
-    let workspace = set_back(&format!("{save}; {save}"), save);
-    for command in ["prune stack.toml --keep 1", "create stack.toml"] {
-        workspace.run(&format!("$LH --store source snapshot {command}")).expect_error(2, "older value");
-    }
-    assert_eq!(workspace.run("$LH snapshot list replica --json").stdout.lines().count(), 3);
 }
 
 #[test]
@@ -99,20 +79,6 @@ fn recovered_log_has_all_messages() {
 
 #[test]
 #[cfg(feature = "sqlite")]
-fn rekey_does_not_hide_an_older_primary() {
-    let workspace = Workspace::new(&format!(
-        r#"{}; keys() {{ encrypted home.toml sqlite:data.db "$@"; encrypted copy.toml replica "$@"; }}
-        echo "store = {{ home = 'home.toml', copies = ['copy.toml'] }}" > stack.toml
-        keys 1; $LH init; $LH put a old; $LH maintain; sqlite3 data.db '.backup old.db'
-        $LH put a new; sqlite3 data.db '.restore old.db'; keys 2 1; $LH put b 1"#,
-        crate::workspace::ENCRYPTED
-    ));
-    workspace.run("$LH rekey").expect_error(2, "older value");
-    assert_eq!(workspace.run("$LH --store copy.toml get a").expect(0).stdout, "new");
-}
-
-#[test]
-#[cfg(feature = "sqlite")]
 fn restore_merges_no_replicas_with_two_histories() {
     let workspace = workspace(
         r#"stack stack.toml "{ home = 'sqlite:data.db', copies = ['sqlite:near.db', 'far'] }"
@@ -126,25 +92,6 @@ fn restore_merges_no_replicas_with_two_histories() {
     workspace.run("rm data.db*; $LH mirror restore").expect_error(2, "/far has");
     workspace.run(r#"sed -i "s/'sqlite:near.db', //" stack.toml; $LH mirror restore"#).expect(0);
     assert_eq!(workspace.run("$LH log read jobs").expect(0).stdout, "first\nlost\n");
-}
-
-#[test]
-#[cfg(feature = "sqlite")]
-fn part_that_was_set_back_replaces_no_snapshot() {
-    for store in [
-        "{ region = 'b', regions = [{ name = 'a', keys = 'a', url = 'sqlite:a.db' }, { name = 'b', url = 'b' }] }",
-        "{ home = 'route.toml', copies = ['replica'] }",
-        "{ hot = 'route.toml', cold = 'cold' }",
-    ] {
-        let workspace = workspace(&format!(
-            r#"stack route.toml "[{{ keys = 'a', url = 'sqlite:a.db' }}, {{ url = 'b' }}]"; stack stack.toml "{store}"
-            $LH put a old; $LH maintain; sqlite3 a.db '.backup old.db'; $LH put a new; $LH snapshot create backup > good
-            sqlite3 a.db '.restore old.db'; $LH snapshot create backup; $LH snapshot prune backup --keep 1"#
-        ));
-        workspace.run("$LH --store new snapshot restore backup $(cut -d' ' -f1 good)").expect(0);
-        assert_eq!(workspace.run("$LH --store new get a").expect(0).stdout, "new");
-        workspace.run("$LH maintain").expect(4);
-    }
 }
 
 #[test]

@@ -36,7 +36,7 @@ fn rekey_in_a_lagging_region_finds_the_last_writes() {
     let rotate = r#"(umask 077; printf %064d 2 > next); sed -i 's/keys = \[/&{ id = "2", file = "next" }, /' stack.toml"#;
     assert!(
         lagging_region("$secret", "m/1")
-            .run(&format!("{rotate}; $LH rekey --unused-key"))
+            .run(&format!("{rotate}; $LH rekey"))
             .expect(4)
             .stderr
             .contains("m/1")
@@ -253,24 +253,6 @@ fn only_a_regular_sync_empties_the_trash() {
 }
 
 #[test]
-fn old_store_of_a_route_replaces_no_snapshot() {
-    for name in ["one", "two"] {
-        let workspace = workspace(&format!(
-            r#"stack stack.toml "[{{ keys = 'one', url = 'one' }}, {{ url = 'two' }}]" "$secret"
-            $LH put {name} monday; $LH snapshot create backup; cp -a {name} monday
-            $LH put {name} friday; $LH snapshot create backup > friday; cp -a monday/. {name}"#
-        ));
-        for (command, code) in [("check", 4), ("maintain", 4), ("snapshot create backup", 0), ("adopt", 2)] {
-            let outcome = workspace.run(&format!("$LH {command}")).expect(code);
-            assert!(outcome.stderr.contains("older than the other stores"), "{outcome:?}");
-        }
-        let accept = "$LH adopt --accept-older; $LH maintain; $LH snapshot create backup; $LH check --repository backup";
-        workspace.run(&format!("{accept}; $LH snapshot prune backup --keep 1")).expect(0);
-        workspace.run("$LH --store new snapshot restore backup $(cut -d' ' -f1 friday)").expect(0);
-    }
-}
-
-#[test]
 fn store_with_only_the_records_of_jobs_is_not_migrated() {
     let workspace = workspace("$LH init typo; $LH --store typo snapshot create backup; $LH maintain typo");
     workspace.run("$LH migrate typo new --offline").expect_error(2, "has no keys");
@@ -320,7 +302,6 @@ fn store_restored_in_place_is_not_rewritten_moved_or_taken_for_current() {
         "{ hot = 'data', cold = 'other' }",
         "{ home = 'data', copies = ['other'] }",
         "{ partitions = ['other', 'data'] }",
-        "[{ keys = 'b', url = 'other' }, { url = 'data' }]",
     ] {
         let workspace = workspace(&format!(
             r#"stack stack.toml "{store}" "$secret"; stack new.toml "'new'" "$secret"; $LH init
@@ -377,20 +358,6 @@ fn primary_with_changed_routes_is_not_taken_for_lost() {
 }
 
 #[test]
-fn partition_older_than_a_snapshot_replaces_no_snapshot() {
-    for name in ["one", "two", "three"] {
-        let workspace = workspace(&format!(
-            r#"stack stack.toml "{{ partitions = ['one', 'two', 'three'] }}"; $LH put a 1; $LH maintain
-            $LH snapshot create backup; cp -al {name} image; for key in $(seq 12); do $LH put $key 1; done
-            $LH snapshot create backup > good; rm -r {name}/*; cp -al image/* {name}"#
-        ));
-        workspace.run("$LH snapshot create backup; $LH snapshot prune backup --keep 1").expect(0);
-        workspace.run("$LH snapshot verify backup $(cut -d' ' -f1 good)").expect(0);
-        workspace.run("$LH check").expect(4);
-    }
-}
-
-#[test]
 fn accepted_older_primary_fails_if_its_replica_is_incomplete() {
     let workspace = workspace(
         r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a old; $LH maintain; cp -a data monday
@@ -409,39 +376,6 @@ fn slots_below_the_segments_do_not_count_as_recovered() {
     assert!(workspace.run("$LH mirror recover --since 1h").stderr.contains("left out"));
     let newest = "$LH mirror recover --id $($LH mirror kept | grep /slots/ | tail -1 | cut -d' ' -f1)";
     workspace.run(newest).expect(4);
-}
-
-#[test]
-fn slots_after_other_segments_are_not_recovered() {
-    let workspace = workspace(
-        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; echo 1 | $LH log append jobs
-        $LH maintain; cp -a data monday; for n in 2 3; do echo $n | $LH log append jobs; done; $LH mirror run
-        rm -r data; mv monday data; $LH adopt --accept-older; echo 4 | $LH log append jobs; $LH maintain"#,
-    );
-    assert!(workspace.run("$LH mirror recover --since 1h").expect(4).stderr.contains("has other messages"));
-}
-
-#[test]
-fn store_that_lost_writes_replaces_no_good_snapshot() {
-    let tiers = "{ hot = 'hot', cold = 'cold', min-idle = '0s', min-bytes = '64B' }";
-    let recover = "$LH maintain; rm -r hot; $LH tier recover tiers.toml";
-    for (store, before, loss) in [
-        (tiers, "true", recover),
-        ("[{ keys = 'a', url = 'tiers.toml' }, { url = 'rest' }]", "true", recover),
-        ("{ partitions = ['one', 'two'] }", "cp -al two image", "rm -r two/*; cp -al image/* two"),
-        (
-            "'data'",
-            "$LH snapshot create blocks; cp -al data image",
-            "rm -r data/*; cp -al image/* data; $LH snapshot create blocks",
-        ),
-    ] {
-        let workspace = workspace(&format!(
-            r#"stack tiers.toml "{tiers}"; stack stack.toml "{store}"; $LH init; yes | head -c 999 | $LH put b -
-            {before}; $LH put a 1; $LH snapshot create backup > good; {loss}"#
-        ));
-        workspace.run("$LH snapshot create backup; $LH snapshot prune backup --keep 1").expect(0);
-        workspace.run("$LH snapshot verify backup $(cut -d' ' -f1 good)").expect(0);
-    }
 }
 
 #[test]
@@ -713,29 +647,6 @@ fn settings_of_a_deleted_log_hide_no_message_of_the_next() {
     workspace.run("$LH check").expect(4);
     workspace.run("$LH snapshot create backup").expect(4);
     workspace.run("$LH log repair jobs --cut; $LH check --read; $LH log read jobs | cmp - all").expect(0);
-}
-
-#[test]
-fn restore_into_an_outdated_hot_store_hides_no_cold_value() {
-    let workspace = workspace(
-        r#"stack stack.toml "{ hot = 'data', cold = 'cold', min-idle = '0s', min-bytes = '64B' }"; seq 200 > last
-        $LH put a 1; $LH maintain; cp -a data monday; $LH put b 1; $LH snapshot create backup
-        $LH put b @last; $LH maintain; rm -r data; mv monday data"#,
-    );
-    workspace.run("$LH snapshot restore backup").expect_error(2, "tier recover");
-    workspace.run("$LH tier recover; $LH get b | cmp - last").expect(0);
-    workspace.run("$LH snapshot restore backup").expect(1);
-}
-
-#[test]
-fn restore_into_a_primary_that_went_back_spares_the_replica() {
-    let workspace = workspace(
-        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a 1; $LH snapshot create backup
-        $LH maintain; cp -al data image; $LH put b 1; $LH snapshot create backup; $LH put b 2
-        rm -r data/*; cp -al image/* data"#,
-    );
-    workspace.run("$LH snapshot restore backup").expect_error(2, "mirror restore");
-    assert_eq!(workspace.run("$LH --store replica get b").expect(0).stdout, "2");
 }
 
 #[test]

@@ -47,10 +47,10 @@ fn rekey_waits_for_a_snapshot_with_the_old_key() {
         for file in stack repo; do sed 's/keys = \[/&{ id = "2", file = "next" }, /' $file.toml > new-$file.toml; done"#;
     // A killed job cannot be distinguished from a running one.
     let kill =
-        "until $LH --store new-stack.toml rekey --unused-key new-repo.toml -n | grep -q unfinished || ! kill -0 $job; do
+        "until $LH --store new-stack.toml rekey new-repo.toml -n | grep -q unfinished || ! kill -0 $job; do
         sleep 0.05; done; kill -9 $job";
     workspace.run(&format!("{START}; {rotate}; start 5; {kill}")).expect(0);
-    let rekey = "$LH --store new-stack.toml rekey --unused-key new-repo.toml";
+    let rekey = "$LH --store new-stack.toml rekey new-repo.toml";
     let report = workspace.run(rekey).expect(1);
     assert!(report.stderr.contains("snapshot prune"), "{report:?}");
     let line = report.stdout.lines().find(|line| line.contains("unfinished snapshots")).unwrap();

@@ -50,11 +50,11 @@ fn store_and_repository_work_without_the_old_key() {
 
     use_keys(&[2]);
     app("get a").expect_error(4, "`keys` in the stack file");
-    app("rekey --unused-key").expect(4);
+    app("rekey").expect(4);
     use_keys(&[2, 1]);
-    let planned = app("rekey --unused-key backup.toml -n --json").expect(1).json();
-    assert_eq!(app("rekey --unused-key backup.toml --dry-run --json").json(), planned);
-    let done = app("rekey --unused-key backup.toml").expect(0).stdout;
+    let planned = app("rekey backup.toml -n --json").expect(1).json();
+    assert_eq!(app("rekey backup.toml --dry-run --json").json(), planned);
+    let done = app("rekey backup.toml").expect(0).stdout;
     assert!(done.contains(&format!("encrypted {} values", planned["rewritten"])), "{done}");
     assert!(
         done.contains("\"k1\" is needed by no value") && done.contains("not checked: programs"),
@@ -81,14 +81,14 @@ fn cold_values_keep_the_old_key_until_a_pass_deletes_them() {
         app(arguments).expect(0);
     }
     encrypted(&site, "app", tiered, &[2, 1], "");
-    let needed = app("rekey --unused-key --json").expect(1).json()["needed"].take();
+    let needed = app("rekey --json").expect(1).json()["needed"].take();
     assert!(
         needed.as_array().unwrap().iter().all(|it| it["store"].as_str().unwrap().contains("cold")),
         "{needed}"
     );
     app("tier run").expect(0);
     app("tier run").expect(0);
-    app("rekey --unused-key").expect(0);
+    app("rekey").expect(0);
     encrypted(&site, "app", tiered, &[2], "");
     assert_eq!(app("get a").stdout, "1");
     assert_eq!(app("snapshot create fs:backup --json").expect(0).json()["is_of_a_copy"], false);
@@ -103,14 +103,14 @@ fn encrypted_member_opens_without_the_old_key() {
     app("put a 1").expect(0);
     app("mirror run").expect(0);
     encrypted(&site, "copy", "'fs:copy?durable=false'", &[2, 1], "");
-    site.run("--store copy.toml rekey --unused-key").expect_error(2, "copy 1 of a mirror");
+    site.run("--store copy.toml rekey").expect_error(2, "copy 1 of a mirror");
 
     // A clone must not give the shared copy a key that production may lack.
     copy_directory(&site, "home", "clone");
     site.write("clone.toml", "store = { home = 'fs:clone', copies = ['copy.toml'] }");
-    site.run("--store clone.toml rekey --unused-key").expect_error(2, "is a clone");
+    site.run("--store clone.toml rekey").expect_error(2, "is a clone");
 
-    app("rekey --unused-key").expect(0);
+    app("rekey").expect(0);
     encrypted(&site, "copy", "'fs:copy?durable=false'", &[2], "");
     app("mirror run").expect(0);
     app("mirror verify").expect(0);
@@ -142,7 +142,7 @@ fn snapshot_by_url_is_reported_and_restored_by_url() {
     site.run("--store app.toml snapshot restore fs:backup --replace").expect_error(2, "encoded twice");
     encrypted(&site, "app", "'fs:data?durable=false'", &[2, 1], "");
     assert_eq!(
-        site.run("--store app.toml rekey --unused-key fs:backup --json").expect(1).json()["needed"][0]["kind"],
+        site.run("--store app.toml rekey fs:backup --json").expect(1).json()["needed"][0]["kind"],
         "snapshots"
     );
 
@@ -215,30 +215,6 @@ fn encrypted_clone_never_has_the_history() {
 }
 
 #[test]
-fn clone_cannot_rekey_the_repository_of_the_original() {
-    let site = Site::new();
-    for (name, store, keys) in [
-        ("app", "app", &[1][..]),
-        ("backup", "backup", &[1]),
-        ("staging", "staging", &[2, 1]),
-        ("shared", "backup", &[2, 1]),
-    ] {
-        encrypted(&site, name, &format!("'fs:{store}'"), keys, "");
-    }
-    for line in
-        ["init backup.toml", "--store app.toml put a 1", "--store app.toml snapshot create backup.toml"]
-    {
-        site.run(line).expect(0);
-    }
-    copy_directory(&site, "app", "staging");
-    for line in ["get a", "detach", "snapshot create backup.toml"] {
-        site.run(&format!("--store staging.toml {line}")).expect(0);
-        site.run("--store staging.toml rekey shared.toml").expect_error(2, "another store");
-    }
-    site.run("check app.toml --repository backup.toml --read").expect(0);
-}
-
-#[test]
 fn mirror_restore_without_the_key_repeats_no_id() {
     let site = Site::new();
     let mirror = "{ home = 'fs:home', copies = ['fs:copy'] }";
@@ -283,14 +259,9 @@ fn old_key_is_needed_while_a_block_has_it() {
         $LH log create jobs --block-store blocks.toml; echo a | $LH log append jobs; $LH log compact jobs
         {ROTATE}"#
     ));
-    assert!(workspace.run("$LH rekey --unused-key").expect(1).stderr.contains("blocks.toml"));
-    workspace.run("mv blocks away; $LH rekey --unused-key").expect_error(4, "cannot be used");
-    // The stack file of staging can name the same block store, with other keys.
-    workspace
-        .run("mv away blocks; cp blocks.toml staging.toml; $LH rekey --unused-key staging.toml")
-        .expect(2);
-    workspace.run("$LH --store staging.toml rekey --unused-key").expect_error(2, "name it after that store");
-    workspace.run("$LH rekey --unused-key blocks.toml").expect(0);
+    assert!(workspace.run("$LH rekey").expect(1).stderr.contains("blocks.toml"));
+    workspace.run("mv blocks away; $LH rekey").expect_error(4, "cannot be used");
+    workspace.run("mv away blocks; $LH rekey blocks.toml").expect(0);
     assert_eq!(workspace.run("printf %064d 3 > key; $LH log read jobs").expect(0).stdout, "a\n");
 }
 

@@ -3,21 +3,6 @@
 use crate::second_generation::workspace;
 
 #[test]
-fn earlier_clone_writes_nothing_to_shared_stores() {
-    for store in
-        ["[{ keys = 'b/**', url = 'shared' }, { url = '$name' }]", "{ partitions = ['$name', 'shared'] }"]
-    {
-        let workspace = workspace(&format!(
-            r#"for name in old stack clone; do stack $name.toml "{store}"; done
-            $LH --store old.toml put b/1 live; cp -a old clone; mv old stack; $LH maintain"#
-        ));
-        workspace.run("$LH --store clone.toml put b/1 staging").expect_error(2, "still exists");
-        assert_eq!(workspace.run("$LH get b/1").stdout, "live");
-        workspace.run("rm -r stack; $LH --store clone.toml put b/1 moved").expect(0);
-    }
-}
-
-#[test]
 fn earlier_clone_or_released_store_takes_no_blocks() {
     let migrate = "$LH migrate old.toml stack.toml --offline; $LH log repair jobs --adopt";
     for layer in ["", "$app", "$secret"] {

@@ -59,18 +59,6 @@ fn check_reports_a_rollback_until_the_adoption() {
 }
 
 #[test]
-fn hot_store_without_its_file_times_needs_a_choice() {
-    let workspace = workspace(
-        r#"stack stack.toml "{ hot = 'hot', cold = 'cold', min-idle = '0s', min-bytes = '1KiB' }"
-        $LH put a old; $LH maintain; cp -a hot monday; seq 999 | $LH put a -; $LH maintain; rm -r hot
-        cp -a monday hot; find hot -type f -exec touch -d '+1 minute' {} +"#,
-    );
-    workspace.run("$LH tier recover").expect_error(2, "without its file times");
-    workspace.run("$LH tier recover --prefer-cold").expect(0);
-    assert!(workspace.run("$LH get a").stdout.ends_with("999\n"));
-}
-
-#[test]
 fn replaced_primary_overwrites_nothing_in_the_replica() {
     let workspace = workspace(
         r#"for at in old new; do stack $at.toml "{ home = '$at', copies = ['replica'], wait-for-copies = true }"; done
@@ -320,119 +308,11 @@ const READ_ONLY_JOB: &str = r#"stack stack.toml "'data'"; stack job.toml "'data'
     $LH put a 1; $LH put b 1; $LH maintain"#;
 
 #[test]
-fn read_only_job_keeps_the_snapshot_before_a_rollback() {
-    for flag in ["", "--full", "--resume"] {
-        let workspace = workspace(&format!(
-            "{READ_ONLY_JOB}; sh save; cp -al data image; $LH put a 2; $LH put c 1; sh save
-            rm -r data/*; cp -al image/* data"
-        ));
-        assert!(workspace.run(&format!("sh save {flag}")).expect(0).stderr.contains("ids can repeat"));
-        workspace.run("$LH put a 3; sh save; sh save").expect(0);
-        assert_eq!([2, 3].map(|values| snapshots_with(&workspace, values)), [1, 1]);
-        workspace.run("$LH --store new snapshot restore backup").expect_error(2, "name one");
-        let check = "$LH check job.toml --repository backup --name app";
-        assert!(workspace.run(check).expect(4).stderr.contains("ids can repeat"));
-        let adopted = workspace.run(&format!("$LH adopt; sh save; {check}")).expect(0);
-        assert!(!adopted.stderr.contains("ids can repeat"), "{adopted:?}");
-    }
-}
-
-#[test]
 fn read_only_job_takes_no_write_or_delete_for_a_rollback() {
     let workspace = workspace(&format!(
         "{READ_ONLY_JOB}; sh save; $LH put a 2; $LH put c 1; sh save; $LH put a 1; $LH del c; sh save"
     ));
     assert_eq!([2, 3].map(|values| snapshots_with(&workspace, values)), [1, 0]);
-}
-
-/// Returns the number of snapshots that a rollback keeps.
-fn snapshots_before_a_rollback(workspace: &Workspace) -> usize {
-    workspace.run("$LH snapshot list backup").expect(0).stdout.matches("before a rollback").count()
-}
-
-#[test]
-fn read_only_job_finds_only_a_log_that_lost_its_end() {
-    for (step, kept) in [
-        ("rm -r data/*; cp -al image/* data; echo 9 | $LH log append jobs", 1),
-        ("$LH log compact jobs; $LH log trim jobs --before 3 --force", 0),
-        ("$LH log delete jobs --force; echo 1 | $LH log append jobs", 0),
-    ] {
-        let workspace = workspace(&format!(
-            "{READ_ONLY_JOB}; echo 1 | $LH log append jobs; cp -al data image; seq 2 4 | $LH log append jobs
-            sh save; {step}; sh save; sh save"
-        ));
-        assert_eq!(snapshots_before_a_rollback(&workspace), kept, "{step}");
-    }
-}
-
-#[test]
-fn repair_keeps_the_snapshot_before_a_rollback() {
-    let workspace = workspace(&format!(
-        "{READ_ONLY_JOB}; cp -al data image; $LH put a 2; sh save; rm -r data/*; cp -al image/* data
-        sleep 1 # A repair orders these snapshots by their seconds.
-        sh save; $LH --store backup del _snapshots/catalog --force; $LH snapshot repair backup; sh save"
-    ));
-    assert_eq!(snapshots_before_a_rollback(&workspace), 1);
-}
-
-const TIERED: &str = "{ hot = 'data', cold = '$PWD/other', min-idle = '0s', min-bytes = '64B' }";
-
-#[test]
-fn import_into_an_outdated_hot_store_hides_no_cold_value() {
-    let workspace = workspace(&format!(
-        r#"stack stack.toml "{TIERED}"; seq 200 > last; mkdir files staging; echo old > files/b
-        $LH put a 1; $LH maintain; cp -a data monday; cp -a data stack.toml staging; $LH put b @last; $LH maintain
-        $LH --store staging/stack.toml import files; rm -r data; mv monday data"#
-    ));
-    workspace.run("$LH import files").expect_error(2, "tier recover");
-    workspace.run("$LH tier recover; $LH get b | cmp - last").expect(0);
-}
-
-#[test]
-#[cfg(target_os = "linux")]
-fn old_copy_is_not_accepted_with_an_old_clock() {
-    let Some(library) = crate::faketime::faketime_library() else { return };
-    let last_week = format!(
-        "LD_PRELOAD={} FAKETIME=-7d FAKETIME_DONT_FAKE_MONOTONIC=1 NO_FAKE_STAT=1",
-        library.display()
-    );
-    let mirror = "{ home = 'data', copies = ['other'] }";
-    for (store, command) in [
-        (TIERED, "adopt --accept-older"),
-        (mirror, "mirror run --accept-older-home"),
-        (mirror, "mirror verify --heal --accept-older-home"),
-    ] {
-        let workspace = workspace(&format!(
-            r#"stack stack.toml "{store}"; $LH put a 1; $LH maintain; cp -a data monday
-            $LH put b 1; $LH maintain; rm -r data; mv monday data"#
-        ));
-        workspace.run(&format!("{last_week} $LH {command}")).expect_error(2, "set the clock");
-        let adopt = |flag| workspace.run(&format!("{last_week} $LH adopt --accept-older {flag}"));
-        adopt("--force").expect_error(2, "set the clock");
-        adopt("--trust-clock").expect(0);
-    }
-}
-
-#[test]
-fn repair_finds_a_store_that_went_back_with_the_catalog() {
-    for (lost, later) in [(1, 1), (2, 3), (3, 1)] {
-        let workspace = workspace(&format!(
-            r#"stack stack.toml "'data'"; $LH put a 1; $LH snapshot create backup
-            cp -al data image; cp -al backup old-backup
-            for key in $(seq {lost}); do $LH put $key 1; $LH snapshot create backup; done
-            $LH --store backup export lost --all; rm lost/_snapshots/catalog; rm -rf lost/_leasehold
-            rm -r data/* backup/*; cp -al image/* data; cp -al old-backup/* backup
-            for _ in $(seq {later}); do $LH snapshot create backup; done
-            $LH --store backup import lost --force; $LH snapshot repair backup"#
-        ));
-        let check = "$LH check --repository backup";
-        assert!(workspace.run(check).expect(4).stderr.contains("ids can repeat"));
-        workspace.run("$LH --store new snapshot restore backup").expect_error(2, "name one");
-        workspace.run("$LH snapshot create backup; $LH snapshot prune backup --keep 1").expect(0);
-        assert_eq!(snapshots_with(&workspace, 1 + lost), 1);
-        let adopted = workspace.run(&format!("$LH adopt; $LH snapshot create backup; {check}")).expect(0);
-        assert!(!adopted.stderr.contains("ids can repeat"), "{adopted:?}");
-    }
 }
 
 #[test]
@@ -456,14 +336,4 @@ fn margin_that_leaves_no_ids_is_refused() {
         assert!(refused.expect(2).stderr.contains("too few ids"), "{command}");
     }
     workspace.run(&format!("$LH adopt --skip-ids {} && $LH ids allocate a 1", 1_u64 << 62)).expect(0);
-}
-
-#[test]
-fn read_only_job_finds_a_rollback_of_all_values() {
-    let workspace = workspace(
-        r#"stack stack.toml "'data'" "{ read-only = {} }"; $LH --store data put a 1; touch -d yesterday data/a
-        cp -a data image; $LH --store data put a 2; $LH snapshot create backup; rm -r data; mv image data"#,
-    );
-    assert!(workspace.run("$LH snapshot create backup").expect(0).stderr.contains("ids can repeat"));
-    workspace.run("$LH --store new snapshot restore backup").expect_error(2, "name one");
 }

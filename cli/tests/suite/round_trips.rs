@@ -104,9 +104,9 @@ fn first_lock_of_a_store_takes_30_requests() {
 fn put_takes_two_round_trips_and_get_one() {
     let bucket = Bucket::start();
     let start = |arguments: &[&str]| Running::start(bucket.command(arguments));
-    let checks = [ROLE, ATOMIC[0], ATOMIC[1], "GET _leasehold/encoded/origin"];
+    let checks = [ROLE, ATOMIC[0], ATOMIC[1]];
     expect_rounds(&bucket, &[&checks, &["PUT k"]], || start(&["put", "k", "v"])).wait().expect(0);
-    assert_eq!(bucket.proxy.count(), 5);
+    assert_eq!(bucket.proxy.count(), 4);
     let got = expect_rounds(&bucket, &[&["GET k", ATOMIC[0], ATOMIC[1]]], || start(&["get", "k"])).wait();
     assert_eq!((got.expect(0).stdout.trim(), bucket.proxy.count()), ("v", 3));
 }

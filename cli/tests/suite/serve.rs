@@ -284,8 +284,7 @@ fn log_has_a_line_for_each_request_without_secrets() {
     assert_eq!(line(&["GET /photos/_leasehold/composite"]), 1, "{log}");
     // Each client reads two records to find out whether the layer `Atomic` is used.
     assert_eq!(line(&["GET /photos/_cluster/atomic/"]), 4, "{log}");
-    // `put` also reads one that shows an encrypted store.
-    assert_eq!(line(&["status="]), 8, "{log}");
+    assert_eq!(line(&["status="]), 7, "{log}");
     assert!(!log.contains("secret") && !log.to_lowercase().contains("signature"), "{log}");
 }
 

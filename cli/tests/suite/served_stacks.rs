@@ -64,27 +64,6 @@ fn replica_inside_its_primary_is_refused_through_a_server() {
 }
 
 #[test]
-fn rekey_calls_no_key_of_a_server_unused() {
-    let site = Site::new();
-    site.write("key", &"1".repeat(64));
-    std::fs::set_permissions(site.path("key"), PermissionsExt::from_mode(0o600)).unwrap();
-    for store in ["data", "backup"] {
-        let layer = "layer = [{ encrypt = { keys = [{ id = '1', file = 'key' }] } }]";
-        site.write(&format!("{store}.toml"), &format!("store = '{store}'\n{layer}"));
-        site.run(&format!("init {store}.toml")).expect(0);
-    }
-    site.write("tokens.toml", &token("secret", "read-write"));
-    let (_server, address) =
-        site.start("serve store --store backup.toml --listen 127.0.0.1:0 --tokens tokens.toml");
-    let run = |command: &str| site.run_with_token("secret", &format!("--store data.toml {command}"));
-    run("put a 1").expect(0);
-    run(&format!("snapshot create leasehold://{address}")).expect(0);
-    run(&format!("rekey leasehold://{address} --force")).expect_error(2, "may encrypt");
-    run(&format!("rekey leasehold://{address} --trust-server")).expect(0);
-    run("rekey backup.toml").expect(0);
-}
-
-#[test]
 fn snapshot_reuses_no_value_for_which_a_server_lacked_a_layer() {
     let site = Site::new();
     site.write("right.toml", "store = 'data'\nlayer = [{ compress = { codec = 'lz4' } }]");

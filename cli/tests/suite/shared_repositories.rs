@@ -31,27 +31,6 @@ fn partial_clone_prunes_no_snapshot_of_its_original() {
 }
 
 #[test]
-fn deletion_by_name_locks_no_other_store_out() {
-    let workspace = encrypted_repository(
-        "cp -a data staging; $LH detach staging; $LH --store staging snapshot create repo.toml > own
-        cp repo.toml other.toml; rotate other.toml",
-    );
-    for store in ["LEASEHOLD_STORE=staging", "unset LEASEHOLD_STORE;"] {
-        let prune = format!("{store} $LH snapshot prune other.toml $(cut -c1-8 own)");
-        workspace.run(&prune).expect_error(2, "another key");
-    }
-    workspace.run("$LH snapshot create repo.toml").expect(0);
-}
-
-#[test]
-fn repair_with_a_wrong_key_file_keeps_the_catalog() {
-    let workspace =
-        encrypted_repository("rotate repo.toml; $LH snapshot create repo.toml; printf %064d 3 > next");
-    workspace.run("$LH snapshot repair repo.toml").expect_error(2, "does not decrypt");
-    workspace.run("printf %064d 2 > next; $LH snapshot create repo.toml").expect(0);
-}
-
-#[test]
 fn prune_works_after_the_loss_of_its_first_key() {
     let workspace = encrypted_repository(
         "cp repo.toml lost.toml; rotate lost.toml; $LH snapshot create lost.toml > own
@@ -83,15 +62,6 @@ fn clone_prunes_no_snapshot_of_another_namespace() {
 }
 
 #[test]
-fn clone_without_snapshots_changes_no_key_by_a_deletion() {
-    let workspace =
-        encrypted_repository("$LH snapshot create repo.toml > last; cp -a data clone; rotate repo.toml");
-    workspace
-        .run("$LH --store clone snapshot prune repo.toml $(cut -c1-8 last)")
-        .expect_error(2, "another key");
-}
-
-#[test]
 fn restore_names_a_missing_layer_of_the_repository() {
     let workspace = workspace(
         r#"stack stack.toml "'data'"; stack repo.toml "'backup'" "$lz4"
@@ -101,29 +71,13 @@ fn restore_names_a_missing_layer_of_the_repository() {
 }
 
 #[test]
-fn rekey_refuses_the_repositories_of_other_namespaces() {
-    let workspace = workspace(&format!(
-        r#"stack stack.toml "'data'"; stack repo.toml "'backup'" "$secret, $app"; stack all.toml "'backup'" "$secret"
-        {ROTATE}; rotate all.toml; $LH put a 1; $LH snapshot create repo.toml"#
-    ));
-    workspace.run("$LH --store all.toml rekey --unused-key").expect_error(2, "the namespace \"app\"");
-    workspace.run("$LH snapshot create repo.toml; $LH --store all.toml rekey --unused-key --force").expect(0);
-}
-
-#[test]
 fn rekey_finds_an_old_key_under_another_id() {
     let workspace = workspace(&format!(
         r#"stack stack.toml "'data'" "$secret"; sed 's/data/backup/; s/"1"/"same"/' stack.toml > repo.toml
         $LH put a 1; $LH snapshot create repo.toml; {ROTATE}; rotate stack.toml"#
     ));
-    assert!(
-        workspace
-            .run("$LH rekey --unused-key repo.toml")
-            .expect(1)
-            .stdout
-            .contains("key \"same\" is needed by")
-    );
-    workspace.run(&format!("{ROTATE}; rotate repo.toml; $LH rekey --unused-key repo.toml")).expect(0);
+    assert!(workspace.run("$LH rekey repo.toml").expect(1).stdout.contains("key \"same\" is needed by"));
+    workspace.run(&format!("{ROTATE}; rotate repo.toml; $LH rekey repo.toml")).expect(0);
 }
 
 #[test]
@@ -144,53 +98,6 @@ fn staging_in_any_state_prunes_no_snapshot_of_production() {
         workspace.run("$LH --store staging.toml snapshot prune backup --keep 1");
         assert_eq!(workspace.run("$LH snapshot list backup --json").stdout.lines().count(), 2, "{staging}");
     }
-}
-
-#[test]
-fn wrong_new_key_is_found_behind_many_old_values() {
-    let workspace = workspace(&format!(
-        r#"stack stack.toml "'data'" "$secret"; stack repo.toml "'backup'" "$secret"; {ROTATE}
-        mkdir files; (cd files; touch $(seq 40)); $LH import files; $LH snapshot create repo.toml
-        rotate stack.toml; rotate repo.toml; cp -p next other; printf %064d 3 > other
-        sed s/next/other/ stack.toml > host.toml; sed s/next/other/ repo.toml > job.toml"#
-    ));
-    workspace.run("$LH maintain").expect_error(2, "no program has written with the key");
-    workspace.run("$LH put y 1; $LH put z 1; $LH maintain").expect(0);
-    workspace.run("$LH --store host.toml put z 2").expect_error(2, "does not decrypt");
-    workspace.run("$LH snapshot create job.toml").expect_error(2, "other bytes");
-    workspace.run("$LH snapshot create repo.toml").expect(0);
-}
-
-#[test]
-fn rekey_that_reads_no_value_retires_no_key() {
-    let workspace = workspace(&format!(
-        r#"stack stack.toml "'data'" "$app, $secret"; stack swapped.toml "'data'" "$secret, $app"
-        {ROTATE}; rotate swapped.toml; $LH put a 1"#
-    ));
-    workspace.run("$LH --store swapped.toml rekey --unused-key").expect(4);
-    workspace.run("$LH put a 2").expect(0);
-}
-
-#[test]
-fn verify_with_another_key_leaves_the_catalog() {
-    let workspace = encrypted_repository("cp repo.toml other.toml; rotate other.toml");
-    workspace
-        .run("$LH --store backup del -r _snapshots/data/ --force; $LH snapshot verify other.toml")
-        .expect(4);
-    assert!(!workspace.run("$LH snapshot list repo.toml").stderr.contains("missing"));
-}
-
-#[test]
-fn outdated_repository_chooses_no_snapshot() {
-    let workspace = workspace(
-        r#"stack stack.toml "'data'"; stack repo.toml "{ home = 'backup', copies = ['offsite'] }"; $LH init repo.toml
-        save() { $LH put $1 1; $LH snapshot create repo.toml; $LH maintain repo.toml; }
-        save a; cp -a backup monday; save b; rm -r backup; mv monday backup"#,
-    );
-    assert!(
-        workspace.run("$LH snapshot list repo.toml").expect(0).stderr.contains("can lack later snapshots")
-    );
-    workspace.run("$LH --store new snapshot restore repo.toml").expect(2);
 }
 
 #[test]

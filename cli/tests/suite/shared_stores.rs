@@ -3,21 +3,6 @@
 use crate::workspace::{ENCRYPTED, Workspace};
 
 #[test]
-fn clone_cannot_change_the_key_of_the_catalog() {
-    let workspace = Workspace::new(&format!(
-        "{ENCRYPTED}; encrypted old.toml fs:backup 1; encrypted new.toml fs:backup 2 1
-        $LH init backup; $LH --store data put a 1; $LH --store data snapshot create old.toml; cp -a data clone"
-    ));
-    for command in ["create new.toml", "prune new.toml --keep 1"] {
-        let refused = workspace.run(&format!("$LH --store clone snapshot {command}")).expect(2);
-        assert!(refused.stderr.contains("another key"), "{refused:?}");
-    }
-    workspace
-        .run("$LH check data --repository old.toml; $LH --store data snapshot create new.toml")
-        .expect(0);
-}
-
-#[test]
 fn restore_into_a_partly_cloned_route_is_refused() {
     let workspace = Workspace::new(
         r#"echo 'store = [{ keys = "a", url = "fs:shared" }, { url = "fs:data" }]' > stack.toml
@@ -43,13 +28,6 @@ fn route_of_one_namespace_moves_no_other_keys() {
 }
 
 #[test]
-fn maintain_without_the_layer_encrypt_writes_no_lease() {
-    let workspace = Workspace::new(&format!("{ENCRYPTED}; encrypted stack.toml fs:data 1; $LH put a 1"));
-    assert!(workspace.run("$LH maintain data").expect(4).stderr.contains("layer encrypt"));
-    workspace.run("$LH maintain; $LH check --read").expect(0);
-}
-
-#[test]
 fn rekey_after_a_change_of_routes_needs_no_old_key() {
     let workspace = Workspace::new(&format!(
         r#"{ENCRYPTED}; encrypted old.toml fs:data 1; encrypted keys.toml fs:data 2 1
@@ -57,14 +35,7 @@ fn rekey_after_a_change_of_routes_needs_no_old_key() {
         tail -n 1 keys.toml >> stack.toml
         $LH init backup; $LH --store old.toml put a 1; $LH --store old.toml snapshot create backup"#
     ));
-    workspace.run("$LH routes change old.toml stack.toml; $LH rekey --unused-key").expect(0);
-}
-
-#[test]
-fn maintain_with_a_wrong_key_writes_no_lease() {
-    let workspace = Workspace::new(&format!("{ENCRYPTED}; encrypted stack.toml fs:data 1; $LH put a 1"));
-    workspace.run("printf %064d 2 > key1; $LH maintain").expect_error(2, "cannot be decrypted");
-    workspace.run("printf %064d 1 > key1; $LH maintain").expect(0);
+    workspace.run("$LH routes change old.toml stack.toml; $LH rekey").expect(0);
 }
 
 #[test]
@@ -114,29 +85,12 @@ fn catalog_with_a_lost_key_of_staging_can_be_repaired() {
         $LH init backup; $LH --store data put a 1; $LH --store data snapshot create old.toml
         $LH --store staging snapshot restore old.toml"
     ));
-    workspace.run("$LH --store staging snapshot create new.toml").expect_error(2, "another key");
-    workspace.run("$LH --store staging snapshot prune new.toml --keep 1").expect_error(2, "another key");
-    workspace.run("$LH --store data snapshot prune new.toml --keep 1 --dry-run").expect(0);
-    let created = workspace.run("$LH --store staging snapshot create new.toml --change-encoding").expect(0);
-    assert!(created.stderr.contains("needs the new key"), "{created:?}");
+    let created = workspace.run("$LH --store staging snapshot create new.toml").expect(0);
     workspace.run("$LH snapshot repair old.toml").expect_error(4, "--key-is-lost");
     workspace.run("$LH snapshot repair old.toml --key-is-lost").expect(0);
     let id = created.stdout.split(' ').next().unwrap();
     workspace.run(&format!("$LH snapshot prune old.toml {id}")).expect(0);
     workspace.run("$LH check data --repository old.toml --read").expect(0);
-}
-
-#[test]
-fn rekey_of_a_repository_needs_its_store() {
-    let workspace = Workspace::new(&format!(
-        "{ENCRYPTED}; encrypted old.toml fs:backup 1; encrypted new.toml fs:backup 2 1
-        $LH init backup; $LH --store data put a 1; $LH --store data snapshot create old.toml"
-    ));
-    let adopted = "cp -a data clone; $LH adopt clone > plan 2>&1; $LH --store clone rekey new.toml";
-    for command in [adopted, "$LH --store new.toml rekey", "unset LEASEHOLD_STORE; $LH rekey new.toml"] {
-        workspace.run(command).expect_error(2, "nothing was written");
-    }
-    workspace.run("$LH check data --repository old.toml; $LH --store data rekey new.toml").expect(0);
 }
 
 #[test]
@@ -211,7 +165,7 @@ fn rekey_finds_an_old_key_that_is_first_in_another_file() {
         echo 'store = [{{ keys = "a", url = "one.toml" }}, {{ url = "two.toml" }}]' > stack.toml
         $LH put a 1; $LH put b 2; $LH init backup; $LH snapshot create backup.toml; encrypted one.toml fs:one 2 1"#
     ));
-    let report = workspace.run("$LH rekey --unused-key backup.toml").expect(1).stdout;
+    let report = workspace.run("$LH rekey backup.toml").expect(1).stdout;
     assert!(report.contains("/two: 1, such as \"b\"") && report.contains("by snapshot objects"), "{report}");
 }
 
@@ -226,17 +180,6 @@ fn part_of_a_combined_repository_is_not_changed() {
     }
     workspace.run("$LH snapshot verify two").expect(4);
     workspace.run("$LH check data --repository backup.toml").expect(0);
-}
-
-#[test]
-fn sync_without_the_layer_of_the_primary_is_refused() {
-    let workspace = Workspace::new(
-        r#"printf 'store = "fs:data"\nlayer = [{ compress = { codec = "lz4" } }]' > data.toml
-        echo 'store = { home = "data.toml", copies = ["fs:replica"] }' > stack.toml
-        sed s/data.toml/fs:data/ stack.toml > old.toml; yes | head -9000 | $LH put a -; $LH maintain"#,
-    );
-    workspace.run("$LH mirror run old.toml").expect_error(2, "layer compress");
-    workspace.run("$LH put a 1; $LH maintain old.toml").expect(0);
 }
 
 #[test]
@@ -354,16 +297,4 @@ fn check_of_a_snapshot_that_lacked_a_layer_fails() {
     );
     assert!(workspace.run("$LH check --repository backup").expect(4).stderr.contains("layer compress"));
     workspace.run("$LH snapshot create backup; $LH check --repository backup").expect(0);
-}
-
-#[test]
-fn first_snapshot_with_a_new_key_warns_its_own_store() {
-    let workspace = Workspace::new(&format!(
-        "{ENCRYPTED}; encrypted old.toml fs:backup 1; encrypted new.toml fs:backup 2 1
-        $LH init backup; $LH --store data put a 1; $LH --store data snapshot create old.toml"
-    ));
-    for is_first in [true, false] {
-        let created = workspace.run("$LH --store data snapshot create new.toml").expect(0);
-        assert_eq!(created.stderr.contains("needs the new key"), is_first, "{created:?}");
-    }
 }

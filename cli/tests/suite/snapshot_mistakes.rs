@@ -34,23 +34,6 @@ fn snapshot_with_a_wrong_key_is_never_chosen_or_counted() {
 }
 
 #[test]
-fn restore_with_a_wrong_key_writes_nothing() {
-    let (store, backup) = (TestStore::new(), TestStore::new());
-    let (right, wrong, backup) = (encrypted(&store, "a"), encrypted(&store, "b"), &*backup.url());
-    store.run(["--config", &right, "put", "key", "saved"]).expect(0);
-    store.run(["--config", &right, "snapshot", "create", backup]).expect(0);
-    store.run(["--config", &right, "put", "key", "newer"]).expect(0);
-    let restore = |stack| store.run(["--config", stack, "snapshot", "restore", backup, "--replace"]);
-    restore(&wrong).expect_error(2, "check the encryption keys");
-    assert_eq!(store.run(["--config", &right, "get", "key"]).expect(0).stdout, "newer");
-    store.run(["--config", &right, "ids", "allocate", "orders", "1"]).expect(0);
-    // One damaged value is no sign of a wrong key.
-    store.run(["put", "key", "damaged"]).expect(0);
-    restore(&right).expect(0);
-    assert_eq!(store.run(["--config", &right, "get", "key"]).expect(0).stdout, "saved");
-}
-
-#[test]
 fn snapshot_without_the_key_does_not_block_a_migration() {
     let (store, backup, new) = (TestStore::new(), TestStore::new(), TestStore::new());
     let (old_stack, new_stack) = (encrypted(&store, "a"), encrypted(&new, "b"));

@@ -6,36 +6,12 @@ use crate::{
 };
 
 #[test]
-fn update_without_a_layer_changes_nothing() {
-    for layer in ["$secret", "$lz4", "{ verify = {} }"] {
-        let workspace = workspace(&format!(
-            r#"stack stack.toml "'data'" "{layer}"; yes | head -9000 > value; $LH put a @value"#
-        ));
-        workspace.run("$LH --store data update a -- head -c 20").expect_error(2, "through the layer");
-        assert!(workspace.run("$LH --store data get a > stored").expect(0).stderr.contains("has stored it"));
-        assert_eq!(workspace.run("$LH get a | cmp - value").expect(0).stderr, "");
-    }
-}
-
-#[test]
-fn repair_of_a_plain_value_encodes_nothing_twice() {
-    let workspace = workspace(
-        r#"stack stack.toml "'data'" "$secret, $lz4"; stack job.toml "'data'" "$lz4"
-        yes | head -9000 > value; $LH --store job.toml put a @value; $LH --store data get a > stored"#,
-    );
-    workspace.run("$LH put a @stored --force").expect_error(2, "without the layer compress");
-    workspace.run("$LH --store job.toml get a > read; $LH put a @read; $LH get a | cmp - value").expect(0);
-    workspace.run("$LH put b @stored; $LH get b | cmp - stored").expect(0);
-}
-
-#[test]
 fn migration_finds_encryption_inside_of_checksums() {
     let workspace = workspace(
         r#"stack stack.toml "'data'" "{ verify = {} }, $secret"; $LH put a 1
-        stack secret.toml "'new'" "$secret"; stack small.toml "'new'" "$lz4""#,
+        stack secret.toml "'new'" "$secret""#,
     );
     workspace.run("$LH migrate data secret.toml --offline").expect_error(2, "a second time");
-    assert!(workspace.run("$LH migrate data small.toml --offline").expect(0).stderr.contains("layer verify"));
 }
 
 #[test]
@@ -53,7 +29,7 @@ fn rekey_refuses_one_key_with_two_ids() {
     let workspace = Workspace::new(&format!(
         "{ENCRYPTED}; encrypted stack.toml data 1; $LH put a 1; encrypted stack.toml data 2 1; cp key1 key2"
     ));
-    workspace.run("$LH rekey --unused-key").expect_error(2, "the same bytes");
+    workspace.run("$LH rekey").expect_error(2, "the same bytes");
 }
 
 #[test]
@@ -107,15 +83,6 @@ fn job_without_the_key_saves_no_part_of_a_store() {
 }
 
 #[test]
-fn change_of_routes_warns_of_undecoded_values() {
-    let workspace = workspace(
-        r#"stack stack.toml "'data'" "$lz4"; yes | head -9000 > value; $LH put a @value
-        stack route.toml "[{ keys = 'a', url = 'new' }, { url = 'data' }]""#,
-    );
-    assert!(workspace.run("$LH routes change data route.toml").expect(0).stderr.contains("layer compress"));
-}
-
-#[test]
 fn last_value_of_many_is_not_compressed_twice() {
     let workspace = workspace(
         r#"stack stack.toml "'fs:data?durable=false'" "$lz4"; stack new.toml "'new'" "$lz4"
@@ -144,11 +111,6 @@ fn atomic_without_compress_wraps_no_stored_form() {
         r#"atomic='{ atomic = {} }'; stack stack.toml "'data'" "$lz4, $atomic"; stack job.toml "'data'" "$atomic"
         yes | head -9000 > value; $LH put a @value; $LH --store job.toml snapshot create backup"#,
     );
-    for read in ["--if-exists", "--get"] {
-        workspace
-            .run(&format!("$LH --store job.toml transact {read} a --put b 1"))
-            .expect_error(2, "layer compress");
-    }
     workspace.run("$LH get a | cmp - value; rm -r data").expect(0);
     workspace.run("$LH --store job.toml snapshot restore backup").expect_error(2, "without atomic");
     workspace.run("$LH --store data snapshot restore backup; $LH get a | cmp - value").expect(0);

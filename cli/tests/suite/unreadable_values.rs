@@ -5,26 +5,6 @@ use crate::second_generation::workspace;
 const TIERED: &str = "{ hot = 'hot', cold = 'cold', min-idle = '0s', min-bytes = '1KiB' }";
 
 #[test]
-fn restore_replaces_no_last_intact_copy_in_a_replica() {
-    let copy_back =
-        "sed 's/{ home.*/\"replica\"/' stack.toml > alone.toml; $LH --store alone.toml get a | $LH put a -";
-    for (home, layers, damage, repair) in [
-        ("tiers.toml", "", "rm -r cold/a%", "$LH mirror verify --heal"),
-        ("data", "$secret", "truncate -s 500 data/a", copy_back),
-    ] {
-        let workspace = workspace(&format!(
-            r#"stack tiers.toml "{TIERED}"; stack stack.toml "{{ home = '{home}', copies = ['replica'] }}" "{layers}"
-            $LH put a old; $LH snapshot create backup; seq 1000 > new; $LH put a @new; $LH maintain; {damage}"#
-        ));
-        let advice = workspace.run("$LH snapshot restore backup").expect(1).stderr;
-        assert!(advice.contains("\"a\" cannot be read") && advice.contains("mirror"), "{advice}");
-        assert!(workspace.run("$LH snapshot restore backup --replace").expect(2).stderr.contains("--heal"));
-        workspace.run(&format!("{repair} && $LH get a | cmp - new")).expect(0);
-        workspace.run("$LH snapshot restore backup --replace").expect(0);
-    }
-}
-
-#[test]
 fn restore_replaces_a_value_that_is_damaged_everywhere() {
     let workspace = workspace(
         r#"stack stack.toml "{ home = 'data', copies = ['replica'] }" "$secret"
@@ -55,19 +35,4 @@ fn locks_work_without_the_cold_store() {
         TIERED.replace("1KiB", "1B")
     ));
     workspace.run("$LH tier recover --cold-is-lost && $LH lock a -- true").expect(0);
-}
-
-#[test]
-fn migration_with_a_missing_key_does_not_start() {
-    let workspace = workspace(
-        r#"stack old.toml "'data'" "$secret"; stack new.toml "'new'" "$secret"; (umask 077; printf %064d 2 > next)
-        sed 's/keys = \[/&{ id = "2", file = "next" }, /' old.toml > stack.toml
-        $LH --store old.toml put a 1; $LH put b 1"#,
-    );
-    for flag in ["--dry-run", ""] {
-        workspace
-            .run(&format!("$LH migrate old.toml new.toml --offline {flag}"))
-            .expect_error(4, "key \"2\"");
-    }
-    workspace.run("$LH put b 2").expect(0);
 }

@@ -3,24 +3,6 @@
 use crate::second_generation::workspace;
 
 #[test]
-fn older_files_over_a_store_keep_its_last_snapshot() {
-    for option in ["", "--full", "--resume"] {
-        // The image has no identity, so that of the store remains.
-        let workspace = workspace(
-            r#"stack stack.toml "'data'"; $LH put a old; cp -al data image
-            $LH put a new; $LH snapshot create backup | cut -c1-16 > last; cp -alf image/* data"#,
-        );
-        for _ in 0..2 {
-            workspace.run(&format!("$LH snapshot create backup {option} 2>&1 | grep 'is older'")).expect(0);
-            workspace.run("$LH check --repository backup 2>&1 | grep 'problem: .* gone back'").expect(0);
-            workspace.run("$LH snapshot prune backup --keep 1").expect(0);
-        }
-        workspace.run("$LH adopt && $LH snapshot create backup && $LH check --repository backup").expect(0);
-        workspace.run("$LH snapshot restore backup $(cat last) --replace && $LH get a | grep new").expect(0);
-    }
-}
-
-#[test]
 fn restore_after_a_lost_hot_store_keeps_the_later_values() {
     for layers in ["", "$secret"] {
         let workspace = workspace(&format!(

@@ -18,7 +18,7 @@ use std::ops::Range;
 use leasehold_core::{Bytes, Error, ErrorKind, Object, Result, Store};
 use serde::{Deserialize, Serialize};
 
-pub use export::{count_appended, export, is_empty_archive};
+pub use export::{export, is_empty_archive};
 pub use groups::EarlyOffsets;
 pub use import::{Import, ImportStart};
 
@@ -30,7 +30,6 @@ use crate::{
     root::Root,
     segment::{MAX_SEGMENT_BYTES, decode_end, segment_offsets},
     settings::{LOGS, LOST_SETTINGS_ADVICE, SETTINGS, Settings, State, check_name},
-    slot::Slot,
     wire::{FORMAT, damaged},
 };
 
@@ -106,23 +105,13 @@ pub struct SegmentName {
     offsets: Range<u64>,
 }
 
-/// Returns the slot and the offset at which the segments of a partition end, by its stored `root`.
+/// Returns the first slot of a partition that is not compacted, by its stored `root`.
 ///
 /// # Errors
 /// [`Corrupt`](leasehold_core::ErrorKind::Corrupt) if it is not a root.
 #[doc(hidden)]
-pub fn compacted_end(root: &[u8]) -> Result<(u64, u64)> {
-    Root::decode(root).map(|root| (root.floor.slot, root.floor.offset))
-}
-
-/// Returns `true` if the stored `slot` has the place after the segments of the stored `root`, but
-/// was written after other slots.
-#[doc(hidden)]
-pub fn follows_other_slots(root: &[u8], slot: &Bytes) -> bool {
-    let (Ok(Root { floor, .. }), Ok(Some(slot))) = (Root::decode(root), Slot::decode(slot)) else {
-        return false;
-    };
-    slot.number == floor.slot && !slot.follows(floor)
+pub fn first_slot(root: &[u8]) -> Result<u64> {
+    Root::decode(root).map(|root| root.floor.slot)
 }
 
 impl SegmentName {

@@ -6,7 +6,6 @@ mod cut;
 mod delete;
 mod delete_group;
 mod generations;
-mod layers;
 mod maintain;
 mod move_group;
 mod resize;

@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use leasehold_core::{Error, Result, safety::Encoding};
+use leasehold_core::{Error, Result};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -44,9 +44,6 @@ pub(crate) struct Settings {
     /// The stores that have the segments, unless that is the store of the log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) blocks: Option<Layout>,
-    /// The layers through which programs use the log, or `None` until a writer has recorded them.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) layers: Option<Encoding>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -116,21 +116,6 @@ impl Encoding {
         self.count(frame) > other.count(frame)
     }
 
-    /// Returns `true` if `other` may not decode what the layer of `frame` writes in this encoding.
-    #[doc(hidden)]
-    pub fn adds_to(self, other: Self, frame: Frame) -> bool {
-        self.exceeds(other, frame) || frame == Frame::Compress && self.rearranges(other)
-    }
-
-    /// Returns `true` if both have `Compress` and the same other layers, but at other places.
-    ///
-    /// That layer passes small values on, so each can still read the records of the other one.
-    #[doc(hidden)]
-    pub fn rearranges(self, other: Self) -> bool {
-        let counts = |it: Self| Self { arrangement: 0, ..it.without_keys() };
-        self.compress > 0 && counts(self) == counts(other) && self.arrangement != other.arrangement
-    }
-
     /// Returns `true` if this encoding may decode a value that `other` returns with `frame`.
     ///
     /// That needs a further layer, or the same layer at another place.

@@ -75,6 +75,17 @@ impl Frame {
         contents.filter_map(Self::of)
     }
 
+    /// Returns the frame that the layers of `store` have left on the value of `key`.
+    ///
+    /// Returns `None` if the value has none, or does not exist.
+    ///
+    /// # Errors
+    /// The error of the store.
+    pub async fn read(store: &Store, key: &str) -> Result<Option<Self>> {
+        let Some(start) = store.get(key).range(0..Self::START_BYTES).await? else { return Ok(None) };
+        Ok(Self::of(&start.bytes().await?))
+    }
+
     /// Returns the frame of a value, and its unchanged content.
     ///
     /// # Errors
@@ -137,11 +148,7 @@ impl Frame {
     /// The error of the store.
     #[doc(hidden)]
     pub async fn is_foreign(store: &Store, key: &str) -> Result<bool> {
-        let read = async {
-            let Some(object) = store.get(key).range(0..Self::START_BYTES).await? else { return Ok(None) };
-            object.bytes().await.map(|start| Self::of(&start))
-        };
-        match read.await {
+        match Self::read(store, key).await {
             Err(error) if error.kind() == ErrorKind::Corrupt || MissingKey::of(&error).is_some() => Ok(true),
             frame => Ok(frame?.is_some_and(Self::changes_records)),
         }

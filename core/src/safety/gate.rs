@@ -182,15 +182,6 @@ impl Gate {
         last_write(&Records::find(target).await?, &format!("contested/{prefix}")).await
     }
 
-    /// Returns the time of the last checkpoint in `target`, or `None` if it has no guard.
-    ///
-    /// # Errors
-    /// The error of the store.
-    #[doc(hidden)]
-    pub async fn last_checkpoint(target: &Store) -> Result<Option<SystemTime>> {
-        last_write(&Records::find(target).await?, "gates/").await
-    }
-
     async fn check(&mut self) -> Result<Standing> {
         let standing = self.pair.check(self.options.dry_run).await?;
         (self.is_new, self.is_contested) = (standing.seen.is_none(), standing.is_contested);

@@ -18,8 +18,6 @@ pub enum Refusal {
     Foreign,
     /// Values would move into a store that ends with its process.
     Volatile,
-    /// The encryption key was replaced, so the process has outdated settings.
-    RetiredKey,
 }
 
 impl Refusal {

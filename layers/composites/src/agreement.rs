@@ -8,7 +8,6 @@
 mod change;
 mod clone_id;
 mod creation;
-mod layers;
 mod overlap;
 mod record;
 #[cfg(test)]
@@ -19,7 +18,7 @@ use std::future::ready;
 use futures_util::stream::{Stream, TryStreamExt};
 use leasehold_core::{
     Error, ErrorKind, Key, ListOptions, Result, Store,
-    safety::{Gate, Kind, Membership, Phase, PutHook, Role, find_record},
+    safety::{Gate, Kind, Membership, Phase, Role, find_record},
 };
 
 use crate::{
@@ -27,14 +26,12 @@ use crate::{
     reserved_keys::{FOLDER, ReservedKeys},
 };
 use creation::Creation;
-use layers::Markers;
 use record::{locate, replaced};
 
 pub(crate) use change::{MemberChange, begin_alone, release, settle};
 pub use clone_id::{check_clone_ids, renew_clone_id};
-pub(crate) use layers::{MAX_SAMPLED_VALUES, UsedLayers};
-pub use layers::{check_further_layers, check_layers, check_needed_layers};
 pub(crate) use overlap::{inner_store, refuse_inner_store};
+pub use record::check_layers;
 pub(crate) use record::{Member, Record, find, raise_format};
 
 /// Returns `true` if a combined store would hide a key of the underlying store at an index.
@@ -169,11 +166,6 @@ impl Found {
         self.refuse_replaced_route(members, settings)?;
         self.fail_foreign_copies(members);
         let known = self.check(members, settings)?;
-        let layers = members.iter().zip(&self.records).filter_map(|(member, record)| {
-            Some(UsedLayers::of_program(member.store, &member.role, record.as_ref()?.layers))
-        });
-        let layers = Vec::from_iter(layers);
-        UsedLayers::check_none_is_missing(&layers, MAX_SAMPLED_VALUES).await?;
         let is_new = known.as_ref().is_none_or(|known| known.phase == Phase::New);
         let is_incomplete = is_new || (0..members.len()).any(|index| self.lacks_record(index));
         let known = match known {
@@ -201,10 +193,7 @@ impl Found {
             None => member.store.clone(),
             Some(_) => check_later(member, first, known.clone(), self.reserved.depth()),
         });
-        let stores = match Markers::of(&layers) {
-            Some(markers) => stores.map(|store| markers.clone().add_to(&store)).collect(),
-            None => stores.collect(),
-        };
+        let stores = stores.collect();
         Ok((self.reserved, stores))
     }
 

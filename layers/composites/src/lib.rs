@@ -39,9 +39,7 @@ mod store_content;
 mod tiered;
 mod watch_all;
 
-pub use agreement::{
-    check_clone_ids, check_further_layers, check_layers, check_needed_layers, is_member, renew_clone_id,
-};
+pub use agreement::{check_clone_ids, check_layers, is_member, renew_clone_id};
 pub use anywhere::{GeoConflict, GeoValue};
 pub use deferred::Deferred;
 pub use detach::{check_detach, detach};

@@ -11,7 +11,6 @@ mod run;
 mod table;
 #[cfg(test)]
 mod tests;
-mod used_stores;
 mod wait;
 
 use std::{ops::Range, sync::Arc, time::Duration};

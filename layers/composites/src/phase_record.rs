@@ -4,7 +4,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use leasehold_core::{
     Change, Error, ErrorKind, GetResult, Key, Result, Store, Version,
-    safety::{Encoding, FOLDER, Membership, Phase, Role},
+    safety::{FOLDER, Membership, Phase, Role},
 };
 use parking_lot::Mutex;
 
@@ -20,8 +20,6 @@ pub(crate) struct PhaseRecord {
     pub(crate) id: String,
     /// The part of the store in the combined store.
     pub(crate) role: Role,
-    /// The layers with which the store received that role, if they were recorded.
-    pub(crate) layers: Option<Encoding>,
     last: Mutex<(Version, Phase)>,
 }
 
@@ -45,14 +43,7 @@ impl PhaseRecord {
         let version = object.version().clone();
         let record: Record = object.json().await?;
         let last = Mutex::new((version, record.phase));
-        Ok(Some(Self {
-            store: store.clone(),
-            key,
-            id: record.id,
-            role: record.role,
-            layers: record.layers,
-            last,
-        }))
+        Ok(Some(Self { store: store.clone(), key, id: record.id, role: record.role, last }))
     }
 
     /// Returns the phase that was read last.

@@ -302,15 +302,6 @@ impl TieredStore {
         self.tiers.gates().check_age().await.map(drop)
     }
 
-    /// Makes the existing backups of the parts of a hot store recognisable as old, as a run does.
-    ///
-    /// # Errors
-    /// Those of [`check_age`](Self::check_age), also for a clone that was not adopted.
-    #[doc(hidden)]
-    pub async fn checkpoint_parts(&self) -> Result<()> {
-        self.tiers.gates().checkpoint_parts().await
-    }
-
     /// Makes a clone of the hot store the original, as after a move to another disk.
     ///
     /// Runs refuse the previous original afterwards. With `accepts_older`, the hot store can be

@@ -135,12 +135,6 @@ impl Catalog {
         true
     }
 
-    /// Records that the store has gone back behind the snapshot `id`, so that prunes keep it.
-    pub(crate) fn set_undone(&mut self, id: &str) -> bool {
-        let origin = self.snapshots.iter_mut().find(|it| it.id == id).and_then(|it| it.origin.as_mut());
-        origin.is_some_and(|origin| !std::mem::replace(&mut origin.is_undone, true))
-    }
-
     /// Lets the next prune delete the objects of a snapshot that was deleted while it was created.
     pub(crate) fn abandon(&mut self, id: &str) -> bool {
         let is_forgotten = !self.knows(id);

@@ -4,7 +4,7 @@ use std::{future::IntoFuture, sync::Arc};
 
 use leasehold_core::{
     BoxFuture, Error, ErrorKind, OmittedNames, Result, Store,
-    safety::{Encoding, Identity, Refusal},
+    safety::{Encoding, Identity},
 };
 use leasehold_log::Opener;
 use tokio::sync::Semaphore;
@@ -17,8 +17,6 @@ use crate::{
     groups::MAX_CONCURRENT_VALUES,
     index::{INDEXES, deleted_while_created},
     origin::{Encodings, Origin, RecordedLayers, read_id, read_recovery},
-    rollback::find_undone,
-    sharing::check_may_create,
     source::{Reopen, check_source, has_changed, if_readable},
     verify::{find_damaged, find_damaged_in_sample, find_missing, record_damage},
     writer::SnapshotWriter,
@@ -78,7 +76,6 @@ pub struct CreateSnapshot {
     key_prefix: Option<String>,
     resumes: bool,
     is_full: bool,
-    changes_encoding: bool,
     allows_incomplete: bool,
     is_copy: bool,
     omitted: Option<OmittedNames>,
@@ -97,7 +94,6 @@ impl CreateSnapshot {
             key_prefix: None,
             resumes: false,
             is_full: false,
-            changes_encoding: false,
             allows_incomplete: false,
             is_copy: false,
             omitted: None,
@@ -140,11 +136,10 @@ impl CreateSnapshot {
         self
     }
 
-    /// Lets a store without snapshots in the repository use another key or further layers for it.
+    /// Has no effect, because each snapshot can use another key or further layers.
     ///
-    /// The other stores then need these, too, because all share the list of snapshots.
-    pub fn change_encoding(mut self) -> Self {
-        self.changes_encoding = true;
+    /// All stores of the repository then need these, because they share the list of snapshots.
+    pub fn change_encoding(self) -> Self {
         self
     }
 
@@ -212,8 +207,6 @@ impl CreateSnapshot {
             repository: self.repository.clone(),
             id: unfinished.id.clone(),
             trust: base.map_or(Trust::Content, |base| Trust::between(base, &unfinished)),
-            counts_messages: unfinished.source_id().is_none(),
-            has_earlier_time: false.into(),
             layers: RecordedLayers::read(&self.source).await?.encoding,
             omitted: OmittedNames::default(),
             progress: self.progress.clone(),
@@ -258,17 +251,7 @@ impl CreateSnapshot {
             Err(error) if error.kind() == ErrorKind::Corrupt => snapshot.missing.is_truncated = true,
             Err(error) => return Err(error),
         }
-        // The writer has compared the times already, which saves a read of both indexes.
-        let is_compared = writer.trust == Trust::Version && !self.resumes;
-        if is_compared && !writer.has_earlier_time.into_inner() {
-            return self.finish(&snapshot, None).await;
-        }
-        // A resumed snapshot has older values than those that were created during its interruption.
-        let earlier = Vec::from_iter(
-            catalog.snapshots.iter().filter(|it| !self.resumes || it.started <= snapshot.started),
-        );
-        let undone = Box::pin(find_undone(&self.repository, &earlier, &snapshot)).await?;
-        self.finish(&snapshot, undone).await
+        self.finish(&snapshot).await
     }
 
     /// Returns `base`, unless its data is known or found to be damaged.
@@ -293,9 +276,6 @@ impl CreateSnapshot {
             origin: None,
         };
         let mut catalog = Catalog::read(repository).await?;
-        if !self.changes_encoding {
-            Box::pin(check_may_create(&catalog, repository, &self.source, &new.source)).await?;
-        }
         let mut resumable = catalog.unfinished.clone();
         resumable.retain(|old| self.resumes && old.source == new.source);
         if resumable.is_empty() {
@@ -353,8 +333,6 @@ impl CreateSnapshot {
     async fn origin<'a>(&self, seen: impl Fn(&str) -> Option<&'a Origin> + Sync) -> Result<Origin> {
         Box::pin(check_source(&self.source)).await?;
         match Box::pin(Origin::advance(&self.source, seen)).await {
-            // Without an identity, the snapshots of an older state would replace the later ones.
-            Err(error) if Refusal::of(&error) == Some(Refusal::RetiredKey) => Err(error),
             // A store that is read-only, full or partly down needs its snapshot most.
             Err(_) => Ok(Origin {
                 is_copy: Identity::is_clone(&self.source).await.unwrap_or(false),
@@ -365,12 +343,9 @@ impl CreateSnapshot {
         }
     }
 
-    async fn finish(&self, snapshot: &Snapshot, undone: Option<&str>) -> Result<Snapshot> {
+    async fn finish(&self, snapshot: &Snapshot) -> Result<Snapshot> {
         let id = &snapshot.id;
-        let finish = |catalog: &mut Catalog| {
-            let is_marked = undone.is_some_and(|undone| catalog.set_undone(undone));
-            Ok(catalog.finish(snapshot) || catalog.abandon(id) || is_marked)
-        };
+        let finish = |catalog: &mut Catalog| Ok(catalog.finish(snapshot) || catalog.abandon(id));
         let Some(snapshot) = Catalog::change(&self.repository, finish).await?.find(id).cloned() else {
             return Err(deleted_while_created(id));
         };

@@ -78,18 +78,9 @@ async fn share_a_write(store: &Store, old: &Snapshot, new: &Snapshot) -> Result<
         let has_other_time = old.stamp.zip(new.stamp).is_some_and(|(old, new)| old != new);
         old.version == new.version && old.crc64 == new.crc64 && !has_other_time
     };
-    any_common_key(store, old, new, is_same).await
-}
-
-/// Returns `true` if the two values of any key pass `test`. An unreadable index ends the search.
-pub(crate) async fn any_common_key(
-    store: &Store,
-    old: &Snapshot,
-    new: &Snapshot,
-    test: fn(&SavedValue, &SavedValue) -> bool,
-) -> Result<bool> {
     let pairs = pair_lists(read_index(store, old), read_index(store, new));
-    match pairs.try_any(|(old, new)| ready(old.zip(new).is_some_and(|(old, new)| test(&old, &new)))).await {
+    match pairs.try_any(|(old, new)| ready(old.zip(new).is_some_and(|(old, new)| is_same(&old, &new)))).await
+    {
         Err(error) if error.kind() == ErrorKind::Corrupt || MissingKey::of(&error).is_some() => Ok(false),
         result => result,
     }

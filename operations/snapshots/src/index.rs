@@ -3,11 +3,15 @@
 //! It consists of numbered parts. The data of a value is stored before the part that refers to it,
 //! so each part is complete. An interrupted snapshot continues after the last part.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, SystemTime},
+};
 
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use leasehold_core::{
-    Attributes, Error, ErrorKind, HasKey, Json, Key, Result, Store, Version, safety::Frame, versioned,
+    Attributes, Error, ErrorKind, HasKey, Json, Key, Metadata, Result, Store, Version, safety::Frame,
+    versioned,
 };
 use leasehold_log::backup::is_empty_archive;
 use serde::{Deserialize, Serialize};
@@ -57,12 +61,14 @@ pub(crate) struct SavedValue {
     /// The frame that the content has. Previews have not recorded it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) frame: Option<Frame>,
-    /// The [time of the write](crate::rollback::write_time). Previews have not recorded it.
+    /// The [time of the write](write_time). Previews have not recorded it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) modified: Option<u64>,
-    /// The number of messages that a log has received, in a snapshot without an identity.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) appended: Option<u64>,
+}
+
+/// Returns the time of a value in microseconds since 1970, on the clock of its store.
+pub(crate) fn write_time(listed: &Metadata) -> Option<u64> {
+    listed.modified?.duration_since(SystemTime::UNIX_EPOCH).ok()?.as_micros().try_into().ok()
 }
 
 /// Removes the attributes with which stores remember something about a value. An ended migration

@@ -26,7 +26,6 @@ mod repository;
 mod restore;
 mod restore_records;
 mod restore_stats;
-mod rollback;
 mod sharing;
 mod snapshot;
 mod source;

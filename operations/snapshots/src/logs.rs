@@ -9,7 +9,7 @@ use futures_util::stream::{StreamExt, TryStreamExt};
 use leasehold_core::{Attributes, Body, BoxStream, Bytes, Key, Result, Store, Version};
 use leasehold_log::{
     Opener,
-    backup::{EarlyOffsets, Import, ImportStart, LogKey, SegmentName, count_appended, export},
+    backup::{EarlyOffsets, Import, ImportStart, LogKey, SegmentName, export},
 };
 
 use crate::{
@@ -35,7 +35,6 @@ pub(crate) fn placeholder(key: Key, version: Version) -> SavedValue {
         stamp: None,
         frame: None,
         modified: None,
-        appended: None,
     }
 }
 
@@ -46,8 +45,6 @@ pub(crate) struct LogArchiver<'a> {
     pub(crate) snapshot: &'a str,
     pub(crate) progress: &'a SnapshotProgress,
     pub(crate) opener: &'a Opener,
-    /// Whether the snapshot needs the end of each log as evidence of a rollback.
-    pub(crate) counts_messages: bool,
     /// The saved segments since the last archive, with the start of the keys of their log.
     pub(crate) segments: Vec<(String, SegmentName)>,
     pub(crate) offsets: EarlyOffsets,
@@ -77,10 +74,6 @@ impl LogArchiver<'_> {
         let size = Arc::new(AtomicU64::new(0));
         let counter = Arc::clone(&size);
         self.offsets.read_beside(self.source, folder).await?;
-        let appended = match self.counts_messages {
-            true => count_appended(self.source, folder, self.opener).await?,
-            false => None,
-        };
         let chunks =
             export(self.source, folder, copied, &self.offsets, self.opener).await?.inspect_ok(move |chunk| {
                 counter.fetch_add(chunk.len() as u64, Ordering::Relaxed);
@@ -89,7 +82,7 @@ impl LogArchiver<'_> {
         let data = format!("{}/{}", self.snapshot, self.repository.environment().random_id());
         self.repository.put(data_key(&data), body).await?;
         let (size, crc64) = (size.load(Ordering::Relaxed), checksum.get());
-        Ok(SavedValue { size, crc64, data, appended, ..settings.clone() })
+        Ok(SavedValue { size, crc64, data, ..settings.clone() })
     }
 }
 

@@ -118,15 +118,6 @@ impl SourceRecord {
         }
     }
 
-    /// Returns `true` if a later snapshot was started in the repository whose `last` one this was.
-    pub(crate) fn has_successor_of(&self, last: &Origin) -> bool {
-        let is_replaced = |stamp| !self.last_stamps.contains(&(last.generation, stamp));
-        // A preview drops the stamps.
-        last.generation < self.generation
-            && !self.last_stamps.is_empty()
-            && last.stamp.is_some_and(is_replaced)
-    }
-
     /// Returns the record with which the history starts, if the source has a new `adoption`.
     ///
     /// Its id is not random, so that an image from before its first snapshot finds the later ones.

@@ -9,9 +9,8 @@ use leasehold_core::{GetResult, Result, Store};
 use crate::{
     Snapshot,
     base::stamp,
-    index::{SavedValue, read_index},
+    index::{SavedValue, read_index, write_time},
     key_kind::is_lock,
-    rollback::{is_lower, write_time},
     source::if_readable,
 };
 
@@ -92,6 +91,11 @@ fn round_up(time: u64) -> u64 {
         0 => time.saturating_add(MICROS_PER_SECOND - 1),
         _ => time,
     }
+}
+
+/// Returns `true` if both numbers are known, and `new` is the lower one.
+fn is_lower(new: Option<u64>, old: Option<u64>) -> bool {
+    new.is_some() && new < old
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use crate::{
     index::{SavedValue, read_index},
     keep_rules::Quotas,
     repair::read_current,
-    sharing::{check_clone_may_prune, check_is_readable},
+    sharing::check_is_readable,
     sweep::sweep,
     verify::{find_damaged, find_missing, with_same_damage},
 };
@@ -328,9 +328,6 @@ impl Prune {
         mut report: PruneReport,
     ) -> Result<PruneReport> {
         let store = &self.repository;
-        if self.source.is_some() {
-            check_clone_may_prune(before, store)?;
-        }
         // A store without snapshots may be a mistyped one, so it receives no records.
         let dry_run = self.is_dry_run || *before == Catalog::default();
         let mut after = before.clone();

@@ -9,7 +9,6 @@ use crate::{
     Snapshot, UnfinishedSnapshot,
     catalog::{CATALOG, Catalog},
     index::{INDEXES, read_part},
-    rollback::{find_forks, find_undone},
     sharing::check_has_layers,
 };
 
@@ -91,35 +90,11 @@ pub(crate) async fn repair(store: &Store, is_dry_run: bool, key_is_lost: bool) -
         _ if is_dry_run => return Ok(found),
         _ => {}
     }
-    let undone = find_rollbacks(store, catalog, &found, &indexes).await?;
     if is_damaged {
         Catalog::replace_damaged(store, is_lost).await?;
     }
-    let recover = |catalog: &mut Catalog| {
-        let is_changed = catalog.recover(&found);
-        Ok(undone.iter().filter(|id| catalog.set_undone(id)).count() > 0 || is_changed)
-    };
-    Catalog::change(store, recover).await?;
+    Catalog::change(store, |catalog| Ok(catalog.recover(&found))).await?;
     Ok(found)
-}
-
-/// Returns the ids of the snapshots before a rollback. No index has that mark.
-async fn find_rollbacks(
-    store: &Store,
-    mut catalog: Catalog,
-    found: &[Snapshot],
-    last_parts: &BTreeMap<String, Entry>,
-) -> Result<Vec<String>> {
-    catalog.recover(found);
-    let mut undone = find_forks(&catalog.snapshots, found);
-    let end_of = |old: &Snapshot| last_parts.get(&old.id)?.metadata.modified;
-    for new in found {
-        // Of two snapshots that overlap, either one can have the later value.
-        let is_earlier = |old: &&Snapshot| old.started < new.started && end_of(old) <= Some(new.started);
-        let earlier = Vec::from_iter(catalog.snapshots.iter().filter(is_earlier));
-        undone.extend(find_undone(store, &earlier, new).await?.map(str::to_owned));
-    }
-    Ok(undone)
 }
 
 /// Returns the snapshot whose index ends with `last`, and whether that part can be read.

@@ -8,9 +8,8 @@ use crate::{
     data::StoredData,
     histories::{histories, with_failures},
     limits::find_unfit,
-    origin::{is_behind, read_record},
+    origin::is_behind,
     repair::{read_current, repair},
-    sharing::last_with_other_encoding,
     source::check_source,
     verify::{find_damaged, find_missing, record_damage},
 };
@@ -173,20 +172,6 @@ impl SnapshotRepository {
         repair(&self.0, true, false).await
     }
 
-    /// Returns the name of another store than `name` that a write would lock out of the catalog.
-    ///
-    /// Returns `None` if there is no other store, or if the last snapshot has this encoding.
-    ///
-    /// # Errors
-    /// The error of the store.
-    #[doc(hidden)]
-    pub async fn user_of_another_encoding(&self, name: Option<&str>) -> Result<Option<String>> {
-        let catalog = Catalog::read(&self.0).await?;
-        let is_changed = last_with_other_encoding(&catalog, &self.0).is_some();
-        let mut sources = catalog.snapshots.into_iter().map(|snapshot| snapshot.source);
-        Ok(sources.rfind(|source| is_changed && Some(&**source) != name))
-    }
-
     /// Returns `true` if the identity of `source` has a snapshot of a state that it never had.
     ///
     /// `source` has then gone back in time, or an identical clone of it was saved. The result stays
@@ -199,22 +184,6 @@ impl SnapshotRepository {
         // In the other order, a concurrent snapshot would look like a later state.
         let catalog = Catalog::read(&self.0).await?;
         is_behind(source, |id| catalog.last_origin(id)).await
-    }
-
-    /// Returns `true` if `source` has continued these snapshots with one that the catalog lacks.
-    ///
-    /// The repository is then an outdated clone, unless that snapshot was deleted or resumed.
-    ///
-    /// # Errors
-    /// The error of either store.
-    #[doc(hidden)]
-    pub async fn is_behind(&self, source: &Store) -> Result<bool> {
-        // In the other order, a concurrent snapshot would look like a missing one.
-        let Some(record) = read_record(source).await? else { return Ok(false) };
-        let catalog = Catalog::read(&self.0).await?;
-        // A snapshot receives its origin after the source has counted it.
-        let is_starting = catalog.unfinished.iter().any(|new| new.origin.is_none());
-        Ok(!is_starting && catalog.last_origin(&record.id).is_some_and(|last| record.has_successor_of(last)))
     }
 
     /// Returns the snapshots that are being created, and those whose creation was interrupted.

@@ -1,59 +1,11 @@
-//! Keeps a repository readable for the stores that use it.
-//!
-//! All of them share the catalog, which has the layers and the key of its last writer. So only a
-//! store that has snapshots in the repository may change these, as it does when a key is rotated.
+//! Keeps a restore out of its repository, and tells a missing layer from damage.
 
 use leasehold_core::{
     Error, ErrorKind, Result, Store,
     safety::{Encoding, Frame},
 };
 
-use crate::{Snapshot, catalog::Catalog, index::part_key, source::if_readable};
-
-/// Returns the last snapshot, if its creator may be unable to read what `repository` writes.
-pub(crate) fn last_with_other_encoding<'a>(catalog: &'a Catalog, repository: &Store) -> Option<&'a Snapshot> {
-    let last = catalog.snapshots.last()?;
-    Encoding::of(repository).needs_more_than(last.encodings()?.repository).then_some(last)
-}
-
-/// Checks that a snapshot of `source` keeps the encoding of the catalog, or may change it.
-pub(crate) async fn check_may_create(
-    catalog: &Catalog,
-    repository: &Store,
-    source: &Store,
-    name: &str,
-) -> Result<()> {
-    let Some(last) = last_with_other_encoding(catalog, repository) else { return Ok(()) };
-    if last.encodings().is_some_and(|saved| Encoding::of(repository).rearranges(saved.repository)) {
-        let message = "the last snapshot has these layers in another order or underlying store, so nothing was \
-                       written; use its stack file (if only underlying stores were added or removed, add \
-                       --change-encoding)";
-        return Err(Error::invalid_input(message).with_store(repository));
-    }
-    for snapshot in catalog.snapshots.iter().rev().filter(|snapshot| !snapshot.is_of_a_copy()) {
-        // The job of a clone can have the same chosen name, but not the same URL.
-        let needs_identity = snapshot.origin.as_ref().is_some_and(|it| it.is_named && it.id.is_some());
-        if snapshot.source == name && !needs_identity || snapshot.is_only_of(source).await? {
-            return Ok(());
-        }
-    }
-    let message = format!(
-        "{} uses this repository with another key or other layers, so nothing was written; use the same ones or \
-         another repository (if all its users have these, add --change-encoding)",
-        last.source
-    );
-    Err(Error::invalid_input(message).with_store(repository))
-}
-
-/// Checks that the originals can still read the catalog after a clone has pruned its snapshots.
-pub(crate) fn check_clone_may_prune(catalog: &Catalog, repository: &Store) -> Result<()> {
-    if last_with_other_encoding(catalog, repository).is_none() {
-        return Ok(());
-    }
-    let message = "the store is a clone or was restored, and the last snapshot has another key or other layers, so \
-                   nothing was written; use the same ones, or create a snapshot with these first";
-    Err(Error::invalid_input(message).with_store(repository))
-}
+use crate::{Snapshot, index::part_key, source::if_readable};
 
 /// Refuses to restore `snapshot` into its own repository, or into a clone or a replica of that.
 pub(crate) async fn check_is_not_repository(destination: &Store, snapshot: &Snapshot) -> Result<()> {

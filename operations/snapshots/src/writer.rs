@@ -1,14 +1,6 @@
 //! Writes a snapshot: reads the values that have changed, stores them, and then writes the index.
 
-use std::{
-    future::ready,
-    mem,
-    pin::pin,
-    sync::{
-        Mutex,
-        atomic::{AtomicBool, Ordering},
-    },
-};
+use std::{future::ready, mem, pin::pin, sync::Mutex};
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use leasehold_core::{
@@ -29,11 +21,10 @@ use crate::{
     checksum::{Checksum, ChecksumReader},
     data::data_key,
     groups::{MAX_CONCURRENT_GROUPS, MAX_CONCURRENT_VALUES, MAX_SMALL_BYTES, complete_beside, group},
-    index::{IndexWriter, SavedValue, without_reserved},
+    index::{IndexWriter, SavedValue, without_reserved, write_time},
     key_kind::{KeyKind, check_not_below_atomic, is_identity_of_namespace, is_lock, is_opaque_floor},
     logs::{LogArchiver, placeholder},
     origin::is_framed,
-    rollback::{is_lower, write_time},
     source::shows_partial_namespace,
 };
 
@@ -44,10 +35,6 @@ pub(crate) struct SnapshotWriter {
     pub(crate) repository: Store,
     pub(crate) id: String,
     pub(crate) trust: Trust,
-    /// Whether the index receives the number of messages in each log.
-    pub(crate) counts_messages: bool,
-    /// Whether a value has an earlier time than in the base.
-    pub(crate) has_earlier_time: AtomicBool,
     /// The layers through which the source is known to be used.
     pub(crate) layers: Encoding,
     pub(crate) omitted: OmittedNames,
@@ -90,16 +77,7 @@ impl SnapshotWriter {
         let (mut saved, mut waiting) = (pin!(saved), Vec::new());
         let Self { source, repository, id: snapshot, progress, opener, .. } = self;
         let (segments, offsets) = Default::default();
-        let mut logs = LogArchiver {
-            source,
-            repository,
-            snapshot,
-            progress,
-            opener,
-            counts_messages: self.counts_messages,
-            segments,
-            offsets,
-        };
+        let mut logs = LogArchiver { source, repository, snapshot, progress, opener, segments, offsets };
         while let Some(values) = saved.try_next().await? {
             waiting.extend(values);
             let mut values = mem::take(&mut waiting);
@@ -153,9 +131,6 @@ impl SnapshotWriter {
         known: Option<SavedValue>,
     ) -> Result<Option<ReadValue>> {
         let (key, modified) = (entry.key.clone(), write_time(&entry.metadata));
-        if known.as_ref().is_some_and(|known| is_lower(modified, known.modified)) {
-            self.has_earlier_time.store(true, Ordering::Relaxed);
-        }
         let mut result = self.read(entry, known).await;
         if is_unreadable(&result) && is_identity_of_namespace(&key) {
             return Ok(None);
@@ -231,7 +206,6 @@ impl SnapshotWriter {
             stamp,
             frame,
             modified: None,
-            appended: None,
         };
         if size <= MAX_SMALL_BYTES {
             let content = body.bytes().await?;

@@ -9,10 +9,9 @@ use leasehold_core::{
 };
 use leasehold_layers::Encrypt;
 
-use super::{RekeyReport, Uses, is_in_trash, rewrite::Rewriter, scan};
+use super::{RekeyReport, Uses, is_in_trash, is_retirement, rewrite::Rewriter, scan};
 use crate::stack::{
     Stack,
-    retired_keys::Retirement,
     settings::{EncryptSettings, LayerSettings},
     source::Source,
 };
@@ -48,20 +47,8 @@ impl EncryptedLevel<'_> {
         Ok(Rewriter { below, encrypted, keys, current, prefix, atomic_prefix, is_dry_run, checked })
     }
 
-    /// Allows the current key again, also in the stores that can leave a combined store below.
-    pub(super) async fn reinstate_current_key(&self) -> Result<()> {
-        self.rewriter(false, &AtomicU64::default()).await?.reinstate_current_key().await?;
-        let (below, retirement) = (self.below(), Retirement::of_first(&self.settings.key_ring()?));
-        let mut remaining = below.possible_successors();
-        while let Some(stack) = remaining.pop() {
-            remaining.extend(stack.possible_successors());
-            retirement.delete(&stack.open_as_member().await?.store).await?;
-        }
-        Ok(())
-    }
-
     /// Returns the start of the keys that the layer receives, and that of a layer `atomic` outside.
-    pub(super) fn prefixes(&self) -> (String, Option<String>) {
+    fn prefixes(&self) -> (String, Option<String>) {
         // Other programs can use the keys outside of a namespace, with other encryption keys.
         let above = &self.stack.layers[self.position..];
         let prefix_of = |layers: &[_]| Stack { layers: layers.to_vec(), ..self.stack.clone() }.key_prefix();
@@ -109,7 +96,7 @@ impl EncryptedLevel<'_> {
                 let is_unused = !below.source.members().is_empty()
                     && Origin::folder_of(&key) == Some("_leasehold/encoded/");
                 // The cache of a tiered store is only read for values that the cold store has, too.
-                if !is_unused && !Retirement::is_record(&key) && !key.contains("_leasehold/promoted/") {
+                if !is_unused && !is_retirement(&key) && !key.contains("_leasehold/promoted/") {
                     uses.entry((id, kind.unwrap_or(kind_of(&key)))).or_insert((0, key)).0 += 1;
                 }
             }
@@ -120,18 +107,6 @@ impl EncryptedLevel<'_> {
 }
 
 impl Stack {
-    /// Returns the underlying stores that programs can use alone after this combined store ends.
-    ///
-    /// A replica or a cold store may be down, or belong to another store.
-    fn possible_successors(&self) -> Vec<&Self> {
-        let members = self.source.members().into_iter();
-        match self.source {
-            Source::Route(_) => members.collect(),
-            Source::Migration(_) => members.skip(1).collect(),
-            _ => members.take(1).collect(),
-        }
-    }
-
     /// Names the values in the underlying stores of a combined store whose own encryption cannot be
     /// seen.
     fn hidden_values(&self) -> Option<String> {

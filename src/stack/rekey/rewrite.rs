@@ -3,33 +3,25 @@
 //! No layer above it takes part. So a value keeps its compression, its fencing token and its state
 //! in a transaction, byte for byte.
 
-use std::{
-    cmp::Reverse,
-    collections::{BTreeMap, BTreeSet},
-    sync::atomic::AtomicU64,
-};
+use std::sync::atomic::AtomicU64;
 
 use futures_util::{
     future::{join_all, ready},
-    stream::{self, StreamExt, TryStreamExt},
+    stream::{StreamExt, TryStreamExt},
 };
 use leasehold_core::{
     BoxStream, Capability, Entry, Error, ErrorKind, Key, Result, Store,
-    safety::{FOLDER, Frame, InternalFolder, KeyId, Origin, SNAPSHOT_CATALOG, SNAPSHOT_HISTORY, find_record},
+    safety::{FOLDER, Frame, KeyId, Origin, find_record},
 };
 use leasehold_layers::{KeyRing, Verify};
 
 use super::{
-    RekeyReport, if_readable, is_in_trash,
-    key_files::KeyMisfit,
+    RekeyReport, if_readable, is_in_trash, is_retirement,
     scan::{MAX_CONCURRENT_VALUES, encrypted_values, is_unreadable, key_id, read_start},
 };
-use crate::stack::retired_keys::Retirement;
 
 /// The number of attempts for a value that other programs write at the same time.
 const MAX_ATTEMPTS: usize = 4;
-/// The number of keys that are listed for each one in a sample of recent values.
-const LISTED_PER_SAMPLE: usize = 60;
 /// The folders in which the layer `atomic` has its records.
 const ATOMIC_FOLDERS: [&str; 2] = ["_cluster/atomic/", "_cluster/commits/"];
 
@@ -51,28 +43,17 @@ pub(super) struct Rewriter<'a> {
 impl Rewriter<'_> {
     pub(super) async fn run(&self, report: &mut RekeyReport) -> Result<()> {
         self.below.require(Capability::ConditionalPut)?;
-        let mut seen = BTreeSet::from([self.current]);
         let mut groups = self.values().await?.chunks(MAX_CONCURRENT_VALUES);
         while let Some(group) = groups.next().await {
             let (mut writes, mut origins) = (Vec::new(), Vec::new());
             for value in group {
                 let (key, id) = value?;
-                // A key without values may be the next one, so only those with values are retired.
-                // With misplaced layers, no value can be read, and the programs still need the key.
-                if !seen.contains(&id)
-                    && !self.is_dry_run
-                    && let Some(retirement) = Retirement::of(&self.keys, id.as_str())
-                    && (is_in_trash(&key) || if_readable(self.encrypted.head(&key).await)?.is_some())
-                {
-                    seen.insert(id);
-                    retirement.write(&self.namespace()?).await?;
-                }
                 match Origin::folder_of(&key) {
                     // An interrupted call can leave the origin suspended, with the current key.
                     Some(_) if Origin::is_record(&key) => origins.push((key, id)),
                     _ if id == self.current => {}
                     Some(_) => origins.push((key, id)),
-                    None if Retirement::is_record(&key) && self.keys.fingerprint(id.as_str()).is_none() => {}
+                    None if is_retirement(&key) && self.keys.fingerprint(id.as_str()).is_none() => {}
                     None => writes.push(self.rewrite(key)),
                 }
             }
@@ -87,94 +68,10 @@ impl Rewriter<'_> {
         self.encrypted.flush().await
     }
 
-    /// Retires the keys that `other` has retired. A timer could return to one that no value has.
-    pub(super) async fn retire_keys_of(&self, other: &Store) -> Result<()> {
-        for retirement in self.keys.ids().skip(1).filter_map(|id| Retirement::of(&self.keys, id)) {
-            let is_retired = match retirement.exists_in(other).await {
-                // The record has no checksum, which a strict layer `verify` reports.
-                Err(error) if error.kind() == ErrorKind::Corrupt => true,
-                exists => exists?,
-            };
-            if is_retired && !retirement.exists_in(&self.namespace()?).await? {
-                retirement.write(&self.namespace()?).await?;
-            }
-        }
-        Ok(())
-    }
-
-    pub(super) async fn reinstate_current_key(&self) -> Result<()> {
-        if let Some((_, later)) = self.find_later_key().await? {
-            later.write(&self.namespace()?).await?;
-        }
-        Retirement::of_first(&self.keys).delete(&self.namespace()?).await
-    }
-
-    /// Refuses the current key if the values of the namespace at `prefix` have only other ones.
-    pub(super) async fn check_key_is_used_in(&self, prefix: &str) -> Result<()> {
-        let entries = self.below.list(format!("{}{prefix}", self.prefix)).stream();
-        let (mut values, mut other) = (encrypted_values(&self.below, entries, self.checked), None);
-        while let Some((_, id)) = values.try_next().await? {
-            if id == self.current {
-                return Ok(());
-            }
-            other = Some(id);
-        }
-        let Some(other) = other else { return Ok(()) };
-        Err(Error::invalid_input(format!(
-            "the namespace {prefix:?} has values with key {other:?} and none with key {:?}, so nothing was written; \
-             use its own stack file, or give the key to its programs and run `leasehold rekey`",
-            self.current
-        )))
-    }
-
-    /// Refuses a stack file from before the programs have changed to another of its keys.
-    pub(super) async fn check_direction(&self) -> Result<()> {
-        let Some((later, _)) = self.find_later_key().await? else { return Ok(()) };
-        let message = format!(
-            "programs seem to have changed from key {:?} to key {later:?}, by the times of the values, so nothing was \
-             written; use the stack file of the programs (if this is that file, as after a migration, see --reinstate \
-             in `leasehold rekey --help`)",
-            self.current
-        );
-        Err(Error::invalid_input(message).with_store(&self.below))
-    }
-
-    /// Returns a key that is not retired, and whose values start after those of the current one.
-    ///
-    /// Their ends show nothing, because one outdated process can write the last value.
-    async fn find_later_key(&self) -> Result<Option<(KeyId, Retirement)>> {
-        let (mut entries, mut starts) = (self.entries().await?, BTreeMap::new());
-        while let Some((entry, id)) = entries.try_next().await? {
-            let Some(time) = entry.metadata.modified else { continue };
-            let start = starts.entry(id).or_insert(time);
-            *start = time.min(*start);
-        }
-        let Some(current) = starts.remove(&self.current) else { return Ok(None) };
-        for (id, _) in starts.into_iter().filter(|(_, start)| *start > current) {
-            if let Some(retirement) = Retirement::of(&self.keys, id.as_str())
-                && !retirement.exists_in(&self.namespace()?).await?
-            {
-                return Ok(Some((id, retirement)));
-            }
-        }
-        Ok(None)
-    }
-
-    /// Returns the part of the store that the programs use.
-    fn namespace(&self) -> Result<Store> {
-        match self.prefix.strip_suffix('/') {
-            Some(name) => self.encrypted.namespace(name),
-            None => Ok(self.encrypted.clone()),
-        }
-    }
-
     /// Returns the encrypted values, each with the id of its key.
     async fn values(&self) -> Result<BoxStream<'_, Result<(Key, KeyId)>>> {
-        Ok(self.entries().await?.map_ok(|(entry, id)| (entry.key, id)).boxed())
-    }
-
-    async fn entries(&self) -> Result<BoxStream<'_, Result<(Entry, KeyId)>>> {
-        Ok(encrypted_values(&self.below, self.list().await?, self.checked))
+        let values = encrypted_values(&self.below, self.list().await?, self.checked);
+        Ok(values.map_ok(|(entry, id)| (entry.key, id)).boxed())
     }
 
     async fn list(&self) -> Result<BoxStream<'_, Result<Entry>>> {
@@ -193,44 +90,10 @@ impl Rewriter<'_> {
         Ok(entries)
     }
 
-    /// Returns `true` if the store has encrypted values, and none of them has the current key.
-    pub(super) async fn is_current_key_unused(&self) -> Result<bool> {
-        let values = self.values().await?.try_filter(|(key, id)| ready(!self.is_trace_of_timer(key, *id)));
-        let mut ids = values.map_ok(|(_, id)| id);
-        let Some(first) = ids.try_next().await? else { return Ok(false) };
-        Ok(first != self.current && ids.try_all(|id| ready(id != self.current)).await?)
-    }
-
-    /// Returns `true` for a record with the new key of a rotation that a backup job also writes.
-    ///
-    /// It does not show that the programs have that key.
-    fn is_trace_of_timer(&self, key: &str, id: KeyId) -> bool {
-        let is_record = key.ends_with(SNAPSHOT_HISTORY)
-            || InternalFolder::Locks.contains(key)
-            || Origin::folder_of(key).is_some();
-        is_record && id == self.current && self.keys.ids().nth(1).is_some()
-    }
-
-    /// Returns `true` for a retired key and for a repository, which refuse a write by themselves.
-    pub(super) async fn has_own_check_of_key(&self) -> bool {
-        let Ok(store) = self.namespace() else { return false };
-        self.is_retired().await || store.list(SNAPSHOT_CATALOG).await.is_ok_and(|catalog| !catalog.is_empty())
-    }
-
-    /// Returns `true` if the current key is known to be retired.
-    pub(super) async fn is_retired(&self) -> bool {
-        let Ok(store) = self.namespace() else { return false };
-        Retirement::of_first(&self.keys).exists_in(&store).await.unwrap_or(false)
-    }
-
-    /// Refuses a retired key or a wrong key file, which the programs do not have.
+    /// Refuses a wrong key file, which the programs do not have.
     ///
     /// A readable value proves nothing, because the wrong key may have written it.
     pub(super) async fn check_current_key(&self) -> Result<()> {
-        let retirement = Retirement::of_first(&self.keys);
-        if retirement.exists_in(&self.namespace()?).await? {
-            return Err(retirement.refusal(&self.below));
-        }
         let current = self.current;
         let is_equal = |id: &&str| self.keys.fingerprint(id) == self.keys.fingerprint(current.as_str());
         if let Some(other) = self.keys.ids().skip(1).find(is_equal) {
@@ -248,39 +111,6 @@ impl Rewriter<'_> {
             join_all(checks).await.into_iter().collect::<Result<()>>()?;
         }
         Ok(())
-    }
-
-    /// Checks the current key with up to `max_values` values. Returns `None` if it fits them.
-    pub(super) async fn sample_current_key(&self, max_values: usize) -> Option<KeyMisfit> {
-        // The work itself reports a store that has failed.
-        let mut entries = self.list().await.ok()?.take(max_values * LISTED_PER_SAMPLE).boxed();
-        // During a rotation, only recent values have the current key.
-        if self.keys.ids().nth(1).is_some() {
-            let mut listed: Vec<_> = entries.try_collect().await.ok()?;
-            listed.sort_by_key(|entry| Reverse(entry.metadata.modified));
-            entries = stream::iter(listed).map(Ok).boxed();
-        }
-        let mut values = encrypted_values(&self.below, entries, self.checked).take(max_values);
-        let (mut misfit, mut has_known_key) = (None, false);
-        while let Some(Ok((Entry { key, .. }, id))) = values.next().await {
-            has_known_key |= self.keys.fingerprint(id.as_str()).is_some();
-            if id == self.current && !is_in_trash(&key) {
-                let error = match self.check_decrypts(key.clone()).await {
-                    Ok(()) if self.is_trace_of_timer(&key, id) => continue,
-                    checked => checked.err().filter(|it| it.kind() == ErrorKind::InvalidInput)?,
-                };
-                let is_repeated = matches!(misfit, Some(KeyMisfit::OtherBytes { .. }));
-                misfit = Some(KeyMisfit::OtherBytes { error, is_repeated });
-            } else if !matches!(misfit, Some(KeyMisfit::OtherBytes { .. })) {
-                let (current, stored) = (self.current, id);
-                misfit = Some(if has_known_key {
-                    KeyMisfit::New(current)
-                } else {
-                    KeyMisfit::Unrelated { current, stored }
-                });
-            }
-        }
-        misfit
     }
 
     async fn check_decrypts(&self, key: Key) -> Result<()> {

@@ -63,8 +63,6 @@ enum Step {
     RotateKey,
     /// Runs one backup with a stack file that lacks `compress`.
     ForgetLayer,
-    /// Runs the timer with a stack file that gives the shared store the layer `verify`.
-    AddLayer,
     /// Runs a backup job that names the directory instead of the stack file.
     RunJobWithFormerUrl,
     /// Restores from each backup into a new directory, to see whether that works.
@@ -72,14 +70,13 @@ enum Step {
 }
 
 const CORRECT: [Step; 5] = [Step::Write, Step::Delete, Step::Maintain, Step::BackUp, Step::ChangeDisk];
-const MISTAKES: [Step; 9] = [
+const MISTAKES: [Step; 8] = [
     Step::UseVolatileMember,
     Step::RunCloneFirst,
     Step::AdoptClone,
     Step::DetachOriginal,
     Step::RotateKey,
     Step::ForgetLayer,
-    Step::AddLayer,
     Step::RunJobWithFormerUrl,
     Step::TryRestore,
 ];
@@ -214,19 +211,12 @@ impl Operator {
                 self.key += 1;
                 self.use_keys(&[self.key, self.key - 1]);
                 self.take(Step::BackUp);
-                self.expect_success("--store production.toml rekey repository.toml --unused-key --force");
+                self.expect_success("--store production.toml rekey repository.toml");
                 self.use_keys(&[self.key]);
             }
             Step::ForgetLayer => {
                 self.world.stack("forgetful", &self.layout.store("{local}"));
                 self.run_backup_job("forgetful.toml");
-            }
-            Step::AddLayer => {
-                self.take(Step::Write);
-                self.world.stack("verified", "'{shared}'\n[[layer]]\nverify = {}");
-                let store = self.layout.store("{local}").replace("{shared}", "verified.toml");
-                self.world.stack("timer", &(store + COMPRESS));
-                self.world.run_tested("maintain timer.toml");
             }
             Step::RunJobWithFormerUrl => self.run_backup_job("{local}"),
             Step::TryRestore => {

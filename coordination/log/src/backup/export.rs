@@ -48,9 +48,7 @@ pub async fn export(
         return Err(damaged("the settings of the log are older than its last resize"));
     }
     // A resize may close the last generation at any time. The restored log does not continue it.
-    let start = Frame::Start {
-        settings: Some(Settings { state: State::Open, blocks: None, layers: None, ..settings }),
-    };
+    let start = Frame::Start { settings: Some(Settings { state: State::Open, blocks: None, ..settings }) };
     let partitions = stream::iter(partitions).then(move |partition| {
         let start = partition.position(0);
         let is_here =
@@ -64,22 +62,6 @@ pub async fn export(
     });
     let first = stream::once(ready(Ok(record(&start))));
     Ok(first.chain(partitions.try_flatten()).chain(stream::once(ready(Ok(record(&Frame::End))))).boxed())
-}
-
-/// Returns the sum of the end offsets of all partitions, or `None` if the log is not open.
-///
-/// While the settings stay the same, the sum falls only if the log loses its last messages.
-///
-/// # Errors
-/// Those of [`export`].
-pub async fn count_appended(store: &Store, folder: &str, opener: &Opener) -> Result<Option<u64>> {
-    let found = Log::find(store, folder).await?.filter(|(_, settings)| settings.state == State::Open);
-    let Some((log, settings)) = found else { return Ok(None) };
-    let mut sum = 0_u64;
-    for partition in log.with_opener(opener).all_partitions(&settings) {
-        sum = sum.saturating_add(Tail::at_end(&partition).await?.cursor.offset);
-    }
-    Ok(Some(sum))
 }
 
 /// Returns `true` if an archive with this size is that of a deleted log.

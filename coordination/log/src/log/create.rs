@@ -3,7 +3,7 @@
 use std::future::ready;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use leasehold_core::{BoxFuture, Error, ErrorKind, Result, Store, safety::Encoding};
+use leasehold_core::{BoxFuture, Error, ErrorKind, Result, Store};
 
 use super::{Log, folder};
 use crate::{
@@ -122,7 +122,6 @@ impl CreateLog {
                 restored_from: None,
                 restored_checksum: None,
                 blocks: self.admit_block_stores().await?,
-                layers: Some(Encoding::of(&self.store).without_keys()),
             };
             let log = Log::new(&self.store, &folder, &new).with_opener(&self.opener);
             log.check_store().await?;

@@ -122,7 +122,6 @@ impl Log {
             restored_from: None,
             restored_checksum: None,
             blocks: None,
-            layers: None,
         };
         stored.extend(&mut settings)?;
         if !is_dry_run {

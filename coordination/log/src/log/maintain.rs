@@ -15,6 +15,17 @@ use crate::{
 };
 
 impl Log {
+    /// Checks that the store has the layers `Encrypt` and `Verify` of the log's settings.
+    ///
+    /// All other calls make the same check. It does not find a further layer, which the readers
+    /// need after a [`compact`](Self::compact) through it.
+    ///
+    /// # Errors
+    /// The error of settings that cannot be read.
+    pub async fn check_layers(&self) -> Result<()> {
+        self.settings().await.map(drop)
+    }
+
     /// Moves all messages into segments, and applies the retention.
     ///
     /// Writers do both for their partition after every 256 slots, or a quarter of its limit of the

@@ -123,7 +123,7 @@ async fn open_generation(log: &Log, closed: Option<Generation>) -> Result<Settin
             "log {name:?} is exclusive; take over a partition to append"
         )));
     }
-    let settings = log.settings_for_writer().await?;
+    let settings = log.finish_resize().await?;
     if Some(settings.current()) == closed {
         return Err(damaged(format!("log {name:?} has a closed partition, but its settings show no resize")));
     }

@@ -61,7 +61,7 @@ impl TakeOver {
         }
         let mut closed = None;
         let (tail, retention) = loop {
-            let settings = log.settings_for_writer().await?;
+            let settings = log.finish_resize().await?;
             let generation = settings.current().number;
             let partition = log.partition_at(&settings, Position::new(generation, number, 0))?;
             if closed.replace(generation) == Some(generation) {

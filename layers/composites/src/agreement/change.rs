@@ -11,7 +11,6 @@ use leasehold_core::{
 };
 
 use super::{
-    UsedLayers,
     creation::{Creation, record_origins},
     overlap::same_store,
     record::{Member, Record, find, update},
@@ -130,7 +129,7 @@ impl MemberChange {
         // anchor.
         for member in members {
             let record = Record::new(self.id.clone(), &member.role, settings, Phase::Active);
-            let mut record = record.in_format_of(&anchor).with_layers_of(member.store);
+            let mut record = record.in_format_of(&anchor);
             record.changing.clone_from(&anchor.changing);
             record.clone_id = Some(clone_id.clone());
             record.copies = (member.role == Role::Home).then(|| members.len() - 1);
@@ -165,13 +164,11 @@ impl MemberChange {
             Ok(record.filter(|record| record.phase != Phase::Ended))
         };
         let anchor = read(anchor_store).await?;
-        let (mut records, mut layers) = (Vec::new(), Vec::new());
+        let mut records = Vec::new();
         for member in members {
             let record = read(member.store).await?;
-            layers.push(UsedLayers::read(member.store, record.as_ref()).await?);
             records.extend(record.map(|record| (member, record)));
         }
-        UsedLayers::check_none_is_missing(&layers, usize::MAX).await?;
         let is_changing = |record: &&Record| record.changing.is_some();
         let interrupted = records.iter().map(|(_, record)| record).find(is_changing);
         let id = match (&anchor, interrupted) {

@@ -7,7 +7,7 @@ use leasehold_core::{
 };
 
 use super::{
-    caller_keys, has_keys,
+    caller_keys,
     overlap::{find_overlap, same_store},
     record::{Member, Record, find, replaced, update},
 };
@@ -52,7 +52,6 @@ impl<'a> Creation<'a> {
             if Kind::of_settings(settings) == Some(Kind::Partitions) {
                 forget_origins_of_namespaces(members).await?;
             }
-            warn_of_used_stores(members).await;
             let mut exists = false;
             let activate = |stored: Option<Record>| {
                 let mut record = stored.filter(|record| record.id == first.id);
@@ -77,7 +76,6 @@ impl<'a> Creation<'a> {
     /// Gives `member` a record, unless it has one that has not ended. Returns the stored record.
     pub(super) async fn add(&mut self, member: &'a Member<'a>, wanted: Record) -> Result<Record> {
         member.store.require(Capability::ConditionalPut)?;
-        let wanted = wanted.with_layers_of(member.store);
         let mut before = None;
         let is_free =
             |stored: &Option<Record>| stored.as_ref().is_none_or(|record| record.phase == Phase::Ended);
@@ -174,22 +172,6 @@ async fn forget_origins_of_namespaces(members: &[Member<'_>]) -> Result<()> {
         }
     }
     Ok(())
-}
-
-/// Warns of the stores that programs can no longer use alone. A draft may name one by mistake.
-async fn warn_of_used_stores(members: &[Member<'_>]) {
-    for Member { role, store, .. } in members {
-        let users = match role {
-            Role::Hot | Role::Store(_) | Role::Old => "all its programs and backup jobs",
-            Role::Home => "`leasehold maintain` and `leasehold check`",
-            _ => continue,
-        };
-        if has_keys(store).await.unwrap_or(false) {
-            tracing::warn!(
-                "{store} has values, and becomes {role} of a combined store; {users} need the other stores from now on"
-            );
-        }
-    }
 }
 
 async fn restore(store: &Store, record: Option<Record>) -> Result<()> {

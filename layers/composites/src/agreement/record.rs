@@ -3,12 +3,12 @@
 use futures_util::future::join;
 use leasehold_core::{
     Change, Error, ErrorKind, Key, Object, Result, Store,
-    safety::{
-        Announcement, Encoding, Kind, MAX_DEPTH, MEMBER_RECORD, Membership, Phase, Refusal, Role, find_record,
-    },
+    safety::{Announcement, Kind, MAX_DEPTH, MEMBER_RECORD, Membership, Phase, Refusal, Role, find_record},
     versioned,
 };
 use serde::{Deserialize, Serialize};
+
+use crate::deferred::Deferred;
 
 /// The format of a new record.
 const FIRST_FORMAT: u32 = 1;
@@ -48,9 +48,6 @@ pub(crate) struct Record {
     /// The depth of the records and attributes, if a former underlying store has made it greater.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     depth: Option<usize>,
-    /// The layers with which the store received its role. Previews do not record them.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) layers: Option<Encoding>,
     /// A random ID that the stores of one clone share. `None` until they are adopted or changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) clone_id: Option<String>,
@@ -73,7 +70,6 @@ impl Record {
             copied: None,
             changing: None,
             depth: None,
-            layers: None,
             clone_id: None,
             next_clone_id: None,
             copies: None,
@@ -93,11 +89,6 @@ impl Record {
     /// Returns the number of times that the underlying stores were changed.
     pub(crate) fn generation(&self) -> u64 {
         self.id.split_once('.').and_then(|(_, number)| number.parse::<u32>().ok()).map_or(0, u64::from)
-    }
-
-    /// Returns this record with the layers of `store`.
-    pub(super) fn with_layers_of(self, store: &Store) -> Self {
-        Self { layers: Some(Encoding::of(store).without_keys()), ..self }
     }
 
     /// Returns this record in the format of `other`.
@@ -267,9 +258,29 @@ fn advice(settings: &str) -> String {
     Kind::of_settings(settings).map_or_else(String::new, advice)
 }
 
+/// Checks that each of the underlying `stores` has the layers that its role was recorded through.
+///
+/// These are `Encrypt` and `Verify`. Opening the combined store makes the same check. It writes
+/// nothing, and skips a store that has failed.
+///
+/// # Errors
+/// The error of a record that cannot be read.
+///
+/// # Cost
+/// One read for each store.
+pub async fn check_layers(stores: &[Store]) -> Result<()> {
+    for store in stores {
+        match find(store).await {
+            Err(error) if !Deferred::is_outage(&error) => return Err(error),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
-    use leasehold_core::{Json, safety::Frame};
+    use leasehold_core::Json;
     use leasehold_memory::Memory;
 
     use super::*;
@@ -295,13 +306,11 @@ mod tests {
     }
 
     #[test]
-    fn record_with_layers_matches_the_sample() {
+    fn record_with_layers_is_read_without_them() {
         let sample = include_str!("../../../../tests/samples/0.1.1/composite-layers.json").trim_end();
-        let layers = Some(Encoding::PLAIN.with(Frame::Compress).with(Frame::Atomic));
-        let record =
-            Record { layers, ..Record::new("7f".to_owned(), &Role::Home, "a mirror", Phase::Active) };
-        assert_eq!(Json::<Record>::from_bytes(sample.as_bytes()).unwrap().layers, layers);
-        assert_eq!(Json(record).to_bytes().unwrap(), sample);
+        let stored = Json::<Record>::from_bytes(sample.as_bytes()).unwrap();
+        let expected = Record::new("7f".to_owned(), &Role::Home, "a mirror", Phase::Active);
+        assert_eq!(Json(stored).to_bytes().unwrap(), Json(expected).to_bytes().unwrap());
     }
 
     #[tokio::test]

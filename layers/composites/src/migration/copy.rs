@@ -44,8 +44,7 @@ impl Stores {
         if self.has_ended().await? {
             return Ok(());
         }
-        // A program that starts the migration reads only a sample.
-        refuse_second_encoding(&self.old, &self.new, usize::MAX).await?;
+        refuse_second_encoding(&self.old, &self.new).await?;
         let copy = |entry: Entry| async move {
             match self.overlay.copy_value(&entry.key).await {
                 Ok(Some(bytes)) => {

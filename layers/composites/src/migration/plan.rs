@@ -38,7 +38,7 @@ impl Migration {
     pub async fn plan(&self) -> Result<MigrationPlan> {
         self.check_capabilities()?;
         let Some(records) = Records::read(&self.old, &self.new).await? else {
-            refuse_second_encoding(&self.old, &self.new, usize::MAX).await?;
+            refuse_second_encoding(&self.old, &self.new).await?;
             let remaining = all_values(&self.old, &self.new).await?;
             return Ok(MigrationPlan { remaining, ..MigrationPlan::default() });
         };

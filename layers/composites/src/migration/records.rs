@@ -11,9 +11,7 @@ use leasehold_core::{
 };
 
 use crate::{
-    agreement::{
-        MAX_SAMPLED_VALUES, Member, UsedLayers, agree_with_available, check_clone_ids, has_unrelated_keys,
-    },
+    agreement::{Member, agree_with_available, check_clone_ids, has_unrelated_keys},
     phase_record::PhaseRecord,
     reserved_keys::{FOLDER, ReservedKeys},
 };
@@ -67,11 +65,6 @@ impl Records {
                     return Err(Error::invalid_input(message).with_store(new));
                 }
                 check_clone_ids(&[old.clone(), new.clone()]).await?;
-                if in_new.last_known() != Phase::Ended {
-                    let layers =
-                        [&in_old, &in_new].map(|it| UsedLayers::of_program(&it.store, &it.role, it.layers));
-                    UsedLayers::check_none_is_missing(&layers, MAX_SAMPLED_VALUES).await?;
-                }
                 return Ok(Some(Self { old: Some(in_old), new: in_new }));
             }
             (Ok(Some(in_old)), Some(in_new))
@@ -130,7 +123,6 @@ impl Records {
 
 /// Removes the obstacles to a new migration that [`Records::read`] has allowed.
 pub(super) async fn prepare(old: &Store, new: &Store) -> Result<()> {
-    refuse_second_encoding(old, new, MAX_SAMPLED_VALUES).await?;
     // If the new store refuses this write, the old one remains unchanged.
     StoreId::ensure(new).await?;
     match PhaseRecord::open(old).await? {
@@ -142,14 +134,14 @@ pub(super) async fn prepare(old: &Store, new: &Store) -> Result<()> {
 /// Fails if values of `old` have the stored form of a layer that only `new` has.
 ///
 /// # Cost
-/// No request if both have the same layers, and otherwise up to `max_values` reads.
-pub(crate) async fn refuse_second_encoding(old: &Store, new: &Store, max_values: usize) -> Result<()> {
+/// No request if both have the same layers, and otherwise a short read of each value.
+pub(crate) async fn refuse_second_encoding(old: &Store, new: &Store) -> Result<()> {
     let (in_old, in_new) = (Encoding::of(old), Encoding::of(new));
     if in_new == Encoding::PLAIN || in_new.without_keys() == in_old.without_keys() {
         return Ok(());
     }
     let is_repeated = |frame| in_new.may_exceed(in_old, frame);
-    let Some((key, frame)) = Frame::find_in_first(max_values, old, is_repeated).await? else {
+    let Some((key, frame)) = Frame::find_in_first(usize::MAX, old, is_repeated).await? else {
         return Ok(());
     };
     let message = format!(

@@ -3,16 +3,13 @@
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
     Error, Key, ListOptions, Result, Store,
-    safety::{Identity, Origin, Phase, Role, SNAPSHOT_HISTORY, find_record},
+    safety::{Identity, Origin, Phase, Role, SNAPSHOT_HISTORY},
 };
 
 use super::{Migration, records::Records, stores::Stores};
 use crate::{
     agreement::has_keys, phase_record::PhaseRecord, reserved_keys::is_origin, same_value::has_same_content,
 };
-
-/// The name of the record that stays in the new store of a cancelled migration.
-const CANCELLED: &str = "cancelled";
 
 /// The release of the old store of a migration, after which it accepts writes and locks again.
 ///
@@ -56,15 +53,6 @@ impl Release {
         !self.has_ended
     }
 
-    /// Returns `true` if a migration to `new` was ever cancelled.
-    ///
-    /// # Errors
-    /// The error of the store.
-    #[doc(hidden)]
-    pub async fn has_cancelled(new: &Store) -> Result<bool> {
-        Ok(find_record(new, CANCELLED).await.1?.is_some())
-    }
-
     /// Releases the old store.
     ///
     /// If the migration has ended, its logs cannot delete in block stores until they are adopted,
@@ -93,7 +81,6 @@ impl Release {
             if has_keys(&new.store).await? {
                 Identity::derive(&new.store, Some(self.old.store.to_string())).await?;
             }
-            new.store.put(find_record(&new.store, CANCELLED).await.0 + CANCELLED, "").await?;
             new.delete().await?;
         }
         self.old.delete().await

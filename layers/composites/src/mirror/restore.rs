@@ -19,7 +19,7 @@ use super::{
     restore_values::{RestoreStats, Sources},
 };
 use crate::{
-    agreement::{Member, MemberChange, Record, UsedLayers, begin_alone, find, release},
+    agreement::{Member, MemberChange, Record, begin_alone, find, release},
     reserved_keys::ReservedKeys,
 };
 
@@ -353,7 +353,6 @@ async fn find_depth(
 async fn check_sources(sources: &Sources, has_record: &[bool]) -> Result<BTreeSet<String>> {
     let (mut first_home, mut addresses) = (None, BTreeSet::new());
     for (copy, has_record) in sources.0.iter().zip(has_record) {
-        Box::pin(UsedLayers::check_source(&copy.link.copy)).await?;
         let message = match copy.link.pass_record().await? {
             None if *has_record => continue,
             None => "the store is not a replica of a mirror, so nothing was restored; check the URL",

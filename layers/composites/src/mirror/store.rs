@@ -6,10 +6,7 @@ use futures_util::{
     future::join_all,
     stream::{self, StreamExt},
 };
-use leasehold_core::{
-    BoxStream, Error, Key, Prefix, Result, Store,
-    safety::{Frame, Refusal},
-};
+use leasehold_core::{BoxStream, Error, Key, Prefix, Result, Store, safety::Refusal};
 use parking_lot::Mutex;
 
 use super::{
@@ -21,7 +18,6 @@ use super::{
     verify::{CheckMode, MirrorCheck},
 };
 use crate::{
-    agreement::{UsedLayers, find},
     anywhere::{GeoConflict, Replication},
     pass::Progress,
 };
@@ -166,17 +162,6 @@ impl MirrorStore {
             .map_or(Ok(()), Err)
     }
 
-    /// Makes the existing backups of regions, or of the parts of a primary, recognisable as old.
-    ///
-    /// # Errors
-    /// The first error of a replica. The others still receive their checkpoints.
-    #[doc(hidden)]
-    pub async fn checkpoint_parts(&self) -> Result<()> {
-        let divided = self.copies.iter().filter(|it| it.scope.region.is_some() || !it.scope.parts.is_empty());
-        let gates = join_all(divided.map(|copy| copy.link.open_gate(MirrorOptions::default()))).await;
-        gates.into_iter().try_for_each(|gate| gate.map(drop))
-    }
-
     /// Makes a clone of the primary the original, as after a move to another disk.
     ///
     /// The replicas refuse the previous primary afterwards. With `accepts_older`, the primary can
@@ -220,9 +205,6 @@ impl MirrorStore {
     /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the value is not in the trash
     ///   any more, or if the replica does not follow this primary.
     pub async fn recover(&self, value: &KeptCopy) -> Result<bool> {
-        let replica = &value.source.link.copy;
-        let layers = UsedLayers::read(replica, find(replica).await?.1.as_ref()).await?;
-        layers.check_value(&value.key, Frame::peek(value.read().await?.0).await?.0)?;
         if let Some(anywhere) = self.replication_of(&value.key) {
             let (body, attributes) = value.read().await?;
             return Box::pin(anywhere.recover(&value.key, body, &attributes)).await.map(|()| true);

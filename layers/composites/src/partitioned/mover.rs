@@ -84,7 +84,6 @@ impl PartitionedStore {
 
     /// Advances all moves as far as possible. `gates` has the deletion guard of each store.
     pub(super) async fn advance_moves(&self, gates: &[Gate], stats: &Mutex<MoveStats>) -> Result<()> {
-        self.record_used_stores().await?;
         if let Some(table) = self.table_with(MovePhase::Closing).await? {
             self.advance(&table, MovePhase::Closing, Some(MovePhase::Copying)).await?;
         }
@@ -103,7 +102,6 @@ impl PartitionedStore {
             self.wait_for(&table).await;
             self.delete_tombstones(&table, gates, stats).await?;
             self.advance(&table, MovePhase::Ending, None).await?;
-            self.record_used_stores().await?;
         }
         Ok(())
     }

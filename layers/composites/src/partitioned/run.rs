@@ -187,7 +187,6 @@ impl PartitionedStore {
     async fn open_gates(&self, options: &MoveOptions) -> Result<Vec<Gate>> {
         let settings = GateOptions { dry_run: options.is_dry_run, ..GateOptions::default() };
         if options.accepts_table {
-            self.check_no_store_is_left_out().await?;
             self.check_nothing_is_hidden().await?;
         } else {
             // If one deletion guard refuses a store, no other one makes a checkpoint.

@@ -119,7 +119,7 @@ impl ChangeStores {
         };
         for (store, index) in old.stores.iter().zip(&old_indexes).filter(|_| stage == Stage::Before) {
             for target in &new.stores {
-                refuse_second_encoding(store, target, usize::MAX).await?;
+                refuse_second_encoding(store, target).await?;
             }
             let (before, after) = (Encoding::of(store), Encoding::of(&all[*index]));
             if [Frame::Atomic, Frame::Compress].into_iter().any(|layer| before.exceeds(after, layer))

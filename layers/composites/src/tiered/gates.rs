@@ -66,15 +66,6 @@ impl<'a> Gates<'a> {
         Ok(gate)
     }
 
-    /// Makes a checkpoint if the hot store divides its keys between several stores.
-    pub(super) async fn checkpoint_parts(self) -> Result<()> {
-        if self.parts.is_empty() {
-            return Ok(());
-        }
-        self.check(false).await?;
-        self.open(GateOptions::default()).await.map(drop)
-    }
-
     /// Makes the hot store the original, and the only one that the deletion guards accept.
     pub(super) async fn take_over(self) -> Result<()> {
         for decider in self.all().deciders().await? {

@@ -184,20 +184,6 @@ async fn encrypted_source_can_become_a_member_below_its_layer() {
 }
 
 #[tokio::test]
-async fn new_user_of_a_repository_keeps_its_encoding() {
-    let [source, other, target] = stores();
-    let usual = encrypted(&target, &[1]);
-    repository(&usual).create(&source).source_name("app").await.unwrap();
-    let before = target.list("").await.unwrap();
-    for changed in [encrypted(&target, &[2, 1]), compressed(&usual), usual.clone().layer(Verify::new())] {
-        let error = repository(&changed).create(&other).source_name("app").await.unwrap_err();
-        assert_eq!((error.kind(), &target.list("").await.unwrap()), (ErrorKind::InvalidInput, &before));
-    }
-    repository(&usual).create(&other).source_name("other").await.unwrap();
-    repository(&encrypted(&target, &[2, 1])).create(&source).source_name("app").await.unwrap();
-}
-
-#[tokio::test]
 async fn repair_without_a_layer_changes_nothing() {
     let [source, target, _] = stores();
     let verified = repository(&target.clone().layer(Verify::new()));
@@ -272,10 +258,10 @@ fn rollback_in_the_catalog_and_the_index_matches_the_sample() {
 }
 
 #[test]
-fn end_of_a_log_in_the_index_matches_the_sample() {
+fn value_with_the_end_of_its_log_is_read() {
     let sample = include_str!("../../../../tests/samples/0.1.1/snapshot-log-end.json").trim_end();
     let value: crate::index::SavedValue = serde_json::from_str(sample).unwrap();
-    assert_eq!((value.appended, &*serde_json::to_string(&value).unwrap()), (Some(3), sample));
+    assert_eq!(serde_json::to_string(&value).unwrap(), sample.replace(r#","appended":3"#, ""));
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use leasehold_core::{
     safety::{Gate, GateOptions},
 };
 use leasehold_fs::Fs;
-use leasehold_layers::{Fault, FaultInjection, OperationKind, Verify};
+use leasehold_layers::{FaultInjection, OperationKind, Verify};
 
 use super::{Mirror, keys, memory, open, text};
 
@@ -34,20 +34,6 @@ async fn heal_restores_damaged_values_in_both_stores() {
         assert_eq!(text(mirror.store(), key).await.unwrap(), format!("the value of {key}"));
     }
     assert_eq!(mirror.verify_contents().await.unwrap().keys.len(), 1);
-}
-
-#[tokio::test(start_paused = true)]
-async fn search_for_last_copies_reports_a_failed_read() {
-    let (faults, home) = (FaultInjection::new(), memory());
-    let mirror = open(&home.clone().layer(faults.clone()), &memory()).await;
-    home.put("a", "1").await.unwrap();
-    mirror.run().await.unwrap();
-    faults.next_on("a", OperationKind::Get, Fault::LoseRequest).unwrap();
-    assert!(mirror.find_intact_only_in_replica("").await.unwrap_err().is_transient());
-    home.delete("a").await.unwrap();
-    assert_eq!(mirror.find_only_in_replica("").await.unwrap().unwrap().as_str(), "a");
-    faults.next_on("a", OperationKind::Head, Fault::LoseRequest).unwrap();
-    assert!(mirror.find_only_in_replica("").await.unwrap_err().is_transient());
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold_core::{Clock, ErrorKind, Store, SystemClock, safety::Refusal};
-use leasehold_layers::{Compress, FaultInjection, OperationKind, ReadOnly};
+use leasehold_layers::{FaultInjection, OperationKind, ReadOnly};
 use leasehold_testkit::{Moment, Stop, TestClock};
 
 use super::{kept_texts, keys, memory, mirror, open, text};
@@ -158,23 +158,6 @@ async fn combined_home_is_restored_into_a_single_store() {
 async fn single_home_is_not_restored_into_a_combined_store() {
     let ((_, copy), new) = (production(&memory()).await, Route::new(memory()).open().await.unwrap());
     assert!(mirror(&new, &[&copy]).restore().await.unwrap_err().message().contains("single store"));
-}
-
-#[tokio::test]
-async fn restore_without_the_layers_of_the_copy_is_refused() {
-    let (home, stored, new, value) = (memory(), memory(), memory(), "long ".repeat(1000));
-    let copy = stored.clone().layer("lz4".parse::<Compress>().unwrap());
-    home.put("a", value.clone()).await.unwrap();
-    let (correct, without_layer) = (open(&home, &copy).await, open(&home, &stored).await);
-    correct.run().await.unwrap();
-    // A pass that has forgotten the layer must not make the copy look plain.
-    without_layer.run().await.unwrap();
-    let refusal = crate::Mirror::new(home.clone()).copy(stored.clone()).open().await.unwrap_err();
-    assert!(refusal.message().contains("lacks the layer compress"), "{refusal}");
-    assert!(trial(&new, &stored).await.unwrap_err().message().contains("lacks the layer compress"));
-    assert_eq!(new.list("").await.unwrap(), []);
-    trial(&new, &copy).await.unwrap();
-    assert_eq!(text(&new, "a").await.unwrap(), value);
 }
 
 #[tokio::test(start_paused = true)]

@@ -64,25 +64,6 @@ async fn old_copy_of_the_first_store_is_refused() {
 }
 
 #[tokio::test]
-async fn old_table_without_an_added_store_is_refused() {
-    let accept = || MoveOptions::default().accept_table(true);
-    let [first, second, third] = filled().await;
-    open(&[first.clone(), second.clone()]).await.move_partitions(0..PARTITIONS, 1).await.unwrap();
-    let old_first = backup(&first).await;
-    let grown = open(&[first.clone(), second.clone(), third]).await;
-    grown.move_partitions(0..PARTITIONS, 2).await.unwrap();
-    let error = open(&[old_first, second.clone()]).await.run_moves(accept()).await.unwrap_err();
-    assert!(error.message().contains("all 3 stores"), "{error}");
-
-    // A restored store can also remember one that has left since.
-    let old_second = backup(&second).await;
-    grown.move_partitions(0..PARTITIONS, 0).await.unwrap();
-    let shrunk = open(&[first, old_second]).await;
-    shrunk.run_moves(accept()).await.unwrap();
-    assert_eq!(keys(shrunk.store()).await, ["a", "b"]);
-}
-
-#[tokio::test]
 async fn old_copy_of_another_store_is_refused() {
     let [first, second] = filled().await;
     let partitioned = open(&[first.clone(), second.clone()]).await;

@@ -9,7 +9,7 @@ use leasehold_core::{
 
 use super::refuse;
 use crate::{
-    agreement::{Member, MemberChange, Record, UsedLayers, find, has_keys},
+    agreement::{Member, MemberChange, Record, find, has_keys},
     marks::MARK_BYTES,
     reserved_keys::ReservedKeys,
     tiered::{SETTINGS, Tiered, cold_name::ColdName, gates::Gates, slot::Slot, tiers::Tiers},
@@ -192,8 +192,7 @@ async fn record(store: &Store, role: &Role) -> Result<Option<Record>> {
             store,
             &format!("the store is {} of {}, not {role}; check the URLs", record.role, record.settings()),
         ),
-        // Without stubs, nothing else shows that the values are not those of the callers.
-        record => Box::pin(UsedLayers::check_source(store)).await.map(|()| record),
+        record => Ok(record),
     }
 }
 
