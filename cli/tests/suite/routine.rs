@@ -1,4 +1,4 @@
-//! Routine changes by an operator who makes no mistake. None causes a refusal or a warning.
+//! Correct routine changes of a store. None causes a refusal or a warning.
 
 use crate::{second_generation::workspace, workspace::ENCRYPTED};
 
