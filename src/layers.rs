@@ -61,10 +61,6 @@ pub mod tiered {
     };
 }
 
-#[cfg(feature = "composites")]
-#[doc(hidden)]
-pub use leasehold_composites::FollowerOrigin;
-
 // Released programs use these types without their modules.
 #[cfg(feature = "composites")]
 #[doc(hidden)]

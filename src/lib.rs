@@ -132,7 +132,7 @@ pub use leasehold_core::{check_local_filesystem, is_memory_filesystem};
 pub use leasehold_core::{forward_calls, safety, store_url, versioned};
 #[cfg(feature = "stack")]
 #[doc(hidden)]
-pub use stack::read_key_file;
+pub use stack::{Job, read_key_file};
 
 /// Leases, locks, elections, membership and shards, on any store.
 pub use leasehold_coordination as coordination;

@@ -1,12 +1,13 @@
 //! [`Stack`]: a store and its layers, described in a TOML file.
 
+mod bucket_member;
 mod build;
-mod clones;
 mod decode;
 mod direct;
 mod dry_run;
 mod error;
 mod hidden_keys;
+mod job;
 mod key_source;
 mod members;
 mod mirror;
@@ -34,6 +35,7 @@ use self::{
 use crate::url::IfMissing;
 
 pub use self::{
+    job::Job,
     key_source::read_key_file,
     mirror::CopiedStores,
     rekey::{OldKeyUse, RekeyReport},
@@ -388,8 +390,7 @@ impl Stack {
     }
 
     pub(crate) async fn open_with(&self, if_missing: IfMissing) -> Result<OpenStack> {
-        let stack = self.protecting_originals().await;
-        let mut opened = stack.build().await?.open_alone(if_missing).await?;
+        let mut opened = self.build().await?.open_alone(if_missing).await?;
         // A layer could otherwise acknowledge a write before the store refuses it.
         opened.store = self.restrict(opened.store);
         Ok(opened)

@@ -18,11 +18,12 @@ use self::{
     report::{Part, Report},
 };
 use crate::{
+    contested::Contested,
     duration,
     exit::{CliError, EXIT_FAILED},
     health::{self, Survey},
     log::FoundLogs,
-    old_copy, output,
+    output,
     snapshot::has_unfinished_restore,
     store::{self, StackArg},
 };
@@ -148,7 +149,14 @@ impl CheckArgs {
             let result = Box::pin(composites::partitions(&mut part, partitioned)).await;
             report.add(part, result);
         }
-        if let Some(part) = Box::pin(logs::check(store, &logs, self.read)).await {
+        let mut contested = Contested::default();
+        if let Some(part) = Box::pin(logs::check(store, &logs, self.read, &mut contested)).await {
+            report.add(part, Ok(()));
+        }
+        Box::pin(contested.add_stack(opened)).await;
+        if let Some((fact, advice)) = contested.note() {
+            let mut part = Part::new("Clones");
+            part.note(fact, advice);
             report.add(part, Ok(()));
         }
         let Some(backup) = backup else { return report.skip("the backup; add --repository") };
@@ -168,6 +176,6 @@ impl CheckArgs {
             composites::mirror(part, &mirror, self.max_age, self.read).await?;
         }
         composites::omitted_replicas(part, repository).await;
-        Box::pin(old_copy::refuse(repository)).await
+        Ok(Box::pin(repository.check_age()).await?)
     }
 }

@@ -3,13 +3,13 @@
 mod conflicts;
 
 use clap::{Args, Subcommand};
-use leasehold::{CopiedStores, Stack, layers::MirrorOptions};
+use leasehold::{CopiedStores, Job, Stack, layers::MirrorOptions};
 
 use crate::{
     exit::CliError,
     mirror::{open_members, run_pass},
     output,
-    store::{StackArg, refuse_partial_copy},
+    store::StackArg,
 };
 pub(crate) use conflicts::{merge_regions, warn_of_conflicts};
 
@@ -63,7 +63,7 @@ impl SetPatternsArgs {
     async fn run(self, url: Option<String>) -> Result<u8, CliError> {
         let stack = Stack::from_url(&self.file.or(url)?)?;
         let stores = open_members(&stack, |_| false, self.dry_run).await?;
-        Box::pin(refuse_partial_copy(&stack)).await?;
+        Box::pin(stack.check_job(Job::Move)).await?;
         let Ok(CopiedStores::Geo(geo)) = stack.copied_stores(&stores) else {
             return Err(CliError::usage("the store has no regions; use the stack file that has `regions`"));
         };

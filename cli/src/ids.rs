@@ -4,18 +4,13 @@ mod sequences;
 mod skip;
 
 use clap::{Args, Subcommand};
-use leasehold::{
-    Stack,
-    coordination::{IdAllocator, IdRange},
-    safety::Identity,
-};
+use leasehold::coordination::{IdAllocator, IdRange};
 use serde_json::{Value, json};
 
-pub(crate) use self::skip::{SkipIds, parse_margin, warn_of_clock};
+pub(crate) use self::skip::{SkipIds, mark_as_restored, parse_margin, print_counters};
 use crate::{
     exit::CliError,
     output::{self, require_printed},
-    snapshot::has_cloned_leader,
     store,
 };
 
@@ -108,19 +103,7 @@ async fn with_ids<T>(
     name: String,
     change: impl AsyncFnOnce(&IdAllocator) -> leasehold::Result<T>,
 ) -> Result<T, CliError> {
-    let (store, stack) = (store::open_shared(url).await?, Stack::from_url(url)?);
-    let is_clone = match stack.members().is_empty() {
-        true => Box::pin(stack.has_copy()).await.unwrap_or(false),
-        false => {
-            Identity::is_clone(&store).await.unwrap_or(false) || Box::pin(has_cloned_leader(&stack)).await
-        }
-    };
-    if is_clone {
-        output::print_error(
-            "warning: the store is a clone, so its original may have allocated the same ids; run `leasehold adopt` \
-             or `leasehold detach`, which skip them",
-        );
-    }
+    let store = store::open_shared(url).await?;
     let result = change(&IdAllocator::connect(store.clone(), name).await?).await?;
     if let Err(error) = store.flush().await {
         // The change is applied, so its result must still be printed.

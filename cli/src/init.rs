@@ -7,9 +7,7 @@ use futures_util::StreamExt;
 use leasehold::{ErrorKind, OmittedNames, Stack, Store, store_url::StoreUrl};
 use serde_json::json;
 
-use crate::{
-    adopt::refuse_cloned_follower, data::destination::warn_of_plain_followers, exit::CliError, output, store,
-};
+use crate::{data::destination::warn_of_plain_followers, exit::CliError, output, store};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -42,9 +40,6 @@ pub(crate) async fn run(arguments: InitArgs, url: String) -> Result<u8, CliError
         return output::print_bytes(schema.as_bytes()).map(|_| 0);
     }
     let stack = store::shared(&url)?;
-    if !stack.members().is_empty() {
-        Box::pin(refuse_cloned_follower(&stack.clone().without_writes())).await?;
-    }
     let (store, created) = match store::probe(stack.open_existing().await).await {
         Err(error) if error.kind() == ErrorKind::StoreNotFound => (create(&stack).await?, true),
         result => (result?, false),

@@ -25,8 +25,7 @@ pub(crate) use blocks::{ENCRYPT_ADVICE, block_problems, unencrypted_store};
 pub(crate) use found::{FoundLogs, block_stores};
 pub(crate) use manage::compact;
 pub(crate) use repair::{
-    adopt_blocks_if, adopt_restored_blocks, check_all_logs, check_recovered_logs, cut_new_gaps,
-    cut_restored_logs, find_whole_logs,
+    adopt_all_blocks, check_all_logs, check_recovered_logs, cut_new_gaps, cut_restored_logs, find_whole_logs,
 };
 pub(crate) use show::describe_retention;
 
@@ -102,7 +101,7 @@ async fn open(url: &str, name: &str) -> Result<Log, CliError> {
 }
 
 /// Opens a log for a command that writes its records or segments. It needs the whole store.
-async fn open_to_change(url: &str, name: &str) -> Result<Log, CliError> {
+async fn open_existing(url: &str, name: &str) -> Result<Log, CliError> {
     let log = open(url, name).await?;
     Box::pin(Stack::from_url(url)?.check_is_whole()).await?;
     Ok(log)

@@ -7,6 +7,7 @@ mod cert;
 mod check;
 mod cluster;
 mod conformance;
+mod contested;
 mod data;
 mod demo;
 mod descriptors;
@@ -29,7 +30,6 @@ mod mirror;
 #[cfg(feature = "raft")]
 mod node;
 mod node_name;
-mod old_copy;
 mod opened_stores;
 mod outage;
 mod output;

@@ -16,11 +16,11 @@ use leasehold::{
 pub(crate) use self::lease::is_own_record;
 use self::{lease::Turn, printer::Printer};
 use crate::{
-    adopt::refuse_cloned_follower,
+    contested::Contested,
     data::destination,
     duration,
     exit::{CliError, EXIT_LOST, EXIT_NOT_ACQUIRED, shutdown_with_timeout},
-    mirror, old_copy, opened_stores, output, partitions,
+    mirror, opened_stores, output, partitions,
     signals::Signals,
     store::{self, StackArg},
     tier,
@@ -70,7 +70,6 @@ pub(crate) async fn run(arguments: MaintainArgs, url: Option<String>) -> Result<
     let stack = if arguments.dry_run { stack.without_writes() } else { stack.without_caches() };
     let opened = opened_stores::add(stack.open_existing().await?);
     store::refuse_member(&stack).await?;
-    Box::pin(refuse_cloned_follower(&stack)).await?;
     if stack.divides_keys() && stack.has_peers() && !arguments.dry_run {
         // The underlying stores of an earlier release have no origin yet. The parts report a failed
         // underlying store.
@@ -79,12 +78,11 @@ pub(crate) async fn run(arguments: MaintainArgs, url: Option<String>) -> Result<
             _ = Identity::record(&member.store).await;
         }
     }
-    // The parts report a store that fails, and a dry run refuses the write.
-    _ = match stack.members().is_empty() {
-        // A backup job that only reads cannot make later clones recognisable.
-        true => Identity::record(&opened.store).await.map(drop),
-        false => Identity::follow_rename(&opened.store).await,
-    };
+    if stack.members().is_empty() {
+        // A backup job that only reads cannot make later clones recognisable. The parts report a
+        // store that fails, and a dry run refuses the write.
+        _ = Identity::record(&opened.store).await;
+    }
     let mut printer = Printer::new(arguments.json, arguments.dry_run);
     match arguments.dry_run {
         true => Box::pin(arguments.run_parts(&stack, &opened, &mut printer)).await?,
@@ -148,8 +146,9 @@ impl MaintainArgs {
             printer.part("mirror", None, Err(error.into()))?;
         }
         // New segments would conflict with those of a recovery. Later parts report such a store.
-        if !Box::pin(old_copy::ages_of_leaders(opened)).await.iter().any(old_copy::is_old) {
-            Box::pin(logs::run(opened, self.dry_run, printer)).await?;
+        let mut contested = Contested::default();
+        if Box::pin(stack.check_age()).await.is_ok() {
+            Box::pin(logs::run(opened, self.dry_run, printer, &mut contested)).await?;
         }
         for partitioned in &opened.partitioned {
             let result = partitions::run_moves(partitioned, MoveOptions::default(), self.dry_run).await;
@@ -175,6 +174,10 @@ impl MaintainArgs {
                 report.lines.push(format!("moved {} to the trash", output::values(kept)));
             }
             printer.part("mirror", name(mirror.store(), &opened.mirrors).as_deref(), result)?;
+        }
+        Box::pin(contested.add_stack(opened)).await;
+        if let Some((fact, advice)) = contested.note() {
+            output::print_note(&format!("{fact}; {advice}"));
         }
         Ok(())
     }

@@ -1,30 +1,25 @@
 //! The command `migrate`: replaces a store with another one.
 
+mod former_role;
 mod release;
 mod report;
 
 use clap::Args;
-use futures_util::{StreamExt, TryStreamExt, future::ready};
+use futures_util::StreamExt;
 use leasehold::{
-    ErrorKind, Stack, Store,
+    ErrorKind, Job, Stack, Store,
     layers::{MigratingStore, Migration, MigrationPlan, is_member},
-    safety::Identity,
 };
 
 use crate::{
-    adopt::{self, refuse_cloned_follower},
-    data::destination,
     exit::{CliError, EXIT_FAILED, EXIT_NEGATIVE},
     ids::SkipIds,
-    log::check_all_logs,
-    old_copy, opened_stores, output,
+    opened_stores, output,
     progress::Progress,
     routes,
-    store::{
-        check_new_paths, is_clone, is_trace_of_job, open_existing, open_or_create, refuse_partial_copy,
-        refuse_released,
-    },
+    store::{check_new_paths, is_used, open_existing, open_or_create, refuse_released},
 };
+use former_role::FormerRole;
 use report::Report;
 
 #[derive(Args, Debug)]
@@ -97,9 +92,6 @@ pub(crate) struct MigrateArgs {
 }
 
 pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
-    if let Some(new) = &arguments.new {
-        Box::pin(Stack::from_url(&arguments.old)?.check_is_no_partial_clone(&Stack::from_url(new)?)).await?;
-    }
     let Some(new) = arguments.new.as_ref().filter(|_| !arguments.release) else {
         return Box::pin(release::run(&arguments)).await;
     };
@@ -118,29 +110,18 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
         }
         opened => (opened_stores::add(opened?).store, false),
     };
-    let mut migration = describe(&arguments, &old, target.clone());
-    let plan = migration.plan().await?;
+    let former_role = Box::pin(FormerRole::find(&old_stack, &old)).await?;
+    let planned = former_role.as_ref().map_or(&old, |role| &role.store_without);
+    let plan = describe(&arguments, planned, target.clone()).plan().await?;
     if plan.has_ended && !arguments.verify && !arguments.offline {
         refuse_released(&old).await?;
     }
     check_foreign(&arguments, &plan)?;
-    // A mistyped prefix of a bucket is an empty store, and its migration would succeed.
-    let has_keys = old.list("").stream().try_any(|entry| ready(!is_trace_of_job(&entry.key)));
-    if !plan.has_started && plan.remaining.omitted == 0 && !has_keys.await? {
+    if !plan.has_started && plan.remaining.omitted == 0 && !is_used(&old).await? {
         return Err(CliError::usage(
             "the old store has no keys, so there is nothing to migrate; check its URL, and that its file system \
              is mounted",
         ));
-    }
-    destination::warn_of_other_namespace(&old_stack.key_prefix(), &new_stack.key_prefix());
-    let is_clone = !plan.has_ended
-        && (Box::pin(is_clone(&old_stack, &old)).await?
-            || plan.has_started && Box::pin(is_clone(&new_stack, &target)).await?);
-    if is_clone {
-        output::print_error(
-            "warning: a store is a clone or a backup, so the end of the migration raises all sequences and counters; \
-             the new store stays a clone until you run `leasehold adopt` or `leasehold detach` with it",
-        );
     }
     if arguments.dry_run {
         return report::print_plan(&arguments, &plan).map(|()| 0);
@@ -150,13 +131,11 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
                        --offline reports later changes of the old store";
         return Err(CliError::new(EXIT_NEGATIVE, message));
     }
-    if is_missing {
-        migration = describe(&arguments, &old, open_or_create(new).await?);
+    let migration = describe(&arguments, &old, if is_missing { open_or_create(new).await? } else { target });
+    if let Some(role) = former_role {
+        role.delete().await?;
     }
     let opened = Box::pin(migration.clone().open()).await?;
-    if is_clone && !old_stack.members().is_empty() {
-        Box::pin(mark_as_clone(&old_stack, &new_stack)).await?;
-    }
     let is_nested = is_member(opened.store()).await.unwrap_or(false);
     let mut report = Report { has_ended: plan.has_ended, is_nested, ..Report::default() };
     let result = Box::pin(migrate(&arguments, &opened, &plan, &mut report)).await;
@@ -166,23 +145,16 @@ pub(crate) async fn run(arguments: MigrateArgs) -> Result<u8, CliError> {
     }
     report.print(arguments.json, &plan, result.is_ok())?;
     result?;
-    if is_clone && report.has_ended {
-        Box::pin(arguments.skip_ids.raise_in(&new_stack)).await?;
-    }
-    if report.has_ended
-        && let Ok(new) = new_stack.open_as_member().await
+    if let Some(skip_ids) =
+        arguments.skip_ids.if_needed(false).filter(|_| report.has_ended && !plan.has_ended)
     {
-        Box::pin(adopt::warn_of_cloned_namespaces(&new.store)).await;
+        Box::pin(skip_ids.raise_in(&new_stack)).await?;
     }
     if report.has_ended && opened.store().list("_cluster/blocks/").stream().next().await.is_some() {
         output::print_note(
             "the store has blocks, or logs with block stores; if it replaces the old one, see --replace and --adopt \
              in `leasehold log repair --help`",
         );
-    }
-    // Programs can append before the new store is adopted.
-    if is_clone && arguments.offline {
-        Box::pin(check_all_logs(opened.store())).await?;
     }
     Ok(0)
 }
@@ -199,30 +171,8 @@ async fn open_old(arguments: &MigrateArgs, old_stack: &Stack, new_stack: &Stack)
         );
     }
     let old = open_existing(&arguments.old).await?;
-    // The migration checks the role of the old store, but not below a namespace.
-    if !old_stack.key_prefix().is_empty() {
-        old_stack.below_all_layers().check_is_whole().await?;
-    }
-    Box::pin(refuse_cloned_follower(old_stack)).await?;
-    routes::check_hidden_keys(old_stack, arguments.skip_foreign).await?;
-    Box::pin(old_copy::refuse(old_stack)).await?;
-    refuse_partial_copy(old_stack).await.map(|()| old)
-}
-
-/// Makes the new store a clone, too. The migration does not see a clone inside of a combined store.
-async fn mark_as_clone(old_stack: &Stack, new_stack: &Stack) -> Result<(), CliError> {
-    let new = new_stack.open_as_member().await?.store;
-    let identity = Identity::read(&new).await?;
-    if identity.is_copy() || identity.adoption().is_some() {
-        return Ok(());
-    }
-    let mut original = None;
-    for member in adopt::inner_first(old_stack) {
-        if let Ok(opened) = member.open_as_member().await {
-            original = original.or(Identity::name_of_original(&opened.store).await.unwrap_or_default());
-        }
-    }
-    Ok(Identity::derive(&new, original).await?)
+    Box::pin(old_stack.check_job(Job::Copy)).await?;
+    routes::check_hidden_keys(old_stack, arguments.skip_foreign).await.map(|()| old)
 }
 
 fn describe(arguments: &MigrateArgs, old: &Store, new: Store) -> Migration {

@@ -132,8 +132,7 @@ impl ChangeArgs {
         if is_recovery {
             Box::pin(adopt_recovered(&opened.store)).await?;
         }
-        Box::pin(SkipIds { margin }.raise_above_kept(stack, opened)).await?;
-        Box::pin(SkipIds { margin }.check_other_namespaces_in(stack)).await
+        Box::pin(SkipIds { margin }.raise_above_kept(stack, opened)).await
     }
 }
 

@@ -6,17 +6,16 @@ use std::ops::Range;
 
 use clap::{Args, Subcommand};
 use leasehold::{
-    Stack, Store,
+    Stack,
     layers::{MoveOptions, MoveStats, PartitionedStore},
-    safety::{Gate, Identity},
 };
 use serde_json::json;
 
 use crate::{
-    adopt::{adopt_recovered, is_other_user, refuse_cloned_follower},
+    adopt::adopt_recovered,
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
-    old_copy, opened_stores, output,
+    opened_stores, output,
     pass_report::PassReport,
     progress::Progress,
     store::StackArg,
@@ -118,60 +117,24 @@ pub(crate) async fn run(arguments: PartitionsArgs, url: Option<String>) -> Resul
         PartitionsCommand::Status(options) => print_status(partitioned, &stores, options.json).await?,
         PartitionsCommand::Plan(options) => print_plan(partitioned, &stores, options.json).await?,
         PartitionsCommand::Move(arguments) => {
-            Box::pin(refuse_cloned_follower(&stack)).await?;
             // Until the first move, programs can still use the first store alone.
             if !stack.key_prefix().is_empty()
                 && partitioned.partitions().await?.iter().all(|range| range.store == 0)
             {
                 Box::pin(stack.check_has_all_keys()).await?;
             }
-            if arguments.accept_table {
-                Box::pin(refuse_takeover(&stack, partitioned)).await?;
-                if layers.is_some() {
-                    // The replicas or the cold store of a partition can have its later values.
-                    let ages = Box::pin(old_copy::ages_of_leaders(&opened)).await;
-                    ages.into_iter().find(old_copy::is_old).transpose()?;
-                }
+            if arguments.accept_table && arguments.dry_run && !arguments.options.json {
+                arguments.skip_ids.print_step()?;
             }
             Box::pin(move_partitions(partitioned, arguments)).await?;
             if arguments.accept_table && !arguments.dry_run {
                 Box::pin(adopt_recovered(&opened.store)).await?;
                 Box::pin(arguments.skip_ids.raise_in(&stack)).await?;
-                Box::pin(arguments.skip_ids.check_other_namespaces_in(&stack)).await?;
             }
         }
         PartitionsCommand::Kept(arguments) => Box::pin(kept::run(partitioned, layers, arguments)).await?,
     }
     Ok(0)
-}
-
-/// Refuses clones beside stores that their originals may still use. A move would delete keys there.
-async fn refuse_takeover(stack: &Stack, partitioned: &PartitionedStore) -> Result<(), CliError> {
-    // Only `adopt` also reaches the other levels of a nested stack.
-    if stack.members().iter().any(|(_, member)| !member.members().is_empty()) {
-        return Ok(stack.check_originals_are_gone("another store of this stack", false).await?);
-    }
-    for shared in partitioned.stores() {
-        if !Identity::is_clone(shared).await? {
-            stack.check_originals_are_gone(&shared.to_string(), false).await?;
-            refuse_user_on_server(shared, partitioned).await?;
-        }
-    }
-    Ok(())
-}
-
-/// Refuses `shared` if a store on another server has used it last. No clone finds such an original.
-async fn refuse_user_on_server(shared: &Store, partitioned: &PartitionedStore) -> Result<(), CliError> {
-    let own = Vec::from_iter(partitioned.stores().iter().map(ToString::to_string));
-    for user in Gate::last_deciders(shared, "").await? {
-        if user.contains("://") && Box::pin(is_other_user(&user, &own)).await {
-            return Err(CliError::usage(format!(
-                "{shared} is used with {user}, which still exists or cannot be checked, so nothing was changed; for \
-                 staging, clone all stores; after a move or a restore, see `leasehold adopt --help`"
-            )));
-        }
-    }
-    Ok(())
 }
 
 /// Returns the first and the last partition.

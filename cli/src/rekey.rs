@@ -17,9 +17,8 @@ use leasehold::{
 use serde_json::json;
 
 use crate::{
-    adopt::refuse_cloned_follower,
     exit::{CliError, EXIT_FAILED, EXIT_NEGATIVE},
-    log, old_copy, output,
+    log, output,
     progress::Progress,
     store,
 };
@@ -77,8 +76,7 @@ pub(crate) async fn run(arguments: RekeyArgs, url: Option<String>) -> Result<u8,
         // A primary has all values, but does not show which keys its replicas need.
         store::refuse_member(stack).await?;
         Box::pin(stack.check_has_all_replicas()).await?;
-        Box::pin(refuse_cloned_follower(stack)).await?;
-        Box::pin(old_copy::refuse(stack)).await?;
+        Box::pin(stack.check_age()).await?;
         Box::pin(refuse_empty(stack, (index > 0 || url.is_none()) && !is_blocks(index))).await?;
     }
     for stack in &stacks {

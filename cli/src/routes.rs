@@ -3,17 +3,17 @@
 use clap::{Args, Subcommand};
 use indicatif::HumanBytes;
 use leasehold::{
-    Stack,
+    Job, Stack, Store,
     layers::{RoutePlan, RouteStats},
     safety::{Identity, MissingKey},
 };
 use serde_json::json;
 
 use crate::{
-    adopt::{follow_move, refuse_cloned_follower},
     exit::{CliError, EXIT_FAILED},
+    log::adopt_all_blocks,
     mirror::sync_mirrors,
-    old_copy, output,
+    output,
     progress::Progress,
     store::refuse_released,
 };
@@ -71,21 +71,8 @@ pub(crate) async fn run(arguments: RoutesArgs) -> Result<u8, CliError> {
             "warning: the old stack is encrypted, and the new one stores values as plain text",
         );
     }
-    Box::pin(refuse_cloned_follower(&old)).await?;
-    for stack in [&old].into_iter().chain(new.members().into_iter().map(|(_, member)| member)) {
-        Box::pin(old_copy::refuse(stack)).await?;
-    }
-    let is_clone = Box::pin(old.has_copy()).await.ok();
-    if is_clone == Some(true) {
-        return Err(CliError::usage(
-            "the old store is a clone, so nothing was moved; run `leasehold adopt` if its original is never used \
-             again, or `leasehold detach` to use both (for a backup from before a change of routes, see \"A clone \
-             is outdated\" in docs/runbook.md)",
-        ));
-    }
+    Box::pin(old.check_job(Job::Move)).await?;
     let change = Box::pin(old.plan_route_change(&new, dry_run)).await?;
-    // The old stack does not open while an interrupted change is continued.
-    let previous = old.clone().without_writes().open_existing().await.map(|opened| opened.store);
     let plan = change.planned();
     if plan.is_done && old.members().is_empty() {
         refuse_released(&old.open_as_member().await?.store).await?;
@@ -100,11 +87,10 @@ pub(crate) async fn run(arguments: RoutesArgs) -> Result<u8, CliError> {
             Progress::of_keys("values copied or deleted").follow(Box::pin(change.apply()), done).await?
         }
     };
-    if !dry_run && !plan.is_done && is_clone == Some(false) {
-        Box::pin(renew_origin(&new)).await?;
-        if let Ok(previous) = previous {
-            Box::pin(follow_move(&new, &previous.to_string())).await?;
-        }
+    if !dry_run && !plan.is_done {
+        let store = new.open_as_member().await?.store;
+        Box::pin(renew_origin(&store)).await?;
+        Box::pin(adopt_all_blocks(&store)).await?;
     }
     // The replicas of the former stores have lost the moved values.
     if stats.copied > 0
@@ -133,14 +119,13 @@ pub(crate) async fn run(arguments: RoutesArgs) -> Result<u8, CliError> {
     Ok(0)
 }
 
-/// Adopts the store of `stack` if only the change of its route has made it look like a clone.
+/// Adopts `store` if only the change of its route has made it look like a clone.
 ///
 /// A route and a single store have separate records. Those that apply again have missed each move
 /// to another disk, and each new key.
-async fn renew_origin(stack: &Stack) -> Result<(), CliError> {
-    let store = stack.open_as_member().await?.store;
-    if Identity::is_clone(&store).await.unwrap_or_else(|error| MissingKey::of(&error).is_some()) {
-        Identity::adopt(&store).await?;
+async fn renew_origin(store: &Store) -> Result<(), CliError> {
+    if Identity::is_clone(store).await.unwrap_or_else(|error| MissingKey::of(&error).is_some()) {
+        Identity::adopt(store).await?;
     }
     Ok(())
 }

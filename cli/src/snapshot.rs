@@ -11,22 +11,22 @@ mod verify;
 
 use clap::{Args, Subcommand};
 use leasehold::{
-    ErrorKind, Stack, Store,
+    Job, Stack, Store,
     layers::TierPassOptions,
-    safety::{Identity, Membership, Role},
+    safety::Membership,
     snapshots::{AffectedKeys, Snapshot, SnapshotProgress, SnapshotRepository},
 };
 
+pub(crate) use self::select::has_twin;
 use crate::{
-    adopt::refuse_cloned_follower,
     exit::{CliError, EXIT_FAILED},
-    old_copy, output,
+    output,
     progress::Progress,
     signals::Signals,
     store::{self, require_url},
 };
 
-/// The record that each restore, recovery and adoption leaves in a namespace.
+/// The record that each restore and recovery leaves in a namespace.
 pub(crate) const ID_FLOOR: &str = "_cluster/id-floor";
 
 #[derive(Args, Debug)]
@@ -65,7 +65,7 @@ pub(crate) async fn run(arguments: SnapshotArgs, url: Option<String>) -> Result<
     match arguments.command {
         SnapshotCommand::Create(arguments) => arguments.run(&require_url(url)?).await,
         SnapshotCommand::List(arguments) => arguments.run().await,
-        SnapshotCommand::Verify(arguments) => arguments.run().await,
+        SnapshotCommand::Verify(arguments) => arguments.run(url).await,
         SnapshotCommand::Restore(arguments) => arguments.run(&require_url(url)?).await,
         SnapshotCommand::Prune(arguments) => arguments.run(url).await,
         SnapshotCommand::Repair(arguments) => arguments.run().await,
@@ -80,24 +80,12 @@ async fn open_repository(url: &str) -> Result<SnapshotRepository, CliError> {
             "warning: the repository was migrated, so it lacks later snapshots; use the new store if it exists",
         );
     }
-    warn_if_outdated(&Stack::from_url(url)?).await;
     Ok(repository)
 }
 
-async fn warn_if_outdated(repository: &Stack) {
-    if let Err(old) = Box::pin(old_copy::refuse_old_or_replaced(repository)).await {
-        output::print_error(&format!("warning: the repository can lack later snapshots: {}", old.message));
-    }
-}
-
 /// Refuses an underlying store of a combined repository, in which intact snapshots look damaged.
-///
-/// Also refuses a clone that may share some of these stores with its original.
 async fn check_may_write(url: &str) -> Result<(), CliError> {
-    let repository = Stack::from_url(url)?;
-    Box::pin(repository.check_is_whole()).await?;
-    Box::pin(refuse_cloned_follower(&repository)).await?;
-    Box::pin(store::refuse_partial_copy(&repository)).await
+    Ok(Box::pin(Stack::from_url(url)?.check_job(Job::Snapshots)).await?)
 }
 
 /// Returns `true` unless each stub in a tiered repository is known to have its cold value.
@@ -116,13 +104,11 @@ pub(crate) async fn may_lack_cold_data(repository: &Stack) -> Result<bool, CliEr
     Ok(false)
 }
 
-/// Returns `true` if `store` was ever restored, recovered, adopted, detached or migrated.
+/// Returns `true` if `store` was ever restored, recovered or detached, and so may be for staging.
 ///
-/// Such a store may be a staging copy. All but a migration raise the ids, and that record moves
-/// with the values, unlike the origin of a store.
-pub(crate) async fn has_predecessor(store: &Store) -> bool {
+/// Each of these raises the ids, and that record moves with the values.
+async fn has_predecessor(store: &Store) -> bool {
     store.list(ID_FLOOR).await.is_ok_and(|records| !records.is_empty())
-        || Membership::read(store).await.is_ok_and(|it| it.is_some_and(|it| *it.role() == Role::New))
 }
 
 /// Returns `true` if a restore into `stack`, or into the store around its namespace, has not ended.
@@ -136,31 +122,6 @@ pub(crate) async fn has_unfinished_restore(stack: &Stack) -> bool {
         }
     }
     false
-}
-
-/// Returns `true` if a store of `stack` was cloned from one that is still in use, as for staging.
-pub(crate) async fn has_original(stack: &Stack) -> bool {
-    stack.check_originals_are_gone("", true).await.is_err_and(|error| error.kind() == ErrorKind::InvalidInput)
-}
-
-/// Returns `true` if `stack` passes for the original, although its hot store or primary is a clone.
-///
-/// Only a single bucket can recognise that it was copied.
-pub(crate) async fn has_cloned_leader(stack: &Stack) -> bool {
-    let Some(&(_, leader)) = stack.members().first() else { return false };
-    let Ok(opened) = stack.clone().without_writes().open_as_member().await else { return false };
-    !Identity::is_clone(&opened.store).await.unwrap_or(true) && leader.has_copy().await.unwrap_or(false)
-}
-
-/// Refuses a clone that looks like its original through its layers, and would share its snapshots.
-async fn refuse_hidden_clone(stack: &Stack) -> Result<(), CliError> {
-    match store::hidden_member(stack).await {
-        Some(member) if member.has_copy().await? => Err(CliError::usage(
-            "the store is a clone of a part of a combined store, so nothing was changed; use the stack file of the \
-             combined store, or run `leasehold detach` for staging",
-        )),
-        _ => Ok(()),
-    }
 }
 
 /// Fails with exit code 4 if a snapshot lacks values.

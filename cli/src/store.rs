@@ -3,12 +3,13 @@
 mod missing;
 mod paths;
 
-use std::path::Path;
+use std::{future::ready, path::Path};
 
 use clap::Args;
+use futures_util::TryStreamExt;
 use leasehold::{
-    ErrorKind, Key, OpenStack, Stack, Store,
-    safety::{Encoding, FOLDER, Gate, Identity, Membership, Role, SNAPSHOT_HISTORY, find_record},
+    ErrorKind, Key, Stack, Store,
+    safety::{Encoding, FOLDER, Identity, Membership, Role, SNAPSHOT_HISTORY, find_record},
     store_url::StoreUrl,
 };
 use serde_json::Value;
@@ -73,19 +74,7 @@ pub(crate) async fn open_to_serve(url: &str) -> Result<Store, CliError> {
 /// Exit code 2 for `mem:`, which only one process can see, and for the reasons of
 /// [`open_existing`].
 pub(crate) async fn open_shared(url: &str) -> Result<Store, CliError> {
-    let stack = shared(url)?;
-    Ok(for_writes(&stack, Box::pin(stack.open_existing()).await?).await)
-}
-
-/// Opens an existing store for a command that changes values.
-pub(crate) async fn open_to_change(url: &str) -> Result<Store, CliError> {
-    let stack = Stack::from_url(url)?;
-    Ok(for_writes(&stack, Box::pin(stack.open_existing()).await?).await)
-}
-
-async fn for_writes(stack: &Stack, opened: OpenStack) -> Store {
-    Box::pin(stack.follow_renames()).await;
-    opened_stores::add(opened).store
+    Ok(opened_stores::add(Box::pin(shared(url)?.open_existing()).await?).store)
 }
 
 /// Works like [`open_shared`], for a command that only shows locks, leaders or members.
@@ -107,7 +96,7 @@ pub(crate) async fn open_or_create(url: &str) -> Result<Store, CliError> {
 pub(crate) async fn open_or_create_stack(stack: &Stack) -> Result<Store, CliError> {
     match stack.open_existing().await {
         Err(error) if error.kind() == ErrorKind::StoreNotFound => create_in_empty_directories(stack).await,
-        opened => Ok(for_writes(stack, opened?).await),
+        opened => Ok(opened_stores::add(opened?).store),
     }
 }
 
@@ -130,6 +119,11 @@ pub(crate) fn has_server(stack: &Stack) -> bool {
 /// Returns `true` if `maintain` or `snapshot create` also writes `key` below a mistyped prefix.
 pub(crate) fn is_trace_of_job(key: &Key) -> bool {
     key.starts_with(FOLDER) || key.as_str() == SNAPSHOT_HISTORY || maintain::is_own_record(key)
+}
+
+/// Returns `true` if `store` has a key that a program has written. A mistyped prefix has none.
+pub(crate) async fn is_used(store: &Store) -> leasehold::Result<bool> {
+    store.list("").stream().try_any(|entry| ready(!is_trace_of_job(&entry.key))).await
 }
 
 /// Creates the directory or the bucket of a store that does not exist.
@@ -194,19 +188,13 @@ pub(crate) async fn is_clone(stack: &Stack, store: &Store) -> leasehold::Result<
     }
 }
 
-/// Returns `true` for the finished result of a read-only `mirror restore`, until it has replicas.
+/// Returns `true` for the finished result of a read-only `mirror restore`.
 pub(crate) async fn is_trial(store: &Store) -> bool {
-    let (folder, Ok(Some(record))) = find_record(store, "restore").await else { return false };
+    let Ok(Some(record)) = find_record(store, "restore").await.1 else { return false };
     record.json::<Value>().await.is_ok_and(|record| record["is_filled"] == true)
         && Membership::read_outermost(store)
             .await
             .is_ok_and(|it| it.is_some_and(|it| *it.role() == Role::Home))
-        && store.list(format!("{folder}decides/")).await.is_ok_and(|guards| {
-            // The guards of block stores show no replica.
-            guards
-                .iter()
-                .all(|guard| guard.key.rsplit('/').next().is_some_and(|name| name.starts_with(Gate::OF_LOG)))
-        })
 }
 
 /// Returns `true` for the old store of a migration or of a change of routes.
@@ -250,21 +238,6 @@ pub(crate) async fn hidden_member(stack: &Stack) -> Option<Stack> {
     let is_hidden =
         Encoding::of(&above_layers).changes_records() && !Encoding::of(&below_layers).changes_records();
     (is_hidden && Membership::read(&below_layers).await.ok()??.is_current()).then_some(below)
-}
-
-/// Refuses a stack with an underlying store that is a clone, if its records may be in a store of
-/// the original.
-///
-/// A hot store and a primary have all records themselves. Routes, partitions and regions divide
-/// them. If an underlying store cannot be read, the command itself reports that.
-pub(crate) async fn refuse_partial_copy(stack: &Stack) -> Result<(), CliError> {
-    if !stack.divides_keys() || !stack.has_copy().await.unwrap_or(false) {
-        return Ok(());
-    }
-    Err(CliError::usage(
-        "an underlying store is a clone, and the original may use the other ones, so nothing was written; \
-         run `leasehold adopt` if the original is never used again, or read the values with `leasehold export`",
-    ))
 }
 
 /// Returns the stack at `url`.

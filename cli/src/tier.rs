@@ -12,7 +12,6 @@ use leasehold::{
 use serde_json::json;
 
 use crate::{
-    adopt::refuse_cloned_follower,
     exit::{CliError, EXIT_FAILED},
     opened_stores, output,
     pass_report::{PassReport, print_problems},
@@ -100,9 +99,7 @@ pub(crate) async fn run(arguments: TierArgs, url: Option<String>) -> Result<u8, 
 
 async fn open(options: &TierOptions, url: Option<String>) -> Result<OpenStack, CliError> {
     let url = options.file.or(url)?;
-    let stack = Stack::from_url(&url)?;
-    let opened = opened_stores::add_complete(stack.open_existing().await?)?;
-    Box::pin(refuse_cloned_follower(&stack)).await?;
+    let opened = opened_stores::add_complete(Stack::from_url(&url)?.open_existing().await?)?;
     if opened.tiered.is_empty() {
         return Err(CliError::usage(format!("{url} has no hot and cold store; see leasehold tier --help")));
     }

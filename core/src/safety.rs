@@ -22,7 +22,6 @@ mod internal_folder;
 mod lifetime;
 mod membership;
 mod origin;
-mod origin_names;
 mod refusal;
 mod role;
 mod store_id;

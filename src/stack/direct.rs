@@ -47,8 +47,8 @@ impl Stack {
     pub fn without_writes(mut self) -> Self {
         let message =
             "this handle only reads, and the call needs a write; to combine new stores, run `leasehold init`";
-        self.refuse_writes(ErrorKind::PermissionDenied, message);
         self.change_all(&|stack| {
+            stack.no_writes = Some(NoWrites(message));
             // That layer removes capabilities which the readers of locks and snapshots require.
             stack.layers.retain(|(_, layer)| !matches!(layer, LayerSettings::ReadOnly(_)));
             if let Source::Tiered(source) = &mut stack.source {
@@ -73,8 +73,7 @@ impl Stack {
     /// Makes an open `store` refuse the writes of callers, and keeps its capabilities.
     #[doc(hidden)]
     pub fn for_observers(store: Store) -> Store {
-        let message = "this handle only reads".to_owned();
-        store.layer(NoWrites { kind: ErrorKind::PermissionDenied, message }.into_layer())
+        store.layer(NoWrites("this handle only reads").into_layer())
     }
 
     /// Returns the stack below the layer `atomic`, or `None` if this stack file lacks that layer.
@@ -82,11 +81,6 @@ impl Stack {
     pub fn below_atomic(&self) -> Option<Self> {
         let position = self.layers.iter().position(|(_, layer)| matches!(layer, LayerSettings::Atomic(_)))?;
         Some(Self { layers: self.layers[..position].to_vec(), ..self.clone() })
-    }
-
-    /// Makes each write to a store of this stack fail with this error.
-    pub(super) fn refuse_writes(&mut self, kind: ErrorKind, message: &str) {
-        self.change_all(&|stack| stack.no_writes = Some(NoWrites { kind, message: message.to_owned() }));
     }
 
     /// Makes `store` refuse writes if this stack does.
@@ -105,16 +99,13 @@ impl Stack {
     }
 }
 
-/// A layer that refuses writes, as a store does for a client that may only read.
+/// A layer that refuses writes with this message, as a store does for a client that may only read.
 #[derive(Clone, Debug)]
-pub(super) struct NoWrites {
-    kind: ErrorKind,
-    message: String,
-}
+pub(super) struct NoWrites(&'static str);
 
 impl NoWrites {
     fn error(&self) -> Error {
-        Error::new(self.kind, self.message.clone())
+        Error::new(ErrorKind::PermissionDenied, self.0)
     }
 }
 

@@ -43,7 +43,7 @@ impl Stack {
     /// A store that cannot be read is skipped.
     #[doc(hidden)]
     pub async fn key_hidden_by_partitions(&self) -> Option<(Store, Key)> {
-        if self.members().is_empty() {
+        if !self.with_descendants().iter().any(|stack| matches!(stack.source, Source::Partitioned(_))) {
             return None;
         }
         for partitioned in self.clone().without_writes().open_as_member().await.ok()?.partitioned {

@@ -72,6 +72,15 @@ impl Stack {
             || self.source.members().into_iter().any(Self::divides_keys)
     }
 
+    /// Returns `true` if callers write to other underlying stores than the first one.
+    ///
+    /// A cold store and a replica only follow the first store, and have a deletion guard.
+    #[doc(hidden)]
+    pub fn has_peers(&self) -> bool {
+        matches!(self.source, Source::Route(_) | Source::Partitioned(_) | Source::Migration(_))
+            || self.has_regions()
+    }
+
     /// Returns `true` if patterns divide the keys between the underlying stores of this stack.
     #[doc(hidden)]
     pub fn is_route(&self) -> bool {

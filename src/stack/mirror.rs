@@ -82,8 +82,7 @@ impl Stack {
     pub async fn merge_regions(&self) -> Result<()> {
         for stack in self.with_descendants() {
             if matches!(&stack.source, Source::Copied(source) if source.writes_anywhere())
-                && let Some(regions) =
-                    stack.protecting_originals().await.open_as_member().await?.mirrors.pop()
+                && let Some(regions) = stack.open_as_member().await?.mirrors.pop()
                 && regions.merge_regions().await?.failed > 0
             {
                 let message = "some multi-primary keys could not be merged; run `leasehold maintain` first";

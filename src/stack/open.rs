@@ -7,6 +7,7 @@ use leasehold_core::{BoxFuture, Capabilities, Capability, Error, ErrorKind, Resu
 
 use super::{
     Level, MemberStore, OpenStack, Stack,
+    bucket_member::without_announcement,
     build::AddLayer,
     dry_run::divert_records,
     error::{at_line, in_file, redact_keys},
@@ -87,7 +88,10 @@ impl<'a> BuiltStack<'a> {
     /// Opens the stack as part of a combined store.
     pub(super) fn open(self, if_missing: IfMissing) -> BoxFuture<'a, Result<OpenStack>> {
         Box::pin(async move {
-            let source = open_source(self.stack, self.members, if_missing).await?;
+            let mut source = open_source(self.stack, self.members, if_missing).await?;
+            if let Source::Url(url) = &self.stack.source {
+                source.store = without_announcement(url, source.store);
+            }
             Ok(source.add_layers_of_member(self.stack, self.layers))
         })
     }

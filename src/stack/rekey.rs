@@ -18,7 +18,7 @@ use leasehold_core::{
 };
 
 use self::level::EncryptedLevel;
-use super::{Stack, settings::LayerSettings, source::Source};
+use super::{Job, Stack, settings::LayerSettings, source::Source};
 
 /// The result of [`Stack::rekey`].
 #[derive(Debug, Default)]
@@ -121,7 +121,10 @@ impl Stack {
         if levels.is_empty() {
             return Ok(report);
         }
-        self.check_may_rekey(is_dry_run).await?;
+        match is_dry_run {
+            true => self.check_is_whole().await?,
+            false => Box::pin(self.check_job(Job::Rewrite)).await?,
+        }
         if let Some((store, _)) = self.memberships().await?.iter().find(|(_, member)| member.is_current()) {
             report
                 .unchecked
@@ -177,17 +180,6 @@ impl Stack {
             }
         }
         report.add_uses(&store, uses);
-        Ok(())
-    }
-
-    async fn check_may_rekey(&self, is_dry_run: bool) -> Result<()> {
-        self.check_is_whole().await?;
-        if !is_dry_run && !self.source.members().is_empty() && self.has_copy().await? {
-            return Err(Error::invalid_input(
-                "the store is a clone, and its original may use the same underlying stores, so nothing was written; see \
-                 `leasehold adopt --help`",
-            ));
-        }
         Ok(())
     }
 
@@ -256,7 +248,8 @@ impl Stack {
     /// Returns the roles that the store has below the layers of this stack, and above them.
     async fn memberships(&self) -> Result<Vec<(Store, Membership)>> {
         let mut found = Vec::new();
-        for stack in [&self.below_all_layers(), self] {
+        let below = (!self.layers.is_empty()).then(|| self.below_all_layers());
+        for stack in below.iter().chain([self]) {
             let store = stack.open_as_member().await?.store;
             let member = if_readable(Membership::read_outermost(&store).await)?.flatten();
             found.extend(member.map(|member| (store, member)));

@@ -10,17 +10,16 @@ use leasehold::{
 use serde_json::json;
 
 use super::{
-    Adoption, CopyArgs, follow_move, is_partial_clone,
-    members::{refuse_empty, refuse_read_only, renew_clone_ids},
+    CopyArgs,
+    members::{refuse_empty, refuse_read_only},
     open,
     records::refuse_shared_blocks,
-    shared::is_full_clone,
 };
 use crate::{
     data::destination::refuse_uncombined,
     exit::CliError,
-    ids::SkipIds,
-    log::check_all_logs,
+    ids::{SkipIds, mark_as_restored},
+    log::{adopt_all_blocks, check_all_logs},
     output,
     progress::with_progress,
     store::{find_membership, hidden_member, require_url},
@@ -35,7 +34,7 @@ command refuses a store that needs values of other stores. To keep a clone tiere
 clone all its stores, and run `leasehold adopt`.
 
 Stop the processes that use the store first. Afterwards, name it alone as `store` in the stack file, \
-and keep the layers. All sequences and counters skip some ids, as after `leasehold adopt`.
+and keep the layers. The sequences and counters of a clone skip some ids, as after `leasehold adopt`.
 
 Example:
   leasehold detach staging.toml")]
@@ -71,12 +70,6 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
         }
     };
     Box::pin(refuse_empty(detached)).await?;
-    if Box::pin(is_partial_clone(detached)).await? {
-        return Err(CliError::usage(
-            "only some underlying stores are clones, and the original may use the others, so nothing was changed; \
-             name clones of all stores",
-        ));
-    }
     Box::pin(refuse_shared_blocks(&stack)).await?;
     let store = open(detached).await?;
     let fetch = cold.map(|cold| TierChange::detach(Tiered::new(store.clone(), cold)));
@@ -92,27 +85,25 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
         None => check_detach(&store).await.map(|()| Default::default())?,
     };
     // A route of SQLite files cannot recognise a clone as a whole, but each file can.
-    if !arguments.force && copied_members.is_empty() && !is_full_clone(detached).await? {
+    let is_clone = Box::pin(stack.has_copy()).await.unwrap_or(true);
+    if !arguments.force && !(detached.divides_keys() && Box::pin(detached.has_copy()).await?) {
         refuse_original(&store).await?;
     }
+    let skip_ids = arguments.skip_ids.if_needed(is_clone);
     if !json {
         if plan.copied > 0 {
             let (values, size) = (output::values(plan.copied), HumanBytes(plan.copied_bytes));
             output::print_line(&format!("plan: copy {values} ({size}) from the cold store"))?;
         }
         output::print_line(&format!("plan: make {store} independent"))?;
+        skip_ids.map_or(Ok(()), SkipIds::print_step)?;
     }
     let rest = if std::ptr::eq(detached, &stack) { stack.clone() } else { stack.with_member_alone(detached) };
-    if !dry_run {
-        // A hot store lacks the cold sequences until it is detached.
-        Box::pin(arguments.skip_ids.raise_early(if fetch.is_some() { &stack } else { &rest })).await;
+    if let Some(skip_ids) = skip_ids.filter(|_| !dry_run) {
+        // After an interruption, the store may be no clone any more, so the ids come first.
+        let has_all_ids = if fetch.is_some() { &stack } else { &rest };
+        Box::pin(skip_ids.raise_in(has_all_ids)).await?;
     }
-    let adoption = Box::pin(Adoption::read(&stack)).await.filter(|_| !dry_run && !copied_members.is_empty());
-    if let Some(adoption) = &adoption {
-        adoption.begin().await?;
-        Box::pin(renew_clone_ids(&stack)).await?;
-    }
-    let is_original = stack.has_copy().await.is_ok_and(|it| !it);
     match &fetch {
         _ if dry_run => {}
         Some(fetch) => {
@@ -125,9 +116,6 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
     }
     for member in copied_members.iter().filter(|_| !dry_run) {
         Identity::adopt(member).await?;
-    }
-    if let Some(adoption) = &adoption {
-        adoption.end().await?;
     }
     if json {
         output::print_json(&json!({
@@ -151,12 +139,10 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
         if Identity::is_clone(&whole).await.unwrap_or(false) {
             Identity::detach(&whole).await?;
         }
-        if is_original {
-            Box::pin(follow_move(&rest, &store.to_string())).await?;
+        match is_clone {
+            true => Box::pin(mark_as_restored(&whole)).await?,
+            false => Box::pin(adopt_all_blocks(&whole)).await?,
         }
-        // The store may be a backup that replaces its original.
-        Box::pin(arguments.skip_ids.raise_in_clone(&rest)).await?;
-        Box::pin(arguments.skip_ids.check_other_namespaces_in(&rest)).await?;
         Box::pin(check_all_logs(&whole)).await?;
     }
     Ok(0)

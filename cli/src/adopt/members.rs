@@ -8,15 +8,7 @@ use leasehold::{
 };
 
 use super::open;
-use crate::{exit::CliError, snapshot::has_original};
-
-/// Makes the stores of each combined store in `stack` refuse the clones of each other.
-pub(super) async fn renew_clone_ids(stack: &Stack) -> Result<(), CliError> {
-    for combined in inner_first(stack) {
-        renew_clone_id(&open_members(combined).await?, false).await?;
-    }
-    Ok(())
-}
+use crate::exit::CliError;
 
 /// Makes stores that belong to different clones open together. Returns `true` if there are any.
 ///
@@ -50,14 +42,17 @@ pub(super) async fn accept_mixed_clones(
     Ok(is_mixed)
 }
 
-/// Refuses a stack that lacks a replica, which the adoption would lock out.
-pub(super) async fn refuse_omitted_replica(stack: &Stack) -> Result<(), CliError> {
-    let Err(error) = stack.check_has_all_replicas().await else { return Ok(()) };
-    // A clone for staging leaves that replica to its original.
-    if stack.has_copy().await.unwrap_or(false) && has_original(stack).await {
-        return Ok(());
+/// Returns the names of the single stores in a combined `stack` that are not known to be clones.
+pub(super) async fn shared_stores(stack: &Stack) -> Result<Vec<String>, CliError> {
+    let mut names = Vec::new();
+    for combined in inner_first(stack) {
+        for member in combined.members_in_use().await {
+            if member.members().is_empty() && !member.has_copy().await? {
+                names.push(open(member).await?.to_string());
+            }
+        }
     }
-    Err(CliError::usage(format!("{error}, or add --force if the other replicas are not needed")))
+    Ok(names)
 }
 
 /// Refuses a stack whose stores have no key at all. A mistyped prefix of a bucket looks like that.

@@ -1,12 +1,10 @@
 //! Finds the records of logs and shards that refer to other stores.
 
-use std::collections::BTreeSet;
-
 use futures_util::stream::TryStreamExt;
 use leasehold::{
     Entry, ErrorKind, Stack, Store,
     log::Log,
-    safety::{Frame, Identity, InternalFolder, Origin},
+    safety::{Frame, InternalFolder, Origin},
 };
 
 use crate::{
@@ -18,9 +16,8 @@ use crate::{
 /// The records in all namespaces of a store that refer to other stores.
 #[derive(Default)]
 pub(super) struct Records {
-    /// The origins that logs and shards have for themselves, if they show a clone. Each follows the
-    /// name of its folder.
-    pub(super) copied_origins: Vec<(String, Origin)>,
+    /// The origins that logs and shards have for themselves, if they show a clone.
+    pub(super) copied_origins: Vec<Origin>,
     /// The logs that have block stores.
     pub(super) logs: Vec<Log>,
     /// A layer that the store lacks to read one of the origins.
@@ -34,15 +31,13 @@ impl Records {
         while let Some(Entry { key, .. }) = entries.try_next().await? {
             found.add(&key);
             let folder = Origin::folder_of(&key).filter(|_| InternalFolder::Cluster.contains(&key));
-            let Some((folder, origin)) = folder.map(|folder| (folder, Origin::new(store, folder))) else {
-                continue;
-            };
+            let Some(origin) = folder.map(|folder| Origin::new(store, folder)) else { continue };
             let Some(record) = store.get(&key).await? else { continue };
             // An adoption through other layers would pass the checks for the log of that record.
             if let Some(layer) = Frame::of(&record.bytes().await?) {
                 records.missing_layer = Some(layer);
             } else if origin.is_copy().await? {
-                records.copied_origins.push((folder.to_owned(), origin));
+                records.copied_origins.push(origin);
             }
         }
         for (name, log) in found.open(store, &log::opener()).await {
@@ -55,23 +50,6 @@ impl Records {
             }
         }
         Ok(records)
-    }
-}
-
-/// Warns of the namespaces that have an identity of their own, and count as clones.
-pub(crate) async fn warn_of_cloned_namespaces(store: &Store) {
-    let (mut entries, mut names) = (store.list("").stream(), BTreeSet::new());
-    while let Ok(Some(Entry { key, .. })) = entries.try_next().await {
-        if let Some((name, _)) = key.split_once("/_leasehold/").filter(|_| Origin::is_record(&key))
-            && InternalFolder::at_root(&key).is_none()
-            && let Ok(namespace) = store.namespace(name)
-            && Identity::is_clone(&namespace).await.unwrap_or(false)
-            && names.insert(name.to_owned())
-        {
-            output::print_error(&format!(
-                "warning: {name:?} stays a clone; also run `leasehold adopt` with its stack file"
-            ));
-        }
     }
 }
 

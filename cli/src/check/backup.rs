@@ -6,7 +6,7 @@ use futures_util::TryStreamExt;
 use indicatif::HumanBytes;
 use leasehold::{
     ByteRange, Entry, ErrorKind, Stack, Store,
-    safety::InternalFolder,
+    safety::{Identity, InternalFolder},
     snapshots::{Snapshot, SnapshotProgress, SnapshotRepository},
 };
 
@@ -16,8 +16,8 @@ use crate::{
     health::{self, MAX_CLOCK_DIFFERENCE},
     output,
     progress::Progress,
-    snapshot::{has_predecessor, may_lack_cold_data},
-    store::is_replaced,
+    snapshot::{has_twin, may_lack_cold_data},
+    store::{is_replaced, is_used},
 };
 
 const MAX_CONCURRENT_READS: usize = 16;
@@ -33,8 +33,6 @@ pub(super) struct Backup {
     snapshots: Vec<Snapshot>,
     /// The number of all other ones.
     others: u64,
-    /// The last earlier snapshot with the same name, unless the store was restored or adopted.
-    replaced: Option<Snapshot>,
 }
 
 impl Backup {
@@ -48,30 +46,27 @@ impl Backup {
         }
         let repository = SnapshotRepository::new(store.clone())?;
         let (mut snapshots, mut others) = (Vec::new(), 0);
-        for history in repository.by_source().await? {
+        let histories = repository.by_source().await?;
+        let is_clone = Identity::is_clone(source).await.unwrap_or(false);
+        for history in &histories {
             let mut is_own = false;
             // The newest snapshot lacks the identity if the store was read-only at that time.
             if let Some(snapshot) = history.iter().rfind(|snapshot| snapshot.source_id().is_some()) {
-                is_own = snapshot.is_of(source).await?;
+                // If a store and its clone are both in use, each has only its own snapshots.
+                let is_of_other = snapshot.is_of_a_copy() != is_clone && has_twin(&histories, snapshot);
+                is_own = !is_of_other && snapshot.is_of(source).await?;
             } else if let Some(snapshot) = history.last() {
                 is_own =
                     name == Some(snapshot.source.as_str()) && !snapshot.is_apart_from_store(source).await?;
             }
             match is_own {
-                true => snapshots.extend(history),
+                true => snapshots.extend_from_slice(history),
                 false => others += history.len() as u64,
             }
         }
         // A restore chooses by this order, and not by the clocks of the hosts.
         let finished = repository.finished().await?;
         snapshots.sort_by_cached_key(|snapshot| finished.iter().position(|other| other.id == snapshot.id));
-        let mut replaced = None;
-        if let Some(first) = snapshots.first()
-            && !has_predecessor(source).await
-        {
-            let earlier = finished.into_iter().take_while(|other| other.id != first.id);
-            replaced = earlier.filter(|other| other.source == first.source).last();
-        }
         let may_lack_cold_data = Box::pin(may_lack_cold_data(stack)).await?;
         Ok(Self {
             source: source.clone(),
@@ -81,7 +76,6 @@ impl Backup {
             may_lack_cold_data,
             snapshots,
             others,
-            replaced,
         })
     }
 
@@ -98,14 +92,6 @@ impl Backup {
         reads_all: bool,
         older: u64,
     ) -> Result<(), CliError> {
-        if self.snapshots.iter().any(Snapshot::is_undone)
-            || Box::pin(self.repository.is_ahead_of(&self.source)).await?
-        {
-            part.problem(
-                "The store has gone back behind a snapshot, so its ids can repeat".to_owned(),
-                "run leasehold adopt; if it is no backup or disk image, a clone of it uses this repository",
-            );
-        }
         let Some(newest) = self.snapshots.last_chunk::<1>() else {
             let detail = match self.others {
                 0 => "it is empty; check its URL, and run leasehold snapshot create".to_owned(),
@@ -137,7 +123,7 @@ impl Backup {
                 format!("check the files of all its keys ({error})"),
             );
         }
-        if *values == 0 {
+        if *values == 0 && !is_used(&self.source).await? {
             part.warning(format!("Snapshot {id} has no values"), "check the URL of the store");
         }
         if older > *values {
@@ -146,17 +132,6 @@ impl Backup {
                 output::values(*values)
             );
             part.problem(fact, "check that leasehold snapshot create uses this stack file");
-        }
-        if let Some(old) = self.replaced.as_ref().filter(|old| old.values > *values) {
-            part.warning(
-                format!(
-                    "Another store had this name in snapshot {}, with {}",
-                    old.id,
-                    output::values(old.values)
-                ),
-                "check that its disk is mounted; that snapshot can have the only copy of some values, so restore it \
-                 into a new store before you prune it",
-            );
         }
         for layer in
             snapshot.undecoded_layers().into_iter().filter(|_| snapshot.lacks_layers_of(&self.source))

@@ -5,43 +5,17 @@ use std::{collections::BTreeMap, slice, time::Duration};
 use leasehold::{
     Key, Stack, Version,
     layers::{MirrorCheck, MirrorStore, MoveOptions, PartitionedStore, TierPassOptions, TieredStore},
-    safety::Identity,
 };
 use tokio::time;
 
 use super::Part;
-use crate::{
-    adopt::{Adoption, refuse_cloned_follower},
-    exit::CliError,
-    health::composites,
-    output,
-    progress::Progress,
-    store::{error_of_member, is_trial},
-};
+use crate::{exit::CliError, health::composites, output, progress::Progress};
 
 /// The time in which a running program has copied its write.
 const COPY_DELAY: Duration = Duration::from_secs(2);
 
-/// Checks that no store of callers is a clone, or has hidden keys.
+/// Checks that the stack file leaves out no replica, and hides no keys.
 pub(super) async fn divided(part: &mut Part, stack: &Stack) -> Result<(), CliError> {
-    if stack.divides_keys() && stack.has_copy().await.map_err(error_of_member)? {
-        part.problem(
-            "An underlying store is a clone, and may lack later writes".to_owned(),
-            "see leasehold adopt --help",
-        );
-    } else if Box::pin(is_clone(stack)).await?
-        && !is_trial(&stack.below_all_layers().open_as_member().await?.store).await
-    {
-        part.warning(
-            "The store is a clone, so it may lack later writes, and repeat ids".to_owned(),
-            "run leasehold adopt if it replaces the original, or leasehold detach to use both",
-        );
-    }
-    if Box::pin(Adoption::read(stack)).await.is_some_and(|adoption| adoption.is_unfinished) {
-        part.problem("An adoption has not ended, so ids can repeat".to_owned(), "run leasehold adopt again");
-    } else if let Err(error) = Box::pin(refuse_cloned_follower(stack)).await {
-        part.problem("The stack file names an original and a clone".to_owned(), error.message);
-    }
     omitted_replicas(part, stack).await;
     for (store, key) in stack.keys_hidden_by_routes().await? {
         part.warning(
@@ -57,15 +31,6 @@ pub(super) async fn omitted_replicas(part: &mut Part, stack: &Stack) {
     if let Err(error) = Box::pin(stack.check_has_all_replicas()).await {
         part.warning("A replica was not checked".to_owned(), CliError::from(error).message);
     }
-}
-
-/// Returns `true` for a clone that no deletion guard reports: a single store, or a namespace.
-async fn is_clone(stack: &Stack) -> leasehold::Result<bool> {
-    if stack.members().is_empty() {
-        return stack.has_copy().await;
-    }
-    Ok(!stack.key_prefix().is_empty()
-        && Identity::is_clone(&stack.open_as_member().await?.store).await.unwrap_or(false))
 }
 
 /// Checks that each stub has its cold value, and that the hot store is not an old clone.

@@ -7,6 +7,7 @@ use leasehold::{
 
 use super::Part;
 use crate::{
+    contested::Contested,
     exit::CliError,
     health,
     log::{self, FoundLogs},
@@ -21,11 +22,17 @@ struct Totals {
 }
 
 /// Checks each log. Returns `None` if there is none.
-pub(super) async fn check(store: &Store, found: &FoundLogs, reads_all: bool) -> Option<Part> {
+pub(super) async fn check(
+    store: &Store,
+    found: &FoundLogs,
+    reads_all: bool,
+    contested: &mut Contested,
+) -> Option<Part> {
     let logs = found.open(store, &log::opener_without_writes()).await;
     let (mut part, mut totals, count) = (Part::new("Logs"), Totals::default(), logs.len() as u64);
     for (name, log) in logs {
-        let result = async { check_log(&mut part, store, &name, &log?, reads_all, &mut totals).await };
+        let result =
+            async { check_log(&mut part, store, &name, &log?, reads_all, &mut totals, contested).await };
         if let Err(error) = Box::pin(result).await {
             part.problem(format!("Log “{name}” cannot be read"), CliError::from(error).message);
         }
@@ -45,10 +52,12 @@ async fn check_log(
     log: &Log,
     reads_all: bool,
     totals: &mut Totals,
+    contested: &mut Contested,
 ) -> Result<()> {
     let blocks = if reads_all { log.verify_blocks().await? } else { log.block_status().await? };
     if let Some(blocks) = blocks {
         totals.blocks += blocks.blocks;
+        contested.add_blocks(&blocks);
         for problem in log::block_problems(&blocks) {
             part.problem(format!("The blocks of log “{name}” are not complete"), problem);
         }

@@ -17,7 +17,7 @@ const MAX_IDS: usize = 10;
 pub(super) async fn check(part: &mut Part, mirror: &MirrorStore, stack_file: &str) -> Result<(), CliError> {
     let (mut trash, mut last_values) = (mirror.kept(), BTreeMap::new());
     while let Some(value) = trash.try_next().await? {
-        if InternalFolder::of(&value.key).is_none() {
+        if InternalFolder::of(&value.key).is_none() && !value.is_superseded() {
             let (removed, id) = last_values.entry(value.key).or_insert((value.removed, value.id.clone()));
             if value.removed >= *removed {
                 (*removed, *id) = (value.removed, value.id);

@@ -67,7 +67,7 @@ impl CasArgs {
         let (old, new) = (read(old).await?, read(new).await?);
         let store = match old {
             None => store::open_or_create(url).await?,
-            Some(_) => store::open_to_change(url).await?,
+            Some(_) => store::open_existing(url).await?,
         };
         let swapped = store.compare_and_swap(&key, old.clone(), new).await?;
         store.flush().await?;

@@ -1,13 +1,11 @@
 //! The store or directory to which a command copies values.
 
-use std::future::ready;
-
 use futures_util::stream::TryStreamExt;
 use leasehold::{
     Error, ErrorKind, OpenStack, Stack, Store,
     layers::is_member,
     memory::Memory,
-    safety::{Encoding, Frame, Refusal},
+    safety::{Encoding, Frame},
 };
 
 use crate::{
@@ -67,8 +65,7 @@ pub(crate) async fn refuse_uncombined(stack: &Stack) -> Result<(), CliError> {
             remaining.extend(member.members());
             continue;
         };
-        let has_values = store.list("").stream().try_any(|entry| ready(!store::is_trace_of_job(&entry.key)));
-        if is_member(&store).await.is_ok_and(|is_member| !is_member) && has_values.await? {
+        if is_member(&store).await.is_ok_and(|is_member| !is_member) && store::is_used(&store).await? {
             return Err(CliError::usage(format!(
                 "{store} has values, and is not combined with the other stores yet, so nothing was written; name a \
                  new store in its place, or, if all its programs use this stack file, run `leasehold init` first"
@@ -76,32 +73,6 @@ pub(crate) async fn refuse_uncombined(stack: &Stack) -> Result<(), CliError> {
         }
     }
     Ok(())
-}
-
-/// Refuses to change the values of an original if one of its stores is missing or foreign.
-///
-/// A stack file for staging looks like that if only some of its URLs were changed.
-pub(crate) async fn refuse_half_edited(stack: &Stack) -> Result<(), CliError> {
-    let stack = stack.clone().without_writes();
-    let Some(&(_, first)) = stack.members().first() else { return Ok(()) };
-    let Ok(OpenStack { store, mirrors, .. }) = stack.open_existing().await else { return Ok(()) };
-    let mut problem =
-        store::find_missing_stores(&stack).await.pop().map(|role| format!("a store ({role}) is missing"));
-    for mirror in mirrors {
-        let Err(error) = mirror.check_age().await else { continue };
-        if error.kind() == ErrorKind::InvalidInput
-            && matches!(Refusal::of(&error), Some(Refusal::Foreign) | None)
-        {
-            problem = Some("a replica belongs to another primary, or was removed".to_owned());
-        }
-    }
-    match problem {
-        Some(problem) if !first.has_copy().await.unwrap_or(false) => Err(CliError::usage(format!(
-            "{store} exists, but {problem}, so nothing was written; for staging, change all URLs, and otherwise \
-             see `leasehold check`"
-        ))),
-        _ => Ok(()),
-    }
 }
 
 /// Refuses to restore `source` into a `new` stack with a layer that its values have passed already.
@@ -146,21 +117,5 @@ pub(crate) fn warn_of_plain_followers(stack: &Stack) {
                 plain.stores().join(", ")
             ));
         }
-    }
-}
-
-/// Warns that keys which started with `old` in their store start with `new` in the destination.
-pub(crate) fn warn_of_other_namespace(old: &str, new: &str) {
-    let describe = |prefix: &str| match prefix.strip_suffix('/') {
-        Some(name) => format!("the namespace {name:?}"),
-        None => "no namespace".to_owned(),
-    };
-    if old != new {
-        output::print_error(&format!(
-            "warning: the values were read with {}, and are written with {}; programs find them and their ids only \
-             if their layer namespace changes in the same way",
-            describe(old),
-            describe(new)
-        ));
     }
 }

@@ -8,7 +8,7 @@ use clap::Args;
 use futures_util::{StreamExt, stream};
 use leasehold::{
     Capability, ErrorKind, Key, Precondition, Prefix, Stack, Store,
-    safety::{Encoding, Frame, Identity, SNAPSHOT_HISTORY},
+    safety::{Encoding, Frame, SNAPSHOT_HISTORY},
 };
 use walkdir::{DirEntry, WalkDir};
 
@@ -65,9 +65,6 @@ impl ImportArgs {
         self.force.check(Prefix::new(prefix.as_str())?.as_str())?;
         check_outside_of_stores(directory)?;
         self.transfer.warn_of_missing_slash();
-        if self.transfer.replace {
-            Box::pin(destination::refuse_half_edited(&stack)).await?;
-        }
         // This can create a store, so everything else is checked first.
         let store = destination::open(url, *dry_run).await?;
         let files = self.files_and_stores();
@@ -77,29 +74,9 @@ impl ImportArgs {
         let totals = copied?;
         flushed?;
         if !dry_run {
-            Box::pin(self.mark_clone(&store)).await?;
             destination::confirm(url, totals.unchanged).await?;
         }
         self.transfer.report(&totals)
-    }
-
-    /// Makes a new store a clone, if it has received the records of a store with backups or blocks.
-    ///
-    /// The export of a single store has its origin, which has this effect. A combined one hides it.
-    async fn mark_clone(&self, store: &Store) -> leasehold::Result<()> {
-        let is_exported = |key: &str| self.transfer.directory.join(key).exists();
-        if self.force.is_set()
-            && self.transfer.prefix.is_empty()
-            && (is_exported(SNAPSHOT_HISTORY) || is_exported("_cluster/blocks"))
-            && store.list(SNAPSHOT_HISTORY).await?.is_empty()
-            && Identity::read(store).await.is_ok_and(|it| !it.is_original() && !it.is_copy())
-        {
-            Identity::derive(store, None).await?;
-            output::print_note(
-                "the store is a clone; if it replaces the exported one, run `leasehold adopt`",
-            );
-        }
-        Ok(())
     }
 
     async fn import(

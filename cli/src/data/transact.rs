@@ -184,7 +184,7 @@ async fn open(url: &str, conditions: &[Condition], writes: &Writes) -> Result<St
     let lacks_layer = !stack.has_atomic() && !stack.directories().is_empty();
     let store = match needs_values || lacks_layer {
         _ if writes.is_empty() => store::open_existing(url).await?,
-        true => store::open_to_change(url).await?,
+        true => store::open_existing(url).await?,
         false => store::open_or_create(url).await?,
     };
     if store.capabilities().supports(Capability::AtomicBatch) || stack.has_atomic() {

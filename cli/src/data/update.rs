@@ -57,7 +57,7 @@ struct Current {
 impl UpdateArgs {
     pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
         let key = self.force.parse(&self.key)?;
-        let store = store::open_to_change(url).await?;
+        let store = store::open_existing(url).await?;
         let version = self.update(&store, &key).await?;
         store.flush().await?;
         if self.json {

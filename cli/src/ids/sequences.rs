@@ -16,6 +16,8 @@ pub(super) struct Sequences {
     first_encoded: Option<Key>,
     /// Whether a namespace is left out, because it needs these, or is part of a combined store.
     pub(super) has_foreign: bool,
+    /// The name of each raised counter, and its former value.
+    pub(super) counters: Vec<(String, i64)>,
 }
 
 impl Sequences {
@@ -50,16 +52,11 @@ impl Sequences {
             }
         }
         namespaces.retain(|namespace, _| !foreign.contains(namespace));
-        Ok(Self { namespaces, first_encoded, has_foreign: !foreign.is_empty() })
+        Ok(Self { namespaces, first_encoded, has_foreign: !foreign.is_empty(), counters: Vec::new() })
     }
 
     pub(super) fn first_encoded(&self) -> Option<&Key> {
         self.first_encoded.as_ref()
-    }
-
-    /// Returns `true` if programs have allocated ids with exactly the layers of this handle.
-    pub(super) fn has_plain_root(&self) -> bool {
-        self.namespaces.get("").is_some_and(|records| !records.is_empty())
     }
 
     /// Leaves out the namespaces in which no record shows the layers of the programs.
@@ -68,9 +65,10 @@ impl Sequences {
     }
 
     /// Raises all records, and in each namespace also the sequences whose record is lost.
-    pub(super) async fn raise(&self, store: &Store, skip: IdSkip) -> Result<()> {
+    pub(super) async fn raise(&mut self, store: &Store, skip: IdSkip) -> Result<()> {
         for (namespace, records) in &self.namespaces {
             for record in records.iter().chain([&SequenceRecord::unknown_in(namespace)]) {
+                self.counters.extend(record.counter(store, None).await?);
                 record.skip(store, None, skip).await?;
             }
         }

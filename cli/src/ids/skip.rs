@@ -1,15 +1,14 @@
 //! Skips the ids that were allocated after the state to which a store has gone back.
 
-use std::{future::ready, time::SystemTime};
+use std::future::ready;
 
 use clap::Args;
 use futures_util::stream::TryStreamExt;
 use leasehold::{
-    Entry, ErrorKind, Key, OpenStack, Result, Stack, Store,
+    Clock, ErrorKind, Key, OpenStack, Result, Stack, Store, SystemClock,
     coordination::{IdSkip, SequenceRecord},
     layers::KeptCopy,
-    memory::Memory,
-    safety::{Encoding, Frame, Identity, Kind, Membership, Role},
+    safety::{Frame, Kind, Membership, Role},
 };
 
 use super::sequences::Sequences;
@@ -17,11 +16,10 @@ use crate::{
     exit::{CliError, EXIT_FAILED},
     output,
     snapshot::ID_FLOOR,
-    store,
 };
 
-const ADVICE: &str = "before programs use this store, run `leasehold adopt` with a stack file that \
-                      has it and all their layers";
+const ADVICE: &str = "before programs use this store, run `leasehold adopt --accept-older` with a stack \
+                      file that has it and all their layers";
 /// Half of the range of a counter.
 const MAX_MARGIN: u64 = 1 << 62;
 
@@ -34,24 +32,27 @@ pub(crate) struct SkipIds {
 }
 
 impl SkipIds {
-    /// Checks that the values in `store` have the layers `encrypt` and `verify` of `above`.
-    ///
-    /// With other layers, the programs could not read the raised ids.
-    pub(crate) async fn check(self, store: &Store, above: Option<&Stack>) -> Result<(), CliError> {
-        let layers = match above {
-            Some(stack) => Encoding::of(&stack.open_over(Store::new(Memory::new())).await?.store),
-            None => Encoding::PLAIN,
+    /// Raises nothing.
+    pub(crate) const NONE: Self = Self { margin: Some(0) };
+
+    /// Returns this rule if the store `has_gone_back`, or if the operator has given a number.
+    pub(crate) fn if_needed(self, has_gone_back: bool) -> Option<Self> {
+        (has_gone_back || self.margin.is_some()).then_some(self)
+    }
+
+    /// Returns the step of a plan that raises the ids, or `None` if none is skipped.
+    pub(crate) fn step(self) -> Option<String> {
+        let how = match self.margin {
+            Some(0) => return None,
+            Some(margin) => format!("by {margin}"),
+            None => format!("to about {} (--skip-ids 0 keeps them)", IdSkip::at(SystemClock.wall()).after(0)),
         };
-        let is_missing = |frame: Frame| frame.changes_records() && !layers.has(frame);
-        match Frame::find(store, is_missing).await?.filter(|_| self.skips()) {
-            None => Ok(()),
-            // Some programs have no layers, and others use a namespace with layers.
-            Some(_) if above.is_none() && Sequences::find(store).await?.has_plain_root() => Ok(()),
-            Some((key, layer)) => Err(CliError::usage(format!(
-                "{key:?} was written through the layer {layer}, so nothing was changed; name a stack file with \
-                 the layers of the programs, or add --skip-ids 0, and {ADVICE}"
-            ))),
-        }
+        Some(format!("raise all sequences and counters {how}"))
+    }
+
+    /// Prints that step, if there is one.
+    pub(crate) fn print_step(self) -> Result<(), CliError> {
+        self.step().map_or(Ok(()), |step| output::print_line(&format!("plan: {step}")).map(drop))
     }
 
     /// Raises all sequences and counters of `store`, also those whose record is lost.
@@ -71,10 +72,8 @@ impl SkipIds {
             None => (IdSkip::at(store.environment().clock.wall()), "to at least"),
             Some(margin) => (IdSkip::by(margin), "by"),
         };
-        if self.margin.is_none() && skip == IdSkip::at(SystemTime::UNIX_EPOCH) {
-            warn_of_clock();
-        }
         let (sequences, lacks_layer) = Box::pin(raise_readable(store, skip)).await.map_err(failed)?;
+        print_counters(&sequences.counters, "raised");
         match (sequences.first_encoded(), lacks_layer || sequences.has_foreign) {
             (Some(key), _) => {
                 return Err(CliError::new(
@@ -93,37 +92,9 @@ impl SkipIds {
         Ok(())
     }
 
-    /// Raises the ids of a clone before it stops being one, in case the command is killed then.
-    ///
-    /// The caller raises them again at its end, and reports failures. A margin counts only once.
-    pub(crate) async fn raise_early(self, stack: &Stack) {
-        if self.margin.is_none()
-            && let Ok(OpenStack { store, .. }) = stack.open_as_member().await
-            && !is_part(&store).await
-        {
-            _ = Box::pin(raise_readable(&store, IdSkip::at(store.environment().clock.wall()))).await;
-        }
-    }
-
     /// Works like [`raise`](Self::raise), and opens the store first.
     pub(crate) async fn raise_in(self, stack: &Stack) -> Result<(), CliError> {
         self.raise(&stack.open_as_member().await.map_err(failed)?.store).await
-    }
-
-    /// Works like [`raise_in`](Self::raise_in), for a store whose original may stay in use.
-    ///
-    /// Even if no id is skipped, it leaves the record by which a prune recognises such a store.
-    pub(crate) async fn raise_in_clone(self, stack: &Stack) -> Result<(), CliError> {
-        let store = stack.open_as_member().await.map_err(failed)?.store;
-        match Frame::find(&store, Frame::changes_records).await {
-            Ok(None) if !self.skips() => {
-                _ = Box::pin(raise_readable(&store, IdSkip::by(0))).await.map_err(failed)?
-            }
-            // The programs could not read that record, but they need not read those of an adoption.
-            Ok(Some(_)) => _ = Identity::adopt(&store).await?,
-            _ => {}
-        }
-        self.raise(&store).await
     }
 
     /// Works like [`raise`](Self::raise), but starts from the states that the replicas keep.
@@ -134,52 +105,24 @@ impl SkipIds {
         self.raise(&opened.store).await.and(caught_up.map_err(failed))
     }
 
-    /// Names the next step for other namespaces. Each is adopted by itself, so that is no failure.
-    pub(crate) async fn warn_of_other_namespaces(self, stack: &Stack) {
-        if let Err(error) = Box::pin(self.check_other_namespaces_in(stack)).await {
-            output::print_error(&format!("warning: {}", error.message));
-        }
-    }
-
-    /// Opens the store, and calls [`check_other_namespaces`](Self::check_other_namespaces).
-    pub(crate) async fn check_other_namespaces_in(self, stack: &Stack) -> Result<(), CliError> {
-        if !self.skips() || stack.key_prefix().is_empty() {
-            return Ok(());
-        }
-        self.check_other_namespaces(stack, &stack.below_all_layers().open_as_member().await?.store).await
-    }
-
-    /// Fails if the recovered store `stored` has any key outside of the namespace of `stack`.
-    ///
-    /// The sequences of its programs may be lost, and those programs can have other layers or keys.
-    pub(crate) async fn check_other_namespaces(self, stack: &Stack, stored: &Store) -> Result<(), CliError> {
-        let (prefix, mut entries) = (stack.key_prefix(), stored.list("").stream());
-        while self.skips()
-            && !prefix.is_empty()
-            && let Some(Entry { key, .. }) = entries.try_next().await?
-        {
-            if !key.starts_with(&prefix) && shows_programs(&key) {
-                let message = format!(
-                    "the store was recovered, but ids outside of {prefix:?} can repeat, such as those beside {key:?}; \
-                     before their programs start, run `leasehold adopt` with the stack file of each namespace"
-                );
-                return Err(CliError::new(EXIT_FAILED, message));
-            }
-        }
-        Ok(())
-    }
-
     fn skips(self) -> bool {
         self.margin != Some(0)
     }
 }
 
-/// Warns that the ids are raised by a clock that shows a time before the backup.
-pub(crate) fn warn_of_clock() {
-    output::print_error(
-        "warning: the clock seems to be behind, so the ids of an earlier recovery can repeat; if it is, set it, and \
-         run `leasehold adopt` before programs use this store",
-    );
+/// Prints the name of each counter with the value that it had. `verb` says what has happened.
+pub(crate) fn print_counters(counters: &[(String, i64)], verb: &str) {
+    for (name, value) in counters {
+        output::print_error(&format!("{verb} the counter {name:?} from {value}"));
+    }
+}
+
+/// Leaves the record by which a prune recognises a store whose original may stay in use.
+pub(crate) async fn mark_as_restored(store: &Store) -> Result<(), CliError> {
+    if store.list(ID_FLOOR).await?.is_empty() && !is_part(store).await {
+        Box::pin(raise_readable(store, IdSkip::by(0))).await.map_err(failed)?;
+    }
+    Ok(())
 }
 
 /// Returns `true` if only the combined store around `store` knows where the records of ids belong.
@@ -205,29 +148,20 @@ async fn raise_readable(store: &Store, skip: IdSkip) -> Result<(Sequences, bool)
     Box::pin(sequences.raise(store, skip)).await.map(|()| (sequences, lacks_layer))
 }
 
-/// Returns `false` for the keys that jobs, layers and combined stores write by themselves.
-fn shows_programs(key: &Key) -> bool {
-    !store::is_trace_of_job(key)
-        && !key.contains("_cluster/atomic/")
-        && !key.contains("_cluster/commits/")
-        && SequenceRecord::at(key).is_none_or(|record| !record.is_unknown())
-}
-
 async fn catch_up(stack: &Stack, opened: &OpenStack) -> Result<()> {
     let (store, prefix) = (&opened.store, stack.key_prefix());
     let sequence = |kept: KeptCopy| {
         let record = kept.key.strip_prefix(prefix.as_str()).and_then(SequenceRecord::at);
         ready(Ok(record.map(|record| (record, kept))))
     };
-    // The programs could not read a record that is written without their layer.
-    let lacks_layer = Frame::find(store, Frame::changes_records).await?.is_some();
     for mirror in &opened.mirrors {
         // The writes below can add values to the trash.
         let sequences: Vec<(SequenceRecord, KeptCopy)> =
             mirror.kept().try_filter_map(&sequence).try_collect().await?;
         for (record, kept) in sequences {
             let saved = stack.decode(&kept.key, kept.read().await?.0).await?.bytes().await?;
-            if lacks_layer && Frame::of(&saved).is_some_and(Frame::changes_records) {
+            // The programs could not read a record that is written without their layer.
+            if Frame::of(&saved).is_some_and(Frame::changes_records) {
                 continue;
             }
             match record.raise(store, Some(&saved[..]), 0).await {

@@ -9,7 +9,7 @@ use leasehold::{
 };
 
 use super::{
-    messages, open_to_change,
+    messages, open_existing,
     place::{self, Place},
 };
 use crate::{exit::CliError, output};
@@ -38,7 +38,7 @@ pub(super) struct MoveGroupArgs {
 impl MoveGroupArgs {
     pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
         let Self { name, group, to } = self;
-        let log = open_to_change(url, &name).await?;
+        let log = open_existing(url, &name).await?;
         let old = log.status().await?.groups.into_iter().find(|it| it.name == group);
         log.move_group(&group, to.to_start(&log).await?).await?;
         let status = log.status().await?;
@@ -90,7 +90,7 @@ pub(super) struct DeleteGroupArgs {
 
 impl DeleteGroupArgs {
     pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
-        open_to_change(url, &self.name).await?.delete_group(&self.group).await?;
+        open_existing(url, &self.name).await?.delete_group(&self.group).await?;
         output::print_line(&format!("deleted group {:?}", self.group)).map(drop)
     }
 }

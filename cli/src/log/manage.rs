@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::{
     blocks::{self, BlockArgs},
-    messages, open_to_change, opener,
+    messages, open_existing, opener,
     show::describe_retention,
 };
 use crate::{exit::CliError, output, pass_report::PassReport, store};
@@ -96,7 +96,7 @@ pub(super) struct ResizeArgs {
 
 impl ResizeArgs {
     pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
-        Ok(open_to_change(url, &self.name).await?.resize(self.partitions).await?)
+        Ok(open_existing(url, &self.name).await?.resize(self.partitions).await?)
     }
 }
 
@@ -121,7 +121,7 @@ pub(super) struct RetentionArgs {
 
 impl RetentionArgs {
     pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
-        let log = open_to_change(url, &self.name).await?;
+        let log = open_existing(url, &self.name).await?;
         let status = log.status().await?;
         let old = status.retention;
         let new = self.limits.apply_to(if self.reset { Retention::default() } else { old });
@@ -153,7 +153,7 @@ pub(super) struct CompactArgs {
 
 impl CompactArgs {
     pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
-        let log = open_to_change(url, &self.name).await?;
+        let log = open_existing(url, &self.name).await?;
         compact(&log).await?.print(false)?;
         blocks::require_healthy(&log).await
     }

@@ -4,7 +4,7 @@ use clap::Args;
 use leasehold::log::{Log, LogStatus, Position};
 
 use super::{
-    blocks, messages, open_to_change, opener,
+    blocks, messages, open_existing, opener,
     place::{self, Place},
 };
 use crate::{exit::CliError, output, store};
@@ -34,7 +34,7 @@ pub(super) struct TrimArgs {
 
 impl TrimArgs {
     pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
-        let log = open_to_change(url, &self.name).await?;
+        let log = open_existing(url, &self.name).await?;
         // The status comes second, so that it has these positions.
         let positions = self.before.positions(&log).await?;
         let (status, mut count, mut doubt) = (log.status().await?, 0, None);

@@ -10,16 +10,14 @@ use leasehold::{
         Cut, Log,
         backup::{self, LogKey},
     },
-    safety::{Identity, Membership},
+    safety::{Identity, Membership, Refusal},
 };
 
 use super::{FoundLogs, addresses, blocks, open, opener};
 use crate::{
-    adopt::check_may_take_blocks,
-    adopt::is_other_user,
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
-    old_copy, output, store,
+    output, store,
 };
 
 #[derive(Args, Debug)]
@@ -86,9 +84,7 @@ impl RepairArgs {
 
     async fn repair(&self, log: &Log, url: &str) -> Result<(), CliError> {
         if self.adopt && log.has_block_stores() {
-            let stack = Stack::from_url(url)?;
-            Box::pin(stack.check_is_whole()).await?;
-            Box::pin(check_may_take_blocks(&stack)).await?;
+            Box::pin(Stack::from_url(url)?.check_is_whole()).await?;
         }
         if let [old, new] = &self.replace[..] {
             // A program may have given the log a relative path.
@@ -118,12 +114,12 @@ impl RepairArgs {
     }
 
     async fn adopt(&self, log: &Log, url: &str) -> Result<(), CliError> {
-        let (store, is_old) =
-            (store::open_existing(url).await?, old_copy::is_old(&log.check_age_of_blocks().await));
+        let store = store::open_existing(url).await?;
+        let is_old =
+            log.check_age_of_blocks().await.is_err_and(|it| Refusal::of(&it) == Some(Refusal::OldCopy));
         // Afterwards, nothing shows that the original may have allocated more ids.
         if is_old || log.has_block_stores() && Identity::is_clone(&store).await? {
             self.skip_ids.raise(&store).await?;
-            self.skip_ids.warn_of_other_namespaces(&Stack::from_url(url)?).await;
         }
         if is_old {
             output::print_error(
@@ -170,42 +166,17 @@ pub(crate) async fn cut_restored_logs(stored: &Store, store: &Store, prefix: &st
     Ok(are_whole)
 }
 
-/// Gives the block stores to a restored primary, so that no clone of the lost one can adopt them.
-pub(crate) async fn adopt_restored_blocks(store: &Store, old_homes: &[String]) -> Result<()> {
+/// Gives the block stores of all logs to `store`, which has replaced their previous store.
+pub(crate) async fn adopt_all_blocks(store: &Store) -> Result<()> {
     if Membership::read_outermost(store).await.ok().flatten().is_some_and(|it| !it.has_all_values()) {
         return Ok(());
     }
-    // The replicas can be those of a trial restore, or be left over from a recovery.
-    let is_free = async |_: &Log, owner: Option<&str>| match owner {
-        Some(owner) => !is_other_user(owner, old_homes).await,
-        None => true,
-    };
-    adopt_blocks_if(store, is_free).await
-}
-
-/// Adopts the blocks of each log whose other owner `may_replace` accepts. Warns of the others.
-pub(crate) async fn adopt_blocks_if(
-    store: &Store,
-    may_replace: impl AsyncFn(&Log, Option<&str>) -> bool,
-) -> Result<()> {
     for (name, log) in FoundLogs::list(store, "").await?.open(store, &opener()).await {
         let Some(log) = log.ok().filter(|log| log.has_block_stores()) else { continue };
-        let adopt = async {
-            let owner = log.other_owner_of_blocks().await?;
-            match may_replace(&log, owner.as_deref()).await {
-                true => log.adopt_blocks().await.map(|()| None),
-                false => Ok(owner),
-            }
-        };
-        match Box::pin(adopt).await {
-            Ok(None) => {}
-            Ok(Some(owner)) => output::print_error(&format!(
-                "warning: the blocks of log {name:?} stay those of {owner}, which still exists or cannot be checked; \
-                 for staging, restore a snapshot instead; if that store is lost, see `leasehold log repair --help`"
-            )),
-            Err(error) => output::print_error(&format!(
+        if let Err(error) = Box::pin(log.adopt_blocks()).await {
+            output::print_error(&format!(
                 "warning: log {name:?} still needs `leasehold log repair --adopt`: {error}"
-            )),
+            ));
         }
     }
     Ok(())

@@ -13,6 +13,7 @@ use serde_json::json;
 
 use super::Printer;
 use crate::{
+    contested::Contested,
     exit::CliError,
     log::{self, FoundLogs},
     output,
@@ -23,7 +24,12 @@ use crate::{
 /// The silence after which a worker is removed, in times to live. Running workers do the same.
 const LONG_DEAD: u32 = 10;
 
-pub(super) async fn run(opened: &OpenStack, is_dry_run: bool, printer: &mut Printer) -> Result<(), CliError> {
+pub(super) async fn run(
+    opened: &OpenStack,
+    is_dry_run: bool,
+    printer: &mut Printer,
+    contested: &mut Contested,
+) -> Result<(), CliError> {
     let store = &opened.store;
     let (mut found, mut inner, keys) = (FoundLogs::default(), Vec::new(), Cell::new(0));
     let list = async {
@@ -55,7 +61,7 @@ pub(super) async fn run(opened: &OpenStack, is_dry_run: bool, printer: &mut Prin
             }
         };
         printer.part("log", Some(&name), Box::pin(compact(&log, is_dry_run)).await)?;
-        if let Some(result) = Box::pin(repair_blocks(&log, is_dry_run)).await.transpose() {
+        if let Some(result) = Box::pin(repair_blocks(&log, is_dry_run, contested)).await.transpose() {
             printer.part("blocks", Some(&name), result)?;
         }
     }
@@ -78,8 +84,13 @@ async fn compact(log: &Log, is_dry_run: bool) -> Result<PassReport, CliError> {
 }
 
 /// Returns `None` if the log has no block stores.
-async fn repair_blocks(log: &Log, is_dry_run: bool) -> Result<Option<PassReport>, CliError> {
+async fn repair_blocks(
+    log: &Log,
+    is_dry_run: bool,
+    contested: &mut Contested,
+) -> Result<Option<PassReport>, CliError> {
     let Some(mut status) = log.block_status().await? else { return Ok(None) };
+    contested.add_blocks(&status);
     let copies = |count| output::count(count, "copy", "copies");
     if is_dry_run && status.unreadable.is_empty() && status.stores.iter().all(|it| it.problem.is_none()) {
         let line = format!("would restore {}", copies(status.missing()));

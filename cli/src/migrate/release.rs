@@ -32,7 +32,7 @@ pub(super) async fn run(arguments: &MigrateArgs) -> Result<u8, CliError> {
         if !cancels || arguments.new_store_lost {
             Box::pin(arguments.skip_ids.raise_in(&Stack::from_url(&arguments.old)?)).await?;
             output::print_note(
-                "if a namespace got its first ids in the new store, run `leasehold adopt` with its stack file",
+                "if a namespace got its first ids in the new store, run `leasehold adopt --accept-older` with its stack file",
             );
         }
     }

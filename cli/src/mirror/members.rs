@@ -5,7 +5,6 @@ use leasehold::{CopiedStores, ErrorKind, Stack, Store, layers::MirrorOptions, sa
 
 use super::pass::run_pass;
 use crate::{
-    adopt::refuse_cloned_follower,
     data::destination::warn_of_plain_followers,
     exit::CliError,
     opened_stores, output,
@@ -30,17 +29,12 @@ pub(super) struct SetCopiesArgs {
 impl SetCopiesArgs {
     pub(super) async fn run(self, url: Option<String>) -> Result<u8, CliError> {
         let stack = Stack::from_url(&self.file.or(url)?)?;
-        Box::pin(refuse_cloned_follower(&stack)).await?;
         let mut trial = None;
         if let Some((_, home)) = stack.members().first()
             && Box::pin(home.has_copy()).await.unwrap_or(false)
             && !is_trial(trial.insert(open_member(home).await?)).await
         {
-            return Err(CliError::usage(
-                "the primary is a clone, so nothing was changed; after a move, run `leasehold adopt` with the previous \
-                 replicas first; if they are lost, or for staging, run `leasehold detach` with its URL, and then \
-                 `leasehold init` and `leasehold adopt` with this file",
-            ));
+            return Err(Identity::refuse_copy("the primary").into());
         }
         let stores = open_members(&stack, |role| role.starts_with("copy "), self.dry_run).await?;
         let CopiedStores::Mirror(mirror) = stack.copied_stores(&stores)? else {

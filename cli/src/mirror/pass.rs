@@ -11,9 +11,9 @@ use serde_json::json;
 
 use super::{ChangeArgs, StackArgs, describe_kept, describe_omitted, keys, print_kept};
 use crate::{
-    adopt::refuse_cloned_follower,
     duration,
     exit::{CliError, EXIT_FAILED},
+    ids::SkipIds,
     output,
     pass_report::PassReport,
     progress::with_progress,
@@ -24,9 +24,8 @@ use crate::{
 Values that this command deletes or overwrites go to the trash of the replica. `leasehold mirror \
 kept` lists them, and `leasehold mirror recover` writes them back.
 
-The command stops if the primary is another store than before, a clone, or has gone back in time. \
-If you have put an older state of the primary in place on purpose, run it once with \
---accept-older-home. If you have moved the primary to another disk, see `leasehold adopt --help`.
+The command stops if the primary is another store than before, or has gone back in time. If you \
+have put an older state of the primary in place on purpose, run it once with --accept-older-home.
 
 A replica keeps the keys that a log or a snapshot still needs. `leasehold mirror verify --heal` \
 returns them to the primary. If you have deleted them on purpose, use --accept-older-home.
@@ -47,7 +46,9 @@ impl RunArgs {
         let options = self.change.options();
         let options = self.grace.map_or(options, |grace| options.grace(grace));
         let ((stack, opened), mut code) = (self.stack.open_stack(url).await?, 0);
-        Box::pin(refuse_cloned_follower(&stack)).await?;
+        if self.change.accept_older_home && self.change.dry_run && !self.stack.json {
+            SkipIds { margin: self.change.skip_ids }.print_step()?;
+        }
         for mirror in &opened.mirrors {
             code = code.max(run_pass(mirror, options, self.change.dry_run, self.stack.json).await?);
         }
@@ -58,7 +59,6 @@ impl RunArgs {
 
 /// Syncs all mirrors of `stack`. Fails if a replica lacks a key afterwards.
 pub(crate) async fn sync_mirrors(stack: &Stack) -> Result<(), CliError> {
-    Box::pin(refuse_cloned_follower(stack)).await?;
     for mirror in &stack.open_existing().await?.mirrors {
         if let Some(problem) =
             copy_keys(mirror, MirrorOptions::default().keep_trash(), false).await?.problems.pop()

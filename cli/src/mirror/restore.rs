@@ -1,13 +1,10 @@
 //! The command `mirror restore`: restores the replicas into a new store, and can take them over.
 
-use std::future::ready;
-
 use clap::Args;
-use futures_util::stream::TryStreamExt;
+use futures_util::{future::join_all, stream::TryStreamExt};
 use indicatif::HumanBytes;
 use leasehold::{
     CopiedStores, Stack, Store,
-    coordination::SequenceRecord,
     layers::{Mirror, MirrorOptions, RestorePlan},
     safety::Membership,
 };
@@ -17,13 +14,14 @@ use super::{
     pass::run_pass,
 };
 use crate::{
-    adopt::{adopt_recovered, check_is_lost, is_partial_clone, note_outer_store},
+    adopt::{adopt_recovered, check_is_lost, note_outer_store},
     atomic,
+    contested::warn_of_writes_of_clone,
     data::destination::{refuse_repeated_layer, warn_of_plain_text},
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
-    log::{adopt_restored_blocks, cut_restored_logs},
-    old_copy, opened_stores, output,
+    log::{adopt_all_blocks, cut_restored_logs},
+    opened_stores, output,
     progress::with_progress,
     store::require_url,
 };
@@ -64,7 +62,7 @@ pub(super) struct RestoreArgs {
     /// Only read the replicas, so that they continue to follow their primary
     #[arg(long)]
     read_only: bool,
-    /// Take the replicas over although their primary still exists, or cannot be checked
+    /// Take the replicas over although their primary still exists
     #[arg(long, conflicts_with_all = ["copies", "read_only"])]
     force: bool,
     /// Restore what the replicas have, although values may be missing
@@ -90,6 +88,9 @@ impl RestoreArgs {
             (stores, members, plan) = Box::pin(self.check(&first, false)).await?;
         }
         self.print_plan(&plan)?;
+        for replica in &members[1..] {
+            Box::pin(warn_of_writes_of_clone(replica)).await;
+        }
         if !first.encrypts()
             && self.copies.iter().any(|url| Stack::from_url(url).is_ok_and(|it| it.encrypts()))
         {
@@ -107,7 +108,7 @@ impl RestoreArgs {
         let (code, has_whole_logs) = if self.read_only {
             // The store of a region has only a part of each log.
             let has_whole_logs =
-                !self.regions.is_empty() || Box::pin(self.repair(&first, members[0].clone(), &plan)).await?;
+                !self.regions.is_empty() || Box::pin(self.repair(&first, members[0].clone())).await?;
             raised?;
             let takeover = match self.copies.is_empty() {
                 true => "run this command again without --read-only",
@@ -119,7 +120,7 @@ impl RestoreArgs {
             (0, has_whole_logs)
         } else {
             let mirror = stores.open().await?;
-            let has_whole_logs = Box::pin(self.repair(&first, mirror.store().clone(), &plan)).await?;
+            let has_whole_logs = Box::pin(self.repair(&first, mirror.store().clone())).await?;
             raised?;
             if mirror.kept().try_next().await?.is_some() {
                 output::print_note(
@@ -144,11 +145,8 @@ impl RestoreArgs {
                 "if the old primary still exists, keep it; it can have writes that no replica received",
             );
             output::print_note(
-                "if the replicas lack all ids of a namespace, run `leasehold adopt` with its stack file",
+                "ids in a further namespace may repeat; to raise them, run leasehold adopt --accept-older with that layer",
             );
-        }
-        if self.copies.is_empty() && self.regions.is_empty() {
-            self.skip_ids.check_other_namespaces(&first, &members[0]).await?;
         }
         Ok(if has_whole_logs && plan.progress().unreadable == 0 { code } else { EXIT_FAILED })
     }
@@ -161,12 +159,8 @@ impl RestoreArgs {
     ) -> Result<(CopiedStores, Vec<Store>, RestorePlan), CliError> {
         let (stores, members) = self.open(first, is_dry_run).await?;
         let mut plan = with_progress(self.plan(&stores), || "counting the values".to_owned()).await?;
-        if self.regions.is_empty() && Box::pin(self.has_no_whole_replica(first)).await? {
-            plan.gaps.push(
-                "an underlying store of the replica is a clone or has gone back in time, so it can be older than \
-                 the last sync"
-                    .to_owned(),
-            );
+        if self.regions.is_empty() && Box::pin(self.are_replicas_outdated(first)).await? {
+            plan.gaps.push("an underlying store of the replica has gone back in time".to_owned());
         }
         let plan = if self.allow_incomplete { plan.allow_incomplete() } else { plan };
         let plan = if self.accept_changes { plan.accept_changes() } else { plan };
@@ -175,36 +169,17 @@ impl RestoreArgs {
             check_is_lost(old_home, &members).await?;
         }
         plan.check()?;
-        Box::pin(self.check_layers(first, &members)).await?;
         Ok((stores, members, plan))
     }
 
-    /// Returns `true` if the record of the last sync speaks for only a part of each replica.
-    async fn has_no_whole_replica(&self, first: &Stack) -> Result<bool, CliError> {
+    /// Returns `true` if each replica has a part that is older than the record of its last sync.
+    async fn are_replicas_outdated(&self, first: &Stack) -> Result<bool, CliError> {
         let mut replicas =
             self.copies.iter().map(|url| Stack::from_url(url)).collect::<Result<Vec<_>, _>>()?;
         if replicas.is_empty() {
             replicas.extend(first.members().into_iter().skip(1).map(|(_, replica)| replica.clone()));
         }
-        for replica in &replicas {
-            if !is_partial_clone(replica).await? && Box::pin(old_copy::refuse(replica)).await.is_ok() {
-                return Ok(false);
-            }
-        }
-        Ok(true)
-    }
-
-    /// Refuses a restore that lacks a layer, and so cannot raise the ids.
-    async fn check_layers(&self, first: &Stack, members: &[Store]) -> Result<(), CliError> {
-        for copy in members.iter().skip(1).filter(|_| self.regions.is_empty()) {
-            let has_ids =
-                copy.list("").stream().try_any(|entry| ready(SequenceRecord::at(&entry.key).is_some()));
-            // A host without the key can still try a restore of a store that has no ids.
-            if !self.read_only || has_ids.await? {
-                self.skip_ids.check(copy, self.copies.is_empty().then_some(first)).await?;
-            }
-        }
-        Ok(())
+        Ok(join_all(replicas.iter().map(Stack::check_age)).await.iter().all(Result::is_err))
     }
 
     /// Returns `stored` with the layers of the programs, and the start of their keys.
@@ -227,7 +202,7 @@ impl RestoreArgs {
     }
 
     /// Cuts logs in the restored store. Returns `false` if a log may not be whole.
-    async fn repair(&self, first: &Stack, stored: Store, plan: &RestorePlan) -> Result<bool, CliError> {
+    async fn repair(&self, first: &Stack, stored: Store) -> Result<bool, CliError> {
         if !first.has_atomic() && atomic::is_used(&stored).await {
             output::print_error(TRANSACTIONS_WARNING);
         }
@@ -238,7 +213,7 @@ impl RestoreArgs {
         }
         let has_whole_logs = cut_restored_logs(&stored, &store, &prefix).await?;
         if !self.read_only && self.regions.is_empty() {
-            Box::pin(adopt_restored_blocks(&store, &plan.old_homes)).await?;
+            Box::pin(adopt_all_blocks(&store)).await?;
         }
         store.flush().await?;
         Ok(has_whole_logs)
@@ -259,11 +234,6 @@ impl RestoreArgs {
                 false => role == "home",
             };
             let members = open_members(first, is_lost, is_dry_run).await?;
-            for (_, region) in
-                first.members().iter().filter(|(role, _)| has_regions && !self.read_only && !is_lost(role))
-            {
-                Box::pin(region.check_originals_are_gone("the other regions", false)).await?;
-            }
             return Ok((first.copied_stores(&members)?, members));
         }
         let mut copies = Vec::new();
@@ -301,6 +271,9 @@ impl RestoreArgs {
             output::print_line(&format!(
                 "plan: copy the changes of the new store, such as {key:?}, to the replicas"
             ))?;
+        }
+        if self.regions.is_empty() {
+            self.skip_ids.print_step()?;
         }
         for gap in &plan.gaps {
             output::print_error(&format!("warning: {gap}"));

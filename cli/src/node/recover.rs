@@ -63,8 +63,8 @@ fn describe(summary: &RecoverySummary) -> String {
         format!(
             "It raises each sequence of ids and each `Counter` of the library by {skipped_ids} (--skip-ids)."
         ),
-        "If a namespace got its first ids in a lost write, run `leasehold adopt` with its URL before its \
-         clients start."
+        "If a namespace got its first ids in a lost write, run `leasehold adopt --accept-older` with its URL \
+         before its clients start."
             .to_owned(),
         "The numbers of `leasehold incr` and the positions in logs are not raised, so they can repeat."
             .to_owned(),

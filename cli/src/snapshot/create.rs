@@ -5,25 +5,22 @@ use indicatif::HumanBytes;
 use leasehold::{
     Capability, OmittedNames, OpenStack, Stack, Store,
     adapter::is_loopback,
-    safety::{Identity, Membership, MissingKey, SNAPSHOT_HISTORY, check_outlasts},
+    safety::{Membership, check_outlasts},
     snapshots::{SnapshotProgress, SnapshotRepository},
     store_url::StoreUrl,
 };
 
 use super::{
-    check_may_write, has_cloned_leader, has_unfinished_restore, list::snapshot_json, may_lack_cold_data,
-    place::check_not_inside, refuse_hidden_clone, require_complete, run_with_progress, warn_if_outdated,
+    check_may_write, has_unfinished_restore, list::snapshot_json, may_lack_cold_data,
+    place::check_not_inside, require_complete, run_with_progress,
 };
 use crate::{
-    adopt::refuse_cloned_follower,
     atomic,
     data::destination,
     exit::{CliError, EXIT_USAGE},
     geo::{merge_regions, warn_of_conflicts},
-    log, node_name, old_copy, opened_stores, output, routes, store,
+    log, node_name, opened_stores, output, routes, store,
 };
-
-const UNFINISHED_RESTORE: &str = "a restore into the store has not ended; run its command again";
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -33,7 +30,7 @@ ran. So the snapshot can contain a part of a transaction that ran at the same ti
 Ids, counters and the locations of shard data are saved. Locks and the other records of clusters are \
 not, because an old state of them must never return.
 
-Exits with 2 for one underlying store of a combined store, the old store of a migration, or a \
+Exits with 2 for a part of a combined store that lacks values, the old store of a migration, or a \
 repository.
 
 Exits with 4 if a value cannot be read or needs a layer that is missing, or the store has files or \
@@ -70,24 +67,12 @@ impl CreateArgs {
         let stack = Stack::from_url(url)?.without_replica_reads();
         // The timer may be a leftover of a cancelled migration, or of a detached store.
         Box::pin(destination::refuse_uncombined(&stack)).await?;
-        store::refuse_partial_copy(&stack).await?;
-        Box::pin(refuse_hidden_clone(&stack)).await?;
-        let doubt = Box::pin(check_may_continue_history(&stack)).await.err();
-        let stack = match &doubt {
-            None => stack,
-            Some(doubt) => {
-                output::print_error(&format!("warning: the snapshot has no identity: {}", doubt.message));
-                stack.without_writes()
-            }
-        };
         let opened = opened_stores::add(stack.open_existing().await?);
-        Box::pin(stack.follow_renames()).await;
         let OpenStack { store: source, mirrors, levels, .. } = opened;
         let repository_stack = store::shared(&self.repository)?;
         check_not_inside(&stack, &repository_stack)?;
         let repository = store::open_existing(&self.repository).await?;
         check_may_write(&self.repository).await?;
-        warn_if_outdated(&repository_stack).await;
         check_outlasts(&repository, &source)?;
         if levels.len() > 1 {
             // An interrupted command or a preview can leave an outdated marker.
@@ -105,36 +90,31 @@ impl CreateArgs {
         }
         let (repository, progress) = (SnapshotRepository::new(repository)?, SnapshotProgress::default());
         let name = name_of(&stack, &source);
-        // Unlike a missing directory, a mistyped prefix of a bucket opens as an empty store.
-        if repository_stack.directories().is_empty() && repository.finished().await?.is_empty() {
-            output::print_note("the repository has no snapshots yet; if it should have some, check its URL");
-        }
-        let is_behind = Box::pin(repository.is_ahead_of(&source)).await.unwrap_or(false);
-        let read_only = stack.clone().without_writes();
-        let is_unfilled = doubt.is_some() && Box::pin(has_unfinished_restore(&stack)).await;
         let mut create = repository
             .create(&source)
             .default_name(name)
-            .key_prefix(stack.key_prefix())
             .allow_incomplete()
             .progress(&progress)
-            .log_opener(&log::opener())
-            .reopen(move || {
-                let stack = read_only.clone();
+            .log_opener(&log::opener());
+        // The library sees neither below the layers, nor a change of the underlying stores.
+        if levels.len() > 1 || !stack.members().is_empty() {
+            let is_unfilled =
+                !stack.key_prefix().is_empty() && Box::pin(has_unfinished_restore(&stack)).await;
+            let stack = stack.clone().without_writes();
+            create = create.reopen(move || {
+                let stack = stack.clone();
                 Box::pin(async move {
-                    // The library does not see the store around a namespace.
-                    if is_unfilled {
-                        return Err(leasehold::Error::invalid_input(UNFINISHED_RESTORE));
+                    match is_unfilled {
+                        true => {
+                            Err(leasehold::Error::invalid_input("a restore into the store has not ended"))
+                        }
+                        false => check_below_layers(&stack).await,
                     }
-                    check_below_layers(&stack).await
                 })
             });
+        }
         if let Some(name) = self.name {
             create = create.source_name(name);
-        }
-        if doubt.is_some() {
-            // Snapshots without an identity are sorted by their name, which the original has, too.
-            create = create.of_a_copy();
         }
         if self.skip_foreign {
             create = create.count_omitted(&OmittedNames::default());
@@ -152,36 +132,14 @@ impl CreateArgs {
             output::print_note("the snapshot is not complete; continue it with --resume");
         }
         let snapshot = created?;
-        if is_behind {
-            output::print_error(
-                "warning: the store is older than its last snapshot, or than an earlier one, so its ids can repeat, \
-                 and it has a new history; run `leasehold adopt`",
-            );
-        }
         if snapshot.omitted > 0 {
             output::print_note(&format!(
                 "skipped {} without a valid key",
                 output::count(snapshot.omitted, "file or object", "files or objects")
             ));
         }
-        if snapshot.values == 0 && snapshot.is_complete() {
+        if snapshot.values == 0 && snapshot.is_complete() && !store::is_used(&source).await? {
             output::print_error("warning: the store has no values; check its URL");
-        }
-        if snapshot.is_of_a_copy() && doubt.is_none() {
-            output::print_error(
-                "warning: the store is a clone, so its snapshots are kept apart from those of the original; if it \
-                 has replaced the original, run `leasehold adopt`",
-            );
-        }
-        if snapshot.source_id().is_none()
-            && doubt.is_none()
-            && stack.members().is_empty()
-            && Identity::read(&source).await.is_ok_and(|it| !it.is_original() && !it.is_copy())
-        {
-            output::print_note(
-                "the store is read-only, so the snapshots of an old clone would replace later ones; to recognise \
-                 clones, run `leasehold maintain` once with write access",
-            );
         }
         for layer in snapshot.undecoded_layers() {
             output::print_error(&format!(
@@ -214,29 +172,6 @@ impl CreateArgs {
 /// Opens the store below the layers, which can hide its role, and checks that it has all values.
 async fn check_below_layers(stack: &Stack) -> leasehold::Result<()> {
     SnapshotRepository::check_source(&stack.below_all_layers().open_as_member().await?.store).await
-}
-
-/// Refuses a stack that must not write its identity, and whose snapshots must replace no others.
-async fn check_may_continue_history(stack: &Stack) -> Result<(), CliError> {
-    refuse_cloned_follower(&stack.clone().without_writes()).await?;
-    if Box::pin(has_cloned_leader(stack)).await {
-        return Err(CliError::usage(
-            "its first store is a clone; run `leasehold adopt` or `leasehold detach`",
-        ));
-    }
-    Box::pin(old_copy::refuse_old_or_replaced(stack)).await?;
-    // The identity would be replaced by one that the other hosts cannot read.
-    if stack.encrypts()
-        && let Ok(OpenStack { store, .. }) = stack.open_existing().await
-        && let Err(error) = store.head(SNAPSHOT_HISTORY).await
-        && MissingKey::of(&error).is_some()
-    {
-        return Err(error.into());
-    }
-    if Box::pin(has_unfinished_restore(stack)).await {
-        return Err(CliError::usage(UNFINISHED_RESTORE));
-    }
-    Ok(())
 }
 
 /// Returns the default name of `source` in its snapshots.

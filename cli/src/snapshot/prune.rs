@@ -1,27 +1,20 @@
 //! The command `snapshot prune`.
 
-use std::{collections::BTreeSet, time::SystemTime};
+use std::time::SystemTime;
 
 use clap::{ArgGroup, Args};
-use futures_util::{StreamExt, TryStreamExt};
 use indicatif::HumanBytes;
 use leasehold::{
-    Entry, Stack, Store,
-    safety::{Identity, InternalFolder},
-    snapshots::{
-        KeepReason, KeepRule, PruneReport, Snapshot, SnapshotProgress, SnapshotRepository, UnfinishedSnapshot,
-    },
+    Store,
+    safety::Identity,
+    snapshots::{KeepReason, KeepRule, PruneReport, Snapshot, SnapshotProgress, UnfinishedSnapshot},
 };
 use serde_json::{Value, json};
 
-use super::{
-    ID_FLOOR, check_may_write, has_cloned_leader, has_original, has_predecessor, open_repository,
-    refuse_hidden_clone, run_with_progress, select::find_id,
-};
+use super::{check_may_write, has_predecessor, open_repository, run_with_progress, select::find_id};
 use crate::{
-    adopt::refuse_cloned_follower,
     exit::{CliError, EXIT_FAILED},
-    old_copy, output, store,
+    output, store,
 };
 
 const RULES: [&str; 7] =
@@ -37,7 +30,7 @@ Periods are in UTC, and weeks start on Monday. Except with --keep, N can be 0 or
 
 The rules count only complete snapshots whose data exists, and also keep the last one with values of a \
 store that is empty. Nothing is deleted if the catalog lacks a stored snapshot. If --store names a \
-store that was cloned, restored or migrated, as for staging, the rules delete only its own snapshots.
+store that was cloned or restored, as for staging, the rules delete only its own snapshots.
 
 Exits with 4 if a snapshot is found to be damaged.
 
@@ -51,7 +44,7 @@ pub(super) struct PruneArgs {
     /// The snapshots to delete, also unfinished ones, or the starts of their names
     #[arg(required_unless_present = "rules", conflicts_with = "rules")]
     snapshots: Vec<String>,
-    /// Also delete the older snapshots of the same stores, as after a move to another disk
+    /// Also delete the older snapshots of the same stores
     #[arg(long, conflicts_with = "rules")]
     with_older: bool,
     /// Keep the newest N complete snapshots of each store
@@ -93,10 +86,8 @@ struct Kept<'a> {
 
 impl PruneArgs {
     pub(super) async fn run(self, url: Option<String>) -> Result<u8, CliError> {
-        // An older catalog lacks snapshots that use the data, and that a recovery brings back.
-        Box::pin(old_copy::refuse(&Stack::from_url(&self.repository)?)).await?;
-        let repository = open_repository(&self.repository).await?;
         check_may_write(&self.repository).await?;
+        let repository = open_repository(&self.repository).await?;
         let rules = self.rules();
         let progress = SnapshotProgress::default();
         let mut prune = repository.pruning().progress(&progress);
@@ -104,7 +95,7 @@ impl PruneArgs {
             prune = prune.dry_run();
         }
         if !rules.is_empty()
-            && let Some(store) = Box::pin(find_descendant(&repository, url.as_deref(), &rules)).await?
+            && let Some(store) = Box::pin(find_descendant(url.as_deref())).await
         {
             prune = prune.only_of(&store);
         }
@@ -209,86 +200,10 @@ impl<'a> Kept<'a> {
     }
 }
 
-/// Returns the store at `url`, if the repository can have snapshots of its original.
-///
-/// # Errors
-/// Refuses a store whose own snapshots are unknown.
-async fn find_descendant(
-    repository: &SnapshotRepository,
-    url: Option<&str>,
-    rules: &[(KeepRule, usize)],
-) -> Result<Option<Store>, CliError> {
-    let Some(url) = url else {
-        return Ok(None);
-    };
-    // A mistyped prefix of a bucket opens as an empty store.
-    let opened = async {
-        let store = store::open_existing(url).await.ok()?;
-        let is_empty = store.list("").stream().next().await.is_none();
-        Some(store).filter(|_| !is_empty).zip(Stack::from_url(url).ok())
-    };
-    let Some((store, stack)) = Box::pin(opened).await else {
-        let would_delete = Box::pin(repository.pruning().dry_run().keep_by(rules));
-        if !would_delete.await?.deleted.is_empty() {
-            return Err(CliError::usage(
-                "the store is empty or cannot be opened, so its snapshots are unknown, and nothing was deleted; check \
-                 it with `leasehold check` (without --store and LEASEHOLD_STORE, the rules apply to all stores)",
-            ));
-        }
-        return Ok(None);
-    };
-    Box::pin(refuse_hidden_clone(&stack)).await?;
-    if Identity::is_clone(&store).await.unwrap_or(false) {
-        return Ok(Some(store));
-    }
-    if Box::pin(has_cloned_leader(&stack)).await {
-        return Err(CliError::usage(
-            "the first store is a clone, so nothing was deleted; run `leasehold adopt` or `leasehold detach`",
-        ));
-    }
-    Box::pin(store::refuse_partial_copy(&stack)).await?;
-    Box::pin(refuse_cloned_follower(&stack.clone().without_writes())).await?;
-    // The record of a migration can be above the layers, and those of an adoption below them.
-    let is_descendant = has_predecessor(&store).await
-        || Box::pin(has_saved_ancestor(repository, &stack, &store)).await?
-        || Box::pin(has_original(&stack)).await;
-    Ok(is_descendant.then_some(store))
-}
-
-/// Returns `true` if a namespace of the store below `stack` was cloned or restored, and
-/// `repository` has snapshots of another store than `own`.
-///
-/// Each namespace has its own identity, and `stack` can name another one than the backup jobs.
-async fn has_saved_ancestor(
-    repository: &SnapshotRepository,
-    stack: &Stack,
-    own: &Store,
-) -> Result<bool, CliError> {
-    let mut has_others = false;
-    for history in repository.by_source().await? {
-        // A read-only store would not recognise its own snapshots.
-        let Some(newest) = history.iter().rfind(|snapshot| snapshot.source_id().is_some()) else { continue };
-        has_others |= !newest.is_only_of(own).await?;
-    }
-    if !has_others {
-        return Ok(false);
-    }
-    let stored = stack.below_all_layers().without_writes().open_as_member().await?.store;
-    let (mut entries, mut prefixes) = (stored.list("").stream(), BTreeSet::from([String::new()]));
-    while let Some(Entry { key, .. }) = entries.try_next().await? {
-        let with_identity = key.find("/_leasehold/").map(|slash| &key[..=slash]);
-        prefixes.extend(with_identity.or(key.strip_suffix(ID_FLOOR)).map(str::to_owned));
-    }
-    for prefix in prefixes.iter().filter(|prefix| InternalFolder::of(prefix).is_none()) {
-        let store =
-            prefix.strip_suffix('/').map_or_else(|| Ok(stored.clone()), |name| stored.namespace(name))?;
-        // A command without the key cannot raise the ids, but leaves the records of an adoption.
-        let is_adopted = Identity::read(&store).await.is_ok_and(|it| it.adoption().is_some());
-        if is_adopted || Identity::is_clone(&store).await.unwrap_or(false) || has_predecessor(&store).await {
-            return Ok(true);
-        }
-    }
-    Ok(false)
+/// Returns the store at `url` if it is a clone or was restored, and so may be for staging.
+async fn find_descendant(url: Option<&str>) -> Option<Store> {
+    let store = store::open_existing(url?).await.ok()?;
+    (Identity::is_clone(&store).await.unwrap_or(false) || has_predecessor(&store).await).then_some(store)
 }
 
 fn parse_count(text: &str) -> Result<usize, &'static str> {

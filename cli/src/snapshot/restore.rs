@@ -3,17 +3,15 @@
 use clap::Args;
 use leasehold::{
     Capability, Stack,
-    safety::{Encoding, Frame, Identity},
+    safety::Identity,
     snapshots::{RestoreStats, SnapshotProgress},
 };
 use serde_json::json;
 
-use super::{first_keys, open_repository, require_complete, run_with_progress, select::find};
+use super::{first_keys, open_repository, require_complete, run_with_progress, select};
 use crate::{
-    adopt::{refuse_cloned_follower, warn_of_cloned_namespaces},
     data::destination,
     exit::{CliError, EXIT_NEGATIVE},
-    health::is_in_future,
     ids,
     log::{FoundLogs, check_recovered_logs},
     output, store,
@@ -36,8 +34,8 @@ keys are restored. Exits with 4 if the snapshot is incomplete or damaged.")]
 pub(super) struct RestoreArgs {
     /// The store with the snapshots
     repository: String,
-    /// The snapshot, or the start of its name [default: the newest complete one, if all are of the
-    /// same store]
+    /// The snapshot, or the start of its name [default: the newest complete one of the store, or
+    /// of the only store in the repository]
     snapshot: Option<String>,
     /// Restore only the keys that start with this text
     #[arg(long, value_name = "TEXT")]
@@ -67,8 +65,11 @@ impl RestoreArgs {
     pub(super) async fn run(self, url: &str) -> Result<u8, CliError> {
         let repository = open_repository(&self.repository).await?;
         let overwrites = self.replace || self.replace_older || self.replace_damaged;
-        let snapshot = find(&repository, self.snapshot.as_deref(), overwrites).await?;
         let stack = Stack::from_url(url)?.without_writes();
+        let snapshot = match &self.snapshot {
+            Some(id) => select::by_id(&repository, id).await?,
+            None => Box::pin(select::for_restore(&repository, &stack, overwrites)).await?,
+        };
         if let Some(layer) = snapshot.undecoded_layers().into_iter().next().filter(|_| stack.has_atomic()) {
             return Err(CliError::usage(format!(
                 "snapshot {} was created without the layer {layer}, so nothing was written; restore it into a new \
@@ -77,12 +78,8 @@ impl RestoreArgs {
             )));
         }
         store::refuse_database_inside(&stack, &Stack::from_url(&self.repository)?)?;
-        Box::pin(store::refuse_partial_copy(&stack)).await?;
-        Box::pin(refuse_cloned_follower(&stack)).await?;
         Box::pin(destination::refuse_uncombined(&Stack::from_url(url)?)).await?;
         let prefix = self.prefix.as_deref().unwrap_or_default();
-        // Also without overwrites, a restore brings deleted keys back, and raises all ids.
-        Box::pin(destination::refuse_half_edited(&stack)).await?;
         // This can create a store, so everything else is checked first.
         let destination = destination::open(url, self.dry_run).await?;
         match Box::pin(Stack::from_url(url)?.check_is_whole()).await {
@@ -104,19 +101,6 @@ impl RestoreArgs {
         }
         if Stack::from_url(&self.repository)?.encrypts() && !Stack::from_url(url)?.encrypts() {
             destination::warn_of_plain_text(&destination.to_string());
-        }
-        if snapshot
-            .source_encoding()
-            .is_some_and(|saved| Encoding::of(&destination).exceeds(saved, Frame::Compress))
-            && snapshot.is_of(&destination).await?
-        {
-            output::print_error(
-                "warning: the store was saved without the layer compress, which the restored values need; add it to \
-                 all programs and backup jobs",
-            );
-        }
-        if let Some(saved) = snapshot.key_prefix() {
-            destination::warn_of_other_namespace(saved, &stack.key_prefix());
         }
         let progress = SnapshotProgress::default();
         let mut restore = repository.restore(&snapshot, &destination).progress(&progress);
@@ -159,14 +143,11 @@ impl RestoreArgs {
             && destination.capabilities().supports(Capability::ConditionalPut)
             && Identity::read(&destination).await.is_ok_and(|it| !it.is_original() && !it.is_copy())
         {
-            // Without raised ids, only this record shows a prune that a new store was restored.
-            Identity::adopt(&destination).await?;
+            // As a clone, it receives raised ids from `adopt`, and prunes only its own snapshots.
+            Identity::derive(&destination).await?;
         }
-        if !self.dry_run {
-            Box::pin(warn_of_cloned_namespaces(&destination)).await;
-        }
-        if self.skip_ids.is_none() && is_in_future(snapshot.started) {
-            ids::warn_of_clock();
+        if self.skip_ids != Some(0) {
+            ids::print_counters(&stats.counters, if self.dry_run { "would raise" } else { "raised" });
         }
         if stats.is_opaque {
             output::print_error(
@@ -180,7 +161,7 @@ impl RestoreArgs {
         }
         if self.skip_ids != Some(0) && !self.json {
             output::print_note(
-                "if a namespace got its first ids after the snapshot, run `leasehold adopt` with its stack file",
+                "if a namespace got its first ids after the snapshot, run `leasehold adopt --accept-older` with its stack file",
             );
         }
         require_complete(&snapshot)?;

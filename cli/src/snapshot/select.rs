@@ -1,63 +1,117 @@
 //! Finds the snapshot that a command uses.
 
-use leasehold::snapshots::{Snapshot, SnapshotRepository};
+use leasehold::{
+    Stack,
+    snapshots::{Snapshot, SnapshotRepository},
+};
 
 use crate::{
     exit::{CliError, EXIT_NEGATIVE},
     output,
 };
 
-/// Returns the finished snapshot whose id starts with `id`, or else the newest complete one.
+/// Returns the finished snapshot whose id starts with `id`.
+pub(super) async fn by_id(repository: &SnapshotRepository, id: &str) -> Result<Snapshot, CliError> {
+    let mut snapshots = repository.finished().await?;
+    let position = find_id(snapshots.iter().map(|snapshot| &*snapshot.id), id)?;
+    Ok(snapshots.swap_remove(position))
+}
+
+/// Returns the newest complete snapshot of `store`, or else of the only store in the repository.
 ///
-/// Without an id, all snapshots must be of one store. If the command `overwrites` values, the same
-/// name is not enough for that.
-pub(super) async fn find(
+/// If the restore `overwrites` values, the same name does not show that two stores are one.
+pub(super) async fn for_restore(
     repository: &SnapshotRepository,
-    id: Option<&str>,
+    store: &Stack,
     overwrites: bool,
 ) -> Result<Snapshot, CliError> {
-    if let Some(id) = id {
-        let mut snapshots = repository.finished().await?;
-        let position = find_id(snapshots.iter().map(|snapshot| &*snapshot.id), id)?;
-        return Ok(snapshots.swap_remove(position));
-    }
-    let stores = repository.by_source().await?;
-    let newest_of_each: Vec<&Snapshot> =
-        stores.iter().filter_map(|store| store.iter().rfind(|snapshot| snapshot.is_complete())).collect();
-    let all = repository.finished().await?;
-    let Some(position) = all.iter().rposition(Snapshot::is_complete) else {
-        let next_step = if all.is_empty() { "check its URL" } else { "see leasehold snapshot list" };
-        return Err(CliError::new(
-            EXIT_NEGATIVE,
-            format!("the repository has no complete snapshot; {next_step}"),
-        ));
+    let mut histories = candidates(repository, Some(store)).await?;
+    let all = histories.clone();
+    histories.retain(|history| !history.iter().any(|it| it.is_of_a_copy() && has_twin(&all, it)));
+    let newest_of_each = newest_of_each(&histories)?;
+    let newest = newest_of_each.last().expect("there is a complete snapshot");
+    let is_same = |other: &Snapshot| {
+        other.id == newest.id
+            || other.source_id().is_none()
+                && !overwrites
+                && other.source == newest.source
+                && !other.is_apart_from(newest)
     };
-    let newest = &all[position];
-    let is_alike = |other: &Snapshot| match other.source_id() {
-        Some(id) => newest.source_id() == Some(id),
-        None => !overwrites && other.source == newest.source,
-    };
-    let is_same =
-        |other: &&Snapshot| other.id == newest.id || is_alike(other) && !other.is_apart_from(newest);
     if !newest_of_each.iter().all(is_same) {
         return Err(CliError::usage(
             "the repository has snapshots of several stores; name one, as leasehold snapshot list shows it",
         ));
     }
-    if newest.values == 0 && all.iter().any(|snapshot| snapshot.values > 0) {
+    if newest.values == 0 && histories.iter().flatten().any(|snapshot| snapshot.values > 0) {
         return Err(CliError::usage(format!(
             "the newest complete snapshot {} is empty, and others are not; name one, as leasehold snapshot list \
              shows it",
             newest.id
         )));
     }
-    if let Some(failed) = all[position + 1..].last() {
-        output::print_error(&format!(
-            "warning: using snapshot {}, because the newer {} lacks {}",
-            newest.id, failed.id, failed.missing
-        ));
+    if histories.len() < all.len() {
+        output::print_note("passed over the snapshots of a clone; to restore one of them, name it");
     }
     Ok(newest.clone())
+}
+
+/// Returns the newest complete snapshot of `store`, or else that of each store.
+pub(super) async fn for_verify(
+    repository: &SnapshotRepository,
+    store: Option<&Stack>,
+) -> Result<Vec<Snapshot>, CliError> {
+    newest_of_each(&candidates(repository, store).await?)
+}
+
+/// Returns `true` if `snapshot` has the identity of two histories: of a store, and of its clone.
+pub(crate) fn has_twin(histories: &[Vec<Snapshot>], snapshot: &Snapshot) -> bool {
+    let is_twin = |other: &Snapshot| {
+        other.source_id().is_some_and(|id| Some(id) == snapshot.source_id())
+            && other.is_of_a_copy() != snapshot.is_of_a_copy()
+    };
+    histories.iter().any(|history| !history.contains(snapshot) && history.iter().any(is_twin))
+}
+
+/// Returns the histories with the identity of `store`, or all if it has none in the repository.
+async fn candidates(
+    repository: &SnapshotRepository,
+    store: Option<&Stack>,
+) -> Result<Vec<Vec<Snapshot>>, CliError> {
+    let (histories, mut own) = (repository.by_source().await?, Vec::new());
+    // A store that is lost has no history.
+    if let Some(stack) = store
+        && let Ok(opened) = stack.open_existing().await
+    {
+        for history in &histories {
+            if let Some(snapshot) = history.iter().rfind(|snapshot| snapshot.source_id().is_some())
+                && snapshot.is_of(&opened.store).await.unwrap_or(false)
+            {
+                own.push(history.clone());
+            }
+        }
+    }
+    Ok(if own.iter().flatten().any(Snapshot::is_complete) { own } else { histories })
+}
+
+/// Returns the newest complete snapshot of each history that has one. Fails if none has.
+fn newest_of_each(histories: &[Vec<Snapshot>]) -> Result<Vec<Snapshot>, CliError> {
+    let newest =
+        Vec::from_iter(histories.iter().filter_map(|it| it.iter().rfind(|it| it.is_complete())).cloned());
+    let (Some(used), Some(last)) = (newest.last(), histories.last().and_then(|history| history.last()))
+    else {
+        let next_step = if histories.is_empty() { "check its URL" } else { "see leasehold snapshot list" };
+        return Err(CliError::new(
+            EXIT_NEGATIVE,
+            format!("the repository has no complete snapshot; {next_step}"),
+        ));
+    };
+    if !last.is_complete() {
+        output::print_error(&format!(
+            "warning: using snapshot {}, because the newer {} lacks {}",
+            used.id, last.id, last.missing
+        ));
+    }
+    Ok(newest)
 }
 
 /// Returns the position of the only id that starts with `start`.

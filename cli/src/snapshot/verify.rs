@@ -1,12 +1,15 @@
 //! The command `snapshot verify`.
 
 use clap::Args;
-use leasehold::{Stack, snapshots::SnapshotProgress};
+use leasehold::{
+    Stack,
+    snapshots::{Snapshot, SnapshotProgress, SnapshotRepository},
+};
 use serde_json::json;
 
 use super::{
     check_may_write, first_keys, may_lack_cold_data, open_repository, require_complete, run_with_progress,
-    select::find,
+    select,
 };
 use crate::{
     exit::{CliError, EXIT_FAILED},
@@ -22,22 +25,40 @@ Exits with 4 if a value is damaged or the snapshot is incomplete.")]
 pub(super) struct VerifyArgs {
     /// The store with the snapshots
     repository: String,
-    /// The snapshot, or the start of its name [default: the newest complete one, if all are of the
-    /// same store]
+    /// The snapshot, or the start of its name [default: the newest complete one of --store, or else
+    /// of each store]
     snapshot: Option<String>,
     /// Also read all data and compare its checksums
     #[arg(long)]
     read: bool,
-    /// Print one line of JSON
+    /// Print one line of JSON for each snapshot
     #[arg(long)]
     json: bool,
 }
 
 impl VerifyArgs {
-    pub(super) async fn run(mut self) -> Result<u8, CliError> {
+    pub(super) async fn run(mut self, url: Option<String>) -> Result<u8, CliError> {
         let repository = open_repository(&self.repository).await?;
-        let mut snapshot = find(&repository, self.snapshot.as_deref(), false).await?;
+        let store = url.and_then(|url| Stack::from_url(&url).ok()).map(Stack::without_writes);
+        let snapshots = match &self.snapshot {
+            Some(id) => vec![select::by_id(&repository, id).await?],
+            None => Box::pin(select::for_verify(&repository, store.as_ref())).await?,
+        };
         self.read = self.read || Box::pin(may_lack_cold_data(&Stack::from_url(&self.repository)?)).await?;
+        let mut failure: Option<CliError> = None;
+        for snapshot in snapshots {
+            match Box::pin(self.verify(&repository, snapshot)).await {
+                // Damage in one snapshot must not hide that in the next.
+                Err(error) if error.code == EXIT_FAILED => {
+                    failure.replace(error).inspect(|earlier| output::print_error(&earlier.message));
+                }
+                result => result?,
+            }
+        }
+        failure.map_or(Ok(0), Err)
+    }
+
+    async fn verify(&self, repository: &SnapshotRepository, mut snapshot: Snapshot) -> Result<(), CliError> {
         let progress = SnapshotProgress::default();
         let damaged = match self.read {
             true => {
@@ -95,7 +116,7 @@ impl VerifyArgs {
             let count = output::count(snapshot.values, "value is", "values are");
             output::print_line(&format!("{}  {count} {what}", snapshot.id))?;
         }
-        Ok(0)
+        Ok(())
     }
 }
 

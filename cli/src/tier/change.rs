@@ -5,7 +5,6 @@ use indicatif::HumanBytes;
 use leasehold::{
     Stack,
     layers::{TierChange, TierChangeReport, Tiered, is_member},
-    safety::Identity,
 };
 use serde_json::json;
 
@@ -14,15 +13,13 @@ use super::{
     pair::{Pair, open},
 };
 use crate::{
-    adopt::{
-        adopt_recovered, check_cold_is_lost, check_follower, check_is_lost, follow_move, note_outer_store,
-        refuse_cloned_follower,
-    },
+    adopt::{adopt_recovered, check_is_lost, note_outer_store},
     check::require_readable,
+    contested::warn_of_writes_of_clone,
     data::destination::{refuse_repeated_layer, warn_of_plain_text},
     exit::{CliError, EXIT_FAILED},
     ids::SkipIds,
-    log::{FoundLogs, check_recovered_logs},
+    log::{FoundLogs, adopt_all_blocks, check_recovered_logs},
     output,
     progress::with_progress,
 };
@@ -66,8 +63,7 @@ pub(super) struct RecoverArgs {
     /// Only read the cold store, and copy its values into the empty hot store
     #[arg(long, conflicts_with_all = TAKEOVER_OPTIONS)]
     read_only: bool,
-    /// Take the cold store over although its hot store still exists, or cannot be checked, or an
-    /// older hot store has lost its file times or has continued a log
+    /// Take the cold store over although its hot store still exists
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -101,7 +97,7 @@ pub(super) struct MoveArgs {
 pub(super) async fn repair(options: ChangeOptions, url: Option<String>) -> Result<u8, CliError> {
     let stack = options.stack(url)?;
     let report =
-        apply(Pair::open(members(&stack)?, [false, false]).await?, &options, None, TierChange::repair)
+        apply(Pair::open(members(&stack)?, [false, false]).await?, &options, Vec::new(), TierChange::repair)
             .await?;
     print_result(&report, &options)
 }
@@ -119,25 +115,17 @@ pub(super) async fn recover(arguments: RecoverArgs, url: Option<String>) -> Resu
             .read_only(read_only)
     };
     let pair = Pair::open(members, [true, cold_is_lost]).await?;
-    if !read_only && !force {
-        match recover(pair.tiered()).previous_hot().await? {
-            Some(name) => {
-                check_is_lost(&name, pair.hot.1.as_ref().map(|hot| hot.store.clone()).as_slice()).await?
-            }
-            None => pair.refuse_unused_cold().await?,
-        }
-        Box::pin(refuse_cloned_follower(&stack)).await?;
-        pair.refuse_hot_of_another_clone().await?;
-        if !cold_is_lost {
-            pair.refuse_new_cold().await?;
-        } else if let Some(hot) = &pair.hot.1 {
-            Box::pin(check_cold_is_lost(&hot.store, pair.cold.1.as_ref().map(|cold| &cold.store))).await?;
-        }
+    if !read_only
+        && !force
+        && let Some(name) = recover(pair.tiered()).previous_hot().await?
+    {
+        check_is_lost(&name, pair.hot.1.as_ref().map(|hot| hot.store.clone()).as_slice()).await?;
     }
-    match &pair.cold.1 {
-        Some(opened) if cold.is_some() => Box::pin(refuse_repeated_layer(&opened.store, &stack)).await?,
-        Some(opened) if !read_only => skip_ids.check(&opened.store, Some(&stack)).await?,
-        _ => {}
+    if let Some(cold) = &pair.cold.1 {
+        Box::pin(warn_of_writes_of_clone(&cold.store)).await;
+    }
+    if let Some(opened) = pair.cold.1.as_ref().filter(|_| cold.is_some()) {
+        Box::pin(refuse_repeated_layer(&opened.store, &stack)).await?;
     }
     if cold.as_ref().is_some_and(Stack::encrypts) && !stack.encrypts() {
         warn_of_plain_text("the new store");
@@ -147,7 +135,8 @@ pub(super) async fn recover(arguments: RecoverArgs, url: Option<String>) -> Resu
         true => format!("only read {cold_urls}"),
         false => format!("take over {cold_urls}, which refuses all other hot stores afterwards"),
     };
-    let report = apply(pair, &options, Some(first_step), recover).await?;
+    let report =
+        apply(pair, &options, [first_step].into_iter().chain(skip_ids.step()).collect(), recover).await?;
     let mut code = print_result(&report, &options);
     if report.unchanged > 0 {
         output::print_error(
@@ -163,9 +152,8 @@ pub(super) async fn recover(arguments: RecoverArgs, url: Option<String>) -> Resu
         }
         let recovered = alone.as_ref().unwrap_or(&stack);
         skip_ids.raise_in(recovered).await?;
-        code = Box::pin(skip_ids.check_other_namespaces_in(recovered)).await.and(code);
         output::print_note(
-            "ids in a further namespace may repeat; to raise them, run leasehold adopt with that layer",
+            "ids in a further namespace may repeat; to raise them, run leasehold adopt --accept-older with that layer",
         );
         if let Ok(opened) = recovered.open_as_member().await {
             if !read_only {
@@ -193,16 +181,11 @@ pub(super) async fn move_hot(arguments: MoveArgs, url: Option<String>) -> Result
         open(&Stack::from_url(&arguments.from)?, false).await?.expect("a missing store is an error").store;
     let stack = arguments.change.stack(url)?;
     let pair = Pair::open(members(&stack)?, [true, false]).await?;
-    if let (stack, Some(cold)) = &pair.cold
-        && stack.members().is_empty()
-    {
-        Box::pin(check_follower(&old, &cold.store)).await?;
-    }
-    let is_original = Identity::is_clone(&old).await.is_ok_and(|is_clone| !is_clone);
     let report =
-        apply(pair, &arguments.change, None, |tiered| TierChange::move_hot(tiered, old.clone())).await?;
-    if is_original && !arguments.change.dry_run {
-        Box::pin(follow_move(&stack, &old.to_string())).await?;
+        apply(pair, &arguments.change, Vec::new(), |tiered| TierChange::move_hot(tiered, old.clone()))
+            .await?;
+    if !arguments.change.dry_run {
+        Box::pin(adopt_all_blocks(&stack.open_as_member().await?.store)).await?;
     }
     print_result(&report, &arguments.change)
 }
@@ -228,7 +211,7 @@ fn members(stack: &Stack) -> Result<[&Stack; 2], CliError> {
 async fn apply(
     mut pair: Pair<'_>,
     options: &ChangeOptions,
-    first_step: Option<String>,
+    first_steps: Vec<String>,
     change: impl Fn(Tiered) -> TierChange,
 ) -> Result<TierChangeReport, CliError> {
     let planned = change(pair.tiered());
@@ -238,7 +221,7 @@ async fn apply(
         for (stack, _) in [&pair.hot, &pair.cold].into_iter().filter(|(_, opened)| opened.is_none()) {
             output::print_line(&format!("plan: create a new store in {}", stack.stores().join(", ")))?;
         }
-        for step in first_step.into_iter().chain(steps(&plan)) {
+        for step in first_steps.into_iter().chain(steps(&plan)) {
             output::print_line(&format!("plan: {step}"))?;
         }
     }

@@ -78,27 +78,7 @@ fn removed_replica_stops_no_program_of_the_primary() {
         assert!(workspace.run(&format!("$LH {job}")).expect(4).stderr.contains("has removed this replica"));
     }
     workspace.run("$LH snapshot create backup").expect(0);
-    workspace.run("$LH snapshot restore backup --replace").expect_error(2, "was removed");
     workspace.run("$LH mirror set-copies; $LH check --read").expect(0);
-}
-
-#[test]
-fn half_edited_stack_file_overwrites_no_value() {
-    for store in ["{ home = 'data', copies = ['other'] }", "{ hot = 'data', cold = 'other' }"] {
-        let workspace = workspace(&format!(
-            r#"stack stack.toml "{store}"; $LH put a 1; $LH snapshot create backup; $LH export files; $LH put a 2
-            sed s/other/new-other/ stack.toml > half.toml; sed s/data/new-data/ half.toml > staging.toml"#
-        ));
-        // The second store of staging is missing in the first round, and exists in the second one.
-        for _ in 0..2 {
-            for (file, code) in [("half.toml", 2), ("staging.toml", 0)] {
-                for command in ["snapshot restore backup", "import files"] {
-                    workspace.run(&format!("$LH --store {file} {command} --replace")).expect(code);
-                }
-            }
-        }
-        assert_eq!(workspace.run("$LH get a").expect(0).stdout, "2");
-    }
 }
 
 #[test]
@@ -109,7 +89,6 @@ fn image_of_a_partition_that_has_just_joined_is_refused() {
         $LH maintain; rm -r c; mv image c"#,
     );
     workspace.run("$LH partitions status").expect(2);
-    workspace.run("$LH snapshot create backup").expect(2);
 }
 
 #[test]

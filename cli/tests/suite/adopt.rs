@@ -63,13 +63,13 @@ const COMPRESS: &str = "[[layer]]\ncompress = { codec = 'zstd' }";
 fn clone_that_runs_first_leaves_the_original_alone() {
     let machine = Machine::tiered(COMPRESS);
     machine.shell("cp -a prod staging");
-    let before = machine.cold_files();
     machine.run("--store staging.toml put recent scrubbed").expect(0);
-    machine.run("tier run staging.toml").expect_error(2, "leasehold adopt");
+    machine.run("tier run staging.toml").expect(0);
+    let before = machine.cold_files();
     machine.run("tier recover staging.toml").expect_error(2, "still exists");
     machine.run("detach staging").expect_error(2, "in the cold store");
     machine.run("detach cold").expect_error(2, "may need its values");
-    assert_eq!(machine.run("detach staging.toml -n --json").expect(0).json()["copied"], 1);
+    assert_eq!(machine.run("detach staging.toml -n --json").expect(0).json()["copied"], 2);
     machine.run("detach staging.toml").expect(0);
     assert_eq!(machine.cold_files(), before);
     machine.assert_works("prod.toml");
@@ -85,7 +85,7 @@ fn clone_that_runs_first_leaves_the_original_alone() {
 }
 
 #[test]
-fn moved_store_needs_adopt_and_renamed_one_does_not() {
+fn copied_store_is_a_clone_and_a_renamed_one_is_not() {
     let machine = Machine::tiered("");
     machine.shell("mv prod staging");
     machine.assert_works("staging.toml");
@@ -94,7 +94,6 @@ fn moved_store_needs_adopt_and_renamed_one_does_not() {
         machine.run("adopt prod.toml -n --json --force").expect(0).json()["copies"].as_array().unwrap().len(),
         1
     );
-    machine.run("tier run prod.toml").expect_error(2, "is a clone");
     machine.run("adopt prod.toml --force").expect(0);
     machine.run("tier run staging.toml").expect_error(2, "is an old copy");
     machine.assert_works("prod.toml");
@@ -181,11 +180,10 @@ fn copy_of_a_log_deletes_blocks_after_adopt() {
     machine.shell("cp -a prod moved");
     // A new log must not make the copy the original.
     machine.run("--store moved log create other --block-store blocks").expect(0);
-    machine.run("--store moved log delete other --force").expect_error(2, "another clone");
-    machine.run("--store moved log delete jobs --force").expect_error(2, "another clone");
+    machine.run("--store moved log delete other --force").expect_error(2, "is a clone");
+    machine.run("--store moved log delete jobs --force").expect_error(2, "is a clone");
     machine.run("detach moved").expect_error(2, "block stores");
-    machine.run("adopt moved").expect_error(2, "still exists");
-    machine.run("adopt moved --force").expect(0);
+    machine.run("adopt moved").expect(0);
     machine.run("--store prod log delete jobs --force").expect_error(2, "another clone");
     machine.run("adopt prod").expect_error(2, "old copy");
     machine.run("--store moved log delete jobs --force").expect(0);
@@ -221,13 +219,7 @@ fn copy_of_one_member_of_a_route_cannot_change_the_route() {
         }
         machine.run("--store prod.toml put big/a 1").expect(0);
         machine.shell("cp -a prod staging");
-        for line in [
-            "routes change staging.toml fs:staging",
-            "migrate staging.toml fs:other --offline",
-            "--store staging.toml snapshot create fs:backup",
-        ] {
-            machine.run(line).expect_error(2, "leasehold adopt");
-        }
+        machine.run("routes change staging.toml fs:staging").expect_error(2, "leasehold adopt");
         machine.run("--store prod.toml put b 2").expect(0);
         assert_eq!(machine.get("prod.toml", "big/a"), "1");
     }
@@ -258,11 +250,6 @@ fn adopt_without_the_stack_file_is_refused() {
     let machine = Machine::tiered("");
     machine.shell("cp -a prod staging");
     machine.run("adopt fs:staging").expect_error(2, "name the stack file");
-
-    machine.write("sealed", "store = 'fs:sealed'\n[[layer]]\nverify = {}");
-    machine.run("--store sealed.toml put a 1").expect(0);
-    machine.run("adopt fs:sealed").expect_error(2, "layer verify");
-    assert!(machine.first_id("sealed.toml") < 10);
 }
 
 #[test]
@@ -387,7 +374,6 @@ fn snapshots_from_before_a_move_are_deleted_on_request() {
     machine.run("adopt fs:new").expect(0);
     machine.run("check fs:new --repository fs:backup").expect(0);
     let moved = save("fs:new");
-    machine.run("--store fs:old snapshot restore fs:backup --replace").expect_error(2, "several stores");
     machine.run(&format!("snapshot prune fs:backup {last} --with-older")).expect(0);
     assert_eq!(machine.run("snapshot list fs:backup --json").expect(0).json()["id"], moved.as_str());
 }
@@ -497,14 +483,14 @@ fn old_store_of_a_migration_is_not_adopted() {
 }
 
 #[test]
-fn adopted_older_store_reports_missing_cold_values() {
+fn older_store_that_lacks_cold_values_is_recovered() {
     let machine = Machine::tiered("");
     machine.shell("cp -a prod staging");
     for line in ["put report 43", "tier run", "tier run", "tier run"] {
         machine.run(&format!("--store prod.toml {line}")).expect(0);
     }
-    let adopted = machine.run("adopt staging.toml --accept-older --force").expect(4);
-    assert!(adopted.stderr.contains("lacks 1 value"), "{adopted:?}");
+    machine.run("adopt staging.toml --accept-older").expect(0);
+    assert!(machine.run("check staging.toml").expect(4).stderr.contains("1 cold value is missing"));
     machine.run("tier recover staging.toml").expect(0);
     assert_eq!(machine.get("staging.toml", "report"), "43");
 }

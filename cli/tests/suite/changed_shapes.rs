@@ -65,14 +65,3 @@ fn replica_below_two_encryptions_does_not_warn() {
     );
     assert!(!workspace.run("$LH init").expect(0).stderr.contains("plain text"));
 }
-
-#[test]
-fn migrated_clone_of_a_primary_stays_a_clone() {
-    let workspace = workspace(
-        r#"combined stack.toml "{ home = 'data', copies = ['replica'] }" 1; $LH init; $LH maintain; cp -a data clone
-        echo "store = { home = 'clone', copies = ['replica'] }" > clone.toml; $LH migrate clone.toml new --offline
-        encrypted new.toml new 1"#,
-    );
-    workspace.run("$LH check new.toml").expect(1);
-    workspace.run("$LH detach new.toml; $LH check new.toml; $LH check").expect(0);
-}

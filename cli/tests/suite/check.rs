@@ -128,13 +128,6 @@ fn check_needs_a_snapshot_of_this_store() {
 }
 
 #[test]
-fn check_of_a_clone_needs_its_own_snapshot() {
-    let workspace = Workspace::new(&format!("{SINGLE}; $LH snapshot create backup; cp -a data clone"));
-    assert_problem(&workspace, "clone --repository backup", "no snapshot of this store");
-    workspace.run("$LH --store clone snapshot create backup; $LH check clone --repository backup").expect(1);
-}
-
-#[test]
 fn check_of_the_old_store_of_a_migration_is_refused() {
     let workspace = Workspace::new(&format!("{SINGLE}; $LH migrate fs:data fs:moved --offline"));
     workspace.run("$LH check").expect_error(2, "use the new store");
@@ -209,14 +202,12 @@ fn check_warns_of_a_missing_layer() {
 }
 
 #[test]
-fn check_finds_hidden_keys_and_old_stores_of_a_route() {
+fn check_finds_hidden_keys_of_a_route() {
     let workspace = Workspace::new(
         r#"echo 'store = [{ keys = "a", url = "fs:one" }, { url = "fs:two" }]' > stack.toml
-        $LH put a 1; cp -a two old; $LH put b 2; $LH check; $LH --store two put a hidden"#,
+        $LH put a 1; $LH put b 2; $LH check; $LH --store two put a hidden"#,
     );
     assert!(workspace.run("$LH check").expect(1).stderr.contains("route hides keys"));
-    workspace.run("rm -r two; mv old two").expect(0);
-    assert_problem(&workspace, "", "is a clone");
 }
 
 #[test]

@@ -39,7 +39,7 @@ fn restored_part_of_a_primary_can_be_accepted_or_replaced() {
     for command in [
         "$LH adopt --force --accept-older",
         "$LH mirror run --accept-older-home -n; $LH mirror run --accept-older-home",
-        "sed -i s/parts.toml/new/ stack.toml; $LH mirror restore; $LH get u/20",
+        "sed -i s/parts.toml/new/ stack.toml; $LH mirror restore --force; $LH get u/20",
     ] {
         let workspace = workspace(ROUTE, MIRROR);
         restore_second_store(&workspace);
@@ -48,27 +48,7 @@ fn restored_part_of_a_primary_can_be_accepted_or_replaced() {
 }
 
 #[test]
-fn cloned_part_of_a_primary_is_not_replicated() {
-    let workspace = workspace(ROUTE, MIRROR);
-    let clone = "cp -a second clone; sed s/second/clone/ parts.toml > cloned.toml
-        sed s/parts/cloned/ stack.toml > staging.toml";
-    workspace.run(clone).expect(0);
-    workspace.run("$LH --store staging.toml put u/a 2");
-    workspace.run("test $($LH --store replica get u/a) = 1; $LH maintain").expect(0);
-}
-
-#[test]
 fn failed_part_of_a_primary_stops_no_other_key() {
     let script = "mv second away; $LH put b 2; $LH --store replica get b";
     workspace(ROUTE, MIRROR).run(script).expect(0);
-}
-
-#[test]
-fn restored_part_of_a_replica_is_incomplete() {
-    let workspace = workspace(ROUTE, "{ home = 'data', copies = ['parts.toml'] }");
-    workspace
-        .run("cp -a second old; $LH put u/a 2; $LH maintain; rm -r data second; mv old second")
-        .expect(0);
-    workspace.run("$LH mirror restore").expect_error(2, "older than the last sync");
-    workspace.run("$LH mirror restore --allow-incomplete").expect(0);
 }

@@ -24,19 +24,6 @@ fn moved_hot_store_allocates_no_id() {
 }
 
 #[test]
-fn change_of_the_namespace_is_reported() {
-    let workspace = workspace(
-        r#"stack stack.toml "'data'" "$app"; stack same.toml "'same'" "$app"; $LH put a 1; $LH snapshot create backup"#,
-    );
-    for command in ["--store trial snapshot restore backup", "migrate stack.toml new --offline"] {
-        assert!(workspace.run(&format!("$LH {command}")).expect(0).stderr.contains("namespace \"app\""));
-    }
-    assert!(
-        !workspace.run("$LH --store same.toml snapshot restore backup").expect(0).stderr.contains("warning")
-    );
-}
-
-#[test]
 fn unfinished_restore_is_no_whole_store() {
     // The crash tests of the library show that an interruption leaves this marker.
     let workspace = workspace(
@@ -44,18 +31,8 @@ fn unfinished_restore_is_no_whole_store() {
         $LH --store data snapshot create backup > good; $LH put a 1; $LH put _snapshots/restoring '' --force"#,
     );
     assert!(workspace.run("$LH check").expect(4).stderr.contains("has not ended"));
-    assert!(workspace.run("$LH snapshot create backup").expect(4).stderr.contains("has not ended"));
+    assert!(workspace.run("$LH snapshot create backup").expect(4).stderr.contains("being restored"));
     workspace.run("$LH snapshot restore backup; $LH check --read; $LH get b").expect(0);
-}
-
-#[test]
-fn restore_without_the_key_of_an_unsaved_store_writes_nothing() {
-    let workspace = workspace(
-        r#"stack stack.toml "'data'" "$secret"; $LH put a 1; $LH --store other put b 2
-        $LH --store other snapshot create backup"#,
-    );
-    workspace.run("$LH --store data snapshot restore backup").expect_error(2, "the layer encrypt");
-    workspace.run("$LH ids allocate s 1").expect(0);
 }
 
 #[test]
@@ -133,12 +110,11 @@ fn move_of_a_released_store_is_not_complete() {
 }
 
 #[test]
-fn cancelled_migration_leaves_a_clone_and_no_timer() {
+fn timer_of_a_cancelled_migration_combines_nothing() {
     let workspace = workspace(
         r#"stack stack.toml "{ old = 'old', new = 'new' }"; $LH --store old log create jobs --block-store blocks
         $LH migrate old new; $LH migrate old new --release"#,
     );
-    workspace.run("$LH --store new log repair jobs --adopt").expect_error(2, "still exists");
     workspace.run("$LH --store old put a 1; rm -r new; $LH init new").expect(0);
     workspace.run("$LH maintain").expect_error(2, "not combined");
     workspace.run("$LH --store old put a 2").expect(0);
@@ -177,7 +153,7 @@ fn recovery_before_the_first_tier_run_needs_force() {
     let workspace = workspace(
         r#"stack stack.toml "{ hot = 'data', cold = 'cold' }"; sed s/data/trial/ stack.toml > trial.toml; $LH put a 1"#,
     );
-    workspace.run("$LH tier recover trial.toml").expect_error(2, "no values to recover");
+    workspace.run("$LH tier recover trial.toml").expect_error(2, "still exists");
     workspace.run("$LH get a; $LH tier recover trial.toml --force").expect(0);
 }
 
@@ -261,4 +237,17 @@ fn store_that_a_migration_has_encrypted_is_tiered_by_another() {
     );
     workspace.run("$LH init wrong.toml").expect_error(4, "into new stores with `leasehold migrate`");
     workspace.run("$LH migrate new.toml stack.toml --offline; $LH get a; $LH maintain").expect(0);
+}
+
+#[test]
+fn replica_accepts_no_append_and_no_lock() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH log create jobs; $LH maintain"#,
+    );
+    workspace.run("echo job | $LH --store replica log append jobs").expect_error(2, "is a replica");
+    workspace.run("$LH lock used -- true; $LH maintain").expect(0);
+    for command in ["lock new", "lock used", "elect leader"] {
+        workspace.run(&format!("$LH --store replica {command} -- true")).expect_error(2, "is a replica");
+    }
+    workspace.run("$LH maintain && $LH mirror verify").expect(0);
 }

@@ -22,9 +22,7 @@ fn snapshot_of_a_group_that_is_ahead_is_incomplete() {
 }
 
 #[test]
-fn detach_and_migrate_report_a_group_that_is_ahead() {
-    for command in ["detach clone", "migrate clone new --offline"] {
-        let failed = with_torn_clone().run(&format!("$LH {command}")).expect(4);
-        assert!(failed.stderr.contains("not whole: jobs"), "{failed:?}");
-    }
+fn detach_reports_a_group_that_is_ahead() {
+    let failed = with_torn_clone().run("$LH detach clone").expect(4);
+    assert!(failed.stderr.contains("not whole: jobs"), "{failed:?}");
 }

@@ -138,17 +138,6 @@ fn lost_sequence_fails_the_sync_until_ids_are_raised() {
 }
 
 #[test]
-fn log_that_is_created_again_fails_the_sync() {
-    // Only a record from well before the write is evidence.
-    let age = "find data -name settings -exec touch -d yesterday {} +";
-    let workspace = mirror("", &format!("{LOG}; {age}"));
-    damage(&workspace, "jobs", "rm");
-    workspace.run("echo a | $LH log append jobs").expect(0);
-    workspace.run("$LH maintain --grace 0").expect(4);
-    assert!(workspace.run("$LH mirror kept").expect(0).stdout.contains("jobs/settings"));
-}
-
-#[test]
 fn lost_catalog_is_rebuilt_after_the_loss_is_accepted() {
     let workspace = mirror("", SNAPSHOTS);
     workspace.run("rm data/_snapshots%/catalog; $LH mirror run").expect(2);
@@ -230,25 +219,13 @@ fn adopted_clone_takes_no_replica_of_its_original() {
 }
 
 #[test]
-fn timer_of_a_replaced_primary_prunes_no_earlier_snapshot() {
-    let workspace = mirror("", "$LH put a 1; $LH snapshot create backup | cut -c1-16 > first");
-    workspace
-        .run("sed s/data/next/ stack.toml > next.toml; mv data away; $LH mirror restore next.toml")
-        .expect(0);
-    let timer = "mv away data; $LH put a 2; $LH snapshot create backup && $LH snapshot prune backup --keep 1";
-    assert!(workspace.run(timer).expect(0).stderr.contains("the snapshot has no identity"));
-    workspace.run("$LH snapshot verify backup $(cat first)").expect(0);
-    workspace.run("$LH --store new snapshot restore backup").expect_error(2, "several stores");
-}
-
-#[test]
 fn failed_replica_hides_no_outdated_primary() {
     let workspace = workspace(&format!(
         r#"stack stack.toml "{{ home = 'data', copies = ['a', 'b'] }}"; $LH init stack.toml; {SNAPSHOTS}
         $LH maintain; cp -a data image; $LH maintain; rm -r data; mv image data
         echo damage > $(ls a/_leasehold%/copy-of-*)"#
     ));
-    assert!(workspace.run("$LH snapshot list stack.toml").expect(0).stderr.contains("is an old copy"));
+    workspace.run("$LH snapshot prune stack.toml --keep 1").expect_error(2, "is an old copy");
 }
 
 #[test]
@@ -270,30 +247,4 @@ fn plan_of_new_replicas_refuses_one_of_a_clone() {
         workspace.run(&format!("for n in 1 2 3; do $LH maintain {later}; done")).expect(0);
         workspace.run("$LH mirror set-copies mixed.toml --dry-run").expect_error(2, "different clones");
     }
-}
-
-#[test]
-fn partition_with_a_later_replica_is_not_accepted() {
-    let workspace = workspace(
-        r#"stack inner.toml "{ home = 'data', copies = ['replica'] }"
-        stack stack.toml "{ partitions = ['inner.toml', 'other'] }"; $LH put a 1; $LH maintain
-        cp -a data image; $LH put a 2; $LH maintain; rm -r data; mv image data"#,
-    );
-    workspace.run("$LH partitions move --accept-table").expect_error(2, "mirror restore");
-    workspace.run("$LH mirror run inner.toml --accept-older-home; $LH partitions move --accept-table && $LH maintain").expect(0);
-}
-
-#[test]
-fn outdated_clone_of_a_cold_store_is_not_adopted() {
-    let workspace = workspace(
-        r#"stack stack.toml "{ hot = 'data', cold = 'first', min-idle = '0s', min-bytes = '2KiB' }"
-        sed s/first/second/ stack.toml > moved.toml; seq 2000 > value; $LH put a @value; $LH maintain
-        $LH put b @value; cp -a first second; $LH maintain"#,
-    );
-    workspace.run("$LH adopt moved.toml").expect_error(2, "keep it until");
-    for command in ["$LH adopt moved.toml --force --dry-run", "mv first away; $LH adopt moved.toml"] {
-        workspace.run(command).expect_error(2, "the cold store lacks 1 value");
-    }
-    workspace.run("rm -r second; cp -a away second; $LH adopt moved.toml").expect(0);
-    workspace.run("$LH --store moved.toml get b | cmp - value").expect(0);
 }

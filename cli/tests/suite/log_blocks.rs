@@ -141,9 +141,9 @@ fn deletion_in_a_copied_directory_keeps_the_blocks() {
     let stores = Stores::with_log("--block-store a");
     run(Command::new("cp").args(["-a", "home", "copy"]).current_dir(&stores.0)).expect(0);
     stores.assert_whole("copy");
-    for command in ["trim jobs --before 2", "delete jobs"] {
-        stores.run(&format!("--store copy log {command} --force")).expect_error(2, "another clone");
-    }
+    stores.run("--store copy log trim jobs --before 2 --force").expect(0);
+    stores.run("--store copy log delete jobs --force").expect_error(2, "is a clone");
+    stores.run("--store home adopt").expect(0);
     stores.assert_whole("home");
     // A directory that was renamed is still the original.
     stores.rename("home", "moved");

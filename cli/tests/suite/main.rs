@@ -10,6 +10,7 @@ mod cert;
 #[cfg(all(feature = "raft", target_os = "linux"))]
 mod changed_shapes;
 mod check;
+mod clones;
 #[cfg(all(feature = "azure", feature = "gcs"))]
 mod cloud_credentials;
 mod cluster;
@@ -57,7 +58,6 @@ mod mirror_damage;
 mod misplaced_layers;
 #[cfg(target_os = "linux")]
 mod mistakes;
-mod mixed_stacks;
 #[cfg(feature = "raft")]
 mod monitoring;
 mod moved_originals;
@@ -71,22 +71,20 @@ mod network_faults;
 mod node;
 mod old_keys;
 mod older_primaries;
+mod omitted_replicas;
 mod other_layers;
 #[cfg(feature = "raft")]
 mod outage_table;
 #[cfg(all(feature = "etcd", feature = "postgres", target_os = "linux"))]
 mod outages;
-mod outdated_clones;
 mod outdated_stores;
 mod outer_stores;
 mod overlapping_backups;
-mod partial_clones;
 mod partitions;
 mod prefixes;
 mod rekey;
 mod released;
 mod released_output;
-mod renamed_originals;
 mod replication_order;
 mod rolled_back;
 mod round_trips;
@@ -118,7 +116,6 @@ mod transact;
 mod transfer;
 mod ui;
 mod unreadable_values;
-mod unseen_originals;
 mod update;
 mod upgrade;
 mod value_times;

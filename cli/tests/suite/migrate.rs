@@ -194,22 +194,6 @@ fn encrypted_store_stays_encrypted_or_causes_a_warning() {
 }
 
 #[test]
-fn migration_of_an_old_clone_repeats_no_id() {
-    let workspace = Workspace::new(
-        "echo 'store = \"fs:data\"' > stack.toml; $LH put a 1; $LH ids allocate orders 10
-        $LH init repository; $LH snapshot create repository
-        cp -a data backup; $LH ids allocate orders 10",
-    );
-    let first_id = |old: &str| {
-        workspace.run(&format!("$LH migrate {old} new-{old} --offline --verify")).expect(0);
-        let ids = workspace.run(&format!("$LH --store new-{old} ids allocate orders 1 --json"));
-        ids.expect(0).json()["start"].as_u64().unwrap()
-    };
-    assert!(first_id("backup") > 20);
-    assert_eq!(first_id("data"), 20);
-}
-
-#[test]
 fn refused_migration_creates_no_store() {
     let workspace = Workspace::new(
         "for name in old new; do printf \"store = 'fs:$name'\nlayer = [{ verify = {} }]\" > $name.toml; done

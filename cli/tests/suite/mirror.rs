@@ -159,17 +159,16 @@ fn heal_new_home_without_records_changes_nothing() {
 }
 
 #[test]
-fn older_home_is_refused_and_newer_values_are_recovered() {
+fn older_home_is_accepted_and_newer_values_are_recovered() {
     let site = Site::new();
     site.shell("cp -a home backup");
     site.run("put a new").expect(0);
     site.run("put b new").expect(0);
     site.shell("rm -r home; mv backup home");
-    site.run("mirror run").expect_error(2, "leasehold adopt");
-    assert_eq!((site.get("c1", "a"), site.get("c2", "b")), ("new".into(), "new".into()));
-
-    let planned = site.run("mirror run --accept-older-home --dry-run").expect(0);
-    assert_eq!(planned.stdout, "compared 4 keys, would copy 2, would delete 2\n");
+    let planned = site.run("mirror run --accept-older-home --skip-ids 5 --dry-run").expect(0).stdout;
+    let steps =
+        ["plan: raise all sequences and counters by 5", "compared 4 keys, would copy 2, would delete 2"];
+    assert_eq!(Vec::from_iter(planned.lines()), steps);
     assert_eq!(site.run("mirror kept").expect(0).stdout, "");
     site.run("mirror run --accept-older-home").expect(0);
     let kept = site.run("mirror kept --json").expect(0).json_lines();
@@ -255,21 +254,6 @@ fn trial_restore_leaves_production_working() {
     site.shell("mv lost home");
     assert_eq!(site.run("get a").expect(0).stdout, "old");
     site.run("mirror run").expect_error(2, "set-copies");
-}
-
-#[test]
-fn clone_of_home_changes_no_copy() {
-    let site = Site::new();
-    site.shell("cp -a home staging; cp -a c1 before");
-    site.set(&mirror("staging", &["c1", "c2"]));
-    site.run("put a scrubbed").expect(0);
-    site.run("del a").expect(0);
-    for command in ["mirror run", "mirror run --accept-older-home", "mirror set-copies"] {
-        site.run(command).expect_error(2, "leasehold adopt");
-    }
-    site.shell("diff -r before c1");
-    site.set(&mirror("home", &["c1", "c2"]));
-    site.run("mirror run").expect(0);
 }
 
 #[test]

@@ -73,15 +73,3 @@ fn refused_snapshot_leaves_no_unfinished_one() {
     workspace.run("$LH --store data snapshot create backup").expect_error(2, "Atomic");
     assert!(!workspace.run("$LH snapshot list backup").stdout.contains("unfinished"));
 }
-
-#[test]
-fn restore_warns_of_compress_only_in_the_saved_store() {
-    let workspace = workspace(
-        r#"for name in data new; do stack $name.toml "'$name'" "$lz4"; done
-        $LH --store data put a 1; $LH --store data snapshot create backup"#,
-    );
-    for (stack, warns) in [("data.toml", true), ("data", false), ("new.toml", false)] {
-        let restore = workspace.run(&format!("$LH --store {stack} snapshot restore backup --dry-run"));
-        assert_eq!(restore.expect(0).stderr.contains("without the layer compress"), warns, "{stack}");
-    }
-}

@@ -84,16 +84,15 @@ fn snapshot_of_a_routed_namespace_is_incomplete() {
 fn recovery_reports_the_ids_of_other_namespaces() {
     for (store, recover) in [
         ("{ home = 'data', copies = ['replica'] }", "rm -r data; $LH mirror restore"),
-        ("{ home = 'data', copies = ['replica'] }", "$LH mirror run --accept-older-home"),
         ("{ hot = 'data', cold = 'cold' }", "cp -a data old; rm -r data; mv old data; $LH tier recover"),
     ] {
         let workspace = workspace(&format!(
             r#"stack stack.toml "{store}" "$app"; sed s/app/other/ stack.toml > other.toml
             $LH put a 1; $LH --store other.toml ids allocate orders 5; $LH maintain"#
         ));
-        assert!(workspace.run(recover).expect(4).stderr.contains("ids outside of \"app/\""), "{recover}");
-        let range =
-            workspace.run("$LH adopt other.toml > plan; $LH --store other.toml ids allocate orders 5");
+        assert!(workspace.run(recover).expect(0).stderr.contains("ids in a further namespace"), "{recover}");
+        let range = workspace
+            .run("$LH adopt other.toml --accept-older > plan; $LH --store other.toml ids allocate orders 5");
         assert!(!range.expect(0).stdout.contains(":5-"), "{recover}");
     }
 }
@@ -179,27 +178,6 @@ fn maintain_compacts_no_log_in_an_inner_replica() {
 }
 
 #[test]
-fn staging_with_a_link_to_a_store_of_production_changes_nothing() {
-    let (partitions, verified) = ("{ partitions = ['link/a', 'link/b'] }", "{ verify = {} }, $app");
-    for (hot, cold, command) in [
-        (["'hot'", ""], ["'link/cold'", "$app"], "adopt"),
-        (["'hot'", ""], [partitions, ""], "adopt"),
-        (["'link/hot'", "$app"], ["'cold'", ""], "maintain"),
-        (["'link/hot'", ""], ["'cold'", verified], "maintain"),
-    ] {
-        let workspace = workspace(&format!(
-            r#"mkdir 'live site' disk; cd 'live site'; ln -s ../disk link
-            stack hot.toml "{}" "{}"; stack cold.toml "{}" "{}"
-            stack stack.toml "{{ hot = 'hot.toml', cold = 'cold.toml', min-idle = '0s', min-bytes = '64B' }}"
-            seq 100 | $LH put a -; $LH maintain; cp -a . ../staging; seq 100 | $LH put b -"#,
-            hot[0], hot[1], cold[0], cold[1]
-        ));
-        workspace.run(&format!("cd staging; $LH {command}")).expect_error(2, "staging");
-        workspace.run("rm -r staging; cd 'live site'; $LH maintain; $LH check --read").expect(0);
-    }
-}
-
-#[test]
 fn whole_clone_with_a_namespace_over_partitions_is_adopted() {
     let workspace = workspace(
         r#"mkdir live; cd live; stack cold.toml "{ partitions = ['a', 'b'] }" "$app"
@@ -254,7 +232,7 @@ fn original_is_found_after_the_directory_of_its_job_is_removed() {
         r#"mkdir live job; stack live/stack.toml "{ hot = 'hot', cold = '$PWD/cold' }"; $LH init live/stack.toml
         $LH --store live/stack.toml put a 1; (cd job; $LH maintain ../live/stack.toml); rmdir job; cp -a live staging"#,
     );
-    workspace.run("$LH adopt staging/stack.toml").expect_error(2, "still exists");
+    workspace.run("$LH tier recover staging/stack.toml").expect_error(2, "still exists");
 }
 
 #[test]

@@ -29,7 +29,6 @@ fn refusal_of_a_sync_lasts_until_it_is_accepted() {
         workspace.run("$LH mirror run").expect_error(2, "older value");
         workspace.run("$LH incr a").expect(0);
         workspace.run("$LH mirror run").expect_error(2, "older value");
-        assert!(workspace.run("$LH snapshot create backup").expect(0).stderr.contains("has no identity"));
         workspace.run(&format!("$LH {accept}; $LH maintain")).expect(0);
         assert!(workspace.run("$LH check").expect(1).stderr.contains(r#"in the trash: "b""#));
     }
@@ -42,18 +41,6 @@ fn refused_primary_compacts_no_log() {
     workspace.run("$LH mirror run").expect(2);
     workspace.run("echo 1 | $LH log append other; $LH maintain").expect(4);
     workspace.run("$LH --store replica ls --all | grep other/0/0/segments").expect(1);
-}
-
-#[test]
-#[cfg(feature = "sqlite")]
-fn lost_sequence_contests_the_replica() {
-    // Writes that are closer to each other can be concurrent ones.
-    let workspace = set_back("true", "$LH ids allocate a 5; sleep 4");
-    for _ in 0..2 {
-        assert!(workspace.run("$LH ids allocate a 5").expect(0).stderr.contains("ids can repeat"));
-    }
-    workspace.run("$LH maintain").expect(4);
-    assert!(workspace.run("$LH mirror restore trial replica").expect(2).stderr.contains("have both used"));
 }
 
 #[test]
@@ -75,23 +62,6 @@ fn recovered_log_has_all_messages() {
         }
         workspace.run("seq 9 > all; $LH log read jobs | sort -n | cmp - all; $LH check --read").expect(0);
     }
-}
-
-#[test]
-#[cfg(feature = "sqlite")]
-fn restore_merges_no_replicas_with_two_histories() {
-    let workspace = workspace(
-        r#"stack stack.toml "{ home = 'sqlite:data.db', copies = ['sqlite:near.db', 'far'] }"
-        echo first | $LH log append jobs; $LH maintain
-        for name in data near; do sqlite3 $name.db ".backup $name.old"; done
-        echo lost | $LH log append jobs; $LH mirror run
-        for name in data near; do sqlite3 $name.db ".restore $name.old"; done; $LH mirror run || true"#,
-    );
-    // Until a program writes, one replica is only behind the other.
-    workspace.run("$LH mirror restore trial sqlite:near.db far; echo other | $LH log append jobs").expect(0);
-    workspace.run("rm data.db*; $LH mirror restore").expect_error(2, "/far has");
-    workspace.run(r#"sed -i "s/'sqlite:near.db', //" stack.toml; $LH mirror restore"#).expect(0);
-    assert_eq!(workspace.run("$LH log read jobs").expect(0).stdout, "first\nlost\n");
 }
 
 #[test]

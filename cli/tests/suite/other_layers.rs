@@ -60,18 +60,6 @@ fn restore_encrypts_nothing_inside_of_checksums_again() {
 }
 
 #[test]
-fn restore_through_swapped_layers_replaces_nothing() {
-    let workspace = workspace(
-        r#"stack stack.toml "'data'" "{ verify = {} }, $lz4"; stack swapped.toml "'data'" "$lz4, { verify = {} }"
-        yes | head -c 9000 > value; $LH put a @value; $LH snapshot create backup"#,
-    );
-    workspace
-        .run("$LH --store swapped.toml snapshot restore backup --replace")
-        .expect_error(2, "at the same place");
-    workspace.run("$LH get a | cmp - value").expect(0);
-}
-
-#[test]
 fn copies_find_a_missing_layer_after_many_small_values() {
     let workspace = workspace(
         r#"for name in old new; do stack $name.toml "'fs:$name?durable=false'" "$lz4"; done
@@ -93,17 +81,16 @@ fn further_compress_changes_no_small_record() {
 }
 
 #[test]
-fn import_and_restore_by_url_leave_encoded_values() {
+fn import_by_url_leaves_encoded_values() {
     let workspace = workspace(
         r#"stack stack.toml "'data'" "$secret"; stack small.toml "'small'" "$lz4"; mkdir files; yes | head -n 9999 > files/a
-        $LH --store other import files; $LH --store other snapshot create backup
+        $LH --store other import files
         $LH import files; $LH maintain; $LH --store small.toml import files"#,
     );
     let before = workspace.files();
     assert!(
         workspace.run("$LH --store data import files --replace").expect(1).stderr.contains("layer encrypt")
     );
-    workspace.run("$LH --store data snapshot restore backup --replace").expect_error(2, "layer encrypt");
     assert!(workspace.run("$LH --store small import files").expect(1).stderr.contains("layer compress"));
     workspace.assert_unchanged(&before);
 }

@@ -127,14 +127,13 @@ fn change_of_routes_from_an_empty_store_is_refused() {
 }
 
 #[test]
-fn trial_restore_is_whole_until_it_has_replicas() {
+fn trial_restore_is_whole_and_receives_replicas() {
     let workspace = workspace(
         r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a 1; $LH maintain
         stack next.toml "{ home = 'trial', copies = ['second'] }"; $LH mirror restore trial replica"#,
     );
     workspace.run("$LH check trial --read; $LH maintain trial").expect(0);
     workspace.run("$LH mirror set-copies next.toml; $LH maintain next.toml").expect(0);
-    workspace.run("$LH check trial").expect_error(2, "only a part of a combined store");
 }
 
 #[test]
@@ -213,23 +212,6 @@ fn check_follows_the_order_of_snapshots_and_not_their_times() {
 
 #[test]
 #[cfg(target_os = "linux")]
-fn recovery_warns_of_a_clock_that_is_behind() {
-    let Some(library) = crate::faketime::faketime_library() else { return };
-    let workspace =
-        workspace("$LH --store data put a 1; $LH --store data snapshot create backup; cp -a data clone");
-    for (time, command, warns) in [
-        ("+0d", "--store first snapshot restore backup", false),
-        ("-30d", "--store second snapshot restore backup", true),
-        ("@2020-01-01 00:00:00", "adopt clone", true),
-    ] {
-        let outcome =
-            workspace.run(&format!("LD_PRELOAD={library:?} FAKETIME='{time}' $LH {command}")).expect(0);
-        assert_eq!(outcome.stderr.contains("seems to be behind"), warns, "{command}");
-    }
-}
-
-#[test]
-#[cfg(target_os = "linux")]
 fn only_a_regular_sync_empties_the_trash() {
     let Some(library) = crate::faketime::faketime_library() else { return };
     let later = format!("export LD_PRELOAD={library:?} FAKETIME=+10d NO_FAKE_STAT=1");
@@ -275,29 +257,7 @@ fn restore_over_the_cold_segments_of_a_log_needs_a_repair() {
 }
 
 #[test]
-fn tier_recovery_reports_a_namespace_whose_ids_were_lost() {
-    let workspace = workspace(
-        r#"stack stack.toml "{ hot = 'data', cold = 'cold', min-idle = '0s', min-bytes = '1KiB' }" "$app"
-        sed s/app/other/ stack.toml > other.toml; seq 1000 | $LH --store other.toml put a -; seq 1000 | $LH put a -
-        $LH --store other.toml ids allocate s 100; $LH maintain; rm -r data"#,
-    );
-    assert!(workspace.run("$LH tier recover").expect(4).stderr.contains("can repeat"));
-    let ids =
-        workspace.run("$LH adopt other.toml > report; $LH --store other.toml ids allocate s 1").expect(0);
-    assert!(!ids.stdout.contains(":0-1"), "{ids:?}");
-}
-
-#[test]
-fn check_warns_of_a_single_clone_until_it_is_adopted() {
-    let workspace = workspace(
-        r#"stack stack.toml "'data'"; $LH put a 1; $LH snapshot create backup; mv data old; cp -a old data"#,
-    );
-    assert!(workspace.run("$LH check").expect(1).stderr.contains("is a clone"));
-    workspace.run("$LH adopt; $LH check").expect(0);
-}
-
-#[test]
-fn store_restored_in_place_is_not_rewritten_moved_or_taken_for_current() {
+fn store_restored_in_place_is_neither_rewritten_nor_moved() {
     for store in [
         "{ hot = 'data', cold = 'other' }",
         "{ home = 'data', copies = ['other'] }",
@@ -307,18 +267,14 @@ fn store_restored_in_place_is_not_rewritten_moved_or_taken_for_current() {
             r#"stack stack.toml "{store}" "$secret"; stack new.toml "'new'" "$secret"; $LH init
             stack route.toml "[{{ keys = 'b', url = 'new' }}, {{ url = 'rest' }}]" "$secret"
             write() {{ for key in $(seq 8); do $LH put $key $1; done; $LH maintain; }}
-            write old; cp -a data monday; write new; $LH snapshot create backup; cp -a monday/. data"#
+            write old; cp -a data monday; write new; cp -a monday/. data"#
         ));
-        let good = workspace.run("$LH snapshot list backup --json").expect(0).stdout;
-        let good: serde_json::Value = serde_json::from_str(&good).unwrap();
         for command in
             ["rekey", "migrate stack.toml new.toml --offline", "routes change stack.toml route.toml"]
         {
             let refused = workspace.run(&format!("$LH {command}"));
             assert!(refused.code == 2 && refused.stderr.contains(" old"), "{store}: {refused:?}");
         }
-        workspace.run("$LH snapshot create backup; $LH snapshot prune backup --keep 1").expect(0);
-        workspace.run(&format!("$LH snapshot verify backup {}", good["id"])).expect(0);
     }
 }
 
@@ -400,27 +356,6 @@ fn cut_keeps_the_later_of_two_histories() {
 }
 
 #[test]
-fn snapshot_of_an_old_image_warns_of_its_ids() {
-    for (step, warns) in [("true", true), ("$LH adopt", false)] {
-        let workspace = workspace(&format!(
-            r#"stack stack.toml "'data'"; $LH put a 1; $LH snapshot create backup; cp -al data image
-            $LH snapshot create backup; rm -r data/*; cp -al image/* data; {step}"#
-        ));
-        let created = workspace.run("$LH snapshot create backup").expect(0);
-        assert_eq!(created.stderr.contains("older than its last snapshot"), warns);
-    }
-}
-
-#[test]
-fn recovery_names_a_namespace_whose_ids_are_lost() {
-    let workspace = workspace(
-        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }" "$app"; sed s/app/b/ stack.toml > b.toml
-        $LH put a 1; $LH --store b.toml put a 1; $LH maintain; rm -r data"#,
-    );
-    assert!(workspace.run("$LH mirror restore").expect(4).stderr.contains("ids outside of"));
-}
-
-#[test]
 fn snapshot_of_a_log_with_old_settings_is_incomplete() {
     let workspace = workspace(
         r#"stack stack.toml "'data'"; echo 1 | $LH log append jobs; key=_cluster/logs/jobs/settings
@@ -470,22 +405,7 @@ fn directory_with_the_same_inodes_is_born_later() {
             r#"stack stack.toml "'data'" "{layer}"; $LH put a 1; $LH snapshot create backup
             cp -a data/.leasehold saved; rm -r data/.leasehold; mv saved data/.leasehold"#
         ));
-        assert!(workspace.run("$LH ids allocate orders 1").expect(0).stderr.contains("is a clone"));
-    }
-}
-
-#[test]
-fn later_time_of_a_backup_hides_no_write_of_the_replica() {
-    for restore in [
-        "rm -r data; cp -a image data; echo 3 | $LH log append jobs; $LH put a 3",
-        "rm -r data; cp -r --preserve=xattr image data",
-        "rm -r data/*; cp -al image/* data",
-    ] {
-        let workspace = workspace(&format!(
-            r#"stack stack.toml "{{ home = 'data', copies = ['replica'] }}"; $LH put a 1; echo 1 | $LH log append jobs
-            $LH maintain; cp -al data image; $LH put a 2; echo 2 | $LH log append jobs; {restore}"#
-        ));
-        workspace.run("$LH adopt").expect_error(2, "lacks writes of its replica");
+        assert!(workspace.run("$LH adopt -n").expect(0).stdout.contains("make the clone"));
     }
 }
 
@@ -519,16 +439,6 @@ fn sync_without_the_key_writes_no_plain_sequence() {
         rm -r data/*; cp -al image/* data; $LH mirror run timer.toml --accept-older-home"#,
     );
     workspace.run("$LH adopt; $LH ids allocate orders 5").expect(0);
-}
-
-#[test]
-fn trial_takes_no_blocks_from_the_restored_primary() {
-    let workspace = workspace(
-        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH init; $LH log create jobs --block-store blocks
-        echo 1 | $LH log append jobs; $LH maintain; $LH mirror restore trial replica
-        rm -r data; sed -i s/data/new/ stack.toml; $LH mirror restore"#,
-    );
-    workspace.run("$LH --store trial log repair jobs --adopt").expect_error(2, "the same block stores");
 }
 
 #[test]

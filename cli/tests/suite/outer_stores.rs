@@ -1,14 +1,6 @@
 //! Underlying stores, repositories and block stores inside a store that has changed.
 
-use crate::{second_generation::workspace, site, support::Running, workspace::Workspace};
-
-/// Serves `store`. Also returns shell commands that set the access token and the URL `$server`.
-pub(crate) fn serve(workspace: &Workspace, store: &str) -> (Running, String) {
-    let token = "export LEASEHOLD_ACCESS_TOKEN=a-long-secret-for-this-test";
-    let command = format!("{token}; exec $LH serve store --store {store} --listen 127.0.0.1:0 --json");
-    let (server, address) = site::start(workspace.shell(&command));
-    (server, format!("{token}; server=leasehold://{address}"))
-}
+use crate::second_generation::workspace;
 
 #[test]
 fn member_in_a_migrated_store_accepts_no_writes() {

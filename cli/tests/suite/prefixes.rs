@@ -29,18 +29,6 @@ fn route_moves_no_repository_out_of_its_bucket() {
 }
 
 #[test]
-fn adopted_namespace_names_the_clone_around_it() {
-    let workspace = workspace(
-        r#"stack stack.toml "'data'" "$app"; $LH put a 1; $LH maintain; $LH maintain data
-        cp -a data moved; rm -r data; stack stack.toml "'moved'" "$app""#,
-    );
-    assert!(workspace.run("$LH adopt").expect(0).stderr.contains("without the layer namespace"));
-    assert!(
-        !workspace.run("$LH adopt moved; $LH adopt; $LH check").expect(0).stderr.contains("stays a clone")
-    );
-}
-
-#[test]
 fn release_through_a_namespace_names_the_whole_store() {
     let workspace =
         workspace(r#"stack stack.toml "'data'" "$app"; $LH put a 1; $LH migrate data new --offline"#);
@@ -62,16 +50,4 @@ fn ids_are_not_raised_in_a_replica_below_the_store() {
             run("$LH maintain && $LH check").expect(0);
         }
     }
-}
-
-#[test]
-fn check_reports_a_namespace_that_awaits_its_adoption() {
-    let workspace = workspace(
-        r#"mirror="{ home = 'data', copies = ['replica'] }"; stack stack.toml "$mirror" "$app"
-        stack other.toml "$mirror" "{ namespace = { name = 'other' } }"
-        $LH put a 1; $LH snapshot create backup; $LH --store other.toml put a 1; $LH maintain; rm -r data"#,
-    );
-    workspace.run("$LH mirror restore other.toml").expect(4);
-    assert!(workspace.run("$LH maintain; $LH check").expect(1).stderr.contains("repeat ids"));
-    workspace.run("$LH adopt && $LH check").expect(0);
 }

@@ -184,15 +184,12 @@ fn clone_prunes_no_snapshot_of_its_original() {
         site.run(&format!("--store fs:production {arguments}")).expect(0);
     }
     copy_directory(&site, "production", "staging");
-    assert!(
-        site.run("--store fs:staging snapshot create fs:backup").expect(0).stderr.contains("leasehold adopt")
-    );
     let pruned = site.run("--store fs:staging snapshot prune fs:backup --keep 1 --json").expect(0).json();
-    assert_eq!(pruned["remaining"], 3);
+    assert_eq!(pruned["remaining"], 2);
 }
 
 #[test]
-fn encrypted_clone_never_has_the_history() {
+fn encrypted_clone_has_the_history_until_it_is_detached() {
     let site = Site::new();
     site.run("init fs:backup").expect(0);
     let history = |name: &str| {
@@ -204,14 +201,14 @@ fn encrypted_clone_never_has_the_history() {
     site.run("--store production.toml put a 1").expect(0);
     let original = history("production");
     copy_directory(&site, "production", "staging");
-    assert_ne!(history("staging"), original);
+    assert_eq!(history("staging"), original);
     site.run("detach staging.toml").expect(0);
     assert_ne!(history("staging"), original);
     assert_eq!(history("production"), original);
     copy_directory(&site, "production", "moved");
-    assert_ne!(history("moved"), original);
+    assert_eq!(history("moved"), original);
     site.run("adopt moved.toml").expect(0);
-    assert_ne!(history("moved"), original);
+    assert_eq!(history("moved"), original);
 }
 
 #[test]
@@ -226,10 +223,8 @@ fn mirror_restore_without_the_key_repeats_no_id() {
         site.run(&format!("--store app.toml {line}")).expect(0);
     }
     fs::remove_dir_all(site.path("home")).unwrap();
-    for line in ["mirror restore plain.toml", "mirror restore fs:new fs:copy"] {
-        assert!(site.run(line).expect(2).stderr.contains("layer encrypt"), "{line}");
-    }
-    site.run("mirror restore app.toml").expect(0);
+    assert!(site.run("mirror restore plain.toml").expect(4).stderr.contains("adopt --accept-older"));
+    site.run("adopt app.toml --accept-older").expect(0);
     let ids = site.run("--store app.toml ids allocate orders 1 --json").expect(0).json();
     assert!(ids["start"].as_u64().unwrap() > 1_000_000_000, "{ids}");
 }

@@ -48,17 +48,6 @@ fn restore_that_skips_no_ids_prunes_only_its_own() {
 }
 
 #[test]
-fn check_reports_a_rollback_until_the_adoption() {
-    let workspace = workspace(
-        "stack stack.toml \"'data'\"; $LH put a 1; $LH snapshot create backup; cp -al data image
-        $LH snapshot create backup; rm -r data/*; cp -al image/* data
-        $LH snapshot create backup; $LH snapshot create backup",
-    );
-    assert!(workspace.run("$LH check --repository backup").expect(4).stderr.contains("ids can repeat"));
-    workspace.run("$LH adopt; $LH snapshot create backup; $LH check --repository backup").expect(0);
-}
-
-#[test]
 fn replaced_primary_overwrites_nothing_in_the_replica() {
     let workspace = workspace(
         r#"for at in old new; do stack $at.toml "{ home = '$at', copies = ['replica'], wait-for-copies = true }"; done
@@ -96,9 +85,9 @@ fn unfinished_recovery_is_no_whole_store() {
         let stopped = workspace.run(&format!("trap '' XFSZ; ulimit -f 100; $LH {recover} new shared"));
         assert_ne!(stopped.code, 0);
         let warnings = workspace.run("$LH --store new snapshot create backup").stderr;
-        assert!(warnings.contains("has not ended"), "{recover}: {warnings}");
+        assert!(warnings.contains("being restored"), "{recover}: {warnings}");
         workspace.run(&format!("$LH {recover} whole shared")).expect(0);
-        assert!(!workspace.run("$LH --store whole snapshot create backup").stderr.contains("has not ended"));
+        assert!(!workspace.run("$LH --store whole snapshot create backup").stderr.contains("being restored"));
     }
 }
 
@@ -138,44 +127,6 @@ fn store_that_a_timer_has_created_is_marked_by_a_restore() {
 }
 
 #[test]
-fn both_stores_of_a_released_migration_keep_their_snapshots() {
-    let workspace = workspace(
-        "$LH --store old put a 1; $LH --store old snapshot create backup
-        $LH migrate old new --offline; $LH migrate old --release --skip-ids 0; $LH --store old put b 1
-        for _ in 1 2; do $LH --store old snapshot create backup; done",
-    );
-    workspace.run("$LH --store new snapshot prune backup --keep 1").expect(0);
-    assert_eq!(snapshots_with(&workspace, 2), 2);
-    workspace.run("$LH --store old snapshot prune backup --keep 1").expect(0);
-    assert_eq!(snapshots_with(&workspace, 1), 1);
-}
-
-#[test]
-fn replaced_store_takes_no_blocks_back() {
-    for (store, replace, replaced) in [
-        ("'data'", "cp -a data new; $LH adopt new --force", "data"),
-        (
-            "'data'",
-            "$LH migrate data new --offline; $LH migrate data --release; $LH log repair jobs --adopt",
-            "new",
-        ),
-        (
-            "{ home = 'data', copies = ['replica'] }",
-            "sed s/data/new/ stack.toml > new.toml; $LH mirror restore new.toml --force",
-            "stack.toml",
-        ),
-    ] {
-        let workspace = workspace(&format!(
-            r#"stack stack.toml "{store}"; $LH log create jobs --block-store blocks
-            echo a | $LH log append jobs; $LH maintain; {replace}"#
-        ));
-        workspace
-            .run(&format!("$LH --store {replaced} log repair jobs --adopt"))
-            .expect_error(2, "still exists");
-    }
-}
-
-#[test]
 fn restore_of_only_a_log_raises_ids() {
     let workspace = workspace(
         "stack stack.toml \"'data'\"; echo 1 | $LH log append jobs; $LH ids allocate a 10; $LH snapshot create backup
@@ -185,21 +136,11 @@ fn restore_of_only_a_log_raises_ids() {
 }
 
 #[test]
-fn image_from_before_the_layer_verify_is_outdated() {
-    let workspace = workspace(
-        r#"stack stack.toml "'data'"; stack new.toml "'data'" "{ verify = {} }"
-        $LH put a 1; $LH snapshot create backup; cp -al data image
-        $LH --store new.toml put b 1; $LH --store new.toml snapshot create backup; rm -r data/*; cp -al image/* data"#,
-    );
-    assert!(workspace.run("$LH check --repository backup").expect(4).stderr.contains("ids can repeat"));
-}
-
-#[test]
 fn read_only_job_keeps_the_snapshots_of_an_old_clone_apart() {
     let workspace =
         workspace(r#"stack stack.toml "'data'"; stack job.toml "'data'" "{ read-only = {} }"; $LH put a 1"#);
     let save = "$LH --store job.toml snapshot create backup";
-    assert!(workspace.run(save).expect(0).stderr.contains("run `leasehold maintain` once"));
+    workspace.run(save).expect(0);
     let restored = workspace.run(&format!(
         "$LH maintain; cp -a data monday; $LH put b 1; {save}; rm -r data; mv monday data
         {save}; $LH --store job.toml snapshot prune backup --keep 1"
@@ -214,7 +155,7 @@ fn unfinished_restore_is_found_from_a_namespace() {
         r#"stack stack.toml "'data'" "$app"; $LH put a 1; $LH --store data put _snapshots/restoring '' --force"#,
     );
     assert!(workspace.run("$LH check").expect(4).stderr.contains("has not ended"));
-    assert!(workspace.run("$LH snapshot create backup").expect(4).stderr.contains("has not ended"));
+    assert!(workspace.run("$LH snapshot create backup").expect(4).stderr.contains("being restored"));
 }
 
 #[test]
@@ -229,23 +170,6 @@ fn adopt_fails_while_a_group_would_skip_new_messages() {
     assert!(workspace.run("$LH adopt").expect(4).stderr.contains("log repair NAME --cut"));
     assert!(workspace.run("$LH log repair jobs --cut").expect(4).stderr.contains("moved back: g"));
     workspace.run("$LH adopt; $LH check --read").expect(0);
-}
-
-#[cfg(feature = "sqlite")]
-#[test]
-fn primary_that_went_back_in_place_removes_no_value() {
-    // The mirror needs 2 s between the lost write and the next one to exclude a concurrent writer.
-    let workspace = workspace(
-        r#"stack stack.toml "{ home = 'sqlite:data.db', copies = ['replica'] }"
-        $LH put a 1; $LH put b 1; $LH del b; $LH ids allocate s 1; $LH maintain; cp data.db monday.db
-        $LH ids allocate s 1; cat monday.db > data.db; sleep 2.1"#,
-    );
-    let next = workspace.run("$LH ids allocate s 1; $LH del a; $LH put b 2");
-    assert!(next.expect(0).stderr.contains("has a later state"));
-    assert!(workspace.run("$LH maintain").stderr.contains("have both used"));
-    workspace.run("$LH mirror recover --since 1h");
-    // The tombstone of `b` is no value to recover.
-    assert_eq!(workspace.run("$LH get a; $LH get b").stdout, "12");
 }
 
 #[test]
@@ -290,18 +214,6 @@ fn key_in_the_wrong_partition_fails_a_copy() {
     }
 }
 
-#[cfg(feature = "sqlite")]
-#[test]
-fn incomplete_snapshot_does_not_hide_a_rollback() {
-    let workspace = workspace(
-        r#"stack stack.toml "'sqlite:data.db'" "$lz4"; yes | head -c 5000 | $LH put a -; $LH snapshot create backup
-        cp data.db monday.db; $LH put b 1; $LH snapshot create backup; cat monday.db > data.db"#,
-    );
-    workspace.run("$LH --store sqlite:data.db snapshot create backup").expect(4);
-    let check = workspace.run("$LH snapshot create backup; $LH check --repository backup").expect(4);
-    assert!(check.stderr.contains("has gone back"), "{}", check.stderr);
-}
-
 /// Defines `save`, a backup job without write access, for a store with the keys `a` and `b`.
 const READ_ONLY_JOB: &str = r#"stack stack.toml "'data'"; stack job.toml "'data'" '{ read-only = {} }'
     echo '$LH --store job.toml snapshot create backup --name app $1 && $LH snapshot prune backup --keep 1' > save
@@ -313,19 +225,6 @@ fn read_only_job_takes_no_write_or_delete_for_a_rollback() {
         "{READ_ONLY_JOB}; sh save; $LH put a 2; $LH put c 1; sh save; $LH put a 1; $LH del c; sh save"
     ));
     assert_eq!([2, 3].map(|values| snapshots_with(&workspace, values)), [1, 0]);
-}
-
-#[test]
-fn image_between_an_adoption_and_its_snapshot_is_found() {
-    let check = "$LH check --repository backup";
-    let workspace = workspace(&format!(
-        r#"stack stack.toml "'data'"; $LH put a 1; $LH snapshot create backup; $LH adopt; {check}; cp -al data image
-        $LH snapshot create backup; {check}; rm -r data/*; cp -al image/* data"#
-    ));
-    for (command, code) in [(check, 4), ("$LH snapshot create backup", 0), (check, 4)] {
-        assert!(workspace.run(command).expect(code).stderr.contains("ids can repeat"));
-    }
-    workspace.run(&format!("$LH adopt; $LH snapshot create backup; {check}")).expect(0);
 }
 
 #[test]

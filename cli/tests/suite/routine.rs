@@ -24,6 +24,51 @@ fn added_layer_needs_no_further_step() {
 }
 
 #[test]
+fn move_to_a_new_disk_needs_no_further_step() {
+    for store in [
+        "'data'",
+        "{ home = 'data', copies = ['other'] }",
+        "{ hot = 'data', cold = 'other', min-idle = '0s', min-bytes = '1KiB' }",
+        "{ partitions = ['other', 'data'] }",
+        "[{ keys = 'days', url = 'other' }, { url = 'data' }]",
+    ] {
+        let workspace = workspace(&format!(r#"{DAY} stack stack.toml "{store}"; $LH init; day backup"#));
+        for step in ["cp -a data new; rm -r data; mv new data", "$LH adopt --skip-ids 0"] {
+            let stderr = workspace.run(&format!("{DAY} {step}; day backup")).expect(0).stderr;
+            assert!(!stderr.to_lowercase().contains("warn"), "{store}: {step}: {stderr}");
+        }
+        assert_eq!(workspace.run("$LH ids allocate orders 1 --json").expect(0).json()["start"], 300);
+        let restored = "$LH --store restored -q snapshot restore backup >&2; $LH --store restored get days";
+        assert_eq!(workspace.run(restored).expect(0).stdout, "3", "{store}");
+    }
+}
+
+#[test]
+fn second_migration_changes_the_key() {
+    let workspace = workspace(&format!(
+        "{ENCRYPTED}; encrypted stack.toml first 1; $LH put a 1; $LH migrate first second --offline
+        encrypted stack.toml second 1; encrypted new.toml third 2; $LH put b 2"
+    ));
+    let before = workspace.files();
+    workspace.run("$LH migrate stack.toml new.toml --offline --dry-run").expect(0);
+    workspace.assert_unchanged(&before);
+    workspace.run("$LH migrate stack.toml new.toml --offline").expect(0);
+    assert_eq!(workspace.run("export LEASEHOLD_STORE=new.toml; $LH get a; $LH get b").expect(0).stdout, "12");
+}
+
+#[test]
+fn complete_replica_is_saved_and_not_changed() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a 1; $LH put b 1; $LH del b"#,
+    );
+    let save = "$LH --store replica snapshot create backup";
+    workspace.run(save).expect_error(2, "lacks values");
+    workspace.run(&format!("$LH maintain; {save}; $LH maintain; $LH check --read")).expect(0);
+    workspace.run("rm -r data replica; $LH snapshot restore backup").expect(0);
+    assert_eq!(workspace.run("$LH ls").expect(0).stdout, "a\n");
+}
+
+#[test]
 fn key_rotation_in_four_steps_keeps_all_values() {
     let functions = format!(
         "{DAY}{ENCRYPTED}\nkeys() {{ encrypted stack.toml data $@; encrypted repository.toml backup $@; }}"

@@ -15,38 +15,6 @@ pub(crate) fn workspace(script: &str) -> Workspace {
 }
 
 #[test]
-fn renamed_original_keeps_its_blocks_and_routes() {
-    let single = workspace(
-        "$LH init old; $LH --store old log create jobs --block-store blocks
-        mv old data; $LH maintain data; cp -a data clone",
-    );
-    single.run("$LH adopt clone").expect_error(2, "the same block stores");
-    let route = workspace(
-        r#"for name in old data clone; do stack $name.toml "[{ keys = 'a', url = 'one' }, { url = '$name' }]"; done
-        $LH init old.toml; mv old data; $LH --store data.toml put a 1; cp -a data clone"#,
-    );
-    route.run("$LH --store clone.toml del a").expect_error(2, "still exists");
-}
-
-#[test]
-fn adoption_through_another_namespace_takes_no_blocks() {
-    for (store, first) in
-        [("'data'", "true"), ("{ home = 'data', copies = ['replica'] }", "$LH adopt clone/other.toml")]
-    {
-        let workspace = workspace(&format!(
-            r#"mkdir live; stack live/app.toml "{store}" "$app"; stack live/all.toml "{store}"
-            sed s/app/other/ live/app.toml > live/other.toml; $LH init live/app.toml
-            $LH --store live/app.toml log create jobs --block-store blocks; $LH maintain live/app.toml
-            cp -a live clone; {first}"#
-        ));
-        for file in ["app", "all"] {
-            workspace.run(&format!("$LH adopt clone/{file}.toml")).expect_error(2, "the same block stores");
-        }
-        workspace.run("rm -r live; $LH adopt clone/app.toml --force").expect(0);
-    }
-}
-
-#[test]
 fn moved_or_recovered_store_is_no_clone() {
     for (store, command) in [
         ("{ home = 'data', copies = ['replica'] }", "rm -r data; $LH mirror restore"),
@@ -72,21 +40,14 @@ fn encrypted_store_that_migrated_by_url_has_clones() {
         $LH adopt new.toml --force; $LH maintain new.toml; $LH --store new.toml log delete jobs
         cp -a new clone"#,
     );
-    let create = "$LH --store clone.toml snapshot create backup";
-    assert!(workspace.run(create).expect(0).stderr.contains("is a clone"));
+    assert!(workspace.run("$LH adopt clone.toml -n").expect(0).stdout.contains("make the clone"));
     assert!(
-        !workspace.run(&format!("$LH detach clone.toml; {create}")).expect(0).stderr.contains("is a clone")
+        !workspace
+            .run("$LH detach clone.toml; $LH adopt clone.toml -n")
+            .expect(0)
+            .stdout
+            .contains("make the clone")
     );
-}
-
-#[test]
-fn clone_prunes_no_snapshot_of_another_clone() {
-    let workspace = workspace(
-        "$LH --store old put a 1; $LH --store old snapshot create backup; cp -a old data
-        for day in 1 2; do $LH --store data snapshot create backup; done; cp -a data clone",
-    );
-    let pruned = workspace.run("$LH --store clone snapshot prune backup --keep 1").expect(0);
-    assert!(pruned.stdout.contains("3 complete snapshots remain"), "{pruned:?}");
 }
 
 #[test]
@@ -178,35 +139,6 @@ fn snapshot_reads_no_replica_in_place_of_its_primary() {
 }
 
 #[test]
-fn original_that_is_not_found_keeps_its_blocks() {
-    for change in ["mv old data; mv copy clone", "$LH migrate copy clone --offline; mv old data"] {
-        let workspace = workspace(&format!(
-            "$LH init old; $LH --store old log create jobs --block-store blocks; cp -a old copy; {change}"
-        ));
-        workspace.run("$LH adopt clone").expect_error(2, "the same block stores");
-        workspace.run("$LH maintain data; $LH adopt data").expect(0);
-    }
-}
-
-#[test]
-fn migrated_clone_takes_no_blocks_from_its_original() {
-    for store in ["'data'", "{ home = 'data', copies = ['replica'] }"] {
-        let workspace = workspace(&format!(
-            r#"mkdir live; stack live/app.toml "{store}"; $LH init live/app.toml
-            $LH --store live/app.toml log create jobs --block-store blocks
-            cp -a live clone; $LH migrate clone/app.toml staging --offline"#
-        ));
-        let adopt = "$LH --store staging log repair jobs --adopt";
-        workspace.run(adopt).expect_error(2, "still exists");
-        workspace
-            .run("$LH migrate live/app.toml new --offline; $LH --store new log repair jobs --adopt")
-            .expect(0);
-        workspace.run(&format!("rm -r live; {adopt}")).expect_error(2, "still exists");
-        workspace.run(&format!("rm -r new; {adopt}")).expect(0);
-    }
-}
-
-#[test]
 fn clone_of_hard_links_prunes_no_snapshot_of_its_original() {
     for (store, layer) in [("'data'", "$secret"), ("{ hot = 'data', cold = 'cold' }", "$app")] {
         let workspace = workspace(&format!(
@@ -226,18 +158,6 @@ fn restored_store_refuses_a_restore_without_its_layer() {
         stack stack.toml "'new'" "$secret"; $LH snapshot restore backup; $LH del a"#,
     );
     workspace.run("$LH --store new snapshot restore backup").expect_error(2, "the layer encrypt");
-}
-
-#[test]
-fn renamed_cold_store_or_replica_stays_with_its_original() {
-    for store in ["{ hot = 'data', cold = 'first' }", "{ home = 'data', copies = ['first'] }"] {
-        let workspace = workspace(&format!(
-            r#"stack stack.toml "{store}"; $LH put a 1; $LH maintain; mv first second; sed -i s/first/second/ stack.toml
-            cp -a data clone; sed s/data/clone/ stack.toml > clone.toml"#
-        ));
-        workspace.run("$LH adopt clone.toml").expect_error(2, "would stop the original");
-        workspace.run("$LH maintain").expect(0);
-    }
 }
 
 #[test]
@@ -279,36 +199,6 @@ fn recovery_writes_no_floor_for_a_tenant_with_another_key() {
         ));
         workspace.run("$LH --store app.toml ids allocate orders 1").expect(0);
     }
-}
-
-#[test]
-fn clone_of_a_renamed_original_takes_no_cold_store() {
-    for write in ["put b 1", "snapshot create backup"] {
-        let workspace = workspace(&format!(
-            r#"tiers() {{ stack $1 "{{ hot = '$2', cold = 'cold' }}"; }}; tiers stack.toml old; $LH put a 1; $LH maintain
-            mv old data; tiers stack.toml data; $LH {write}; cp -a data clone; tiers clone.toml clone"#
-        ));
-        workspace.run("$LH adopt clone.toml").expect_error(2, "still exists");
-    }
-}
-
-#[test]
-fn check_warns_of_a_new_store_at_the_same_path() {
-    let workspace = workspace(
-        r#"stack stack.toml "'data'"; $LH put a 1; $LH put b 1; $LH snapshot create backup
-        mv data unmounted; $LH put c 1; $LH snapshot create backup"#,
-    );
-    assert!(workspace.run("$LH check --repository backup").expect(1).stderr.contains("Another store had"));
-}
-
-#[test]
-fn adoption_names_a_namespace_that_stays_a_clone() {
-    let workspace = workspace(
-        r#"stack stack.toml "'data'" "$app"; $LH put a 1; $LH snapshot create backup
-        cp -a data new; rm -r data; mv new data"#,
-    );
-    assert!(workspace.run("$LH adopt data").expect(0).stderr.contains("\"app\" stays a clone"));
-    assert!(!workspace.run("$LH adopt; $LH adopt data").expect(0).stderr.contains("stays a clone"));
 }
 
 #[test]
@@ -367,7 +257,6 @@ fn check_reports_an_outdated_tiered_repository() {
         r#"stack stack.toml "'data'"; $LH put a 1; stack tiers.toml "{ hot = 'hot', cold = 'cold' }"; $LH init tiers.toml
         $LH maintain tiers.toml; cp -a hot old; $LH maintain tiers.toml; rm -r hot; mv old hot"#,
     );
-    assert!(workspace.run("$LH snapshot create tiers.toml").stderr.contains("can lack later snapshots"));
     assert!(workspace.run("$LH check --repository tiers.toml").expect(4).stderr.contains("old copy"));
 }
 
@@ -394,10 +283,11 @@ fn detached_namespace_of_an_adopted_store_is_no_clone() {
 }
 
 #[test]
-fn migration_by_url_names_the_namespaces_to_adopt() {
+fn namespace_works_after_a_migration_by_url() {
     let workspace = workspace(r#"stack stack.toml "'data'" "$app"; $LH put a 1; $LH maintain"#);
-    assert!(workspace.run("$LH migrate data new --offline").expect(0).stderr.contains("`leasehold adopt`"));
-    workspace.run("sed -i s/data/new/ stack.toml; $LH adopt; $LH check").expect(0);
+    workspace
+        .run("$LH migrate data new --offline; sed -i s/data/new/ stack.toml; $LH maintain; $LH check")
+        .expect(0);
 }
 
 #[test]
@@ -465,13 +355,14 @@ fn tiers_below_verify_are_recovered() {
 }
 
 #[test]
-fn recovery_without_the_key_above_atomic_is_refused() {
+fn recovery_without_the_key_above_atomic_writes_no_plain_ids() {
     let workspace = workspace(
         r#"atomic='{ atomic = {} }' tiers="hot = 'hot', cold = 'cold', min-idle = '0s'"
         stack stack.toml "{ $tiers }" "$atomic, $secret"; stack job.toml "{ $tiers }" "$atomic"
         seq 99999 | $LH put a -; $LH maintain; rm -r hot"#,
     );
-    workspace.run("$LH tier recover job.toml").expect_error(2, "the layer encrypt");
+    assert!(workspace.run("$LH tier recover job.toml").expect(0).stderr.contains("other layers"));
+    workspace.run("$LH ids allocate orders 1").expect(0);
 }
 
 #[test]
@@ -483,16 +374,6 @@ fn cold_store_that_delays_writes_loses_no_value() {
     );
     workspace.run("trap '' XFSZ; ulimit -f 100; $LH tier run").expect(4);
     workspace.run("$LH tier run; $LH check --read").expect(0);
-}
-
-#[test]
-fn original_with_an_unmounted_partition_keeps_its_replica() {
-    let workspace = workspace(
-        r#"stack parts.toml "{ partitions = ['one', 'two'] }"; stack stack.toml "{ home = 'parts.toml', copies = ['replica'] }"
-        $LH put a 1; $LH maintain; mkdir staging; cp -a one two parts.toml staging
-        sed "s/'replica/'..\/replica/" stack.toml > staging/stack.toml; mv two unmounted"#,
-    );
-    workspace.run("$LH adopt staging/stack.toml").expect_error(2, "still exists");
 }
 
 #[test]
@@ -535,20 +416,6 @@ fn mirror_restore_raises_ids_before_programs_can_start() {
 const MIRROR: &str = r#"mirror() { stack $1 "{ home = '$2', copies = [$3] }"; }"#;
 
 #[test]
-fn mirror_restore_in_staging_takes_no_blocks_of_production() {
-    let workspace = workspace(&format!(
-        r#"{MIRROR}; mirror stack.toml live "'replica'"; $LH init
-        $LH log create jobs --block-store blocks --remove-consumed; seq 3 | $LH log append jobs; $LH maintain
-        $LH mirror restore trial replica; mirror staging.toml trial "'own'"; $LH mirror set-copies staging.toml
-        rm -r trial; mirror staging.toml second "'own'""#
-    ));
-    assert!(workspace.run("$LH mirror restore staging.toml").expect(0).stderr.contains("stay those of"));
-    workspace.run("$LH --store staging.toml log consume jobs --group a --until-empty -- cat").expect(0);
-    workspace.run("$LH maintain staging.toml");
-    assert_eq!(workspace.run("$LH log read jobs").expect(0).stdout, "1\n2\n3\n");
-}
-
-#[test]
 fn mirror_restore_merges_no_replicas_of_two_clones() {
     let workspace = workspace(&format!(
         r#"{MIRROR}; mirror stack.toml live "'one', 'two'"; $LH init; $LH put a 1; $LH maintain
@@ -575,7 +442,7 @@ fn mirror_restore_keeps_the_mark_of_an_unfinished_restore() {
         $LH put _snapshots/restoring '' --force; $LH mirror run stack.toml
         rm -r live; mirror stack.toml new "'one'"; $LH mirror restore stack.toml"#
     ));
-    assert!(workspace.run("$LH snapshot create backup").expect(4).stderr.contains("has not ended"));
+    assert!(workspace.run("$LH snapshot create backup").expect(4).stderr.contains("being restored"));
 }
 
 #[test]

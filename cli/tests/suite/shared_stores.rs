@@ -3,17 +3,6 @@
 use crate::workspace::{ENCRYPTED, Workspace};
 
 #[test]
-fn restore_into_a_partly_cloned_route_is_refused() {
-    let workspace = Workspace::new(
-        r#"echo 'store = [{ keys = "a", url = "fs:shared" }, { url = "fs:data" }]' > stack.toml
-        $LH put a old; $LH init backup; $LH snapshot create backup; $LH put a new
-        cp -a data clone; sed s/data/clone/ stack.toml > clone.toml"#,
-    );
-    workspace.run("$LH --store clone.toml snapshot restore backup --replace").expect_error(2, "is a clone");
-    assert_eq!(workspace.run("$LH get a").stdout, "new");
-}
-
-#[test]
 fn route_of_one_namespace_moves_no_other_keys() {
     let workspace = Workspace::new(
         r#"echo 'store = "fs:data"' > stack.toml
@@ -42,19 +31,6 @@ fn rekey_after_a_change_of_routes_needs_no_old_key() {
 fn export_without_a_layer_warns() {
     let workspace = Workspace::new(&format!("{ENCRYPTED}; encrypted stack.toml fs:data 1; $LH put a 1"));
     assert!(workspace.run("$LH --store data export files").expect(0).stderr.contains("layer encrypt"));
-}
-
-#[test]
-fn clone_of_only_the_cold_store_receives_no_value() {
-    let workspace = Workspace::new(
-        r#"echo 'store = { hot = "fs:hot", cold = "fs:cold", min-idle = "0s", min-bytes = "64B" }' > stack.toml
-        seq 100 | $LH put a -; $LH maintain; cp -a cold clone; seq 100 | $LH put b -
-        sed s/fs:cold/fs:clone/ stack.toml > staging.toml"#,
-    );
-    for command in ["maintain", "tier run"] {
-        workspace.run(&format!("$LH {command} staging.toml")).expect_error(2, "nothing was moved");
-    }
-    workspace.run("$LH check --read; $LH adopt staging.toml --force; $LH maintain staging.toml").expect(0);
 }
 
 #[test]
@@ -94,17 +70,6 @@ fn catalog_with_a_lost_key_of_staging_can_be_repaired() {
 }
 
 #[test]
-fn adopt_of_a_primary_with_an_overwritten_key_is_refused() {
-    let workspace = Workspace::new(
-        r#"echo 'store = { home = "fs:data", copies = ["fs:replica"] }' > stack.toml
-        $LH put a old; $LH maintain; cp -a data backup; $LH put a new; rm -r data; mv backup data"#,
-    );
-    workspace.run("$LH adopt").expect_error(2, "mirror restore");
-    workspace.run("rm -r data; $LH mirror restore").expect(0);
-    assert_eq!(workspace.run("$LH get a").stdout, "new");
-}
-
-#[test]
 fn repository_without_its_layer_marks_no_damage() {
     let workspace = Workspace::new(
         r#"printf 'store = "fs:backup"\nlayer = [{ compress = { codec = "lz4" } }]' > backup.toml
@@ -117,29 +82,6 @@ fn repository_without_its_layer_marks_no_damage() {
 }
 
 #[test]
-fn table_of_partly_cloned_partitions_is_not_accepted() {
-    let workspace = Workspace::new(
-        r#"echo 'store = { partitions = ["fs:one", "fs:two"] }' > stack.toml
-        $LH put a 1; cp -a one clone; sed s/one/clone/ stack.toml > clone.toml"#,
-    );
-    let accept = "$LH partitions move clone.toml --accept-table --dry-run";
-    workspace.run(accept).expect_error(2, "still exists");
-    workspace.run(&format!("rm -r one; {accept}")).expect(0);
-}
-
-#[test]
-fn clone_of_only_the_replica_is_not_synced() {
-    let workspace = Workspace::new(
-        r#"echo 'store = { home = "fs:data", copies = ["fs:replica"] }' > stack.toml
-        $LH put a 1; $LH maintain; cp -a replica clone; sed s/replica/clone/ stack.toml > clone.toml"#,
-    );
-    for command in ["maintain", "mirror run", "mirror set-copies", "adopt"] {
-        workspace.run(&format!("$LH {command} clone.toml")).expect_error(2, "so nothing was");
-    }
-    workspace.run("$LH maintain; $LH adopt clone.toml --force; $LH maintain clone.toml").expect(0);
-}
-
-#[test]
 #[cfg(feature = "sqlite")]
 fn copied_database_is_a_clone_and_a_renamed_one_is_not() {
     let workspace = Workspace::new(
@@ -147,7 +89,7 @@ fn copied_database_is_a_clone_and_a_renamed_one_is_not() {
         mkdir data; $LH put a 1; $LH maintain; $LH init backup; $LH snapshot create backup
         cp -a data clone; sed s/data/clone/ stack.toml > clone.toml"#,
     );
-    workspace.run("$LH mirror run clone.toml").expect_error(2, "is a clone");
+    assert!(workspace.run("$LH adopt clone.toml -n").expect(0).stdout.contains("make the clone"));
     workspace
         .run("$LH --store clone.toml snapshot create backup; $LH snapshot prune backup --keep 1")
         .expect(0);
@@ -211,19 +153,6 @@ fn restore_does_not_combine_a_store_with_values() {
 }
 
 #[test]
-fn recovery_with_the_hot_store_of_the_original_is_refused() {
-    let workspace = Workspace::new(
-        r#"echo 'store = { hot = "fs:hot", cold = "fs:cold", min-idle = "0s", min-bytes = "64B" }' > stack.toml
-        seq 100 | $LH put a -; $LH maintain; cp -a hot new-hot; cp -a cold new-cold
-        sed s/fs:/fs:new-/g stack.toml > staging.toml; sed s/new-hot/hot/ staging.toml > mixed.toml"#,
-    );
-    workspace.run("$LH tier recover mixed.toml").expect_error(2, "is a clone of that");
-    workspace.run("$LH adopt staging.toml; $LH maintain staging.toml; rm -r new-hot").expect(0);
-    workspace.run("$LH tier recover mixed.toml").expect_error(2, "another clone");
-    workspace.run("$LH tier recover staging.toml; $LH check --read").expect(0);
-}
-
-#[test]
 fn rekey_of_an_empty_store_calls_no_key_unused() {
     let workspace = Workspace::new(&format!(
         "{ENCRYPTED}; encrypted stack.toml fs:data 2 1; encrypted typo.toml fs:typo 2 1; $LH put a 1; $LH init typo"
@@ -231,21 +160,6 @@ fn rekey_of_an_empty_store_calls_no_key_unused() {
     workspace.run("$LH rekey typo.toml --force").expect_error(2, "has no snapshots");
     workspace.run("$LH init backup; $LH --store typo.toml snapshot create backup").expect(0);
     workspace.run("$LH --store typo.toml rekey").expect_error(2, "has no keys");
-}
-
-#[test]
-fn trial_restore_and_clone_take_no_block_store_over() {
-    let workspace = Workspace::new(
-        r#"echo 'store = { home = "fs:data", copies = ["fs:replica"] }' > stack.toml
-        $LH init blocks; $LH log create jobs --block-store blocks; $LH maintain
-        $LH mirror restore fs:trial fs:replica; cp -a data clone"#,
-    );
-    for command in
-        ["adopt trial", "--store trial log repair jobs --adopt", "--store clone log repair jobs --adopt"]
-    {
-        workspace.run(&format!("$LH {command}")).expect_error(2, "the same block stores");
-    }
-    workspace.run("$LH maintain; rm -r data; $LH mirror restore; $LH adopt --force").expect(0);
 }
 
 #[test]
@@ -267,17 +181,6 @@ fn quiet_sync_reports_the_values_that_the_primary_has_lost() {
         $LH put a 1; $LH put b 2; $LH maintain; rm data/a"#,
     );
     assert!(workspace.run("$LH maintain -q").expect(0).stderr.contains("in the trash"));
-}
-
-#[test]
-fn partly_cloned_repository_is_not_pruned() {
-    let workspace = Workspace::new(
-        r#"echo 'store = [{ keys = "_snapshots/data/**", url = "fs:one" }, { url = "fs:two" }]' > backup.toml
-        $LH init backup.toml; $LH --store data put a 1; $LH --store data snapshot create backup.toml > first
-        cp -a two clone; sed s/two/clone/ backup.toml > clone.toml"#,
-    );
-    workspace.run("$LH snapshot prune clone.toml $(cut -c 1-16 first)").expect_error(2, "is a clone");
-    workspace.run("$LH check data --repository backup.toml").expect(0);
 }
 
 #[test]

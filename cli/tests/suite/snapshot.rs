@@ -77,7 +77,9 @@ fn snapshots_of_several_stores_are_kept_apart() {
         store.run(["snapshot", "create", backup, "--name", name]).expect(0);
     }
     run(&mut leasehold(["snapshot", "prune", backup, "--keep", "1"])).expect(0);
-    one.run(["snapshot", "restore", backup, "--replace"]).expect_error(2, "several stores");
+    TestStore::new().run(["snapshot", "restore", backup]).expect_error(2, "several stores");
+    one.run(["put", "key", "changed"]).expect(0);
+    one.run(["snapshot", "restore", backup, "--replace"]).expect(0);
     assert_eq!(one.run(["get", "key"]).expect(0).stdout, "one");
     let list = run(&mut leasehold(["snapshot", "list", backup, "--json"])).expect(0).json_lines();
     assert_eq!([&list[0]["store"], &list[1]["store"]], ["one", "other"]);

@@ -33,7 +33,7 @@ fn backup_in_the_place_of_the_deleted_file_is_a_clone() {
             r#"stack stack.toml "'sqlite:app.db'" "{layer}"; $LH put a 1; $LH snapshot create backup
             cp app.db saved; rm app.db; cp saved app.db"#
         ));
-        assert!(workspace.run("$LH ids allocate orders 1").expect(0).stderr.contains("is a clone"));
+        assert!(workspace.run("$LH adopt -n").expect(0).stdout.contains("make the clone"));
     }
 }
 

@@ -33,38 +33,6 @@ fn rekey_refuses_one_key_with_two_ids() {
 }
 
 #[test]
-fn clone_without_its_layer_takes_no_blocks() {
-    let workspace = workspace(
-        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }" "{ verify = {} }"
-        $LH log create jobs --block-store blocks; $LH maintain
-        mkdir staging; cp -a data replica stack.toml staging"#,
-    );
-    assert!(workspace.run("$LH detach staging/data").expect(2).stderr.contains("without the layer verify"));
-    workspace.run("cd staging; head -1 stack.toml > plain.toml; $LH adopt plain.toml --skip-ids 0").expect(4);
-    workspace.run("$LH adopt staging/stack.toml").expect_error(2, "the same block stores");
-}
-
-#[test]
-fn cloned_primary_with_layers_shares_no_snapshots() {
-    for layer in ["$secret", "{ verify = {} }"] {
-        let workspace = workspace(&format!(
-            r#"stack stack.toml "{{ home = 'data', copies = ['replica'] }}" "{layer}"
-            $LH put a 1; $LH maintain; $LH snapshot create backup
-            cp -a data clone; for name in data clone; do stack $name.toml "'$name'" "{layer}"; done"#
-        ));
-        for command in ["create backup", "prune backup --keep 1"] {
-            workspace
-                .run(&format!("$LH --store clone.toml snapshot {command}"))
-                .expect_error(2, "is a clone");
-            workspace.run(&format!("$LH --store data.toml snapshot {command}")).expect(0);
-        }
-        workspace.run("$LH detach data.toml").expect_error(2, "not known to be a clone");
-        workspace.run("$LH detach clone.toml; $LH --store clone.toml snapshot create backup").expect(0);
-        workspace.run("$LH --store new snapshot restore backup").expect(2);
-    }
-}
-
-#[test]
 fn job_without_the_key_saves_no_part_of_a_store() {
     for (change, reversal) in [
         ("routes change data.toml route.toml", "routes change route.toml data.toml"),

@@ -116,8 +116,6 @@ fn copy_without_attributes_is_reported_and_repaired() {
     fs::remove_file(used.path("hot/report")).unwrap();
     fs::write(used.path("hot/report"), fs::read(used.path("original/report")).unwrap()).unwrap();
     used.run(&["get", "report"]).expect_error(4, "leasehold tier repair");
-    used.run(&["tier", "run"]).expect_error(2, "leasehold adopt");
-    used.run(&["adopt"]).expect(0);
     assert_eq!(used.run(&["tier", "run", "--json"]).expect(4).json()["damaged"], 1);
     assert_eq!(used.run(&["tier", "status", "--json"]).expect(4).json()["last_pass"]["complete"], false);
     assert_eq!(

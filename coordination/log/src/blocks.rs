@@ -82,17 +82,24 @@ impl Blocks {
         let write = || async {
             let store = self.opener.connect(member).await?;
             check_outlasts(&store, &self.home)?;
-            // The mark of a fork would stop the retention of the original.
-            if Identity::is_clone(&self.home).await? {
-                return Err(self.refuse_clone(&store));
+            let is_clone = Identity::is_clone(&self.home).await?;
+            let put = async {
+                match is_clone {
+                    true => self.add_as_clone(&store, key, bytes).await?,
+                    false => _ = store.put(key, bytes.clone()).await?,
+                }
+                store.flush().await
+            };
+            if is_clone {
+                // This marks the store as contested, so that the original deletes no block.
+                self.gate(&store, false).await?;
             }
-            let put = async { store.put(key, bytes.clone()).await.and(store.flush().await) };
-            put.await.map_err(|error| member.unusable(error)).map(|()| store)
+            put.await.map_err(|error| member.unusable(error)).map(|()| (store.clone(), is_clone))
         };
-        let store = retry(&self.home, write).await?;
+        let (store, false) = retry(&self.home, write).await? else { return Ok(()) };
         // This makes all earlier clones of the log's store old, so that they cannot delete the
         // block.
-        match self.gate_of_original(&store, GateOptions::default()).await {
+        match self.open_guard(&store, GateOptions::default()).await {
             Ok(_) => {}
             // The deletion guard accepts another clone of the log's store, which must not delete
             // the block either.
@@ -104,6 +111,20 @@ impl Blocks {
             Err(error) => tracing::debug!(%error, "the deletion guard has no new checkpoint"),
         }
         Ok(())
+    }
+
+    /// Writes a block that `store` lacks. A clone must not replace one that its original reads.
+    async fn add_as_clone(&self, store: &Store, key: &str, bytes: &Bytes) -> Result<()> {
+        match store.put(key, bytes.clone()).if_absent().await {
+            Err(error) if error.is_conflict() => match store.get(key).await? {
+                Some(stored) => {
+                    let is_equal = stored.bytes().await? == *bytes;
+                    is_equal.then_some(()).ok_or_else(|| Identity::refuse_copy(&self.home))
+                }
+                None => Err(error),
+            },
+            written => written.map(drop),
+        }
     }
 
     /// Returns the first result of `read`, which receives one store after the other.

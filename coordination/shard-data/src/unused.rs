@@ -4,7 +4,7 @@ use futures_util::{future::ready, stream::TryStreamExt};
 use leasehold_coordination::shards::ShardId;
 use leasehold_core::{
     DeleteOptions, Entry, Key, Result, Store,
-    safety::{Evidence, Gate, GateOptions},
+    safety::{Evidence, Gate, GateOptions, Identity},
 };
 
 use crate::{
@@ -70,6 +70,10 @@ pub(crate) async fn delete_location(
     // After a restore, the hosts have confirmed the record in place of the old deletion guard.
     let name = last_restore(cluster).await?.unwrap_or_else(|| "shards".to_owned());
     let (decider, target) = (cluster.namespace(GATES)?, host.namespace(NAMESPACE)?);
+    // Its original may still use the location.
+    if Identity::is_clone(&decider).await? {
+        return Err(Identity::refuse_copy(cluster));
+    }
     let gate = Gate::open(&decider, &target, &name, GateOptions::default()).await?;
     let delete = async |key: Key| gate.delete(&key, DeleteOptions::default(), Evidence::Superseded).await;
     let folder = location_folder(shard, location);

@@ -79,6 +79,25 @@ impl SequenceRecord {
         self.kind == SequenceKind::Unknown
     }
 
+    /// Returns the name and the value of a counter, in `store` or else in its `saved` record.
+    ///
+    /// Returns `None` for any other record. The name starts with the namespace.
+    ///
+    /// # Errors
+    /// Those of [`raise`](Self::raise).
+    #[doc(hidden)]
+    pub async fn counter(&self, store: &Store, saved: Option<&[u8]>) -> Result<Option<(String, i64)>> {
+        if self.kind != SequenceKind::Counter {
+            return Ok(None);
+        }
+        let stored = match store.get(&self.key).await? {
+            Some(stored) => Some(stored.bytes().await?),
+            None => None,
+        };
+        let value = parse::<CounterState>(stored.as_deref().or(saved))?.value;
+        Ok(Some((self.key.replacen("_cluster/counters/", "", 1), value)))
+    }
+
     /// Checks that a restore could [raise](Self::raise) this record with the `saved` value.
     ///
     /// # Errors

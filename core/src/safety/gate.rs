@@ -4,8 +4,8 @@
 use std::time::{Duration, SystemTime};
 
 use super::{
-    FOLDER,
-    generation::{Pair, Standing, addresses, last_write},
+    FOLDER, Identity, InternalFolder,
+    generation::{Pair, Standing, addresses},
     grace::{Deferred, KeptValues},
     store_id::{ENCODED, Records},
 };
@@ -19,6 +19,8 @@ pub const DEFAULT_GRACE: Duration = Duration::from_secs(7 * 24 * 3600);
 /// The reason why a value may be deleted or overwritten.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Evidence {
+    /// The value is damaged, or the new one has the same content.
+    Redundant,
     /// The same value or a newer one was seen in another place, or a caller has replaced it.
     Superseded,
     /// The deciding store lacks the value, or has another one of unknown age.
@@ -48,11 +50,11 @@ impl Default for GateOptions {
 /// state of another one.
 ///
 /// For example, the primary of a mirror is the *deciding store*, and a replica is the *target*. A
-/// guard opens only if the deciding store is the one that the target has seen before, is not older,
-/// and is not a [clone](super::Identity).
+/// guard opens only if the deciding store is the one that the target has seen before, and is not
+/// older.
 ///
-/// Some clones cannot be recognised. So the guard keeps all values that it removes without proof
-/// for a grace period, and all values while it [is contested](Self::is_contested).
+/// The guard keeps each value that it removes without proof for a grace period. If the deciding
+/// store is a [clone](Identity), or has one, the target [is contested](Self::is_contested).
 ///
 /// The caller must ensure that each key belongs to the combination of these two stores.
 #[derive(Clone, Debug)]
@@ -64,7 +66,9 @@ pub struct Gate {
     kept: KeptValues,
     options: GateOptions,
     is_new: bool,
-    is_contested: bool,
+    is_clone: bool,
+    /// The time at which the target was marked as contested, if it is.
+    contest: Option<SystemTime>,
 }
 
 impl Gate {
@@ -95,13 +99,13 @@ impl Gate {
     ///
     /// # Errors
     /// Returns [`InvalidInput`](crate::ErrorKind::InvalidInput) if `decider` is another store than
-    /// before, a clone, or old. The error has a [`Refusal`](super::Refusal).
+    /// before, or old. The error has a [`Refusal`](super::Refusal).
     ///
     /// # Cost
     /// Nine reads and two writes.
     pub async fn open(decider: &Store, target: &Store, name: &str, options: GateOptions) -> Result<Self> {
         let mut gate = Self::find(decider, target, name, options).await?;
-        let standing = gate.check().await?;
+        let standing = gate.check_pair().await?;
         if !options.dry_run {
             gate.pair.advance(standing).await?;
         }
@@ -122,11 +126,29 @@ impl Gate {
         options: GateOptions,
     ) -> Result<Self> {
         let mut gate = Self::find(decider, target, name, options).await?;
-        let standing = gate.check().await?;
+        let standing = gate.check_pair().await?;
         if gate.is_new && !options.dry_run {
             gate.pair.advance(standing).await?;
         }
         Ok(gate)
+    }
+
+    /// Works like [`open`](Self::open), but never makes a checkpoint.
+    ///
+    /// # Errors
+    /// The errors of [`open`](Self::open).
+    pub async fn check(decider: &Store, target: &Store, name: &str, dry_run: bool) -> Result<Self> {
+        let mut gate =
+            Self::find(decider, target, name, GateOptions { dry_run, ..Default::default() }).await?;
+        gate.check_pair().await.map(|_| gate)
+    }
+
+    /// Gives `store` the id and the age of the deciding store of `target`, as a clone has them.
+    ///
+    /// # Errors
+    /// The errors of both stores.
+    pub async fn inherit(store: &Store, target: &Store, name: &str) -> Result<()> {
+        Self::find(store, target, name, GateOptions::default()).await?.pair.inherit().await
     }
 
     /// Makes `decider` the deciding store of `target`, in place of the previous one.
@@ -149,7 +171,7 @@ impl Gate {
         Ok(gate)
     }
 
-    /// Checks `decider` like [`open`](Self::open), but accepts a clone. Writes nothing.
+    /// Checks only the id and the age of `decider`. Writes nothing.
     ///
     /// Returns `false` if the target has never seen a deciding store.
     ///
@@ -163,7 +185,7 @@ impl Gate {
 
     /// Returns the names of the stores that have made the last checkpoints in `target`.
     ///
-    /// Only guards whose names start with `prefix` count. A clone finds a renamed original by this.
+    /// Only guards whose names start with `prefix` count.
     ///
     /// # Errors
     /// The error of the store.
@@ -171,20 +193,19 @@ impl Gate {
         addresses(&Records::find(target).await?, prefix).await
     }
 
-    /// Returns the time at which a guard of `target` was last [contested](Self::is_contested).
-    ///
-    /// Only guards whose names start with `prefix` count. Returns `None` if none was contested.
+    /// Returns `true` if any guard of `target` [is contested](Self::is_contested).
     ///
     /// # Errors
     /// The error of the store.
-    #[doc(hidden)]
-    pub async fn last_contest(target: &Store, prefix: &str) -> Result<Option<SystemTime>> {
-        last_write(&Records::find(target).await?, &format!("contested/{prefix}")).await
+    pub async fn has_contest(target: &Store) -> Result<bool> {
+        let Records { store, folder, .. } = Records::without_id(target).await;
+        Ok(!store.list(format!("{folder}contested/")).await?.is_empty())
     }
 
-    async fn check(&mut self) -> Result<Standing> {
+    async fn check_pair(&mut self) -> Result<Standing> {
         let standing = self.pair.check(self.options.dry_run).await?;
-        (self.is_new, self.is_contested) = (standing.seen.is_none(), standing.is_contested);
+        (self.is_new, self.is_clone, self.contest) =
+            (standing.seen.is_none(), standing.is_clone, standing.contest);
         Ok(standing)
     }
 
@@ -192,14 +213,15 @@ impl Gate {
         let (decider, target) = (Records::find(decider).await?, Records::find(target).await?);
         let kept = KeptValues::new(&target, name);
         let pair = Pair { decider, target, name: name.to_owned() };
-        Ok(Self { pair, parts: Vec::new(), kept, options, is_new: true, is_contested: false })
+        Ok(Self { pair, parts: Vec::new(), kept, options, is_new: true, is_clone: false, contest: None })
     }
 
     /// Adds the guard of one of the stores that the deciding store combines.
     ///
     /// Checkpoints then cover that store, and this guard is contested if the added one is.
     pub fn include(&mut self, part: Self) {
-        self.is_contested |= part.is_contested;
+        self.is_clone |= part.is_clone;
+        self.contest = self.contest.or(part.contest);
         self.parts.extend(part.parts.into_iter().chain([part.pair]));
     }
 
@@ -228,39 +250,34 @@ impl Gate {
         self.is_new
     }
 
-    /// Returns `true` if the target has refused a store that cannot be distinguished from the
-    /// deciding one.
+    /// Returns `true` if the target has two possible owners: a store and a clone of it.
     ///
-    /// Either of them can be the original. So the guard keeps all values that it removes, and no
-    /// grace period ends, until the deciding store is [adopted](super::Identity::adopt).
+    /// The guard then keeps the first replaced value of each key, and no grace period starts or
+    /// ends. [`replace_decider`](Self::replace_decider) ends the contest.
     pub fn is_contested(&self) -> bool {
-        self.is_contested
+        self.contest.is_some()
     }
 
-    /// Makes the guard [contested](Self::is_contested) from its next opening on.
-    ///
-    /// Call it if the target has a write that the deciding store has never had.
-    ///
-    /// # Errors
-    /// The errors of both stores.
-    pub async fn contest(&self) -> Result<()> {
-        self.pair.contest(&self.pair.descent().await?).await
+    /// Returns `true` if the deciding store is a clone.
+    pub fn is_clone(&self) -> bool {
+        self.is_clone
     }
 
-    /// Checks that the deletion guard is not [contested](Self::is_contested).
+    /// Checks that the target is not [contested](Self::is_contested), for work that must remove.
     ///
     /// # Errors
-    /// Returns [`InvalidInput`](crate::ErrorKind::InvalidInput) if the guard is contested.
+    /// Returns [`InvalidInput`](crate::ErrorKind::InvalidInput) if it is.
     pub fn check_uncontested(&self) -> Result<()> {
-        if !self.is_contested {
-            return Ok(());
+        let decider = &self.pair.decider.store;
+        match self.contest {
+            None => Ok(()),
+            Some(_) if self.is_clone => Err(Identity::refuse_copy(decider)),
+            Some(_) => Err(Error::invalid_input(format!(
+                "{decider} and a clone of it have both used {}, so nothing was changed; stop one of them, and run \
+                 `leasehold adopt` in the one that stays",
+                self.target()
+            ))),
         }
-        Err(Error::invalid_input(format!(
-            "{} and a clone or a later state of it have both used {}, so the values of both are kept, and ids can \
-             repeat; stop one of them, and run `leasehold adopt` in the one that stays",
-            self.pair.decider.store,
-            self.target()
-        )))
     }
 
     /// Returns `true` if the deletion guard writes nothing.
@@ -282,8 +299,8 @@ impl Gate {
         if self.options.dry_run {
             return Ok(());
         }
-        if self.must_keep(evidence) {
-            let Some(kept) = self.keep(key, &options.precondition()).await? else { return Ok(()) };
+        if self.must_keep(key, evidence).await? {
+            let Some(kept) = self.keep(key, &options.precondition(), evidence).await? else { return Ok(()) };
             if self.target().capabilities().supports(Capability::ConditionalDelete) {
                 options.if_match = Some(kept);
             }
@@ -308,8 +325,8 @@ impl Gate {
         if self.options.dry_run {
             return Ok(None);
         }
-        if self.must_keep(evidence) && options.precondition != Precondition::Absent {
-            let kept = self.keep(key, &options.precondition).await?;
+        if options.precondition != Precondition::Absent && self.must_keep(key, evidence).await? {
+            let kept = self.keep(key, &options.precondition, evidence).await?;
             options.precondition = kept.map_or(Precondition::Absent, Precondition::Matches);
         }
         self.target().adapter().put(key, body, options).await.map(Some)
@@ -323,7 +340,7 @@ impl Gate {
     /// # Errors
     /// The errors of the target.
     pub async fn defer(&self, key: &Key) -> Result<()> {
-        match self.options.dry_run {
+        match self.options.dry_run || self.is_contested() {
             true => Ok(()),
             false => self.kept.defer(key).await,
         }
@@ -337,7 +354,7 @@ impl Gate {
     /// The errors of the target.
     pub async fn settle(&self, deferred: &Deferred, is_needed: bool) -> Result<bool> {
         let is_due = !is_needed
-            && !self.is_contested
+            && !self.is_contested()
             && self.kept.has_ended(&deferred.note, deferred.since, self.options.grace).await?;
         if is_due {
             self.delete(&deferred.key, DeleteOptions::default(), Evidence::Superseded).await?;
@@ -353,23 +370,34 @@ impl Gate {
     /// # Errors
     /// The errors of the target.
     pub async fn expire(&self) -> Result<u64> {
-        match self.is_contested {
+        match self.is_contested() {
             true => Ok(0),
             false => self.kept.expire(self.options.grace, self.options.dry_run).await,
         }
     }
 
-    fn must_keep(&self, evidence: Evidence) -> bool {
-        evidence == Evidence::Unproven || evidence == Evidence::Superseded && self.is_contested
+    async fn must_keep(&self, key: &Key, evidence: Evidence) -> Result<bool> {
+        Ok(match (evidence, self.contest) {
+            // Each renewal of a lease would add a value that never expires.
+            (_, Some(_)) if InternalFolder::Locks.contains(key) => false,
+            (Evidence::Unproven, _) => true,
+            (Evidence::Superseded, Some(start)) => !self.kept.has_first(key, start).await?,
+            _ => false,
+        })
     }
 
     /// Keeps the value of `key`. Returns its version, or `None` if the key does not exist.
-    async fn keep(&self, key: &Key, precondition: &Precondition) -> Result<Option<Version>> {
+    async fn keep(
+        &self,
+        key: &Key,
+        precondition: &Precondition,
+        evidence: Evidence,
+    ) -> Result<Option<Version>> {
         let object = self.target().adapter().get(key, GetOptions::default()).await?.found();
         let version = object.as_ref().map(|object| object.version().clone());
         precondition.check(version.as_ref()).map_err(|error| error.with_context("get", key))?;
         if let Some(object) = object {
-            self.kept.keep(key, object).await?;
+            self.kept.keep(key, object, self.contest.filter(|_| evidence == Evidence::Superseded)).await?;
         }
         Ok(version)
     }

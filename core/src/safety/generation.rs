@@ -3,9 +3,9 @@
 //! Both stores have a number, the generation. It is raised in the deciding store first, so the
 //! number there is never the lower one, unless that store is an old copy.
 //!
-//! Some clones cannot be distinguished from their original. Of two such stores, the one that makes
-//! a checkpoint first makes the other one old. That one then leaves a key in the target, which
-//! keeps the first from removing anything.
+//! A key in the target marks it as contested. A clone makes no checkpoint, and leaves that key at
+//! its first write. Identical and adopted clones do make checkpoints. So the first of two such
+//! stores makes the other one old, and that one leaves the key when it is refused.
 
 use std::{sync::Arc, time::SystemTime};
 
@@ -20,6 +20,8 @@ use crate::{Bytes, Change, Error, ErrorKind, Json, Result, versioned};
 
 /// The version of the stored formats of the deletion guard.
 pub(super) const FORMAT: u32 = 1;
+/// The name of the mark of a contest. Release 0.1.1 has added a token to it.
+const MARK: &str = "origin-";
 
 /// The record `_leasehold/gates/NAME` of the target, and `_leasehold/decides/TARGET/NAME` of the
 /// deciding store.
@@ -46,42 +48,46 @@ pub(super) struct Pair {
 pub(super) struct Standing {
     /// The generation that the target has seen, or `None` if the stores meet for the first time.
     pub(super) seen: Option<u64>,
-    /// The target has refused an identical clone of the deciding store.
-    pub(super) is_contested: bool,
+    /// The time at which the target was marked as contested, if it is.
+    pub(super) contest: Option<SystemTime>,
+    pub(super) is_clone: bool,
     /// The deciding store has no record yet that distinguishes it from its clones.
     is_unrecorded: bool,
 }
 
 impl Pair {
-    /// Fails if the deciding store is another one, a clone, or old.
+    /// Fails if the deciding store is another one, or old.
     ///
-    /// Unless `is_dry_run` is set, an old store that is not known as a clone contests the target.
+    /// Unless `is_dry_run` is set, a clone or an old original marks the target as contested.
     pub(super) async fn check(&self, is_dry_run: bool) -> Result<Standing> {
         let (age, descent) = (self.check_age().await, self.descent().await?);
+        let is_clone = matches!(descent, Descent::Copy { .. });
         let is_old = age.as_ref().is_err_and(|error| Refusal::of(error) == Some(Refusal::OldCopy));
-        let (decider, target) = (&self.decider.store, &self.target.store);
-        match &descent {
-            Descent::Copy { .. } if is_old => {
-                let message = format!(
-                    "{decider} is an old copy of another store, so nothing was deleted or overwritten in \
-                     {target}; use the current store, or see `leasehold adopt --help`"
-                );
-                return Err(Error::invalid_input(message).with_refusal(Refusal::Copy));
-            }
-            Descent::Copy { .. } => return age.and(Err(Identity::refuse_copy(decider, target))),
-            // The other store may be the one that is used by mistake, so it must keep all values.
-            descent if is_old && !is_dry_run => self.contest(descent).await?,
-            _ => {}
+        // The other store may be the one that is used by mistake, so it must keep all values.
+        if is_old && !is_clone && !is_dry_run && self.find_mark().await?.is_none() {
+            self.mark().await?;
         }
-        let (seen, contest) = (age?, self.contest_key(&descent));
-        let is_contested = seen.is_some() && !self.is_one_store() && target.head(contest).await?.is_some();
-        Ok(Standing { seen, is_contested, is_unrecorded: descent == Descent::Unrecorded })
+        let (seen, mut contest) = (age?, self.find_mark().await?);
+        if is_clone && contest.is_none() {
+            if !is_dry_run {
+                self.mark().await?;
+                contest = self.find_mark().await?;
+            }
+            contest = contest.or(Some(SystemTime::UNIX_EPOCH));
+        }
+        Ok(Standing { seen, contest, is_clone, is_unrecorded: descent == Descent::Unrecorded })
     }
 
-    /// Records in the target that two stores with this `descent` use it.
-    pub(super) async fn contest(&self, descent: &Descent) -> Result<()> {
-        self.target.store.put(self.contest_key(descent), Bytes::new()).await?;
+    async fn mark(&self) -> Result<()> {
+        self.target.store.put(self.marks() + MARK, Bytes::new()).await?;
         self.target.store.flush().await
+    }
+
+    /// Returns the time at which the target was marked as contested, if it is.
+    async fn find_mark(&self) -> Result<Option<SystemTime>> {
+        let marks =
+            if self.is_one_store() { Vec::new() } else { self.target.store.list(self.marks()).await? };
+        Ok(marks.first().map(|mark| mark.metadata.modified.unwrap_or(SystemTime::UNIX_EPOCH)))
     }
 
     /// Returns the generation that the target has seen, or `None` if the stores meet for the first
@@ -122,21 +128,34 @@ impl Pair {
     pub(super) async fn replace(&mut self, is_dry_run: bool) -> Result<()> {
         let descent = self.descent().await?;
         if matches!(descent, Descent::Copy { .. }) {
-            return Err(Identity::refuse_copy(&self.decider.store, &self.target.store));
+            return Err(Identity::refuse_copy(&self.decider.store));
         }
         if is_dry_run {
             return Ok(());
         }
         let seen = read(&self.target, &self.target_key()).await?.map(|seen| seen.generation);
         let is_unrecorded = descent == Descent::Unrecorded;
-        self.raise(Standing { seen, is_contested: false, is_unrecorded }, true).await?;
-        self.target.store.delete(self.contest_key(&descent)).await?;
+        self.raise(Standing { seen, contest: None, is_clone: false, is_unrecorded }, true).await?;
+        for mark in self.target.store.list(self.marks()).await? {
+            self.target.store.delete(mark.key).await?;
+        }
         self.target.store.flush().await
     }
 
     /// Raises the generation in both stores. Clones of the deciding store from before are old then.
+    ///
+    /// A clone raises nothing, because that would make its original old.
     pub(super) async fn advance(&mut self, standing: Standing) -> Result<()> {
-        self.raise(standing, false).await
+        if standing.is_clone { Ok(()) } else { self.raise(standing, false).await }
+    }
+
+    /// Gives the deciding store the id and the generation that the target has seen last.
+    pub(super) async fn inherit(&self) -> Result<()> {
+        let seen = read(&self.target, &self.target_key()).await?;
+        let Some((seen, target)) = seen.zip(self.target.id.as_ref()) else { return Ok(()) };
+        self.decider.store.put(&self.decider.id_key, seen.decider.to_string()).await?;
+        update(&self.decider, &self.decider_key(target), |_| Some(Record { address: None, ..seen.clone() }))
+            .await
     }
 
     async fn raise(&mut self, Standing { seen, is_unrecorded, .. }: Standing, replace: bool) -> Result<()> {
@@ -166,7 +185,7 @@ impl Pair {
         }
     }
 
-    pub(super) async fn descent(&self) -> Result<Descent> {
+    async fn descent(&self) -> Result<Descent> {
         match self.is_one_store() {
             // A clone that decides about its own values takes nothing from the original.
             true => Ok(Descent::Original { token: String::new() }),
@@ -178,13 +197,8 @@ impl Pair {
         Arc::ptr_eq(self.decider.store.adapter(), self.target.store.adapter())
     }
 
-    /// Returns the key that exists in the target after it has refused an identical clone of this
-    /// store.
-    ///
-    /// An adoption changes the token, so it ends the contest for the adopted store only.
-    fn contest_key(&self, descent: &Descent) -> String {
-        let token = if let Descent::Original { token } = descent { token.as_str() } else { "" };
-        format!("{}contested/{}/origin-{token}", self.target.folder, self.name)
+    fn marks(&self) -> String {
+        format!("{}contested/{}/", self.target.folder, self.name)
     }
 
     fn target_key(&self) -> String {
@@ -203,12 +217,6 @@ pub(super) async fn addresses(target: &Records, prefix: &str) -> Result<Vec<Stri
         addresses.extend(read(target, &entry.key).await?.and_then(|record| record.address));
     }
     Ok(addresses)
-}
-
-/// Returns the time of the last write of the records whose names have `prefix`.
-pub(super) async fn last_write(target: &Records, prefix: &str) -> Result<Option<SystemTime>> {
-    let records = target.store.list(format!("{}{prefix}", target.folder)).await?;
-    Ok(records.into_iter().filter_map(|record| record.metadata.modified).max())
 }
 
 async fn read(records: &Records, key: &str) -> Result<Option<Record>> {

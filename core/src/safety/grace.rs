@@ -9,11 +9,13 @@ use super::{
     generation::{FORMAT, parse},
     store_id::Records,
 };
-use crate::{Json, Key, Object, Result, Store};
+use crate::{Entry, Json, Key, Object, Result, Store, Version};
 
 /// The end of the key that has the content of a value in the trash. Its note has the same key
 /// without it.
 const CONTENT: &str = ".value";
+/// The part of the id of a value that was kept only because its store was contested.
+const FIRST: &str = "-first-";
 
 /// A note below `_leasehold/kept/NAME/` or `_leasehold/deferred/NAME/`.
 #[derive(Serialize, Deserialize)]
@@ -34,6 +36,13 @@ pub struct Kept {
     pub since: SystemTime,
     /// The name of this value among all kept ones. A key can have several.
     pub id: String,
+}
+
+impl Kept {
+    /// Returns `true` if a caller has replaced the value, and only a contest has kept it.
+    pub fn is_superseded(&self) -> bool {
+        self.id.contains(FIRST)
+    }
 }
 
 /// A value that seems to be unused, and stays in its place until its grace period has ended.
@@ -92,16 +101,45 @@ impl KeptValues {
         self.notes(&self.deferred).map_ok(|(note, key, since)| Deferred { key, since, note }).boxed()
     }
 
+    /// Returns the size of the trash in bytes.
+    ///
+    /// # Errors
+    /// The error of the store.
+    pub async fn bytes(&self) -> Result<u64> {
+        let add = async |sum, entry: Entry| {
+            Ok(sum + if entry.key.ends_with(CONTENT) { entry.metadata.size } else { 0 })
+        };
+        self.store.list(&self.kept).stream().try_fold(0, add).await
+    }
+
     /// Stores a copy of the value of `key`, and waits until it is durable.
-    pub(super) async fn keep(&self, key: &Key, object: Object) -> Result<()> {
+    ///
+    /// With the start of a `contest`, it stores only the first value of that key.
+    pub(super) async fn keep(&self, key: &Key, object: Object, contest: Option<SystemTime>) -> Result<()> {
         let since = self.start_for(object.metadata.modified);
-        let name = format!("{}{since:012}-{}", self.kept, &self.store.environment().random_id()[..16]);
+        let name = match contest {
+            Some(start) => self.name_of_first(key, start),
+            None => format!("{}{since:012}-{}", self.kept, &self.store.environment().random_id()[..16]),
+        };
+        let unless_kept = |written: Result<Version>| match written {
+            Err(error) if contest.is_none() || !error.is_conflict() => Err(error),
+            _ => Ok(()),
+        };
         // A conditional write is not delayed, so its failure cannot reach another task's flush.
         let content = self.store.put(format!("{name}{CONTENT}"), object.body).if_absent();
-        content.attributes(object.metadata.attributes).await?;
+        unless_kept(content.attributes(object.metadata.attributes).await)?;
         let note = Note { format: FORMAT, key: key.as_str().to_owned(), since };
-        self.store.put(name, Json(note)).if_absent().await?;
+        unless_kept(self.store.put(name, Json(note)).if_absent().await)?;
         self.store.flush().await
+    }
+
+    /// Returns `true` if the contest that began at `start` has kept a value of `key`.
+    pub(super) async fn has_first(&self, key: &Key, start: SystemTime) -> Result<bool> {
+        Ok(self.store.head(self.name_of_first(key, start)).await?.is_some())
+    }
+
+    fn name_of_first(&self, key: &Key, start: SystemTime) -> String {
+        format!("{}{:012}{FIRST}{:032x}", self.kept, seconds(start), fnv1a(key.as_bytes()))
     }
 
     /// Starts the grace period of `key`, unless it has started already.
@@ -125,6 +163,10 @@ impl KeptValues {
                 entry.key[self.kept.len()..].split_once('-').and_then(|(time, _)| time.parse().ok());
             let Some(seconds) = seconds else { continue };
             if !self.has_ended(&entry.key, time(seconds), grace).await? {
+                // Its name has the start of the contest, so later names can be of older values.
+                if entry.key.contains(FIRST) {
+                    continue;
+                }
                 break;
             }
             if !dry_run {
@@ -148,7 +190,7 @@ impl KeptValues {
     /// Reads the notes below `prefix`. Returns the key of each, and the key and the time in it.
     fn notes(&self, prefix: &str) -> BoxStream<'static, Result<(Key, Key, SystemTime)>> {
         let store = self.store.clone();
-        let read = move |entry: crate::Entry| {
+        let read = move |entry: Entry| {
             let store = store.clone();
             async move {
                 if entry.key.ends_with(CONTENT) {

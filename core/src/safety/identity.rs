@@ -1,5 +1,7 @@
 //! Which store this is, and whether it is the original or a clone.
 
+use std::fmt::Display;
+
 use super::{
     Encoding, Refusal,
     origin::{COPIED, DERIVED, Descent, Origin},
@@ -18,8 +20,8 @@ pub const UNFINISHED_RESTORE: &str = "_snapshots/restoring";
 
 /// The id of a store, and whether the store is the original or a clone.
 ///
-/// A clone has the id of its original. It works by itself, but must delete and overwrite nothing in
-/// the stores that both use. [`Gate`](super::Gate) refuses it until it is [adopted](Self::adopt).
+/// A clone has the id of its original. Either of them can be the one that programs use. So
+/// [`Gate`](super::Gate) keeps the values of both until one is [adopted](Self::adopt).
 ///
 /// A store is the original at its first use, and stays that if it is renamed. [`Origin`] explains
 /// which clones are recognised. A store that is filled from a clone [is one, too](Self::derive). A
@@ -111,36 +113,17 @@ impl Identity {
         Self::adopt(store).await
     }
 
-    /// Returns the last known name of the store from which `store` was copied.
-    ///
-    /// Returns `None` if `store` has never been a clone, or if the name was not recorded. A backup
-    /// that was restored in place may also return `None`.
-    ///
-    /// # Errors
-    /// The error of the store.
-    pub async fn name_of_original(store: &Store) -> Result<Option<String>> {
-        Records::without_id(store).await.origin().name_of_original().await
-    }
-
-    /// Makes `store` count as a clone of the store with the name `original`, until it is adopted.
+    /// Makes `store` count as a clone, until it is adopted.
     ///
     /// Call it for a store that receives the values of a clone or of a backup. These values name
     /// the same blocks as those of the original.
     ///
     /// # Errors
     /// The error of the store.
-    pub async fn derive(store: &Store, original: Option<String>) -> Result<()> {
+    pub async fn derive(store: &Store) -> Result<()> {
         // A combined store above this one has an origin of its own, and would continue the history.
         store.delete(SNAPSHOT_HISTORY).await?;
-        Records::without_id(store).await.origin().derive(original).await
-    }
-
-    /// Records the new name of a renamed original, so that later clones find it.
-    ///
-    /// # Errors
-    /// The errors of [`read`](Self::read), and those of a write.
-    pub async fn follow_rename(store: &Store) -> Result<()> {
-        Records::find(store).await?.origin().follow_rename().await
+        Records::without_id(store).await.origin().derive().await
     }
 
     /// Returns the id, or `None` if the store has none yet.
@@ -152,11 +135,6 @@ impl Identity {
     #[doc(alias = "clone")]
     pub fn is_copy(&self) -> bool {
         matches!(self.descent, Descent::Copy { .. })
-    }
-
-    /// Returns `true` if the store is a clone because of [`derive`](Self::derive).
-    pub fn is_derived(&self) -> bool {
-        self.descent == DERIVED
     }
 
     /// Returns `true` if the records of the store show that it is the original.
@@ -176,11 +154,11 @@ impl Identity {
         }
     }
 
-    /// Returns the error with which work in a `shared` store refuses `copy`.
-    pub fn refuse_copy(copy: &Store, shared: &Store) -> Error {
+    /// Returns the error with which work that must remove values refuses the clone `copy`.
+    pub fn refuse_copy(copy: impl Display) -> Error {
         let message = format!(
-            "{copy} is a clone of another store, so nothing was deleted or overwritten in {shared}; run `leasehold \
-             adopt` if the original is never used again, or `leasehold detach` to use both"
+            "{copy} is a clone of another store, so nothing was changed; after a move, run `leasehold adopt \
+             --skip-ids 0`, or `leasehold detach` to use both"
         );
         Error::invalid_input(message).with_refusal(Refusal::Copy)
     }
@@ -220,9 +198,6 @@ impl Records {
         if descent == Descent::Unrecorded {
             self.origin().record_if_absent().await?;
             descent = Descent::Original { token: String::new() };
-        } else {
-            // The identity is correct without the name, and the store may be read-only.
-            _ = self.origin().follow_rename().await;
         }
         Ok(Identity { id: self.id, descent })
     }

@@ -155,6 +155,25 @@ impl Membership {
         Ok(find_record(store, PART_MARKER).await.1?.is_some())
     }
 
+    /// Returns `true` if a sync has copied all values of a primary to its replica `store`.
+    ///
+    /// # Errors
+    /// The error of the store.
+    pub async fn is_complete_replica(store: &Store) -> Result<bool> {
+        #[derive(Deserialize)]
+        struct Syncs {
+            /// The time of the last complete one, or 0.
+            last: u64,
+        }
+        // The records of a mirror are one folder deeper for each combined store in it.
+        for depth in 0..MAX_DEPTH {
+            if let Some(record) = find_record(store, &(FOLDER.repeat(depth) + "copy-of-home")).await.1? {
+                return Ok(record.json::<Syncs>().await?.last > 0);
+            }
+        }
+        Ok(false)
+    }
+
     /// Returns `true` if `key` is the record of an underlying store, at any depth.
     pub fn is_record(key: &Key) -> bool {
         key.starts_with(FOLDER) && key.trim_start_matches(FOLDER) == MEMBER_RECORD
@@ -224,11 +243,6 @@ impl Membership {
     /// Returns the part of the store in the combined store.
     pub fn role(&self) -> &Role {
         &self.role
-    }
-
-    /// Returns `true` if `other` has the same role in the same combined store, as a clone does.
-    pub fn has_role_of(&self, other: &Self) -> bool {
-        self.id == other.id && self.role == other.role
     }
 
     /// Returns the kind of the combined store, or `None` for one of a newer release.

@@ -2,17 +2,14 @@
 
 use std::time::SystemTime;
 
-use super::{Frame, InternalFolder, grace::fnv1a, origin_names::Names, store_id::ENCODED};
-use crate::{
-    Attributes, Bytes, Capability, Error, ErrorKind, Json, Metadata, Precondition, Result, Store,
-    store_url::StoreUrl,
-};
+use super::{Frame, InternalFolder, grace::fnv1a, store_id::ENCODED};
+use crate::{Attributes, Bytes, Capability, Error, ErrorKind, Metadata, Precondition, Result, Store};
 
 /// The name of the value whose version is recorded.
 const WITNESS: &str = "origin";
 /// The name of the record with that version.
 const VERSION: &str = "origin-version";
-/// The name of the record with the [`Names`].
+/// The name of a record that only release 0.1.1 has written.
 const NAMES: &str = "origin-names";
 /// The start of the name of an empty value. The rest is a hash that identifies the witness.
 const STAMP: &str = "origin-stamp-";
@@ -112,7 +109,12 @@ impl Origin {
     /// # Errors
     /// The error of the store.
     pub async fn record(&self) -> Result<()> {
-        self.write(Names::read(&self.store, &self.key(NAMES)).await.unwrap_or_default().parent).await
+        let (version, location) = self.describe().await?;
+        self.put_record(version.into(), location, Precondition::None).await?;
+        if self.has_stamps() {
+            self.store.delete(self.stamp_of_any_version()).await?;
+        }
+        Ok(())
     }
 
     /// Lets the original accept a rewritten witness until the next [`record`](Self::record).
@@ -149,9 +151,8 @@ impl Origin {
         self.store.flush().await
     }
 
-    /// Makes the store count as a clone of `original` until the next [`record`](Self::record).
-    pub(super) async fn derive(&self, original: Option<String>) -> Result<()> {
-        self.store.put(self.key(NAMES), Json(Names { store: original, parent: None })).await?;
+    /// Makes the store count as a derived clone until the next [`record`](Self::record).
+    pub(super) async fn derive(&self) -> Result<()> {
         // No version is empty.
         self.put_record(Bytes::new(), Attributes::new(), Precondition::None).await
     }
@@ -164,26 +165,6 @@ impl Origin {
     /// Deletes the record with the version, so that the store counts as unrecorded.
     pub(super) async fn forget(&self) -> Result<()> {
         self.store.delete(self.key(VERSION)).await
-    }
-
-    /// Works like [`record`](Self::record), for a store that was copied from `parent`.
-    async fn write(&self, parent: Option<String>) -> Result<()> {
-        let (version, location) = self.describe().await?;
-        self.put_record(version.into(), location, Precondition::None).await?;
-        self.put_own_name(parent).await?;
-        if self.has_stamps() {
-            self.store.delete(self.stamp_of_any_version()).await?;
-        }
-        Ok(())
-    }
-
-    async fn put_own_name(&self, parent: Option<String>) -> Result<()> {
-        // The origin of a log is found through that of its store.
-        if InternalFolder::Cluster.contains(&self.key(NAMES)) {
-            return Ok(());
-        }
-        self.store.put(self.key(NAMES), Json(Names { store: Some(self.store.to_string()), parent })).await?;
-        self.store.flush().await
     }
 
     async fn put_record(
@@ -243,45 +224,20 @@ impl Origin {
     pub(super) async fn record_if_absent(&self) -> Result<()> {
         let (version, location) = self.describe().await?;
         match self.put_record(version.into(), location, Precondition::Absent).await {
-            Ok(()) => self.put_own_name(None).await,
             Err(error) if error.is_conflict() => self.store.flush().await,
-            Err(error) => Err(error),
+            written => written,
         }
     }
 
     /// Works like [`record`](Self::record), with a new token that no other clone has.
     pub(super) async fn renew(&self) -> Result<()> {
-        // An adoption also replaces records that cannot be read.
-        let parent = self.name_of_original().await.unwrap_or_default();
         if self.has_stamps() {
             for stamp in self.store.list(self.key(STAMP)).await? {
                 self.store.delete(stamp.key).await?;
             }
         }
         self.store.put(self.key(WITNESS), self.store.environment().random_id()).await?;
-        self.write(parent).await
-    }
-
-    pub(super) async fn name_of_original(&self) -> Result<Option<String>> {
-        let Names { store: name, parent } = Names::read(&self.store, &self.key(NAMES)).await?;
-        // Most stores have their recorded name. This saves each start of a process two requests.
-        if parent.is_none() && name.as_ref().is_none_or(|name| *name == self.store.to_string()) {
-            return Ok(None);
-        }
-        Ok(if self.is_copy().await? { name } else { parent })
-    }
-
-    pub(super) async fn follow_rename(&self) -> Result<()> {
-        let name = self.store.to_string();
-        // Only a local store can be renamed. Its name on a server must not replace its path.
-        if !matches!(StoreUrl(&name).scheme(), Some("fs" | "sqlite")) {
-            return Ok(());
-        }
-        let Names { store: recorded, parent } = Names::read(&self.store, &self.key(NAMES)).await?;
-        if recorded == Some(name) || !matches!(self.read().await?, Descent::Original { .. }) {
-            return Ok(());
-        }
-        self.put_own_name(parent).await
+        self.record().await
     }
 
     fn place(&self) -> String {

@@ -28,7 +28,7 @@ use crate::{
 use creation::Creation;
 use record::{locate, replaced};
 
-pub(crate) use change::{MemberChange, begin_alone, release, settle};
+pub(crate) use change::{MemberChange, begin_alone, release, settle, settle_beside};
 pub use clone_id::{check_clone_ids, renew_clone_id};
 pub(crate) use overlap::{inner_store, refuse_inner_store};
 pub use record::check_layers;

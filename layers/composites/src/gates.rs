@@ -5,7 +5,7 @@ use leasehold_core::{
     safety::{Gate, GateOptions, Refusal},
 };
 
-use crate::{agreement::find, pass::precheck_gate};
+use crate::agreement::find;
 
 /// A deciding store whose keys can be divided between several stores, and its target.
 ///
@@ -20,13 +20,13 @@ pub(crate) struct PartGates<'a> {
 }
 
 impl PartGates<'_> {
-    /// Checks that no deletion guard refuses its store, and makes no checkpoint.
-    pub(crate) async fn check(&self, is_dry_run: bool) -> Result<()> {
-        precheck_gate(self.decider, self.target, &self.name, is_dry_run).await?;
+    /// Works like [`Gate::check`].
+    pub(crate) async fn check(&self, is_dry_run: bool) -> Result<Gate> {
+        let mut gate = Gate::check(self.decider, self.target, &self.name, is_dry_run).await?;
         for (part, name) in self.named_parts().await? {
-            precheck_gate(part, self.target, &name, is_dry_run).await.map_err(as_old_part)?;
+            gate.include(Gate::check(part, self.target, &name, is_dry_run).await.map_err(as_old_part)?);
         }
-        Ok(())
+        Ok(gate)
     }
 
     /// Works like [`Gate::check_age`].
@@ -40,7 +40,7 @@ impl PartGates<'_> {
 
     /// Works like [`Gate::open`].
     pub(crate) async fn open(&self, options: GateOptions) -> Result<Gate> {
-        // A checkpoint in a partial clone would make the backups of the other parts old.
+        // If one part is old, a checkpoint would make the backups of the others old, too.
         if !self.parts.is_empty() && !options.dry_run {
             self.check(false).await?;
         }

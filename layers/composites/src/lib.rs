@@ -18,7 +18,6 @@ mod agreement;
 mod anywhere;
 mod deferred;
 mod detach;
-mod follower_origin;
 mod gates;
 mod geo;
 mod marks;
@@ -43,8 +42,6 @@ pub use agreement::{check_clone_ids, check_layers, is_member, renew_clone_id};
 pub use anywhere::{GeoConflict, GeoValue};
 pub use deferred::Deferred;
 pub use detach::{check_detach, detach};
-#[doc(hidden)]
-pub use follower_origin::FollowerOrigin;
 pub use geo::{Geo, GeoPatternChange};
 pub use migration::{
     CopyStats, MigratingStore, Migration, MigrationPlan, Release, RemainingValues, Verification,

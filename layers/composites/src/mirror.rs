@@ -11,7 +11,6 @@ mod evidence;
 mod home_clock;
 mod index;
 mod kept;
-mod later_writes;
 mod layers_above;
 mod link;
 mod manifest;

@@ -3,10 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::stream::{Stream, TryStreamExt};
-use leasehold_core::{
-    Result, Store,
-    safety::{Gate, GateOptions, Refusal},
-};
+use leasehold_core::Result;
 use parking_lot::Mutex;
 
 /// The number of keys that are copied, compared or deleted at the same time.
@@ -18,24 +15,6 @@ pub(crate) fn visit_all<T, F: Future<Output = Result<()>>>(
     visit: impl FnMut(T) -> F,
 ) -> impl Future<Output = Result<()>> {
     keys.try_for_each_concurrent(MAX_CONCURRENT_KEYS, visit)
-}
-
-/// Checks that a deletion guard would open, and makes no checkpoint.
-///
-/// Unless `is_dry_run` is set, a deciding store that is refused as old contests the target.
-pub(crate) async fn precheck_gate(
-    decider: &Store,
-    target: &Store,
-    name: &str,
-    is_dry_run: bool,
-) -> Result<()> {
-    let open = |dry_run| Gate::open(decider, target, name, GateOptions { dry_run, ..GateOptions::default() });
-    match open(true).await.map(drop) {
-        Err(error) if !is_dry_run && Refusal::of(&error) == Some(Refusal::OldCopy) => {
-            open(false).await.map(drop)
-        }
-        result => result,
-    }
 }
 
 /// The counters of the last scan that was started. Clones share them.

@@ -211,8 +211,8 @@ impl Tiered {
         let (reserved, stores) =
             agree_without_hiding(&self.members(), SETTINGS, &|index, _| index == 1).await?;
         if reserved.is_new {
-            // These names show later that a cold store is a clone. Each run records them, too.
-            _ = Box::pin(self.gates().record_names()).await;
+            // A recovery looks there for a hot store that is alive. Each run records it, too.
+            _ = Box::pin(self.gates().record_hot_name()).await;
         }
         let tiers = Tiers::new(stores[0].clone(), stores[1].clone(), reserved, self.policy);
         let tiers = Arc::new(Tiers { hot_parts: self.hot_parts, ..tiers });
@@ -261,10 +261,12 @@ impl TieredStore {
     /// Any number of processes can do this at the same time. They repeat some work, but lose
     /// nothing. The result is stored for [`last_pass`](Self::last_pass).
     ///
+    /// After a clone of the hot store has made a run, none deletes until one of the two is
+    /// [adopted](Self::adopt).
+    ///
     /// # Errors
-    /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the hot store is a clone or
-    ///   old, or if the cold store is a clone with a new name. Nothing is moved or deleted until
-    ///   the stores are [adopted](Self::adopt) or [recovered](TierChange::recover).
+    /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the hot store is old. Nothing
+    ///   is moved or deleted until it is [adopted](Self::adopt) or [recovered](TierChange::recover).
     /// - The error of a store that cannot be reached or listed. Errors of single values are counted
     ///   in the result.
     ///
@@ -319,6 +321,12 @@ impl TieredStore {
     /// Returns the progress of the last run that was started, or its result.
     pub fn progress(&self) -> TieringStats {
         *self.log.last().stats.lock()
+    }
+
+    /// Returns the name of the cold store and its unused bytes, if the last run found it contested.
+    #[doc(hidden)]
+    pub fn contested_store(&self) -> Option<(String, u64)> {
+        self.log.last().contested_bytes.lock().map(|bytes| (self.tiers.cold.to_string(), bytes))
     }
 
     /// Returns the last run that has ended in any process, or `None` if there was none.

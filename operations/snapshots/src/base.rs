@@ -13,7 +13,7 @@ use crate::{
     checksum::Checksum,
     data::StoredData,
     index::{SavedValue, read_index},
-    origin::is_framed,
+    origin::{is_framed, read_record},
 };
 
 /// The age, on the clock of the store, from which another write has another time in lists.
@@ -33,16 +33,29 @@ pub(crate) enum Trust {
 }
 
 impl Trust {
-    pub(crate) fn between(base: &Snapshot, new: &UnfinishedSnapshot) -> Self {
-        match (base.source_id(), new.source_id()) {
+    pub(crate) async fn between(base: &Snapshot, new: &UnfinishedSnapshot, source: &Store) -> Result<Self> {
+        Ok(match (base.source_id(), new.source_id()) {
             (old, new) if old != new => Self::Content,
             // Through other layers, the same version has another content.
             _ if base.encodings().is_none() || base.encodings() != new.encodings() => Self::Content,
             // A migration keeps the identity, but the versions of the new store start again.
-            (Some(_), _) if base.source == new.source => Self::Version,
+            (Some(_), _) if base.source == new.source && continues_versions(source, base).await? => {
+                Self::Version
+            }
             _ => Self::Stamp,
-        }
+        })
     }
+}
+
+/// Returns `false` if `source` may have given the versions in `base` to other values.
+///
+/// A store that was set back, and the two stores after a clone, each count from the same state.
+async fn continues_versions(source: &Store, base: &Snapshot) -> Result<bool> {
+    // Other versions are derived from the content.
+    if !source.capabilities().supports(Capability::UniqueVersions) {
+        return Ok(true);
+    }
+    Ok(read_record(source).await?.zip(base.origin.as_ref()).is_some_and(|(own, base)| own.has_saved(base)))
 }
 
 /// Returns the values of `base` whose data exists.

@@ -192,13 +192,11 @@ impl Catalog {
     }
 
     /// Returns the origin with the last generation of the source with the identity `id`.
-    ///
-    /// An undone one counts as the last, so that the source learns of its rollback.
     pub(crate) fn last_origin(&self, id: &str) -> Option<&Origin> {
         let finished = self.snapshots.iter().map(|snapshot| &snapshot.origin);
         let origins = finished.chain(self.unfinished.iter().map(|snapshot| &snapshot.origin)).flatten();
         let same = origins.filter(|origin| origin.id.as_deref() == Some(id));
-        same.max_by_key(|origin| (origin.is_undone, origin.generation))
+        same.max_by_key(|origin| origin.generation)
     }
 
     /// Deletes the snapshots with these ids, complete or not. Keeps those on which unfinished ones
@@ -235,9 +233,7 @@ impl Catalog {
 }
 
 /// Returns the order in which one store has started two snapshots, or `None` for different stores.
-///
-/// Also returns `None` for a clone, which does not count its snapshots.
 fn compare_generations(one: &Snapshot, other: &Snapshot) -> Option<Ordering> {
     let (one, other) = one.origin.as_ref().zip(other.origin.as_ref())?;
-    (one.id.is_some() && one.id == other.id && !one.is_copy).then(|| one.generation.cmp(&other.generation))
+    (one.id.is_some() && one.id == other.id).then(|| one.generation.cmp(&other.generation))
 }

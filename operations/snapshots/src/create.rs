@@ -73,11 +73,9 @@ pub struct CreateSnapshot {
     source: Store,
     source_name: Option<String>,
     default_name: Option<String>,
-    key_prefix: Option<String>,
     resumes: bool,
     is_full: bool,
     allows_incomplete: bool,
-    is_copy: bool,
     omitted: Option<OmittedNames>,
     progress: SnapshotProgress,
     opener: Opener,
@@ -91,11 +89,9 @@ impl CreateSnapshot {
             source,
             source_name: None,
             default_name: None,
-            key_prefix: None,
             resumes: false,
             is_full: false,
             allows_incomplete: false,
-            is_copy: false,
             omitted: None,
             progress: SnapshotProgress::default(),
             opener: Opener::default(),
@@ -156,20 +152,6 @@ impl CreateSnapshot {
         self
     }
 
-    /// Records the start that namespaces give to the keys of the source, such as `app/`.
-    #[doc(hidden)]
-    pub fn key_prefix(mut self, prefix: String) -> Self {
-        self.key_prefix = Some(prefix);
-        self
-    }
-
-    /// Keeps a snapshot without an identity apart from those of an original with the same name.
-    #[doc(hidden)]
-    pub fn of_a_copy(mut self) -> Self {
-        self.is_copy = true;
-        self
-    }
-
     /// Counts the saved values in `progress`.
     pub fn progress(mut self, progress: &SnapshotProgress) -> Self {
         self.progress = progress.clone();
@@ -197,16 +179,20 @@ impl CreateSnapshot {
     async fn run(self) -> Result<Snapshot> {
         let (catalog, unfinished) = self.start().await?;
         let id = match unfinished.source_id() {
-            Some(_) => None,
+            Some(id) => Some(id.to_owned()),
             None => read_id(&self.source).await.unwrap_or_default(),
         };
+        let generation = unfinished.origin.as_ref().map_or(0, |origin| origin.generation);
         let base = unfinished.base.as_ref().and_then(|base| catalog.find(base));
         let base = Box::pin(self.if_intact(base)).await?;
         let writer = SnapshotWriter {
             source: self.source.clone(),
             repository: self.repository.clone(),
             id: unfinished.id.clone(),
-            trust: base.map_or(Trust::Content, |base| Trust::between(base, &unfinished)),
+            trust: match base {
+                Some(base) => Trust::between(base, &unfinished, &self.source).await?,
+                None => Trust::Content,
+            },
             layers: RecordedLayers::read(&self.source).await?.encoding,
             omitted: OmittedNames::default(),
             progress: self.progress.clone(),
@@ -218,8 +204,7 @@ impl CreateSnapshot {
         let index = writer.write(base).await?;
         let mut snapshot = unfinished.to_snapshot();
         snapshot.missing.is_truncated = is_unfilled == Some(true)
-            || Box::pin(has_changed(&self.source, unfinished.origin.as_ref(), id, self.reopen.as_ref()))
-                .await?;
+            || Box::pin(has_changed(&self.source, id, generation, self.reopen.as_ref())).await?;
         match &self.omitted {
             Some(omitted) => {
                 snapshot.omitted = writer.omitted.count();
@@ -234,9 +219,15 @@ impl CreateSnapshot {
         {
             origin.withdraw_if_new(&self.source).await;
         }
-        // With a wrong key, the right one could never read these records.
-        if snapshot.missing.unreadable == 0 && snapshot.source_id().is_some() {
-            // The snapshot is correct without them, and the next one tries again.
+        // A base of the same store, through the same layers, has written the records below.
+        let is_recorded = base.is_some_and(|base| {
+            base.source == snapshot.source
+                && base.source_id() == snapshot.source_id()
+                && base.encodings() == snapshot.encodings()
+        });
+        // With a wrong key, the right one could never read them.
+        if snapshot.missing.unreadable == 0 && snapshot.source_id().is_some() && !is_recorded {
+            // The snapshot is correct without them, and the next full one tries again.
             let _ = Box::pin(Identity::record(&self.source)).await;
         }
         // The repository may have lost data meanwhile, most likely during an interruption.
@@ -275,9 +266,9 @@ impl CreateSnapshot {
             base: None,
             origin: None,
         };
-        let mut catalog = Catalog::read(repository).await?;
+        let mut catalog = if self.resumes { Catalog::read(repository).await? } else { Catalog::default() };
         let mut resumable = catalog.unfinished.clone();
-        resumable.retain(|old| self.resumes && old.source == new.source);
+        resumable.retain(|old| old.source == new.source);
         if resumable.is_empty() {
             // The attempt is in the list of snapshots even if the source never responds.
             catalog = Catalog::change(repository, |catalog| Ok(catalog.start(&new, true))).await?;
@@ -293,17 +284,14 @@ impl CreateSnapshot {
         };
         let encodings =
             Encodings { source: Encoding::of(&self.source), repository: Encoding::of(repository) };
-        new.origin = Some(Origin {
-            is_named: self.source_name.is_some(),
-            is_copy: origin.is_copy || self.is_copy,
-            encodings: Some(encodings),
-            key_prefix: self.key_prefix.clone(),
-            ..origin
-        });
+        new.origin =
+            Some(Origin { is_named: self.source_name.is_some(), encodings: Some(encodings), ..origin });
         let is_same = |old: &&UnfinishedSnapshot| {
             let has_same_layers =
                 old.encodings().is_none_or(|old| old == encodings) && encodings.can_reuse(old.encodings());
-            old.origin.is_some() && old.source_id() == new.source_id() && has_same_layers
+            // A clone has the same identity, and other values.
+            let is_copy = |it: &UnfinishedSnapshot| it.origin.as_ref().map(|origin| origin.is_copy);
+            is_copy(old) == is_copy(&new) && old.source_id() == new.source_id() && has_same_layers
         };
         if let Some(same) = resumable.iter().rfind(is_same) {
             return Ok((catalog, same.clone()));
@@ -331,16 +319,17 @@ impl CreateSnapshot {
 
     /// Checks the source, and returns its identity.
     async fn origin<'a>(&self, seen: impl Fn(&str) -> Option<&'a Origin> + Sync) -> Result<Origin> {
-        Box::pin(check_source(&self.source)).await?;
-        match Box::pin(Origin::advance(&self.source, seen)).await {
-            // A store that is read-only, full or partly down needs its snapshot most.
-            Err(_) => Ok(Origin {
-                is_copy: Identity::is_clone(&self.source).await.unwrap_or(false),
-                recovery: Box::pin(read_recovery(&self.source)).await.ok(),
-                ..Origin::default()
-            }),
-            origin => origin,
+        // A store that is read-only, full or partly down needs its snapshot most.
+        if !Box::pin(check_source(&self.source)).await?
+            && let Ok(origin) = Box::pin(Origin::advance(&self.source, seen)).await
+        {
+            return Ok(origin);
         }
+        Ok(Origin {
+            is_copy: Identity::is_clone(&self.source).await.unwrap_or(false),
+            recovery: Box::pin(read_recovery(&self.source)).await.ok(),
+            ..Origin::default()
+        })
     }
 
     async fn finish(&self, snapshot: &Snapshot) -> Result<Snapshot> {

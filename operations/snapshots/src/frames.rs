@@ -7,8 +7,8 @@ use std::{future::ready, pin::pin};
 
 use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
 use leasehold_core::{
-    Error, Key, Result, Store,
-    safety::{Encoding, Frame, InternalFolder},
+    Error, Result, Store,
+    safety::{Encoding, Frame},
 };
 
 use crate::{
@@ -17,7 +17,6 @@ use crate::{
     data::{read_group, read_range},
     groups::group,
     index::SavedValue,
-    key_kind::KeyKind,
     origin::RecordedLayers,
     source::if_readable,
 };
@@ -65,21 +64,7 @@ pub(crate) async fn check_destination(
             (has_sealed, has_others) = (has_sealed || is_sealed, has_others || !is_sealed);
         }
     }
-    let mut missing = missing_layer(destination).await?.filter(|_| !has_sealed);
-    // Only its values show the layers of a store that was never saved or restored.
-    if missing.is_none() && saved.is_some() && snapshot.frames.is_empty() {
-        // If the programs have these layers in another order, a value keeps one of their frames.
-        let found = Frame::find(destination, |frame| frame.changes_records() || current.has(frame)).await?;
-        let is_of_programs = |key: &Key| {
-            !matches!(KeyKind::of(key), KeyKind::Excluded | KeyKind::ValueOrLock)
-                || matches!(
-                    InternalFolder::at_root(key),
-                    Some(InternalFolder::Cluster | InternalFolder::Locks)
-                )
-        };
-        missing = found.filter(|(key, _)| is_of_programs(key)).map(|(_, frame)| frame);
-    }
-    if let Some(frame) = missing {
+    if let Some(frame) = missing_layer(destination).await?.filter(|_| !has_sealed) {
         let message = format!(
             "the store is used through the layer {frame}, so nothing was written; restore through the stack \
              file that has this layer at the same place, or into a new store"

@@ -1,6 +1,6 @@
 //! Sorts snapshots by the store from which they come. A name alone is no evidence.
 
-use std::future::ready;
+use std::{collections::HashSet, future::ready};
 
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
@@ -38,9 +38,12 @@ pub(crate) async fn with_failures(store: &Store, mut snapshots: Vec<Snapshot>) -
 pub(crate) async fn histories(store: &Store, snapshots: Vec<Snapshot>) -> Result<Vec<Vec<Snapshot>>> {
     // The newest snapshot comes first until all are sorted.
     let mut histories: Vec<Vec<Snapshot>> = Vec::new();
+    let in_use_twice: HashSet<_> = snapshots.iter().filter_map(Snapshot::id_in_use_twice).collect();
     'snapshots: for snapshot in with_failures(store, snapshots).await?.into_iter().rev() {
         for history in &mut histories {
-            if precedes(store, &snapshot, history).await? {
+            let is_apart = snapshot.source_id().is_some_and(|id| in_use_twice.contains(id))
+                && snapshot.is_of_a_copy() != history[0].is_of_a_copy();
+            if !is_apart && precedes(store, &snapshot, history).await? {
                 history.push(snapshot);
                 continue 'snapshots;
             }

@@ -49,6 +49,8 @@ pub enum KeepReason {
     ///
     /// The later ones may be of an identical clone, such as a disk image on another host.
     LastWithFormerName,
+    /// It is the newest good snapshot before a clone began to save, and at most 35 days old.
+    LastBeforeClone,
 }
 
 /// The rules with the periods for which each has kept a snapshot of one store.
@@ -137,6 +139,7 @@ impl fmt::Display for KeepReason {
             Self::Base => f.write_str("base of an unfinished one"),
             Self::OfOriginal => f.write_str("of the original store"),
             Self::LastWithFormerName => f.write_str("last with its former name"),
+            Self::LastBeforeClone => f.write_str("last before a clone"),
         }
     }
 }

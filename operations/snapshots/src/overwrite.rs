@@ -45,7 +45,7 @@ impl Overwrite {
             return Ok(());
         }
         // The writes of a clone for staging replace none of its original.
-        if snapshot.is_of_another_store(destination).await? {
+        if snapshot.is_of_a_copy() || snapshot.is_of_another_store(destination).await? {
             self.older = false;
             return Ok(());
         }

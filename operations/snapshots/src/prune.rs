@@ -3,7 +3,7 @@
 use std::{collections::HashSet, time::Duration};
 
 use futures_util::stream::TryStreamExt;
-use leasehold_core::{Error, ErrorKind, Result, Store};
+use leasehold_core::{Error, ErrorKind, Result, Store, safety::Identity};
 
 use crate::{
     AffectedKeys, KeepReason, KeepRule, PruneStats, Snapshot, SnapshotProgress,
@@ -67,10 +67,9 @@ impl Prune {
     }
 
     /// Lets [`keep`](Self::keep) and [`keep_by`](Self::keep_by) delete only snapshots
-    /// [of `source`](Snapshot::is_of), and none from before its adoption.
+    /// [of `source`](Snapshot::is_of).
     ///
-    /// Use it in a clone of a store that shares the repository with its original. All methods then
-    /// refuse to change the key or the layers of the catalog.
+    /// Use it in a clone or a restored store that shares the repository with its original.
     pub fn only_of(mut self, source: &Store) -> Self {
         self.source = Some(source.clone());
         self
@@ -158,7 +157,7 @@ impl Prune {
         let (mut good, mut old) = (Vec::new(), Vec::new());
         for history in histories {
             if let Some((source, newest)) = self.source.as_ref().zip(history.last())
-                && !newest.is_only_of(source).await?
+                && !may_prune(source, newest).await?
             {
                 report
                     .kept
@@ -254,28 +253,36 @@ impl Prune {
             reasons.extend(unused.into_iter().map(KeepReason::Oldest));
             break;
         }
-        for index in (0..self.recent_rename(history).unwrap_or(0)).rev() {
-            let is_good = self.is_good(&history[index], stored, damaged).await?;
-            if chosen[index].is_empty() {
-                chosen[index].push(if is_good {
-                    KeepReason::LastWithFormerName
-                } else {
-                    KeepReason::Incomplete
-                });
-            }
-            if is_good {
-                break;
+        for (start, reason) in self.recent_changes(history) {
+            for index in (0..start).rev() {
+                let is_good = self.is_good(&history[index], stored, damaged).await?;
+                if chosen[index].is_empty() {
+                    chosen[index].push(if is_good { reason } else { KeepReason::Incomplete });
+                }
+                if is_good {
+                    break;
+                }
             }
         }
         Ok(chosen)
     }
 
-    /// Returns the index of the first snapshot with the current name, after a recent change.
-    fn recent_rename(&self, history: &[Snapshot]) -> Option<usize> {
-        let index = history.windows(2).rposition(|pair| pair[0].source != pair[1].source)? + 1;
-        // The snapshots with the new name are pruned, so only the one before them has a fixed time.
-        let age = self.repository.environment().clock.wall().duration_since(history[index - 1].started);
-        (age.unwrap_or_default() < MAX_FORMER_NAME_AGE).then_some(index)
+    /// Returns the index of the first snapshot with the current name, and of the first of a clone.
+    ///
+    /// From there on, the snapshots may be of another store. Old changes are left out.
+    fn recent_changes(&self, history: &[Snapshot]) -> Vec<(usize, KeepReason)> {
+        let now = self.repository.environment().clock.wall();
+        let last = |is_change: fn(&[Snapshot]) -> bool, reason| {
+            let before = history.windows(2).rposition(is_change)?;
+            // The later snapshots are pruned, so only the one before them has a fixed time.
+            let age = now.duration_since(history[before].started).unwrap_or_default();
+            (age < MAX_FORMER_NAME_AGE).then_some((before + 1, reason))
+        };
+        let clone = last(|it| !it[0].is_of_a_copy() && it[1].is_of_a_copy(), KeepReason::LastBeforeClone);
+        clone
+            .into_iter()
+            .chain(last(|it| it[0].source != it[1].source, KeepReason::LastWithFormerName))
+            .collect()
     }
 
     /// Reads the first kept snapshot after a complete one that has no `reasons` to stay.
@@ -341,6 +348,15 @@ impl Prune {
         report.remaining = after.snapshots.iter().filter(|snapshot| snapshot.is_complete()).count() as u64;
         Ok(report)
     }
+}
+
+/// Returns `true` if the history that ends with `newest` is that of `source`.
+async fn may_prune(source: &Store, newest: &Snapshot) -> Result<bool> {
+    if !Identity::is_clone(source).await.unwrap_or(false) {
+        return newest.is_of(source).await;
+    }
+    // A read-only clone gives its snapshots no identity.
+    Ok(newest.is_of_a_copy() && (newest.source_id().is_none() || newest.is_of(source).await?))
 }
 
 /// Returns the names that the newest snapshots of several stores have.

@@ -8,7 +8,6 @@ use crate::{
     data::StoredData,
     histories::{histories, with_failures},
     limits::find_unfit,
-    origin::is_behind,
     repair::{read_current, repair},
     source::check_source,
     verify::{find_damaged, find_missing, record_damage},
@@ -89,11 +88,11 @@ impl SnapshotRepository {
     ///
     /// # Errors
     /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if `source` is part of a
-    ///   combined store other than the primary of a mirror, the old store of a migration, or a
-    ///   repository without other values.
+    ///   combined store other than a primary or a complete replica, the old store of a migration,
+    ///   or a repository without other values.
     /// - The error of the store.
     pub async fn check_source(source: &Store) -> Result<()> {
-        check_source(source).await
+        check_source(source).await.map(drop)
     }
 
     /// Returns `true` if a restore has started to fill a new `store`, and has not ended.
@@ -125,6 +124,8 @@ impl SnapshotRepository {
     /// Snapshots are of one store if they have the same [`source_id`](Snapshot::source_id). Without
     /// one, they must have the same name, and a key with the same version and content. A name from
     /// [`source_name`](CreateSnapshot::source_name) is enough.
+    ///
+    /// A store and its clones count as one, unless the original has saved after a clone has.
     ///
     /// # Errors
     /// The errors of [`check_catalog`](Self::check_catalog).
@@ -170,20 +171,6 @@ impl SnapshotRepository {
     /// The errors of [`repair`](Self::repair).
     pub async fn unlisted(&self) -> Result<Vec<Snapshot>> {
         repair(&self.0, true, false).await
-    }
-
-    /// Returns `true` if the identity of `source` has a snapshot of a state that it never had.
-    ///
-    /// `source` has then gone back in time, or an identical clone of it was saved. The result stays
-    /// `true` after later snapshots, until `source` is adopted.
-    ///
-    /// # Errors
-    /// The error of either store.
-    #[doc(hidden)]
-    pub async fn is_ahead_of(&self, source: &Store) -> Result<bool> {
-        // In the other order, a concurrent snapshot would look like a later state.
-        let catalog = Catalog::read(&self.0).await?;
-        is_behind(source, |id| catalog.last_origin(id)).await
     }
 
     /// Returns the snapshots that are being created, and those whose creation was interrupted.

@@ -149,6 +149,12 @@ impl RecordRestore<'_> {
         }
         self.stats.sequences +=
             sequences.iter().filter(|(sequence, ..)| !sequence.is_unknown()).count() as u64;
+        for (sequence, _, saved) in &sequences {
+            // The raise reports a record that cannot be read.
+            self.stats
+                .counters
+                .extend(sequence.counter(self.destination, saved.as_deref()).await.unwrap_or(None));
+        }
         if self.is_dry_run {
             return Ok(());
         }

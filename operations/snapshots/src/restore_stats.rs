@@ -20,6 +20,8 @@ pub struct RestoreStats {
     pub skipped_ids: u64,
     /// The number of sequences of ids and counters that were raised, without the unknown ones.
     pub sequences: u64,
+    /// The name of each counter among these, and its value before it was raised.
+    pub counters: Vec<(String, i64)>,
     /// The number of locations of shard data that were written.
     pub locations: u64,
     /// The records that show another cluster in the destination. Its locations were not restored.

@@ -63,7 +63,7 @@ impl Snapshot {
         self.origin.as_ref()?.id.as_deref()
     }
 
-    /// Returns `true` if the store was a clone of another one, and so has a history of its own.
+    /// Returns `true` if the store was a clone of another one.
     pub fn is_of_a_copy(&self) -> bool {
         self.origin.as_ref().is_some_and(|origin| origin.is_copy)
     }
@@ -98,12 +98,6 @@ impl Snapshot {
         Some(self.encodings()?.source)
     }
 
-    /// Returns the start that namespaces gave to the keys of the source, if it was recorded.
-    #[doc(hidden)]
-    pub fn key_prefix(&self) -> Option<&str> {
-        self.origin.as_ref()?.key_prefix.as_deref()
-    }
-
     pub(crate) fn encodings(&self) -> Option<Encodings> {
         self.origin.as_ref()?.encodings
     }
@@ -135,6 +129,11 @@ impl Snapshot {
         Ok(recovery != crate::origin::read_recovery(store).await?)
     }
 
+    /// Returns the identity of the source, if this snapshot shows that it and a clone are in use.
+    pub(crate) fn id_in_use_twice(&self) -> Option<String> {
+        self.origin.as_ref().filter(|origin| origin.follows_clone)?.id.clone()
+    }
+
     fn recovery(&self) -> Option<Checksum> {
         self.origin.as_ref()?.recovery
     }
@@ -157,26 +156,14 @@ impl Snapshot {
 
     /// Returns `true` if `store` has the identity of the source of this snapshot.
     ///
-    /// Returns `false` if one of them has none, or if the layers of `store` cannot read it. A copy
-    /// of the source is another store until it is adopted. An adopted one has only the snapshots
-    /// from before it was copied.
+    /// Returns `false` if one of them has none, or if the layers of `store` cannot read it. A clone
+    /// has the identity of its original, until it is detached.
     ///
     /// # Errors
     /// The errors of [`Store::get`].
     pub async fn is_of(&self, store: &Store) -> Result<bool> {
-        let Some(origin) = &self.origin else { return Ok(false) };
-        crate::origin::has_created(store, origin).await
-    }
-
-    /// Works like [`is_of`](Self::is_of), but returns `false` if `store` was adopted since.
-    ///
-    /// The original of an adopted store can still use the snapshot.
-    ///
-    /// # Errors
-    /// The errors of [`Store::get`].
-    #[doc(hidden)]
-    pub async fn is_only_of(&self, store: &Store) -> Result<bool> {
-        Ok(self.is_of(store).await? && !crate::origin::is_newly_adopted(store).await?)
+        let Some(saved) = self.source_id() else { return Ok(false) };
+        Ok(crate::origin::read_id(store).await?.is_some_and(|id| id == saved))
     }
 }
 

@@ -8,11 +8,7 @@ use leasehold_core::{
     safety::{Membership, Role},
 };
 
-use crate::{
-    catalog::CATALOG,
-    key_kind::KeyKind,
-    origin::{Origin, has_created, read_id},
-};
+use crate::{catalog::CATALOG, key_kind::KeyKind, origin::read_record};
 
 /// Opens a source again, and fails if its underlying stores have changed.
 #[derive(Clone)]
@@ -24,14 +20,13 @@ impl fmt::Debug for Reopen {
     }
 }
 
-/// Returns `true` if keys may have left `source` since it had `origin`, and the record with `id`.
+/// Returns `true` if keys may have left `source` since it had the record with `id` and `generation`.
 ///
-/// A list and a read do not distinguish these from keys that a program has deleted. A read-only
-/// source has no identity in its origin, but can have that record.
+/// A list and a read do not distinguish these from keys that a program has deleted.
 pub(crate) async fn has_changed(
     source: &Store,
-    origin: Option<&Origin>,
     id: Option<String>,
+    generation: u64,
     reopen: Option<&Reopen>,
 ) -> Result<bool> {
     use ErrorKind::{Corrupt, InvalidInput, StoreNotFound};
@@ -40,10 +35,10 @@ pub(crate) async fn has_changed(
         if let Some(Reopen(reopen)) = reopen {
             reopen().await?;
         }
-        Ok::<_, Error>(match origin.filter(|origin| origin.id.is_some()) {
-            Some(origin) => !has_created(source, origin).await?,
-            None => id.is_some() && read_id(source).await? != id,
-        })
+        let Some(id) = id else { return Ok(false) };
+        Ok::<_, Error>(
+            read_record(source).await?.is_none_or(|own| own.id != id || own.generation < generation),
+        )
     };
     match check.await {
         Err(error) if matches!(error.kind(), Corrupt | InvalidInput | StoreNotFound) => Ok(true),
@@ -52,10 +47,17 @@ pub(crate) async fn has_changed(
 }
 
 /// Checks that `source` is not only a part of a store, or only a repository.
-pub(crate) async fn check_source(source: &Store) -> Result<()> {
+///
+/// Returns `true` for a replica, to which a snapshot must write nothing.
+pub(crate) async fn check_source(source: &Store) -> Result<bool> {
     let member = if_readable(Membership::read_outermost(source).await)?;
     let is_marked = member.is_none() && if_readable(Membership::has_marker(source).await)? == Some(true);
     let message = match member.flatten().filter(|member| !member.has_all_values()) {
+        Some(member)
+            if matches!(member.role(), Role::Copy(_)) && Membership::is_complete_replica(source).await? =>
+        {
+            return Ok(true);
+        }
         Some(member) if member.is_replaced() => {
             "the store is the old store of a migration, so it lacks later writes; save the store that the \
              programs use"
@@ -76,7 +78,7 @@ pub(crate) async fn check_source(source: &Store) -> Result<()> {
              mirror` for a second copy of its snapshots"
                 .to_owned()
         }
-        None => return Ok(()),
+        None => return Ok(false),
     };
     Err(Error::invalid_input(message).with_store(source))
 }

@@ -55,7 +55,7 @@ enum Step {
     UseVolatileMember,
     /// Copies the directory for staging, whose timers run before those of production.
     RunCloneFirst,
-    /// Tries to adopt a clone although production continues, and runs its backup job.
+    /// Adopts a clone although production continues, runs its jobs, and corrects the mistake.
     AdoptClone,
     /// Runs `detach` with a stack file that names production's directory.
     DetachOriginal,
@@ -197,14 +197,14 @@ impl Operator {
             Step::AdoptClone => {
                 let staging = self.new_stack(self.layout, COMPRESS);
                 copy("-a", &self.world.path("local"), &self.world.file(staging.trim_end_matches(".toml")));
-                for line in ["adopt", "put c scrubbed"].map(|line| format!("--store {staging} {line}")) {
-                    match self.layout {
-                        Layout::Plain => _ = self.expect_success(&line),
-                        // Production must continue, so the takeover of the shared store is refused.
-                        Layout::Tiered | Layout::Mirrored => _ = self.world.run_tested(&line),
-                    }
+                for line in ["adopt", "put c scrubbed"] {
+                    self.expect_success(&format!("--store {staging} {line}"));
                 }
+                // The refused timer of production makes the shared store keep all values.
+                self.world.run_tested("maintain production.toml");
+                self.expect_success(&format!("maintain {staging}"));
                 self.run_backup_job(&staging);
+                self.expect_success("adopt production.toml --accept-older");
             }
             Step::DetachOriginal => _ = self.world.run_tested("detach production.toml"),
             Step::RotateKey => {

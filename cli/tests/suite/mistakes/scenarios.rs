@@ -24,6 +24,8 @@ impl Scenario {
 /// The starts of the names of cells in which exit code 0 cannot promise a complete result, and the
 /// reasons. Their values must still be recovered.
 pub(super) const UNDETECTABLE: &[(&str, &str)] = &[
+    ("mirror run, home, RecentCopy", CLONE),
+    ("mirror heal, home, RecentCopy", CLONE),
     ("tier recover, cold, OfAnotherApplication", OTHER_STORE),
     ("tier recover in place, hot, Mistyped", DECLARED_LOST),
     ("tier recover in place, hot, Unmounted", DECLARED_LOST),
@@ -40,6 +42,7 @@ pub(super) const UNDETECTABLE: &[(&str, &str)] = &[
     ("snapshot create and prune, source, Swapped", AS_IT_IS),
     ("snapshot create and prune, repository, Swapped", AS_IT_IS),
 ];
+const CLONE: &str = "a clone may have replaced its original, so the later values go to the trash";
 const OTHER_STORE: &str = "the only store with values is a healthy one of another application";
 const DECLARED_LOST: &str = "the operator has declared the hot store lost, and it has values of its own";
 const AS_IT_IS: &str = "a snapshot saves the store that it is given, under another identity";

@@ -21,8 +21,18 @@ impl Blocks {
         try_join_all(layout.stores.iter().map(|member| self.open_gate(member, true))).await.map(drop)
     }
 
+    /// Works like [`Self::check_deletion`], and also refuses block stores that keep all blocks.
+    pub(crate) async fn check_uncontested(&self) -> Result<()> {
+        for member in &self.layout().await?.stores {
+            self.open_gate(member, true).await?.check_uncontested()?;
+        }
+        Ok(())
+    }
+
     /// Deletes the first blocks whose keys start with `prefix`, while `is_removed` accepts the rest
     /// of the key. This includes those whose compaction ended before it wrote their marker.
+    ///
+    /// A contested store keeps them. The first deletion after an adoption finds them again.
     pub(crate) async fn delete(&self, prefix: &str, is_removed: impl Fn(&str) -> bool + Sync) -> Result<()> {
         let is_removed = |entry: &Entry| ready(Ok(is_removed(&entry.key[prefix.len()..])));
         for member in &self.layout().await?.stores {
@@ -33,6 +43,9 @@ impl Blocks {
                 continue;
             }
             let gate = &self.open_gate(member, false).await?;
+            if gate.is_contested() {
+                continue;
+            }
             let delete = |Entry { key, .. }| async move {
                 retry(&self.home, || gate.delete(&key, DeleteOptions::default(), Evidence::Superseded)).await
             };
@@ -54,19 +67,6 @@ impl Blocks {
             }
         }
         Ok(())
-    }
-
-    /// Returns the name of another store that has written, deleted or adopted these blocks last.
-    pub(crate) async fn other_owner(&self) -> Result<Option<String>> {
-        for member in &self.layout().await?.stores {
-            // The caller may be about to replace a lost store.
-            let Ok(store) = self.opener.connect(member).await else { continue };
-            let owner = Gate::last_deciders(&store, &self.gate_name()).await?.pop();
-            if owner.as_ref().is_some_and(|owner| *owner != self.home.to_string()) {
-                return Ok(owner);
-            }
-        }
-        Ok(None)
     }
 
     /// Makes the log's store the only store that may delete these blocks.
@@ -115,7 +115,7 @@ impl Blocks {
                  the clone that stays, if the other one is never used again",
             ));
         }
-        let gate = self.gate_of_original(store, GateOptions { dry_run, ..GateOptions::default() }).await;
+        let gate = self.open_guard(store, GateOptions { dry_run, ..GateOptions::default() }).await;
         gate.map_err(|error| match error.kind() {
             ErrorKind::InvalidInput => Error::invalid_input(
                 "the blocks belong to another clone of this log, or to this store before it was combined; for staging, \
@@ -126,25 +126,12 @@ impl Blocks {
         })
     }
 
-    /// Opens a deletion guard. Fails with `InvalidInput` if the log's store is a clone, or another
-    /// clone is newer.
-    pub(super) async fn gate_of_original(&self, store: &Store, options: GateOptions) -> Result<Gate> {
-        if self.origin().is_copy().await? {
-            return Err(self.refuse_clone(store));
+    /// Opens a deletion guard. Fails with `InvalidInput` if another clone is newer.
+    pub(super) async fn open_guard(&self, store: &Store, options: GateOptions) -> Result<Gate> {
+        // A guard would take this store for the original, and make a checkpoint.
+        if self.origin().is_copy().await? && !Identity::is_clone(&self.home).await? {
+            return Err(Identity::refuse_copy(&self.home));
         }
-        match Gate::open(&self.home, store, &self.gate_name(), options).await {
-            Err(error) if Refusal::of(&error) == Some(Refusal::Copy) => Err(self.refuse_clone(store)),
-            gate => gate,
-        }
-    }
-
-    /// Works like [`Identity::refuse_copy`], but a store with blocks cannot be detached.
-    pub(super) fn refuse_clone(&self, store: &Store) -> Error {
-        let message = format!(
-            "{} is a clone of another store, so nothing was deleted or overwritten in {store}; for staging, restore \
-             a snapshot instead; if the original is never used again, see `leasehold adopt --help`",
-            self.home
-        );
-        Error::invalid_input(message).with_refusal(Refusal::Copy)
+        Gate::open(&self.home, store, &self.gate_name(), options).await
     }
 }

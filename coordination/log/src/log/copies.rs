@@ -119,12 +119,6 @@ impl Log {
         self.require_blocks()?.check_age().await
     }
 
-    /// Returns the name of the store that owns the blocks, if that is known and is another one.
-    #[doc(hidden)]
-    pub async fn other_owner_of_blocks(&self) -> Result<Option<String>> {
-        self.require_blocks()?.other_owner().await
-    }
-
     /// Returns `true` if the segments of the log are in block stores.
     pub fn has_block_stores(&self) -> bool {
         self.blocks.is_some()

@@ -44,7 +44,7 @@ impl Log {
         log.check_store().await?;
         let blocks = log.blocks.take();
         if let Some(blocks) = blocks.as_ref().filter(|_| found.state != State::Deleting) {
-            blocks.check_deletion().await?;
+            blocks.check_uncontested().await?;
         }
         let settings = log.mark(State::Deleting).await?;
         if *settings.id != *log.id {

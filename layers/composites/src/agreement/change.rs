@@ -246,6 +246,16 @@ pub(crate) async fn settle(store: &Store) -> Result<()> {
     update(store, |stored| stored.map(settled)).await
 }
 
+/// Works like [`settle`], and moves `store` into the combined store of the `other` record.
+pub(crate) async fn settle_beside(store: &Store, other: &Record) -> Result<()> {
+    update(store, |stored| {
+        let mut record = other.clone();
+        record.role = stored?.role;
+        Some(record)
+    })
+    .await
+}
+
 /// Ends the record in `store`, so that the store can become part of another combined store.
 pub(crate) async fn release(store: &Store) -> Result<()> {
     end(store, |_| true).await

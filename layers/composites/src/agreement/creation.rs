@@ -11,7 +11,7 @@ use super::{
     overlap::{find_overlap, same_store},
     record::{Member, Record, find, replaced, update},
 };
-use crate::{FollowerOrigin, reserved_keys::is_origin};
+use crate::reserved_keys::is_origin;
 
 /// The records that one call has written.
 #[derive(Default)]
@@ -33,7 +33,6 @@ impl<'a> Creation<'a> {
             Some(record) => record.clone(),
             None => {
                 refuse_replaced(members).await?;
-                refuse_clones(members).await?;
                 let id = members[0].store.environment().random_id();
                 self.add(&members[0], Record::new(id, &members[0].role, settings, Phase::New)).await?
             }
@@ -141,21 +140,6 @@ async fn refuse_replaced(members: &[Member<'_>]) -> Result<()> {
     Ok(())
 }
 
-/// Refuses to combine a clone. The combined store would pass for an original.
-///
-/// A migration passes that state on to its new store instead.
-async fn refuse_clones(members: &[Member<'_>]) -> Result<()> {
-    for Member { role, store, .. } in members {
-        if matches!(role, Role::Hot | Role::Home | Role::Store(_)) && Identity::is_clone(store).await? {
-            return Err(Error::invalid_input(format!(
-                "{store} is a clone of another store, so it was not combined; name it alone with its layers, and run \
-                 `leasehold adopt` if the original is never used again, or `leasehold detach` to use both"
-            )));
-        }
-    }
-    Ok(())
-}
-
 /// Deletes the records that show a namespace as an original, until it is used again.
 ///
 /// Partitions add the number of the store to each version, so it would count as a clone.
@@ -192,14 +176,11 @@ pub(super) async fn record_origins(members: &[Member<'_>], settings: &str) -> Re
         if !matches!(role, Role::Cold | Role::Copy(_) | Role::New) && Identity::is_clone(store).await? {
             store.delete(SNAPSHOT_HISTORY).await?;
             if let Some(new) = members.iter().find(|member| member.role == Role::New) {
-                // A backup that was restored in place has the name of its original.
-                let original = Identity::name_of_original(store).await?;
-                Identity::derive(new.store, original.filter(|name| *name != store.to_string())).await?;
+                Identity::derive(new.store).await?;
             }
         }
         match role {
             Role::Hot | Role::Home => _ = Identity::ensure(store).await?,
-            Role::Cold | Role::Copy(_) => FollowerOrigin(store).record().await?,
             Role::Store(_) | Role::Region(_) | Role::Old | Role::New
                 if !store.capabilities().is_volatile() =>
             {

@@ -79,7 +79,7 @@ impl Release {
             }
             // Its values name the ids and the blocks of the old store.
             if has_keys(&new.store).await? {
-                Identity::derive(&new.store, Some(self.old.store.to_string())).await?;
+                Identity::derive(&new.store).await?;
             }
             new.delete().await?;
         }

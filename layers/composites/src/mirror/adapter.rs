@@ -295,7 +295,8 @@ impl StorageAdapter for MirrorAdapter {
     async fn flush(&self) -> Result<()> {
         self.home.flush().await?;
         // The values are stored in the primary, so a failure is no error.
-        let copied = self.copies.iter().map(async |CopyTask { copy, .. }| {
+        let copied = self.copies.iter().map(async |task @ CopyTask { copy, .. }| {
+            task.let_catch_up().await;
             let keys = stream::iter(copy.due.untried());
             let keys = keys.map(async |(key, own_write)| {
                 let is_copied = copy.copy_key(&key, own_write).await.is_ok();

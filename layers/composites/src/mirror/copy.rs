@@ -302,20 +302,9 @@ impl MirrorCopy {
         let is_kept = evidence == Evidence::Unproven;
         if is_kept {
             self.check_is_not_nested(key).await?;
-            if let Some(write) = rules.own_write.filter(|_| !rules.gate.is_dry_run()) {
+            if rules.own_write.is_some() && !rules.gate.is_dry_run() {
                 // The value may be of a primary that has replaced this one since the guard opened.
                 Box::pin(self.link.check_age()).await.inspect_err(|_| self.gate.close())?;
-                if let (Replaced::Copy(copied), Some(home)) = (&replaced, &home)
-                    && !rules.gate.is_contested()
-                    && write.contradicts(key, copied, &home.metadata, self.environment.clock.wall())
-                {
-                    Box::pin(rules.gate.contest()).await?;
-                    self.gate.close();
-                    tracing::warn!(
-                        "{self} has a later state of {key:?} than its primary had, so ids can repeat; stop the \
-                         programs, and run `leasehold check`"
-                    );
-                }
             }
         }
         let (effect, body, attributes) = match home {

@@ -1,9 +1,9 @@
 //! The task that copies due keys in the background.
 
-use std::sync::Arc;
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use futures_util::{
-    future::join,
+    future::{join, select},
     stream::{self, StreamExt},
 };
 use leasehold_core::Key;
@@ -12,6 +12,9 @@ use tokio::{runtime::Handle, task::AbortHandle};
 
 use super::{copy::MirrorCopy, due_keys::PAUSES, options::MirrorOptions, own_write::OwnWrite};
 use crate::pass::MAX_CONCURRENT_KEYS;
+
+/// The time for which a flush leaves the due keys to the task, whose runtime may be blocked.
+const HEAD_START: Duration = Duration::from_secs(1);
 
 /// A replica, and the task that keeps it up to date. The task ends when this is dropped.
 #[derive(Debug)]
@@ -32,6 +35,21 @@ impl Drop for AbortOnDrop {
 impl CopyTask {
     pub(super) fn new(copy: Arc<MirrorCopy>) -> Self {
         Self { copy, task: Mutex::default() }
+    }
+
+    /// Waits for at most [`HEAD_START`] until the task has tried the keys that are due.
+    ///
+    /// A caller that copied them at once would send each value twice.
+    pub(super) async fn let_catch_up(&self) {
+        let MirrorCopy { due, environment, .. } = &*self.copy;
+        let tried = async {
+            for (key, _) in due.untried() {
+                due.wait_until_tried(&key).await;
+            }
+        };
+        if self.task.lock().as_ref().is_some_and(|task| !task.0.is_finished()) {
+            select(pin!(tried), environment.clock.sleep(HEAD_START)).await;
+        }
     }
 
     /// Copies `key` soon. Without a runtime, the next sync copies it.

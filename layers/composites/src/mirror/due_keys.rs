@@ -139,6 +139,21 @@ impl DueKeys {
         }
     }
 
+    /// Waits until a caller of [`next`](Self::next) has tried to copy the current write of `key`.
+    ///
+    /// Also returns if the key is written again, because that can repeat without an end.
+    pub(super) async fn wait_until_tried(&self, key: &Key) {
+        let untried = || self.state.lock().keys.get(key).filter(|due| !due.is_tried).map(|due| due.number);
+        let Some(number) = untried() else { return };
+        loop {
+            let finished = self.finished.notified();
+            if untried() != Some(number) {
+                return;
+            }
+            finished.await;
+        }
+    }
+
     /// Returns the write of `key` by this process that the primary has just acknowledged, if there
     /// is one.
     pub(super) fn own_write(&self, key: &Key) -> Option<OwnWrite> {

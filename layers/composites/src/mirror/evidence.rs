@@ -43,10 +43,12 @@ impl MirrorCopy {
         }
         self.release_connection(key, home).await?;
         if self.is_redundant(key, copied, &home.metadata, rules).await? {
-            return Ok(Some(Evidence::Superseded));
+            return Ok(Some(Evidence::Redundant));
         }
         self.check_home_is_intact(key, copied, Some(&home.metadata), rules).await?;
-        Ok((!is_older || rules.own_write.is_some() || rules.accepts_older).then_some(Evidence::Unproven))
+        // In a contested replica, the newer value can be a write of the other owner.
+        let accepts_older = rules.own_write.is_some() || rules.accepts_older || rules.gate.is_contested();
+        Ok((!is_older || accepts_older).then_some(Evidence::Unproven))
     }
 
     /// Returns the evidence for replacing a `stored` value that lacks the attribute of a replicated
@@ -74,7 +76,7 @@ impl MirrorCopy {
             && (has_same_size && has_same_content(&*self.home, &*self.store, key).await?
                 || self.is_bare_tombstone(key, stored.size).await?)
         {
-            return Ok(Evidence::Superseded);
+            return Ok(Evidence::Redundant);
         }
         // Even a refused command on the replica leaves the result of its test of the store.
         if rules.replaces_foreign || key.contains("_locks/.preflight/") {

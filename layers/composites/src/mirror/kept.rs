@@ -58,6 +58,12 @@ impl KeptCopy {
         Ok(self.is_refused_by(self.source.home.head(&self.key).await?.as_ref()))
     }
 
+    /// Returns `true` if a caller has replaced the value, and only a contest has kept it.
+    #[doc(hidden)]
+    pub fn is_superseded(&self) -> bool {
+        self.kept.is_superseded()
+    }
+
     fn is_refused_by(&self, current: Option<&Metadata>) -> bool {
         // A repair has kept the same write with other bytes. That is no older state.
         InternalFolder::is_coordination(&self.key) && current.is_some_and(|it| it.version != self.version)

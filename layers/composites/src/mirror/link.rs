@@ -9,7 +9,7 @@ use leasehold_core::{
 use serde::{Deserialize, Serialize};
 
 use super::options::MirrorOptions;
-use crate::{FollowerOrigin, gates::PartGates};
+use crate::gates::PartGates;
 
 /// The next step if the primary has gone back in time.
 const OLDER_HOME_ADVICE: &str = "if the current primary is lost, run `leasehold mirror restore` with a new, empty \
@@ -43,9 +43,6 @@ pub(super) struct PassRecord {
     /// alive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) address: Option<String>,
-    /// The name that the replica had in the last sync. It shows whether a replica is a clone.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    replica_address: Option<String>,
 }
 
 impl PassRecord {
@@ -55,9 +52,9 @@ impl PassRecord {
         last.filter(|_| self.passes > 0 && self.last > 0)
     }
 
-    /// Returns this record with the current addresses of `link`.
+    /// Returns this record with the current name of the primary of `link`.
     fn seen_through(self, link: &Link) -> Self {
-        Self { address: Some(link.home.to_string()), replica_address: Some(link.copy.to_string()), ..self }
+        Self { address: Some(link.home.to_string()), ..self }
     }
 }
 
@@ -66,7 +63,7 @@ impl Link {
     ///
     /// # Errors
     /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the replica has the
-    /// values of another primary, if the primary has gone back in time, or if it is a clone.
+    /// values of another primary, or if the primary has gone back in time.
     pub(super) async fn open_gate(&self, options: MirrorOptions) -> Result<Gate> {
         let is_tied = self.check_home().await?;
         let gate = match is_tied && options.accepts_older_home {
@@ -107,12 +104,18 @@ impl Link {
     /// Makes the replica follow a primary that was restored from it, or adopted.
     pub(super) async fn replace_home(&self) -> Result<()> {
         self.gates().replace_decider(GateOptions::default()).await?;
-        FollowerOrigin(&self.copy).record().await?;
         let home = self.ensure_home_id().await?;
         let follow = |record: Option<PassRecord>| {
             Change::Put(PassRecord { home: home.clone(), ..record.unwrap_or_default() }.seen_through(self))
         };
         self.copy.update_json(self.record_key(), follow).await.map(drop)
+    }
+
+    /// Gives a restored store the ids and the age of the primary that the replica follows.
+    pub(super) async fn inherit(&self) -> Result<()> {
+        let Some(record) = self.pass_record().await? else { return Ok(()) };
+        self.home.put(self.id_key(), record.home).await?;
+        Gate::inherit(&self.home, &self.copy, &self.gate_name()).await
     }
 
     /// Returns `true` if the replica names this primary, and `false` if it names none.
@@ -140,18 +143,6 @@ impl Link {
         }
     }
 
-    /// Returns the time at which the replica has stored the record, as at the end of a sync.
-    pub(super) async fn time_of_record(&self) -> Result<Option<SystemTime>> {
-        Ok(self.copy.head(self.record_key()).await?.and_then(|record| record.modified))
-    }
-
-    /// Returns `true` if the replica has refused an older state of its primary since its last sync.
-    pub(super) async fn has_refused_older_home(&self) -> Result<bool> {
-        let contest = Gate::last_contest(&self.copy, &self.gate_name()).await?;
-        Ok(contest.is_some() && contest >= self.time_of_record().await?
-            || self.report().await?.older.is_some())
-    }
-
     /// Counts a sync in which no key failed. `is_complete` is `false` if the primary has names that
     /// are not keys.
     pub(super) async fn count_pass(&self, is_complete: bool) -> Result<()> {
@@ -168,7 +159,6 @@ impl Link {
             Err(error) if error.is_conflict() => {}
             result => _ = result?,
         }
-        FollowerOrigin(&self.copy).record().await?;
         // The replica can be a mirror, which copies in the background. Its sync reports failures.
         _ = self.copy.flush().await;
         Ok(())
@@ -230,14 +220,7 @@ impl Link {
     /// Stores the ID of the primary in the replica, after the deletion guard has accepted the
     /// primary.
     async fn tie(&self, gate: Result<Gate>, is_tied: bool) -> Result<Gate> {
-        let gate = match gate {
-            // The advice for a clone is `adopt`, which refuses an old one.
-            Err(error) if Refusal::of(&error) == Some(Refusal::Copy) && self.check_age().await.is_err() => {
-                let message = format!("{}; {OLDER_HOME_ADVICE}", error.message());
-                return Err(Error::invalid_input(message).with_refusal(Refusal::Copy));
-            }
-            gate => gate.map_err(explain_refusal)?,
-        };
+        let gate = gate.map_err(explain_refusal)?;
         if !is_tied && !gate.is_dry_run() {
             let record =
                 PassRecord { home: self.ensure_home_id().await?, ..Default::default() }.seen_through(self);

@@ -2,7 +2,7 @@
 
 use leasehold_core::{
     Error, Result, Store,
-    safety::{Phase, Role},
+    safety::{Identity, Phase, Role},
 };
 
 use super::{
@@ -132,7 +132,9 @@ impl Mirror {
             if is_known {
                 // A clone or an old backup of the primary would take the replica away from the
                 // current primary.
-                link.check_gate().await?;
+                if link.check_gate().await?.is_clone() {
+                    return Err(Identity::refuse_copy(&self.home));
+                }
             }
             if !is_known && has_keys(store).await? {
                 let message = "the store has keys, and is not a replica of this primary; use an empty store";

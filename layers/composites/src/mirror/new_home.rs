@@ -13,7 +13,7 @@ use super::{
     restore::{COMMAND, active_record},
     restore_values::{RestoreStats, Sources},
 };
-use crate::agreement::{Member, Record, has_keys, settle};
+use crate::agreement::{Member, Record, has_keys, settle, settle_beside};
 
 const FORMAT: u32 = 2;
 
@@ -83,10 +83,20 @@ impl NewHome {
     }
 
     /// Ends a read-only restore. The store is a clone of the primary that the replicas follow.
-    pub(super) async fn finish_alone(&self) -> Result<()> {
-        settle(self.store()).await?;
-        let address = self.link().pass_record().await?.and_then(|record| record.address);
-        Identity::derive(self.store(), address).await?;
+    ///
+    /// With the record of a `replica`, it can also take the place of that primary.
+    pub(super) async fn finish_alone(&self, replica: Option<&Record>) -> Result<()> {
+        // With the id of the primary, the store must never pass for the original.
+        Identity::derive(self.store()).await?;
+        match replica {
+            Some(replica) => {
+                for copy in &self.sources.0 {
+                    copy.link.inherit().await?;
+                }
+                settle_beside(self.store(), replica).await?;
+            }
+            None => settle(self.store()).await?,
+        }
         let started = Started { is_filled: true, ..self.started.clone() };
         self.store().put(started_key(self.link()), Json(started)).await?;
         self.store().flush().await

@@ -64,8 +64,6 @@ pub struct RestorePlan {
     homes: Vec<NewHome>,
     /// Whether the replicas have changed since an earlier restore into the new stores began.
     is_outdated: bool,
-    /// A replica that has another history of the primary than the other ones.
-    diverged: Option<String>,
     allows_incomplete: bool,
     accepts_changes: bool,
     is_read_only: bool,
@@ -140,7 +138,6 @@ impl RestorePlan {
             reserved,
             homes: Vec::new(),
             is_outdated: false,
-            diverged: None,
             allows_incomplete: false,
             accepts_changes: false,
             is_read_only: false,
@@ -154,7 +151,6 @@ impl RestorePlan {
             (plan.values, plan.bytes) = (plan.values + survey.values, plan.bytes + survey.bytes);
             plan.last_pass = plan.last_pass.into_iter().chain(survey.last_pass).min();
             plan.gaps.extend(survey.gaps);
-            plan.diverged = plan.diverged.or(survey.diverged);
             plan.is_filled &= home.is_filled();
             plan.is_outdated |= home.is_outdated().await?;
             if home.is_filled() && !plan.is_outdated && plan.first_change.is_none() {
@@ -168,8 +164,8 @@ impl RestorePlan {
     /// Makes [`run`](Self::run) only read the replicas, so that their primary can continue to use
     /// them.
     ///
-    /// The new store works by itself afterwards. As long as it and the replicas do not change, a second
-    /// restore into it can take them over.
+    /// The new store is a clone of that primary, and works by itself. As long as it and the replicas
+    /// do not change, a second restore into it can take them over.
     pub fn read_only(mut self) -> Self {
         self.is_read_only = true;
         self
@@ -192,7 +188,7 @@ impl RestorePlan {
     ///
     /// # Errors
     /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if there are
-    ///   [gaps](Self::gaps) or two histories, unless that is [allowed](Self::allow_incomplete).
+    ///   [gaps](Self::gaps), unless that is [allowed](Self::allow_incomplete).
     ///   Also if the new store has an outdated restore, or [changes](Self::accept_changes).
     /// - [`Unsupported`](leasehold_core::ErrorKind::Unsupported) if a replica cannot be taken over.
     pub fn check(&self) -> Result<()> {
@@ -206,12 +202,6 @@ impl RestorePlan {
                  replicas over; use a new, empty store, or add --accept-changes if the replicas must receive these changes"
             );
             return Err(Error::invalid_input(message).with_store(self.homes[0].store()));
-        }
-        if let Some(replica) = self.diverged.as_ref().filter(|_| !self.allows_incomplete) {
-            return Err(Error::invalid_input(format!(
-                "the primary was set back, and its writes since then would replace those that only {replica} has, so \
-                 nothing was restored; name only that replica, and keep the others, which have the newer writes"
-            )));
         }
         let problem = match self.is_read_only {
             true if self.is_filled => "the store was restored already",
@@ -279,8 +269,12 @@ impl RestorePlan {
         }
         prepare.await;
         if self.is_read_only {
+            // A region would write to the other ones directly, and no deletion guard would notice.
+            let is_replica =
+                |record: &Record| matches!(record.role, Role::Copy(_)) && record.changing.is_none();
+            let replica = active_record(&self.anchor).await?.filter(is_replica);
             for home in &self.homes {
-                home.finish_alone().await?;
+                home.finish_alone(replica.as_ref()).await?;
             }
         } else {
             Box::pin(self.take_over(&members)).await?;
@@ -357,7 +351,12 @@ async fn check_sources(sources: &Sources, has_record: &[bool]) -> Result<BTreeSe
             None if *has_record => continue,
             None => "the store is not a replica of a mirror, so nothing was restored; check the URL",
             // An interrupted restore has made it follow the new primary.
-            Some(record) if Some(&record.home) == copy.link.home_id().await?.as_ref() => continue,
+            Some(record)
+                if Some(&record.home) == copy.link.home_id().await?.as_ref()
+                    && record.address.as_ref().is_none_or(|it| *it == copy.link.home.to_string()) =>
+            {
+                continue;
+            }
             Some(record) if *first_home.get_or_insert(record.home.clone()) == record.home => {
                 addresses.extend(record.address);
                 continue;

@@ -1,7 +1,7 @@
 //! Finds the newest value of each key in the replicas of a lost primary, and writes it to the new
 //! one.
 
-use std::{cmp::Ordering, ptr, sync::Arc, time::SystemTime};
+use std::{cmp::Ordering, sync::Arc, time::SystemTime};
 
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
@@ -40,8 +40,6 @@ pub(super) struct Survey {
     pub(super) bytes: u64,
     pub(super) last_pass: Option<SystemTime>,
     pub(super) gaps: Vec<String>,
-    /// A replica that has refused an older state of the primary, whose writes another one has.
-    pub(super) diverged: Option<String>,
     /// The number of values without the attribute of a replicated value.
     unmarked: u64,
     /// The number of keys whose newest state is not known.
@@ -112,14 +110,11 @@ impl Sources {
     /// Counts the values, and looks for signs that some are missing.
     pub(super) async fn survey(&self) -> Result<Survey> {
         let survey = Mutex::new(Survey::default());
-        let (mut gaps, mut refusing) = (Vec::new(), Vec::new());
-        for copy in self.0.iter().filter(|_| self.0.len() > 1) {
-            refusing.extend(Box::pin(copy.link.has_refused_older_home()).await?.then_some(&**copy));
-        }
+        let mut gaps = Vec::new();
         for (index, copy) in self.0.iter().enumerate() {
-            let (survey, refusing, mut entries) = (&survey, &refusing, 0);
+            let (survey, mut entries) = (&survey, 0);
             let count = |Entry { key, .. }| async move {
-                let Some(Newest { candidate: value, is_in_doubt, equals }) = self.newest(index, &key).await?
+                let Some(Newest { candidate: value, is_in_doubt, .. }) = self.newest(index, &key).await?
                 else {
                     return Ok(());
                 };
@@ -129,10 +124,6 @@ impl Sources {
                     survey.values += 1;
                     survey.bytes += value.size;
                     survey.unmarked += u64::from(value.stored == Stored::Foreign);
-                    let has_value = |copy: &&MirrorCopy| equals.iter().any(|equal| ptr::eq(*equal, *copy));
-                    if is_data(&key) && !refusing.iter().any(has_value) {
-                        survey.diverged = refusing.first().map(ToString::to_string);
-                    }
                 }
                 Ok(())
             };

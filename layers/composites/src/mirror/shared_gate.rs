@@ -79,9 +79,6 @@ async fn open(link: Link, needs_checkpoint: bool, was_refused: bool) -> Result<A
     {
         tracing::warn!(%error, "writes are not copied");
     }
-    if let Ok(Err(error)) = gate.as_ref().map(Gate::check_uncontested) {
-        tracing::warn!("{error}");
-    }
     gate.map(Arc::new)
 }
 

@@ -70,7 +70,7 @@ impl MirrorCopy {
     /// Returns the reason why the deletion guard refuses the primary. An outage of the primary is
     /// no fault of the replica.
     async fn refusal(&self) -> Option<Error> {
-        let check = pin!(async { self.link.check_gate().await?.check_uncontested() });
+        let check = pin!(self.link.check_gate());
         match select(check, self.environment.clock.sleep(READ_TIMEOUT)).await {
             Either::Left((Err(error), _)) if error.kind() == ErrorKind::InvalidInput => Some(error),
             _ => None,

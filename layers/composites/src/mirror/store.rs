@@ -6,7 +6,10 @@ use futures_util::{
     future::join_all,
     stream::{self, StreamExt},
 };
-use leasehold_core::{BoxStream, Error, Key, Prefix, Result, Store, safety::Refusal};
+use leasehold_core::{
+    BoxStream, Error, Key, Prefix, Result, Store,
+    safety::{Gate, Refusal},
+};
 use parking_lot::Mutex;
 
 use super::{
@@ -67,8 +70,7 @@ impl MirrorStore {
     ///
     /// # Errors
     /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if a replica belongs to another
-    ///   primary, if the primary has gone back in time, or if the primary is a clone that was not
-    ///   adopted.
+    ///   primary, or if the primary has gone back in time.
     /// - The error of a store whose keys cannot be listed.
     ///
     /// The syncs over the other replicas continue. Keys that cannot be copied are counted in the
@@ -179,6 +181,20 @@ impl MirrorStore {
             link.replace_home().await?;
         }
         Ok(())
+    }
+
+    /// Returns the name of each contested replica, and the size of its trash in bytes.
+    ///
+    /// Skips a replica that fails. A sync and [`status`](Self::status) report it.
+    #[doc(hidden)]
+    pub async fn contested_copies(&self) -> Vec<(String, u64)> {
+        let mut contested = Vec::new();
+        for copy in self.copies.iter() {
+            if let Some(gate) = copy.link.check_gate().await.ok().filter(Gate::is_contested) {
+                contested.push((copy.to_string(), gate.kept().bytes().await.unwrap_or_default()));
+            }
+        }
+        contested
     }
 
     /// Lists the values that are in the trash, replica by replica and the oldest first.

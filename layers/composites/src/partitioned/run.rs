@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use futures_util::{future::try_join_all, stream::TryStreamExt};
+use futures_util::stream::TryStreamExt;
 use leasehold_core::{
     Error, ErrorKind, Key, Result, Store,
     safety::{Gate, GateOptions, Identity, Refusal, StoreId},
@@ -14,7 +14,6 @@ use super::{
     cleanup::tombstone_to_delete,
     table::{Move, MovePhase, PARTITIONS, is_pinned},
 };
-use crate::{agreement::renew_clone_id, pass::precheck_gate};
 
 /// The name of the deletion guard in each store. The first store decides, because it has the table.
 const GATE: &str = "partitions";
@@ -100,6 +99,13 @@ impl PartitionedStore {
         let stats = self.progress.start();
         // An invalid goal fails before anything is written.
         self.moves(&options.goal).await?;
+        if !options.accepts_table
+            && let Some(contested) = self.find_contested(options.is_dry_run).await?
+        {
+            // Unfinished moves can wait, because programs find their keys in each phase.
+            let is_routine = matches!(options.goal, Goal::Continue);
+            return if is_routine { Ok(()) } else { contested.check_uncontested() }.map(|()| *stats.lock());
+        }
         let gates = self.open_gates(&options).await?;
         let of_stores = &gates[..gates.len().min(self.tables.stores.len())];
         if !options.is_dry_run {
@@ -122,7 +128,6 @@ impl PartitionedStore {
             stats.lock().expired += expired;
             gate.checkpoint().await?;
         }
-        gates.iter().try_for_each(Gate::check_uncontested)?;
         Ok(*stats.lock())
     }
 
@@ -141,12 +146,34 @@ impl PartitionedStore {
     /// Makes all clones of the stores that exist recognisable as old, as each run does.
     ///
     /// # Errors
-    /// Those of [`check_age`](Self::check_age), also for a clone that was not adopted.
+    /// Those of [`check_age`](Self::check_age).
     pub async fn checkpoint(&self) -> Result<()> {
         for (decider, target, name) in self.pairs().await? {
             Gate::open(decider, target, &name, GateOptions::default()).await.map_err(explain_refusal)?;
         }
         Ok(())
+    }
+
+    /// Makes these stores the only ones that may move partitions. None of them may be a clone.
+    ///
+    /// # Errors
+    /// Those of [`check_age`](Self::check_age).
+    #[doc(hidden)]
+    pub async fn adopt(&self) -> Result<()> {
+        self.check_age().await?;
+        for (decider, target, name) in self.pairs().await? {
+            Gate::replace_decider(decider, target, &name, GateOptions::default()).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns `true` if one of the stores has two possible owners, so that no value moves.
+    ///
+    /// # Errors
+    /// Those of [`check_age`](Self::check_age).
+    #[doc(hidden)]
+    pub async fn is_contested(&self) -> Result<bool> {
+        Ok(self.find_contested(true).await?.is_some())
     }
 
     /// Returns the progress of the last run of moves that was started, or its result.
@@ -182,26 +209,27 @@ impl PartitionedStore {
         Ok((moves, postponed))
     }
 
+    /// Checks all deletion guards before any makes a checkpoint, and returns a contested one.
+    async fn find_contested(&self, is_dry_run: bool) -> Result<Option<Gate>> {
+        let mut contested = None;
+        for (decider, target, name) in self.pairs().await? {
+            // A clone moves nothing, so it has no reason to stop the moves of its original.
+            let is_dry_run = is_dry_run || Identity::is_clone(decider).await?;
+            let gate = Gate::check(decider, target, &name, is_dry_run).await.map_err(explain_refusal)?;
+            contested = contested.or(gate.is_contested().then_some(gate));
+        }
+        Ok(contested)
+    }
+
     /// Returns the deletion guard of each store, followed by those that only check the age of a
     /// store.
     async fn open_gates(&self, options: &MoveOptions) -> Result<Vec<Gate>> {
         let settings = GateOptions { dry_run: options.is_dry_run, ..GateOptions::default() };
         if options.accepts_table {
             self.check_nothing_is_hidden().await?;
-        } else {
-            // If one deletion guard refuses a store, no other one makes a checkpoint.
-            for (decider, target, name) in self.pairs().await? {
-                precheck_gate(decider, target, &name, options.is_dry_run).await.map_err(explain_refusal)?;
-            }
         }
         if options.is_dry_run && options.accepts_table {
             return Ok(Vec::new());
-        }
-        // The original may still be in use. After the adoption, only this id keeps the two apart.
-        if options.accepts_table
-            && !try_join_all(self.tables.stores.iter().map(Identity::is_clone)).await?.contains(&false)
-        {
-            renew_clone_id(&self.tables.stores, false).await?;
         }
         for store in self.tables.stores.iter().filter(|_| !options.is_dry_run) {
             match options.accepts_table {

@@ -100,7 +100,7 @@ impl RouteChange {
         change.plan.is_done = change.stores.stage == Stage::After;
         for store in &change.stores.all {
             if Identity::is_clone(store).await? {
-                return Err(Identity::refuse_copy(store, change.stores.anchor()));
+                return Err(Identity::refuse_copy(store));
             }
         }
         if !change.plan.is_done {

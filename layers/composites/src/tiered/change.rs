@@ -170,8 +170,8 @@ impl TierChange {
     /// The error of the cold store.
     pub async fn previous_hot(&self) -> Result<Option<String>> {
         match self.tiered.gates().check(true).await {
-            Ok(()) => Ok(None),
-            Err(_) => self.tiered.gates().hot_name().await,
+            Ok(gate) if !gate.is_clone() && !gate.is_new() => Ok(None),
+            _ => self.tiered.gates().hot_name().await,
         }
     }
 
@@ -233,7 +233,7 @@ impl TierChange {
                 }
                 Box::pin(self.start(&tiers, is_dry_run).restore_all()).await?;
                 if !is_dry_run {
-                    Identity::derive(hot, self.tiered.gates().hot_name().await?).await?;
+                    Identity::derive(hot).await?;
                     hot.delete(find(hot).await?.0).await?;
                     hot.delete(UNFINISHED_RESTORE).await?;
                     hot.flush().await?;

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use fastbloom::AtomicBloomFilter;
 use leasehold_core::{
     Entry, ListOptions, Prefix, Result,
-    safety::{GateOptions, InternalFolder, Refusal, SNAPSHOT_HISTORY},
+    safety::{GateOptions, InternalFolder, SNAPSHOT_HISTORY},
 };
 use parking_lot::Mutex;
 
@@ -86,9 +86,8 @@ impl<'a> Pass<'a> {
 
     /// Moves values out of a hot store that has rejected a write because it is full.
     pub(super) async fn free_space(mut self) -> Result<()> {
-        // The original would delete the values that a clone has moved.
-        self.tiers.gates().check(true).await?;
-        self.tiers.gates().check_cold_store().await?;
+        // Without the mark of a clone, its original would delete the values that it has moved.
+        self.tiers.gates().check(false).await?;
         self.spill_time = self.tiers.spill_time(true).await?;
         self.for_each_hot_key(|entry| self.move_value(entry)).await
     }
@@ -96,13 +95,6 @@ impl<'a> Pass<'a> {
     async fn run_steps(&mut self) -> Result<()> {
         // A hot store that is full accepts the record of the deletion guard only after the moves.
         self.tiers.gates().check(self.options.is_dry_run).await?;
-        match self.tiers.gates().check_cold_store().await {
-            // A dry run shows whether the clone has all values, before it is adopted.
-            Err(error) if self.options.is_dry_run && Refusal::of(&error).is_some() => {
-                self.log.problems.lock().push(error.to_string());
-            }
-            checked => checked?,
-        }
         let policy = &self.tiers.policy;
         if policy.depends_on_reads() {
             let keys = self.tiers.reads.read_within(policy.min_idle, !self.options.is_dry_run).await?;
@@ -116,22 +108,15 @@ impl<'a> Pass<'a> {
         }
         let options = GateOptions { grace: self.tiers.policy.grace, dry_run: self.options.is_dry_run };
         let gate = self.tiers.gates().open(options).await?;
-        if let Err(error) = gate.check_uncontested() {
-            self.log.problems.lock().push(error.to_string());
-            return Ok(());
-        }
-        if !self.options.is_dry_run {
+        *self.log.contested_bytes.lock() = gate.is_contested().then_some(0);
+        if !self.options.is_dry_run && !gate.is_clone() {
             self.log.count_failure(self.tiers.save_outer_records().await)?;
         }
         Sweep::new(self.tiers, self.log, &self.tally, gate).run(self.options.sweeps_unowned).await?;
         if !self.tally.is_balanced() {
             self.for_each_hot_key(|entry| self.check_mark(entry)).await?;
         }
-        let stats = *self.log.stats.lock();
-        if self.options.is_dry_run || stats.missing + stats.failed > 0 {
-            return Ok(());
-        }
-        self.tiers.gates().follow_cold_store().await
+        Ok(())
     }
 
     /// Calls `step` for each key of a caller in the hot store, and counts its errors.

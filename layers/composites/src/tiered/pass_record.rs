@@ -73,6 +73,8 @@ struct Record {
 pub(super) struct PassLog {
     pub(super) stats: Mutex<TieringStats>,
     pub(super) problems: Mutex<Vec<String>>,
+    /// The size of the unused cold values, if they stay because the cold store is contested.
+    pub(super) contested_bytes: Mutex<Option<u64>>,
 }
 
 impl PassLog {

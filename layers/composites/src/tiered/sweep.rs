@@ -103,6 +103,10 @@ impl<'a> Sweep<'a> {
             }
             self.gate.defer(cold_key).await?;
         }
+        if let Some(bytes) = &mut *self.log.contested_bytes.lock() {
+            *bytes += entry.metadata.size;
+            return Ok(());
+        }
         let mut stats = self.log.stats.lock();
         match self.tiers.policy.grace.is_zero() {
             true => stats.swept += u64::from(self.gate.is_dry_run()),

@@ -55,16 +55,12 @@ async fn renamed_or_read_only_store_continues_its_snapshots() {
 }
 
 #[tokio::test]
-async fn old_copy_of_a_store_does_not_replace_its_snapshots() {
-    let [source, old_copy, target] = stores();
-    let repository = repository(&target);
-    source.put("key", "old").await.unwrap();
-    create(&repository, &source).await;
-    copy(&source, &old_copy).await;
-    source.put("key", "new").await.unwrap();
-    let newest = create(&repository, &source).await;
+async fn old_clone_does_not_replace_the_last_snapshot_before_it() {
+    let repository = repository(&stores()[0]);
+    let [source, clone] = original_and_copy(&repository).await;
+    let newest = repository.list().await.unwrap().pop().unwrap();
     for _ in 0..3 {
-        assert_ne!(create(&repository, &old_copy).await.source_id(), newest.source_id());
+        assert_eq!(create(&repository, &clone).await.source_id(), newest.source_id());
     }
     assert_eq!(repository.pruning().keep(1).await.unwrap().remaining, 2);
     assert_eq!(restored(&repository, &newest).await, values(&source).await);
@@ -82,50 +78,30 @@ async fn original_and_copy(repository: &SnapshotRepository) -> [Store; 2] {
 }
 
 #[tokio::test]
-async fn copy_that_is_saved_first_has_its_own_history() {
-    let [source, clone, target] = stores();
-    let repository = repository(&target);
-    source.put("key", "production").await.unwrap();
-    let originals = [create(&repository, &source).await, create(&repository, &source).await];
-    copy(&source, &clone).await;
-    clone.put("key", "scrubbed").await.unwrap();
-    let (first, second) = (create(&repository, &clone).await, create(&repository, &clone).await);
-    assert!(second.is_of_a_copy() && second.source_id() != originals[1].source_id());
-    assert_eq!(repository.pruning().only_of(&clone).keep(1).await.unwrap().deleted, [first.id]);
-    assert_eq!(repository.pruning().keep(1).await.unwrap().deleted, [originals[0].id.clone()]);
-    assert_eq!(create(&repository, &source).await.source_id(), originals[1].source_id());
-}
-
-#[tokio::test]
-async fn adopted_older_copy_starts_a_history() {
+async fn original_and_clone_in_use_are_pruned_separately() {
     let repository = repository(&stores()[0]);
-    let [_, clone] = original_and_copy(&repository).await;
-    let later = repository.list().await.unwrap().pop().unwrap();
-    Identity::adopt(&clone).await.unwrap();
+    let [source, clone] = original_and_copy(&repository).await;
     create(&repository, &clone).await;
-    assert!(!repository.pruning().keep(1).await.unwrap().deleted.contains(&later.id));
+    let of_original = create(&repository, &source).await;
+    create(&repository, &clone).await;
+    let of_clone = create(&repository, &clone).await;
+    assert_eq!(repository.pruning().only_of(&clone).keep(1).await.unwrap().deleted.len(), 2);
+    assert_eq!(repository.pruning().keep(1).await.unwrap().deleted.len(), 2);
+    assert_eq!(repository.list().await.unwrap(), [of_original, of_clone]);
 }
 
 #[tokio::test]
-async fn adopted_copy_leaves_the_history_to_the_original() {
-    let [source, clone, target] = stores();
+async fn adopted_clone_continues_the_history() {
+    let [source, moved, target] = stores();
     let repository = repository(&target);
     source.put("key", "value").await.unwrap();
-    let history = create(&repository, &source).await;
-    copy(&source, &clone).await;
-    Identity::adopt(&clone).await.unwrap();
-    assert!(history.is_of(&clone).await.unwrap());
-    let later = create(&repository, &source).await;
-    assert!(!later.is_of(&clone).await.unwrap());
-
-    let [moved, ..] = stores();
+    let before = create(&repository, &source).await;
     copy(&source, &moved).await;
     Identity::adopt(&moved).await.unwrap();
-    let (first, second) = (create(&repository, &moved).await, create(&repository, &moved).await);
+    let after = create(&repository, &moved).await;
+    assert_eq!(after.source_id(), before.source_id());
     repository.prune(1).await.unwrap();
-    assert_eq!(first.source_id(), second.source_id());
-    assert_eq!(repository.list().await.unwrap(), [later, second]);
-    assert_eq!(create(&repository, &source).await.source_id(), history.source_id());
+    assert_eq!(repository.list().await.unwrap(), [after]);
 }
 
 #[tokio::test]
@@ -305,27 +281,4 @@ async fn route_in_namespaces_is_saved_only_with_all_its_stores() {
         let snapshot = repository(&target).create(&source).allow_incomplete().await.unwrap();
         assert_eq!(snapshot.is_complete(), number == 3);
     }
-}
-
-#[tokio::test]
-async fn rare_repository_notices_a_rollback_and_nothing_else() {
-    let ([source, hourly, weekly], [image, later_hourly, _]) = (stores(), stores());
-    let (hourly, later_hourly, weekly) =
-        (repository(&hourly), repository(&later_hourly), repository(&weekly));
-    let first = create(&weekly, &source).await;
-    copy(&source, &image).await;
-    for id in ["origin", "origin-version"] {
-        image.delete(format!("_leasehold/{id}")).await.unwrap();
-    }
-    let mut ids = Vec::new();
-    for (store, hourly, hours) in [(&source, &hourly, 70), (&image, &later_hourly, 140)] {
-        for _ in 0..hours {
-            create(hourly, store).await;
-        }
-        ids.push((
-            create(&weekly, store).await.source_id() == first.source_id(),
-            weekly.is_ahead_of(store).await.unwrap(),
-        ));
-    }
-    assert_eq!(ids, [(true, false), (false, true)]);
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures_util::{TryStreamExt, future::join_all};
-use leasehold_core::{Bytes, Error, Result, Store};
+use leasehold_core::{Bytes, Error, Result, Store, safety::Gate};
 
 use crate::{
     Placement, Position,
@@ -44,6 +44,8 @@ pub struct BlockStoreStatus {
     pub missing: u64,
     /// The reason why the store cannot be used, or why the log may not delete in it.
     pub problem: Option<Error>,
+    /// Whether a clone of the store of the log uses it, too. It then keeps all blocks.
+    pub is_contested: bool,
 }
 
 impl BlockStatus {
@@ -90,11 +92,14 @@ impl<'a> Survey<'a> {
                 blocks.opener.check_is_whole(&member.address, &store).await?;
                 blocks.gate(&store, true).await
             };
-            let problem = check.await.err();
+            let gate = check.await;
+            let is_contested = gate.as_ref().is_ok_and(Gate::is_contested);
+            let problem = gate.err();
             survey.status.stores.push(BlockStoreStatus {
                 address: member.address.clone(),
                 missing: 0,
                 problem,
+                is_contested,
             });
             survey.stores.push(store.ok());
         }

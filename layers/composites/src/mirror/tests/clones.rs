@@ -30,45 +30,29 @@ async fn twin(home: &Store) -> Store {
 }
 
 #[tokio::test]
-async fn clone_of_home_works_and_changes_no_copy() {
-    let (home, copy) = production().await;
-    let (clone, before) = (backup(&home).await, copy.list("").await.unwrap());
-    let staging = open(&clone, &copy).await;
-    staging.store().put("a", "scrubbed").await.unwrap();
-    staging.store().delete("b").await.unwrap();
-    staging.store().flush().await.unwrap();
-    assert_eq!(text(staging.store(), "a").await.unwrap(), "scrubbed");
-    for error in [
-        staging.run().await.unwrap_err(),
-        staging.heal().await.unwrap_err(),
-        staging.status().await[0].error.clone().unwrap(),
-        mirror(&clone, &[&copy, &memory()]).plan_copies().await.unwrap_err(),
-    ] {
-        assert_eq!(Refusal::of(&error), Some(Refusal::Copy), "{error}");
-    }
-    assert_eq!(copy.list("").await.unwrap(), before);
-    assert!(open(&home, &copy).await.run().await.unwrap().is_complete());
-}
-
-#[tokio::test]
-async fn refused_clone_that_waits_accepts_no_further_write() {
+async fn clone_of_home_replicates_and_the_original_repairs() {
     let (home, copy) = production().await;
     let staging = mirror(&backup(&home).await, &[&copy]).wait_for_copies().open().await.unwrap();
-    let (store, key) = (staging.store(), Key::new("b").unwrap());
-    assert!(store.put("a", "scrubbed").await.unwrap_err().is_indeterminate());
-    let operations =
-        vec![Operation::Delete(key.clone(), Default::default()), Operation::Get(key, Default::default())];
-    let results = store.batch(operations, BatchOptions::default()).await;
-    assert_eq!(Refusal::of(results[0].as_ref().unwrap_err()), Some(Refusal::Copy));
-    results[1].as_ref().unwrap();
-    assert_eq!(text(store, "b").await.unwrap(), "first");
+    for value in ["scrubbed", "again"] {
+        staging.store().put("a", value).await.unwrap();
+    }
+    staging.store().delete("b").await.unwrap();
+    assert!(staging.run().await.unwrap().is_complete());
+    assert_eq!(text(&copy, "a").await.unwrap(), "again");
+    assert_eq!(kept_texts(&staging).await, ["first", "first"]);
+
+    assert!(open(&home, &copy).await.run().await.unwrap().is_complete());
+    for key in ["a", "b"] {
+        assert_eq!(text(&copy, key).await.unwrap(), "first");
+    }
+    assert_eq!(Refusal::of(&staging.run().await.unwrap_err()), Some(Refusal::OldCopy));
 }
 
 #[tokio::test]
 async fn clone_of_an_unused_home_does_not_take_the_copy() {
     let (home, copy) = (memory(), memory());
     let original = open(&home, &copy).await;
-    open(&backup(&home).await, &copy).await.run().await.unwrap_err();
+    open(&backup(&home).await, &copy).await.run().await.unwrap();
     original.run().await.unwrap();
 }
 
@@ -113,8 +97,8 @@ async fn pass_of_the_first_twin_reports_the_second() {
     }
     first.run().await.unwrap();
     second.run().await.unwrap_err();
-    assert!(first.run().await.unwrap_err().message().contains("leasehold adopt"));
-    assert!(!first.status().await[0].is_complete());
+    first.run().await.unwrap();
+    assert_eq!(first.contested_copies().await.len(), 1);
 }
 
 #[tokio::test]

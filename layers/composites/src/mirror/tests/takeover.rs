@@ -35,12 +35,11 @@ async fn read_only_restore_writes_nothing_to_the_copy() {
     assert_eq!(keys(&new).await, ["a", "b"]);
     assert!(trial(&new, &read_only).await.unwrap_err().message().contains("restored already"));
 
-    // The new store works with the settings of production, and still leaves the copy alone.
-    let (before, drill) = (copy.list("").await.unwrap(), open(&new, &copy).await);
+    // The new store is a clone, so the copy keeps what it deletes.
+    let drill = open(&new, &copy).await;
     drill.store().delete("a").await.unwrap();
-    drill.store().flush().await.unwrap();
-    assert_eq!(Refusal::of(&drill.run().await.unwrap_err()), Some(Refusal::Foreign));
-    assert_eq!(copy.list("").await.unwrap(), before);
+    drill.run().await.unwrap();
+    assert_eq!(super::kept_texts(&drill).await.len(), 1);
     assert!(open(&home, &copy).await.run().await.unwrap().is_complete());
 }
 

@@ -174,7 +174,7 @@ pub(super) async fn for_move(tiered: &Tiered, old: &Store) -> Result<Pairing> {
                 "the new hot store is not empty; write the URL of an empty store into the stack file",
             );
         }
-        Gates { hot: old, parts: &[], cold }.check(true).await?;
+        Gates { hot: old, parts: &[], cold }.check(true).await?.check_uncontested()?;
     }
     if old_key != new_key {
         return refuse(

@@ -132,10 +132,10 @@ async fn read_only_recovery_and_detach_only_read_the_cold_store() {
         }
         let attributes = store.head("typed").await.unwrap().unwrap().attributes;
         assert_eq!(attributes, Attributes::new().with("content-type", "text/plain").unwrap());
-        // A recovered store has only the records that make it a clone.
+        // A recovered store has only the record that makes it a clone.
         let is_clone = leasehold_core::safety::Identity::is_clone(store).await.unwrap();
         assert_eq!(is_clone, std::ptr::eq(store, &new));
-        assert_eq!(store.list("_leasehold/").await.unwrap().len(), 2 * usize::from(is_clone));
+        assert_eq!(store.list("_leasehold/").await.unwrap().len(), usize::from(is_clone));
     }
     assert_continues(&hot, &cold).await;
 }
@@ -254,12 +254,9 @@ async fn move_fails_while_a_process_writes() {
     let ((old, cold), new) = (used().await, memory());
     let (running, faults) = (open(&old, &cold).await, FaultInjection::new());
     let change = TierChange::move_hot(eager(&new, &cold.clone().layer(faults.clone())), old.clone());
-    // The first `head` of the cold store is part of the checks, and the second follows the copy.
-    let check = faults.hold(OperationKind::Head);
+    // The first `head` of the cold store follows the copy.
+    let gate = faults.hold(OperationKind::Head);
     let write = async {
-        check.arrived().await;
-        let gate = faults.hold(OperationKind::Head);
-        check.open();
         gate.arrived().await;
         running.store().delete("hot").await.unwrap();
         running.store().put("late", "v").await.unwrap();

@@ -22,20 +22,22 @@ async fn twin_of(store: &Store, has_attributes: bool) -> Store {
 }
 
 #[tokio::test]
-async fn copy_that_runs_first_changes_nothing_in_the_cold_store() {
+async fn clone_that_runs_first_deletes_no_value_of_the_original() {
     for has_run in [false, true] {
         let (hot, cold, original) = tiered().await;
         original.store().put("k", "v").await.unwrap();
         if has_run {
             original.run().await.unwrap();
         }
-        let (copy, before) = (open(&copy_of(&hot, true).await, &cold).await, cold.list("").await.unwrap());
+        let copy = open(&copy_of(&hot, true).await, &cold).await;
         assert_eq!(text(copy.store(), "k").await.unwrap(), "v");
         copy.store().put("k", "scrubbed").await.unwrap();
-        assert_eq!(Refusal::of(&copy.run().await.unwrap_err()), Some(Refusal::Copy));
-        assert_eq!(cold.list("").await.unwrap(), before);
-        assert_eq!(original.run().await.unwrap().failed, 0);
+        for tiered in [&copy, &original] {
+            let stats = tiered.run().await.unwrap();
+            assert_eq!((stats.swept, stats.failed), (0, 0));
+        }
         assert_eq!(text(original.store(), "k").await.unwrap(), "v");
+        assert_eq!(text(copy.store(), "k").await.unwrap(), "scrubbed");
     }
 }
 
@@ -51,8 +53,8 @@ async fn twin_that_runs_first_deletes_no_value_of_the_original() {
     assert_eq!(Refusal::of(&original.run().await.unwrap_err()), Some(Refusal::OldCopy));
 
     let twin = open(&twin, &cold).await;
-    let pass = twin.run_with(TierPassOptions::default()).await.unwrap();
-    assert!(pass.problems[0].contains("leasehold adopt"), "{pass:?}");
+    assert_eq!(twin.run().await.unwrap().swept, 0);
+    assert!(twin.contested_store().is_some());
     assert_eq!(text(twin.store(), "k").await.unwrap(), "scrubbed");
     original.adopt(false).await.unwrap_err();
     original.adopt(true).await.unwrap();
