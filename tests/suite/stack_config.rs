@@ -333,7 +333,7 @@ async fn store_list_combines_stores_and_stack_files() {
     let (origin, keys): (Vec<_>, Vec<_>) =
         keys.iter().partition(|key| key.starts_with("_leasehold/encoded/origin"));
     assert_eq!(keys, ["_leasehold/composite", "_leasehold/partial", "a/old", "old/1"]);
-    assert_eq!(origin.len(), 4);
+    assert_eq!(origin.len(), 3);
 
     let [route, retry] = &*opened.levels else { panic!("{:?}", opened.levels) };
     assert_eq!((route.name.as_str(), retry.name.as_str()), ("route", "retry"));

@@ -71,11 +71,12 @@ fn contested_block_store_keeps_the_blocks_of_both() {
 fn commands_that_remove_need_adopt_first() {
     for (store, command) in [
         ("{ partitions = ['other', 'data'] }", "partitions move clone.toml --dry-run"),
-        ("'data'", "routes change clone new"),
+        ("'data'", "routes change clone routed.toml"),
         ("{ hot = 'data', cold = 'cold' }", "tier move new.toml --from clone"),
     ] {
         let workspace = cloned(store);
-        let command = format!("sed s/data/new/ stack.toml > new.toml; $LH {command}");
+        let routed = r#"stack routed.toml "[{ keys = 'a', url = 'new' }, { url = 'clone' }]""#;
+        let command = format!("{routed}; sed s/data/new/ stack.toml > new.toml; $LH {command}");
         workspace.run(&command).expect_error(2, "leasehold adopt --skip-ids 0");
         workspace.run(&format!("$LH adopt clone.toml --skip-ids 0; {command}")).expect(0);
     }
@@ -110,17 +111,6 @@ fn store_and_clone_in_use_are_pruned_separately() {
     assert_eq!(workspace.run("$LH --store lost snapshot verify backup").expect(0).stdout.lines().count(), 2);
     let restored = workspace.run("rm -r data; $LH snapshot restore backup >&2; $LH get a").expect(0);
     assert!(restored.stdout == "data2" && restored.stderr.contains("passed over"), "{restored:?}");
-}
-
-#[cfg(feature = "sqlite")]
-#[test]
-fn repeated_version_hides_no_write_from_a_snapshot() {
-    let workspace = workspace(
-        r#"stack stack.toml "'sqlite:data.db'"; $LH put a 1; $LH snapshot create backup; cp data.db monday.db
-        $LH put a 2 > first; $LH snapshot create backup; cat monday.db > data.db; $LH put a 3 | cmp - first"#,
-    );
-    workspace.run("$LH snapshot create backup; $LH snapshot prune backup --keep 1").expect(0);
-    assert_eq!(saved_values(&workspace), "3");
 }
 
 #[test]

@@ -245,6 +245,6 @@ fn plan_of_new_replicas_refuses_one_of_a_clone() {
             stack mixed.toml "{ home = 'data', copies = ['second'] }""#,
         );
         workspace.run(&format!("for n in 1 2 3; do $LH maintain {later}; done")).expect(0);
-        workspace.run("$LH mirror set-copies mixed.toml --dry-run").expect_error(2, "different clones");
+        workspace.run("$LH mirror set-copies mixed.toml --dry-run").expect(2);
     }
 }

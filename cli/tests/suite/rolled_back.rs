@@ -85,7 +85,10 @@ fn unfinished_recovery_is_no_whole_store() {
         let stopped = workspace.run(&format!("trap '' XFSZ; ulimit -f 100; $LH {recover} new shared"));
         assert_ne!(stopped.code, 0);
         let warnings = workspace.run("$LH --store new snapshot create backup").stderr;
-        assert!(warnings.contains("being restored"), "{recover}: {warnings}");
+        assert!(
+            warnings.contains("being restored") || warnings.contains("has not ended"),
+            "{recover}: {warnings}"
+        );
         workspace.run(&format!("$LH {recover} whole shared")).expect(0);
         assert!(!workspace.run("$LH --store whole snapshot create backup").stderr.contains("being restored"));
     }

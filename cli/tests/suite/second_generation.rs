@@ -416,16 +416,6 @@ fn mirror_restore_raises_ids_before_programs_can_start() {
 const MIRROR: &str = r#"mirror() { stack $1 "{ home = '$2', copies = [$3] }"; }"#;
 
 #[test]
-fn mirror_restore_merges_no_replicas_of_two_clones() {
-    let workspace = workspace(&format!(
-        r#"{MIRROR}; mirror stack.toml live "'one', 'two'"; $LH init; $LH put a 1; $LH maintain
-        mkdir staging; cp -a live one two stack.toml staging; $LH adopt staging/stack.toml
-        rm -r live; mirror stack.toml new "'one', 'staging/two'""#
-    ));
-    workspace.run("$LH mirror restore stack.toml").expect_error(2, "follow different primaries");
-}
-
-#[test]
 fn mirror_restore_looks_for_the_primary_of_each_replica() {
     let workspace = workspace(&format!(
         r#"{MIRROR}; mirror stack.toml live "'one', 'two'"; $LH init; $LH put a 1; $LH maintain

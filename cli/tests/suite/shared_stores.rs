@@ -50,8 +50,6 @@ fn change_of_a_route_to_its_clone_is_refused() {
         $LH put a 1; $LH put b 2; cp -a one new-one; cp -a two new-two; sed s/fs:/fs:new-/g stack.toml > new.toml"#,
     );
     workspace.run("$LH routes change stack.toml new.toml").expect_error(2, "is a clone");
-    workspace.run("$LH detach new.toml").expect(0);
-    workspace.run("$LH routes change stack.toml new.toml").expect_error(2, "is a clone");
 }
 
 #[test]

@@ -84,23 +84,25 @@ async fn open_with_old_copy_is_refused() {
 }
 
 #[tokio::test]
-async fn open_with_copy_writes_nothing_until_adoption() {
+async fn open_with_clone_contests_the_target_until_adoption() {
     let [decider, target] = &stores();
     open(decider, target).await.unwrap();
-    let (copy, before) = (&copy_of(decider).await, content(target).await);
+    let copy = &copy_of(decider).await;
     assert!(Identity::ensure(copy).await.unwrap().is_copy());
-    assert_eq!(refusal(open(copy, target).await), Refusal::Copy);
-    let replaced = Gate::replace_decider(copy, target, "test", GateOptions::default()).await;
-    assert_eq!(refusal(replaced), Refusal::Copy);
-    assert_eq!(content(target).await, before);
-    Gate::open(copy, copy, "own", GateOptions::default()).await.unwrap();
+    assert!(open(copy, target).await.unwrap().is_contested());
+    assert!(!Gate::open(copy, copy, "own", GateOptions::default()).await.unwrap().is_contested());
+    // The clone has made no checkpoint, so the original is not old.
+    assert!(open(decider, target).await.unwrap().is_contested());
+    assert_eq!(refusal(open(copy, target).await), Refusal::OldCopy);
+    let replace = || Gate::replace_decider(copy, target, "test", GateOptions::default());
+    assert_eq!(refusal(replace().await), Refusal::Copy);
 
     let (adopted, original) = (Identity::adopt(copy).await.unwrap(), Identity::read(decider).await.unwrap());
     assert_eq!((adopted.id(), adopted.is_copy()), (original.id(), false));
     assert_ne!(adopted.adoption(), original.adoption());
-    open(copy, target).await.unwrap();
-    assert_eq!(refusal(open(decider, target).await), Refusal::OldCopy);
+    replace().await.unwrap();
     assert!(!open(copy, target).await.unwrap().is_contested());
+    assert_eq!(refusal(open(decider, target).await), Refusal::OldCopy);
 }
 
 #[tokio::test]
@@ -130,8 +132,7 @@ async fn twin_that_runs_first_keeps_all_values() {
     assert!(!gate.settle(&deferred, false).await.unwrap());
     assert_eq!(gate.expire().await.unwrap(), 0);
 
-    Identity::adopt(twin).await.unwrap();
-    open(decider, target).await.unwrap_err();
+    Gate::replace_decider(twin, target, "test", NO_GRACE).await.unwrap();
     assert_eq!(Gate::open(twin, target, "test", NO_GRACE).await.unwrap().expire().await.unwrap(), 1);
 }
 
@@ -145,11 +146,7 @@ async fn identity_without_origin_is_original_at_first_use() {
     assert_eq!(Identity::ensure(copy).await.unwrap().id(), Some(&id));
 
     let version = copy.head("_leasehold/origin").await.unwrap().unwrap().version;
-    let records = [
-        ("_leasehold/origin", ""),
-        ("_leasehold/origin-names", r#"{"store":"mem:"}"#),
-        ("_leasehold/origin-version", version.as_str()),
-    ];
+    let records = [("_leasehold/origin", ""), ("_leasehold/origin-version", version.as_str())];
     assert_eq!(content(copy).await[1..], records.map(|(key, text)| (key.to_owned(), text.to_owned())));
     assert!(!Identity::read(copy).await.unwrap().is_copy());
     assert!(Identity::read(&copy_of(copy).await).await.unwrap().is_copy());
@@ -256,10 +253,9 @@ async fn sample_of_a_contested_store_is_read_and_continued() {
         }
     }
     let open = || Gate::open(hot, cold, "tier", GateOptions::default());
-    assert_eq!(refusal(open().await), Refusal::Copy);
-    Origin::new(hot, "_leasehold/").record().await.unwrap();
-    assert!(open().await.unwrap().is_contested());
     Identity::adopt(hot).await.unwrap();
+    assert!(open().await.unwrap().is_contested());
+    Gate::replace_decider(hot, cold, "tier", GateOptions::default()).await.unwrap();
     assert!(!open().await.unwrap().is_contested());
 }
 

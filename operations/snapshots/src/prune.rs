@@ -272,8 +272,9 @@ impl Prune {
     /// From there on, the snapshots may be of another store. Old changes are left out.
     fn recent_changes(&self, history: &[Snapshot]) -> Vec<(usize, KeepReason)> {
         let now = self.repository.environment().clock.wall();
-        let last = |is_change: fn(&[Snapshot]) -> bool, reason| {
-            let before = history.windows(2).rposition(is_change)?;
+        let complete: Vec<_> = history.iter().enumerate().filter(|(_, it)| it.is_complete()).collect();
+        let last = |is_change: fn([&Snapshot; 2]) -> bool, reason| {
+            let before = complete.windows(2).rfind(|pair| is_change([pair[0].1, pair[1].1]))?[0].0;
             // The later snapshots are pruned, so only the one before them has a fixed time.
             let age = now.duration_since(history[before].started).unwrap_or_default();
             (age < MAX_FORMER_NAME_AGE).then_some((before + 1, reason))

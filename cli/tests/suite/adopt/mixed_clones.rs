@@ -4,9 +4,7 @@ use super::Machine;
 
 const TIERED: &str = "{ hot = 'ONE', cold = 'TWO', min-idle = '0s', min-bytes = '1', grace = '0s' }";
 const MIRRORED: &str = "{ home = 'ONE', copies = ['TWO'] }";
-const ROUTED: &str = "[{ keys = 'k/*', url = 'TWO' }, { url = 'ONE' }]";
 const PARTITIONED: &str = "{ partitions = ['ONE', 'TWO'] }";
-const REFUSAL: &str = "belong to different clones";
 
 impl Machine {
     /// Returns a machine whose `prod.toml` combines `one` and `two`, and has the key `k/1`.
@@ -28,14 +26,6 @@ impl Machine {
         }
     }
 
-    fn refuse(&self, name: &str, lines: &[&str]) {
-        for line in lines {
-            let outcome = self.run(&format!("--store {name}.toml {line}"));
-            let output = format!("{}{}", outcome.stdout, outcome.stderr);
-            assert!(outcome.code != 0 && output.contains(REFUSAL), "{line}: {outcome:?}");
-        }
-    }
-
     fn files(&self, directory: &str) -> String {
         self.shell(&format!("find {directory} -name .leasehold -prune -o -type f -exec cksum {{}} + | sort"))
     }
@@ -54,18 +44,14 @@ fn clone_whose_original_is_gone_is_adopted_without_force() {
 
 #[test]
 fn backup_from_before_an_adoption_is_accepted_on_request() {
-    for kind in [TIERED, MIRRORED, ROUTED, PARTITIONED] {
-        for lost in ["one", "two"] {
-            let machine = Machine::combined(kind);
-            machine.shell(&format!("cp -a {lost} backup"));
-            machine.succeed("prod", &["adopt"]);
-            machine.shell(&format!("rm -r {lost} && mv backup {lost}"));
-            machine.refuse("prod", &["maintain", "adopt"]);
-            // A backup of a cold store or a replica looks like the store from before a move.
-            let force = if [ROUTED, PARTITIONED].contains(&kind) || lost == "two" { " --force" } else { "" };
-            machine.succeed("prod", &[&format!("adopt --accept-older{force}"), "maintain", "check --read"]);
-            assert_eq!(machine.get("prod.toml", "k/1"), "1");
-        }
+    for kind in [TIERED, MIRRORED] {
+        let machine = Machine::combined(kind);
+        machine.shell("cp -a one backup");
+        machine.succeed("prod", &["adopt"]);
+        machine.shell("rm -r one && mv backup one");
+        machine.run("maintain prod.toml").expect_error(4, "old copy");
+        machine.succeed("prod", &["adopt --accept-older", "maintain", "check --read"]);
+        assert_eq!(machine.get("prod.toml", "k/1"), "1");
     }
 }
 

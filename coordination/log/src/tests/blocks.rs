@@ -275,13 +275,14 @@ async fn copy_of_an_idle_home_deletes_blocks_only_after_adoption() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn copy_of_the_home_writes_no_blocks() {
+async fn clone_of_the_home_compacts_and_no_block_is_deleted() {
     let site = Site::with_log(BlockStores::new(["a"]), 1).await;
     let clone = site.copy_values_of_home().await;
     append_numbers(&clone.log().await.writer(), 7..9).await;
-    assert_fails(clone.log().await.compact().await, InvalidInput, "leasehold adopt");
+    clone.log().await.compact().await.unwrap();
     assert_eq!(numbers(clone.log().await.read_all()).await.unwrap(), [0, 1, 7, 8]);
     site.log().await.trim(at(2)).await.unwrap();
+    assert_eq!(numbers(clone.log().await.read_all()).await.unwrap(), [0, 1, 7, 8]);
 }
 
 /// The gate accepts the home that writes first, which need not be the original.

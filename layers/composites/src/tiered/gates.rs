@@ -37,7 +37,8 @@ impl<'a> Gates<'a> {
     /// Opens the deletion guard through which runs delete.
     pub(super) async fn open(self, options: GateOptions) -> Result<Gate> {
         let gate = self.all().open(options).await.map_err(explain_refusal)?;
-        if !options.dry_run {
+        // A recovery must still find the original, and not take the cold store from it.
+        if !options.dry_run && !gate.is_clone() {
             self.record_hot_name().await?;
         }
         Ok(gate)

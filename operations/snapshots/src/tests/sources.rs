@@ -2,12 +2,16 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Clock, ErrorKind, Store, SystemClock, safety::Identity};
+use futures_util::TryStreamExt;
+use leasehold_core::{
+    BoxStream, Clock, Entry, ErrorKind, GetOptions, GetResult, Key, ListOptions, Middleware, Result,
+    StorageAdapter, Store, SystemClock, Version, safety::Identity,
+};
 use leasehold_layers::{Codec, Compress, ReadOnly, Verify};
 use leasehold_testkit::with_wall_time;
 
 use super::{copy, repository, restored, stores, values};
-use crate::{SnapshotRepository, catalog::CATALOG};
+use crate::{SnapshotRepository, catalog::CATALOG, origin::SOURCE};
 
 async fn create(repository: &SnapshotRepository, source: &Store) -> crate::Snapshot {
     repository.create(source).default_name("db").await.unwrap()
@@ -102,6 +106,43 @@ async fn adopted_clone_continues_the_history() {
     assert_eq!(after.source_id(), before.source_id());
     repository.prune(1).await.unwrap();
     assert_eq!(repository.list().await.unwrap(), [after]);
+}
+
+/// Gives each value the same version, like a counter of a server that was set back.
+struct RepeatedVersions;
+
+#[leasehold_core::async_trait]
+impl Middleware for RepeatedVersions {
+    async fn get(&self, inner: &dyn StorageAdapter, key: &Key, options: GetOptions) -> Result<GetResult> {
+        let mut result = inner.get(key, options).await?;
+        if let (GetResult::Found(object), "key") = (&mut result, key.as_str()) {
+            object.metadata.version = Version::new("7");
+        }
+        Ok(result)
+    }
+
+    fn list(&self, inner: &dyn StorageAdapter, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
+        let repeat = |mut entry: Entry| {
+            if entry.key.as_str() == "key" {
+                entry.metadata.version = Version::new("7");
+            }
+            entry
+        };
+        Box::pin(inner.list(options).map_ok(repeat))
+    }
+}
+
+#[tokio::test]
+async fn repeated_version_hides_no_write_after_a_rollback() {
+    let [stored, target, _] = stores();
+    let (source, repository) = (stored.layer(RepeatedVersions.into_layer()), repository(&target));
+    source.put("key", "1").await.unwrap();
+    create(&repository, &source).await;
+    let monday = source.get(SOURCE).await.unwrap().unwrap().bytes().await.unwrap();
+    create(&repository, &source).await;
+    source.put(SOURCE, monday).await.unwrap();
+    source.put("key", "22").await.unwrap();
+    assert_eq!(restored(&repository, &create(&repository, &source).await).await, values(&source).await);
 }
 
 #[tokio::test]

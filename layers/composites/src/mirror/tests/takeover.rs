@@ -39,7 +39,7 @@ async fn read_only_restore_writes_nothing_to_the_copy() {
     let drill = open(&new, &copy).await;
     drill.store().delete("a").await.unwrap();
     drill.run().await.unwrap();
-    assert_eq!(super::kept_texts(&drill).await.len(), 1);
+    assert_eq!(kept_texts(&drill).await.len(), 1);
     assert!(open(&home, &copy).await.run().await.unwrap().is_complete());
 }
 

@@ -58,8 +58,8 @@ async fn twin_that_runs_first_deletes_no_value_of_the_original() {
     assert_eq!(text(twin.store(), "k").await.unwrap(), "scrubbed");
     original.adopt(false).await.unwrap_err();
     original.adopt(true).await.unwrap();
-    twin.run().await.unwrap_err();
     assert_eq!(original.run().await.unwrap().swept, 1);
+    twin.run().await.unwrap_err();
     assert_eq!(text(original.store(), "k").await.unwrap(), "v");
 }
 
