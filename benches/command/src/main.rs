@@ -1,12 +1,13 @@
-//! Compares the installed command `leasehold` with `etcdctl lock` and with MinIO.
+//! Compares the installed command `leasehold` with `etcdctl lock`, MinIO, rclone and restic.
 //!
 //! ```console
-//! cargo run --manifest-path benches/command/Cargo.toml [lock|waiters|bucket|idle|s3]
+//! cargo run --manifest-path benches/command/Cargo.toml [lock|waiters|bucket|idle|s3|transfers|restore]
 //! ```
 //!
 //! The variable `LEASEHOLD` selects the program, by default the one in `PATH`. The part `lock`
-//! needs `etcd`, `etcdctl` and `flock` in `PATH`, and `s3` needs `minio`. `DISK_DIR` selects the
-//! directory in which all store their data, by default the current directory.
+//! needs `etcd`, `etcdctl` and `flock` in `PATH`, `s3` needs `minio`, `transfers` also `rclone`, and
+//! `restore` needs `restic`. `DISK_DIR` selects the directory in which all store their data, by
+//! default the current directory.
 
 #![expect(clippy::unwrap_used, reason = "a benchmark fails by panicking")]
 #![expect(clippy::disallowed_methods, reason = "a benchmark measures real time")]
@@ -18,6 +19,7 @@ mod programs;
 mod proxy;
 mod s3;
 mod s3_client;
+mod transfers;
 mod waiters;
 
 use leasehold_bench_comparison::{directory_from_env, is_selected, print_summary};
@@ -42,6 +44,12 @@ fn main() {
     }
     if is_selected("s3") {
         all_goals_met &= s3::compare(directory);
+    }
+    if is_selected("transfers") {
+        all_goals_met &= transfers::compare_with_rclone(directory);
+    }
+    if is_selected("restore") {
+        all_goals_met &= transfers::compare_with_restic(directory);
     }
     print_summary(all_goals_met);
 }

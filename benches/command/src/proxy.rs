@@ -5,13 +5,16 @@ use std::{
     net::{Shutdown, TcpListener, TcpStream},
     sync::{Arc, Mutex},
     thread,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use crate::s3_client::BUCKET;
 
 /// The time by which each request is delayed.
 pub(crate) const DELAY: Duration = Duration::from_millis(20);
+
+/// The time by which a limited connection may catch up.
+const MAX_BURST: Duration = Duration::from_millis(5);
 
 /// The requests that a proxy has received.
 #[derive(Clone, Copy, Debug, Default)]
@@ -52,13 +55,18 @@ pub(crate) struct Proxy {
 impl Proxy {
     /// Starts a proxy for the server at the address `server`.
     pub(crate) fn start(server: &str) -> Self {
+        Self::start_with_rate(server, None)
+    }
+
+    /// Starts a proxy that limits each direction of a connection to `rate` bytes per second.
+    pub(crate) fn start_with_rate(server: &str, rate: Option<u64>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let proxy = Self { address: listener.local_addr().unwrap().to_string(), counts: Arc::default() };
         let (server, counts) = (server.to_owned(), proxy.counts.clone());
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
                 let (server, counts) = (TcpStream::connect(&server).unwrap(), counts.clone());
-                thread::spawn(move || forward(&client, &server, &counts));
+                thread::spawn(move || forward(&client, &server, &counts, rate));
             }
         });
         proxy
@@ -76,7 +84,7 @@ impl Proxy {
 }
 
 /// Forwards one HTTP/1.1 connection, on which requests and responses alternate.
-fn forward(client: &TcpStream, server: &TcpStream, counts: &Mutex<Counts>) {
+fn forward(client: &TcpStream, server: &TcpStream, counts: &Mutex<Counts>, rate: Option<u64>) {
     // The place in its chain of the request that waits for a response.
     let in_flight = Mutex::new(None);
     let on_request = |bytes: &[u8]| {
@@ -97,20 +105,30 @@ fn forward(client: &TcpStream, server: &TcpStream, counts: &Mutex<Counts>) {
     };
     thread::scope(|scope| {
         scope.spawn(|| {
-            _ = copy(server, client, on_response);
+            _ = copy(server, client, rate, on_response);
             _ = client.shutdown(Shutdown::Both);
         });
-        _ = copy(client, server, on_request);
+        _ = copy(client, server, rate, on_request);
         _ = server.shutdown(Shutdown::Both);
     });
 }
 
 /// Copies all bytes, and calls `before` with each part.
-fn copy(mut from: &TcpStream, mut to: &TcpStream, before: impl Fn(&[u8])) -> io::Result<()> {
+fn copy(
+    mut from: &TcpStream,
+    mut to: &TcpStream,
+    rate: Option<u64>,
+    before: impl Fn(&[u8]),
+) -> io::Result<()> {
     to.set_nodelay(true)?;
-    let mut buffer = [0; 16 << 10];
+    let (mut buffer, mut due) = (vec![0; 256 << 10], Instant::now());
     while let size @ 1.. = from.read(&mut buffer)? {
         before(&buffer[..size]);
+        if let Some(rate) = rate {
+            // A sleep that has lasted too long shortens the next one.
+            due = due.max(Instant::now() - MAX_BURST) + Duration::from_secs_f64(size as f64 / rate as f64);
+            thread::sleep(due.saturating_duration_since(Instant::now()));
+        }
         to.write_all(&buffer[..size])?;
     }
     Ok(())

@@ -109,7 +109,7 @@ impl<'a> Comparison<'a> {
             let value = |metric| median(own.iter().map(|measurement| measurement.get(metric)));
             let (cpu_us, rate) = (value(Metric::CpuTime), value(Metric::Rate));
             let (cpu_ratio, rate_ratio) = (ratio(own, Metric::CpuTime), ratio(own, Metric::Rate));
-            println!("  {name:<34} {cpu_us:>11.2} {rate:>11.0} {cpu_ratio:>10.2} {rate_ratio:>10.2}");
+            println!("  {name:<34} {cpu_us:>11.2} {rate:>11.2} {cpu_ratio:>10.2} {rate_ratio:>10.2}");
         }
         let mut all_goals_met = true;
         for goal in &self.goals {

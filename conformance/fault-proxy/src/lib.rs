@@ -1,6 +1,7 @@
 //! An HTTP/1.1 proxy for tests that loses responses, delays requests and damages connections.
 //!
 //! For other protocols, [`TcpRelay`] loses and delays messages that it does not interpret.
+//! [`SlowLink`] limits their rate, and cuts connections in the middle of a body.
 //! [`ReservedPort`] is for servers that cannot select a free port themselves.
 //!
 //! A test starts it in its own process, in front of an S3 server:
@@ -68,6 +69,7 @@ mod relay_body;
 mod request_matcher;
 mod reserved_port;
 mod service;
+mod slow_link;
 mod state;
 mod tasks;
 mod tcp_relay;
@@ -83,4 +85,5 @@ pub use recorded_request::{REQUESTS_KEPT, RecordedRequest};
 pub use request_matcher::RequestMatcher;
 pub use reserved_port::ReservedPort;
 pub use service::Service;
+pub use slow_link::SlowLink;
 pub use tcp_relay::{Cut, TcpRelay};
