@@ -108,6 +108,7 @@ pub use leasehold_core::{
     Layer, Limits, List, ListItem, ListOptions, MAX_KEY_BYTES, Metadata, Middleware, Namespace, Object,
     OmittedNames, Operation, Outcome, Precondition, Prefix, ProcessStatus, Put, PutOptions, Random, Result,
     StorageAdapter, Store, SystemClock, SystemRandom, Transaction, Value, Version, WatchScope, async_trait,
+    trim_counter,
 };
 #[cfg(feature = "stack")]
 pub use stack::{CopiedStores, Level, MemberStore, OldKeyUse, OpenStack, RekeyReport, Stack};
@@ -129,7 +130,7 @@ pub use leasehold_core::{check_local_filesystem, is_memory_filesystem};
 
 // The crates of Leasehold share these.
 #[doc(hidden)]
-pub use leasehold_core::{forward_calls, safety, store_url, versioned};
+pub use leasehold_core::{forward_calls, safety, store_url, transfer, versioned};
 #[cfg(feature = "stack")]
 #[doc(hidden)]
 pub use stack::{Job, read_key_file};

@@ -112,6 +112,9 @@ pub(crate) use role::RoleChecks;
 /// | | `requester_pays=true` | Pays for requests to the bucket of another account. |
 /// | | `fips=BOOL`, `dual_stack=BOOL` | Selects the endpoint of AWS. Default: as for the AWS CLI. |
 /// | | `throttling_backoff=TIME` | Waits this long after the first refusal. Default: `200ms`. |
+/// | `s3:`, `r2:` | `part_bytes=SIZE` | Uploads large values in parts of this size. Default: `8MiB`. |
+/// | all buckets | `timeout=TIME` | Ends a request without progress. Default: `10s`; on Google and Azure `30s`. |
+/// | | `retry_time=TIME` | Retries a large transfer without progress for this time. Default: `1m`. |
 /// | `r2:` | `jurisdiction=eu`, `=us`, `=fedramp` | Selects the jurisdiction of the bucket. |
 /// | | `throttling_backoff=TIME` | Waits this long after the first refusal. Default: `1s`. |
 /// | | `endpoint=URL` | Uses a simulator. |

@@ -21,7 +21,7 @@ mod watch;
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use clap::Subcommand;
-use leasehold::{Metadata, Object, Store};
+use leasehold::{Metadata, Object, Store, trim_counter};
 use serde_json::{Value, json};
 
 use crate::{
@@ -102,7 +102,7 @@ fn metadata_json(key: &str, metadata: &Metadata) -> Value {
 /// Returns the metadata and the value.
 async fn object_json(key: &str, object: Object) -> Result<Value, CliError> {
     let json = metadata_json(key, &object.metadata);
-    Ok(with_value(json, &object.bytes().await?))
+    Ok(with_value(json, &trim_counter(object.bytes().await?)))
 }
 
 /// Adds a value to `json`: as text if it is UTF-8, and otherwise in Base64.

@@ -1,8 +1,9 @@
 //! Reads a value that the command line names: text, a file, or stdin.
 
 use std::{
-    io::{self, IsTerminal},
-    path::PathBuf,
+    fs,
+    io::{self, IsTerminal, Read},
+    path::{Path, PathBuf},
     pin::Pin,
 };
 
@@ -16,6 +17,9 @@ use tokio::{
 use crate::{exit::CliError, progress::Progress};
 
 const CHUNK_BYTES: usize = 64 << 10;
+
+/// The size of a read from a regular file. Each read passes to another thread and back.
+const FILE_CHUNK_BYTES: usize = 1 << 20;
 
 /// The source of a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,16 +55,17 @@ impl Input {
             }
             Self::File(path) => {
                 let name = path.display().to_string();
-                let cannot_read =
-                    |error: io::Error| CliError::usage(format!("{name:?} cannot be read: {error}"));
-                let file = File::open(&path).await.map_err(cannot_read)?;
-                let metadata = file.metadata().await.map_err(cannot_read)?;
-                if metadata.is_dir() {
-                    return Err(CliError::usage(format!("{name:?} is a directory; use the path of a file")));
+                let opened = tokio::task::spawn_blocking(move || open(&path)).await;
+                match opened.map_err(io::Error::other).and_then(|opened| opened) {
+                    Ok(Opened::Content(content)) => Ok(content.into()),
+                    Ok(Opened::Stream(file, size)) => {
+                        Ok(stream_body(File::from_std(file), size, name, Some(Progress::new(size))))
+                    }
+                    Err(error) if error.kind() == io::ErrorKind::IsADirectory => {
+                        Err(CliError::usage(format!("{name:?} is a directory; use the path of a file")))
+                    }
+                    Err(error) => Err(CliError::usage(format!("{name:?} cannot be read: {error}"))),
                 }
-                // Pipes and files in /proc report a size of 0 even if they have content.
-                let size = Some(metadata.len()).filter(|size| metadata.is_file() && *size > 0);
-                Ok(stream_body(file, size, name, Some(Progress::new(size))))
             }
         }
     }
@@ -71,6 +76,26 @@ impl Input {
     }
 }
 
+enum Opened {
+    Content(Vec<u8>),
+    Stream(fs::File, Option<u64>),
+}
+
+/// Opens a file, and reads it if it is small. Files in `/proc` and `/sys` report a wrong size.
+fn open(path: &Path) -> io::Result<Opened> {
+    let mut file = fs::File::open(path)?;
+    let metadata = file.metadata()?;
+    match metadata.len() {
+        _ if metadata.is_dir() => Err(io::ErrorKind::IsADirectory.into()),
+        size if size == 0 || !metadata.is_file() => Ok(Opened::Stream(file, None)),
+        size if size > CHUNK_BYTES as u64 => Ok(Opened::Stream(file, Some(size))),
+        _ => {
+            let mut content = Vec::new();
+            file.read_to_end(&mut content).map(|_| Opened::Content(content))
+        }
+    }
+}
+
 fn stream_body(
     source: impl AsyncRead + Send + 'static,
     size: Option<u64>,
@@ -78,9 +103,10 @@ fn stream_body(
     progress: Option<Progress>,
 ) -> Body {
     let source: Pin<Box<dyn AsyncRead + Send>> = Box::pin(source);
-    let chunks = stream::unfold(Some((source, name, progress)), |state| async {
+    let chunk_bytes = size.map_or(CHUNK_BYTES, |size| size.min(FILE_CHUNK_BYTES as u64) as usize);
+    let chunks = stream::unfold(Some((source, name, progress)), move |state| async move {
         let (mut source, name, mut progress) = state?;
-        let mut chunk = Vec::with_capacity(CHUNK_BYTES);
+        let mut chunk = Vec::with_capacity(chunk_bytes);
         match source.read_buf(&mut chunk).await {
             Ok(0) => None,
             Ok(bytes) => {
@@ -109,6 +135,13 @@ mod tests {
         assert_eq!(Input::from("-"), Input::Stdin);
         assert_eq!(Input::from("@a/b"), Input::File("a/b".into()));
         assert_eq!(Input::from("@@home"), Input::Text("@home".into()));
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn file_with_a_wrong_size_is_read() {
+        let path = Path::new("/sys/class/net/lo/mtu");
+        assert_eq!(Input::File(path.into()).bytes().await.unwrap(), fs::read(path).unwrap());
     }
 
     #[tokio::test]

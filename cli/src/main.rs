@@ -190,6 +190,13 @@ impl Command {
         matches!(self, Self::Stack(_)) || matches!(self, Self::Partitions(arguments) if arguments.is_plan())
     }
 
+    /// Returns `true` if the command can write large values, and does not receive signals itself.
+    fn uploads(&self) -> bool {
+        use Command::{Data, Detach, Geo, Migrate, Mirror, Partitions, Rekey, Routes, Tier, Upgrade};
+        matches!(self, Data(data::DataCommand::Put(_)) | Detach(_) | Geo(_) | Migrate(_) | Mirror(_))
+            || matches!(self, Partitions(_) | Rekey(_) | Routes(_) | Tier(_) | Upgrade(_))
+    }
+
     /// Returns the settings of the log if the command is a server.
     fn log_settings(&self) -> Option<LogSettings> {
         match self {
@@ -242,7 +249,12 @@ fn main() -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return exit_code(Err(CliError::system("cannot start the runtime", error))),
     };
-    let result = runtime.block_on(signals::run_command(opened_stores::flush_after(Box::pin(run(cli)))));
+    let result = runtime.block_on(async {
+        let uploads = !cli.is_dry_run && cli.command.uploads();
+        let result = signals::run_command(uploads, opened_stores::flush_after(Box::pin(run(cli)))).await;
+        opened_stores::finish_aborts().await;
+        result
+    });
     // A blocked read of stdin would otherwise keep the process alive.
     runtime.shutdown_timeout(Duration::from_millis(100));
     // A thread of the runtime may still have a handle of a store.

@@ -68,21 +68,27 @@ s3://BUCKET/PREFIX: a bucket on Amazon S3 or a compatible server
   dual_stack=BOOL            use the endpoint for IPv4 and IPv6
                              [default: AWS_USE_DUALSTACK_ENDPOINT]
   throttling_backoff=TIME    the first delay after a refusal [default: 200ms]
+  timeout=TIME               end a request without progress [default: 10s]
+  retry_time=TIME            retry a large transfer without progress [default: 1m]
+  part_bytes=SIZE            the size of a part of an upload [default: 8MiB]
 
 r2://ACCOUNT/BUCKET/PREFIX: a bucket on Cloudflare R2
   jurisdiction=eu|us|fedramp the jurisdiction of the bucket
   endpoint=URL               use a simulator
   edge=URL                   read through the Worker at this URL
   throttling_backoff=TIME    the first delay after a refusal [default: 1s]
+  timeout, retry_time and part_bytes as for S3
 
 gs://BUCKET/PREFIX: a bucket on Google Cloud Storage (build with the feature gcs)
   endpoint=URL               use an emulator
   anonymous=true             send no credentials
+  timeout and retry_time as for S3 [default: 30s and 1m]
 
 az://CONTAINER/PREFIX: a container on Azure Blob Storage (build with the feature azure)
   account=NAME               the account [default: AZURE_STORAGE_ACCOUNT_NAME]
   endpoint=URL               use an emulator
   anonymous=true             send no credentials
+  timeout and retry_time as for S3 [default: 30s and 1m]
 
 mem: a store in memory, which disappears with the process
 

@@ -49,6 +49,13 @@ pub(crate) async fn flush_after(command: impl Future<Output = Result<u8, CliErro
     }
 }
 
+/// Waits until the uploads that the command has dropped are aborted. Their parts would be billed.
+pub(crate) async fn finish_aborts() {
+    // The tasks that the command has cancelled drop their uploads when the runtime polls them.
+    tokio::task::yield_now().await;
+    let _ = time::timeout(FLUSH_TIMEOUT, leasehold::transfer::aborts_sent()).await;
+}
+
 async fn flush(store: &Store) -> Result<(), Error> {
     let result = time::timeout(FLUSH_TIMEOUT, store.flush()).await.unwrap_or_else(|_| {
         let message = "the last writes may not be stored; read them before you write again";

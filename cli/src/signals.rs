@@ -39,11 +39,13 @@ static RECEIVES_SIGNALS: AtomicBool = AtomicBool::new(false);
 /// Runs a command to its end.
 ///
 /// A signal ends any process that does not receive it, except the first one of a container. This
-/// function makes it end there, too.
+/// function makes it end there, too. If the command `uploads`, a signal drops it, so that its
+/// uploads are aborted.
 pub(crate) async fn run_command<T>(
+    uploads: bool,
     command: impl Future<Output = Result<T, CliError>>,
 ) -> Result<T, CliError> {
-    if !getpid().is_init() {
+    if !uploads && !getpid().is_init() {
         return command.await;
     }
     let mut signals = Signals::start()?;

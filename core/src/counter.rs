@@ -47,6 +47,19 @@ pub fn encode_unique_counter(sum: i64, nonce: u64) -> String {
     text
 }
 
+/// Returns the number alone if `value` is a counter that [`encode_unique_counter`] has formatted.
+/// Returns any other value unchanged.
+///
+/// Such a counter is an integer and exactly 44 spaces and tabs, of which at least one is a tab.
+pub fn trim_counter(value: Bytes) -> Bytes {
+    let (number, nonce) = value.split_at(value.len().saturating_sub(NONCE_BITS));
+    let is_counter = value.len() <= MAX_COUNTER_BYTES
+        && nonce.contains(&b'\t')
+        && nonce.iter().all(|byte| matches!(byte, b' ' | b'\t'))
+        && apply_delta(Some(number), 0).is_ok_and(|sum| sum.to_string().as_bytes() == number);
+    if is_counter { value.slice(..number.len()) } else { value }
+}
+
 /// The number of white space characters that fit after the longest number.
 const NONCE_BITS: usize = MAX_COUNTER_BYTES - "-9223372036854775808".len();
 
@@ -142,6 +155,19 @@ mod tests {
             }
         }
         assert_ne!(encode_unique_counter(5, 1), encode_unique_counter(5, 2));
+    }
+
+    #[test]
+    fn trim_counter_changes_only_counters() {
+        for sum in [0, -7, i64::MIN] {
+            assert_eq!(trim_counter(encode_unique_counter(sum, 6).into()), sum.to_string());
+        }
+        let nonce = &encode_unique_counter(0, 6)[1..];
+        for value in
+            ["".into(), "1\t".into(), format!("{:<45}", 1), format!("01{nonce}"), format!("1 {nonce}")]
+        {
+            assert_eq!(trim_counter(value.clone().into()), value);
+        }
     }
 
     #[test]

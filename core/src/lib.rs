@@ -66,6 +66,8 @@ mod store;
 pub mod store_url;
 mod transaction;
 #[doc(hidden)]
+pub mod transfer;
+#[doc(hidden)]
 pub mod versioned;
 mod watch;
 mod watch_registry;
@@ -79,7 +81,7 @@ pub use batch_by_key::batch_by_key;
 pub use body::{Body, IntoBody, check_received, check_size};
 pub use capability::{Capabilities, Capability};
 pub use clock::{Clock, Environment, Random, SystemClock, SystemRandom};
-pub use counter::{MAX_COUNTER_BYTES, apply_delta, encode_unique_counter, increment_with_cas};
+pub use counter::{MAX_COUNTER_BYTES, apply_delta, encode_unique_counter, increment_with_cas, trim_counter};
 pub use error::{Error, ErrorKind, Result};
 #[cfg(unix)]
 pub use filesystem::{check_local_filesystem, is_memory_filesystem};

@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned};
 
-use crate::{Attributes, Body, Error, ErrorKind, Json, Key, Result, inline_str::InlineStr};
+use crate::{Attributes, Body, Error, ErrorKind, Json, Key, Result, inline_str::InlineStr, trim_counter};
 
 /// The version of a stored value. Each write gives the value a new version.
 ///
@@ -158,13 +158,13 @@ impl Object {
         self.body.receive(Body::MAX_COLLECT_BYTES).await
     }
 
-    /// Reads the whole body as UTF-8 text.
+    /// Reads the whole body as UTF-8 text. A counter is [only its number](trim_counter).
     ///
     /// # Errors
     /// Returns [`Corrupt`](ErrorKind::Corrupt) if the body is not UTF-8, and otherwise the errors
     /// of [`bytes`](Object::bytes).
     pub async fn text(self) -> Result<String> {
-        String::from_utf8(self.bytes().await?.into()).map_err(|source| {
+        String::from_utf8(trim_counter(self.bytes().await?).into()).map_err(|source| {
             Error::new(ErrorKind::Corrupt, "the value is not UTF-8 text").with_source(source)
         })
     }

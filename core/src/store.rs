@@ -240,7 +240,8 @@ impl Store {
     ///
     /// No addition is lost, however many clients count at the same time. The counter is stored as a
     /// decimal integer in text, which is also valid JSON. Some stores, such as S3, add white space
-    /// after the number. Trim it before you parse the value yourself.
+    /// after the number. [`Object::text`](crate::Object::text), compare-and-swap, updates and
+    /// transactions omit it, but the size and the body of the value include it.
     ///
     /// # Errors
     /// - [`InvalidInput`](crate::ErrorKind::InvalidInput) if the value is not an integer, or if the

@@ -170,5 +170,5 @@ async fn receive(object: Result<Option<Object>>) -> Result<Option<ReadValue>> {
     if metadata.size > MAX_BYTES as u64 {
         return Err(too_large());
     }
-    Ok(Some(ReadValue { metadata, bytes: body.receive(MAX_BYTES as u64).await? }))
+    Ok(Some(ReadValue { metadata, bytes: crate::trim_counter(body.receive(MAX_BYTES as u64).await?) }))
 }

@@ -31,12 +31,16 @@ fn bucket_path<'a>(url: StoreUrl<'a>, variables: &str) -> Result<&'a str> {
     Ok(url.address())
 }
 
+/// Returns a parameter as a duration, or `None` if the URL does not have it.
+fn duration(parameters: &mut Parameters, name: &str) -> Result<Option<std::time::Duration>> {
+    let duration = parameters.text(name).map(|text| humantime::parse_duration(&text)).transpose();
+    duration.map_err(|_| Error::invalid_input(format!("{name} must be a duration, such as 200ms")))
+}
+
 #[cfg(any(feature = "s3", feature = "r2"))]
-fn throttling_backoff(parameters: &mut Parameters) -> Result<Option<std::time::Duration>> {
-    let delay = parameters.text("throttling_backoff").map(|text| humantime::parse_duration(&text));
-    delay
-        .transpose()
-        .map_err(|_| Error::invalid_input("throttling_backoff must be a duration, such as 200ms"))
+fn part_bytes(parameters: &mut Parameters) -> Result<Option<u64>> {
+    let size = parameters.text("part_bytes").map(|text| text.parse().map(|bytesize::ByteSize(bytes)| bytes));
+    size.transpose().map_err(|_| Error::invalid_input("part_bytes must be a size, such as 64MiB"))
 }
 
 #[cfg(feature = "s3")]
@@ -58,6 +62,9 @@ pub(super) async fn s3(url: StoreUrl<'_>, if_missing: super::IfMissing) -> Resul
         "storage_class",
         "requester_pays",
         "throttling_backoff",
+        "timeout",
+        "retry_time",
+        "part_bytes",
         CREATE,
     ];
     let path = bucket_path(url, S3_CREDENTIALS)?;
@@ -106,7 +113,16 @@ pub(super) async fn s3(url: StoreUrl<'_>, if_missing: super::IfMissing) -> Resul
     if let Some(pays) = parameters.flag("requester_pays")? {
         builder = builder.requester_pays(pays);
     }
-    if let Some(delay) = throttling_backoff(&mut parameters)? {
+    if let Some(timeout) = duration(&mut parameters, "timeout")? {
+        builder = builder.timeout(timeout);
+    }
+    if let Some(time) = duration(&mut parameters, "retry_time")? {
+        builder = builder.retry_time(time);
+    }
+    if let Some(bytes) = part_bytes(&mut parameters)? {
+        builder = builder.part_bytes(bytes);
+    }
+    if let Some(delay) = duration(&mut parameters, "throttling_backoff")? {
         builder = builder.throttling_backoff(delay);
     }
     let is_requested = parameters.flag(CREATE)? == Some(true) && if_missing != IfMissing::Fail;
@@ -127,7 +143,7 @@ pub(super) async fn r2(url: StoreUrl<'_>) -> Result<Store> {
     }
     let mut parameters = Parameters::parse(
         "a bucket on R2",
-        &["jurisdiction", "endpoint", "edge", "throttling_backoff"],
+        &["jurisdiction", "endpoint", "edge", "throttling_backoff", "timeout", "retry_time", "part_bytes"],
         url,
     )?;
     let jurisdiction = match parameters.text("jurisdiction").as_deref() {
@@ -141,7 +157,16 @@ pub(super) async fn r2(url: StoreUrl<'_>) -> Result<Store> {
     if let Some(endpoint) = parameters.text("endpoint") {
         builder = builder.endpoint(endpoint);
     }
-    if let Some(delay) = throttling_backoff(&mut parameters)? {
+    if let Some(timeout) = duration(&mut parameters, "timeout")? {
+        builder = builder.timeout(timeout);
+    }
+    if let Some(time) = duration(&mut parameters, "retry_time")? {
+        builder = builder.retry_time(time);
+    }
+    if let Some(bytes) = part_bytes(&mut parameters)? {
+        builder = builder.part_bytes(bytes);
+    }
+    if let Some(delay) = duration(&mut parameters, "throttling_backoff")? {
         builder = builder.throttling_backoff(delay);
     }
     if let Some(edge) = parameters.text("edge") {
@@ -161,14 +186,23 @@ pub(super) async fn gs(url: StoreUrl<'_>) -> Result<Store> {
     if bucket.is_empty() {
         return Err(Error::invalid_input("the URL needs the name of a bucket: \"gs://photos\""));
     }
-    let mut parameters =
-        Parameters::parse("a bucket on Google Cloud Storage", &["endpoint", "anonymous"], url)?;
+    let mut parameters = Parameters::parse(
+        "a bucket on Google Cloud Storage",
+        &["endpoint", "anonymous", "timeout", "retry_time"],
+        url,
+    )?;
     let mut builder = leasehold_object_store::Google::bucket(bucket);
     if let Some(endpoint) = parameters.text("endpoint") {
         builder = builder.endpoint(endpoint);
     }
     if parameters.flag("anonymous")? == Some(true) {
         builder = builder.anonymous();
+    }
+    if let Some(timeout) = duration(&mut parameters, "timeout")? {
+        builder = builder.timeout(timeout);
+    }
+    if let Some(time) = duration(&mut parameters, "retry_time")? {
+        builder = builder.retry_time(time);
     }
     with_prefix(builder.await?, prefix)
 }
@@ -180,8 +214,11 @@ pub(super) async fn az(url: StoreUrl<'_>) -> Result<Store> {
     if container.is_empty() {
         return Err(Error::invalid_input("the URL needs the name of a container: \"az://photos\""));
     }
-    let mut parameters =
-        Parameters::parse("a container on Azure", &["account", "endpoint", "anonymous"], url)?;
+    let mut parameters = Parameters::parse(
+        "a container on Azure",
+        &["account", "endpoint", "anonymous", "timeout", "retry_time"],
+        url,
+    )?;
     let mut builder = leasehold_object_store::Azure::container(container);
     if let Some(account) = parameters.text("account") {
         builder = builder.account(account);
@@ -191,6 +228,12 @@ pub(super) async fn az(url: StoreUrl<'_>) -> Result<Store> {
     }
     if parameters.flag("anonymous")? == Some(true) {
         builder = builder.anonymous();
+    }
+    if let Some(timeout) = duration(&mut parameters, "timeout")? {
+        builder = builder.timeout(timeout);
+    }
+    if let Some(time) = duration(&mut parameters, "retry_time")? {
+        builder = builder.retry_time(time);
     }
     with_prefix(builder.await?, prefix)
 }

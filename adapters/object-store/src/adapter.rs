@@ -22,7 +22,7 @@ use object_store::ObjectStore;
 
 #[cfg(any(feature = "azure", feature = "gcp"))]
 pub(crate) use self::paged_list::PagedLists;
-use self::profiled_store::{MAX_VALUE_BYTES, PART_BYTES, ProfiledStore};
+use self::profiled_store::{PART_BYTES, ProfiledStore};
 use crate::StoreProfile;
 
 /// A [`StorageAdapter`] that stores values in any [`ObjectStore`](object_store::ObjectStore).
@@ -65,7 +65,8 @@ use crate::StoreProfile;
 ///   default. Such a value is collected in memory and sent in one request.
 /// - Attributes, if the profile does not claim [`attributes`](StoreProfile::attributes).
 ///
-/// A value can have at most 10,000 parts of 8 MiB, which is about 78 GiB.
+/// A value can have at most 10,000 parts of 8 MiB, which is about 78 GiB. On Google and Azure, the
+/// parts double after each 1,000, which allows 1.4 TiB.
 ///
 /// # Lost responses
 ///
@@ -108,7 +109,8 @@ use crate::StoreProfile;
 /// | batch | one `delete_stream` for all unconditional deletes, and those of all other operations |
 ///
 /// On Google Cloud Storage a get with `if_none_match` needs one more request. A multipart upload
-/// sends four parts at a time and needs about 48 MiB of memory.
+/// has up to seven parts in memory. On Google and Azure, a get of more than 17 MiB needs one request
+/// for each 4 MiB.
 #[derive(Clone)]
 pub struct ObjectStoreAdapter {
     store: Arc<ProfiledStore>,
@@ -122,11 +124,12 @@ impl ObjectStoreAdapter {
 
     /// Sets the size of the largest accepted value in bytes.
     ///
-    /// The default, and the maximum, is 10,000 parts of 8 MiB. A put of a larger value fails with
+    /// The default, and the maximum, is what [10,000 parts](Self#limits) hold. A put of a larger value fails with
     /// [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput).
     #[must_use]
     pub fn max_value_bytes(mut self, bytes: u64) -> Self {
-        Arc::make_mut(&mut self.store).limits.max_value_bytes = bytes.min(MAX_VALUE_BYTES);
+        let store = Arc::make_mut(&mut self.store);
+        store.limits.max_value_bytes = bytes.min(store.part_sizes.max_value_bytes());
         self
     }
 
@@ -158,6 +161,15 @@ impl ObjectStoreAdapter {
     pub fn with_environment(mut self, environment: Environment) -> Self {
         Arc::make_mut(&mut self.store).environment = environment;
         self
+    }
+
+    /// Makes transfers use `link`, and parts that grow.
+    #[cfg(any(feature = "azure", feature = "gcp"))]
+    pub(crate) fn large_transfers(mut self, link: Arc<leasehold_core::transfer::Link>) -> Self {
+        let store = Arc::make_mut(&mut self.store);
+        (store.link, store.part_sizes) =
+            (link, leasehold_core::transfer::PartSizes::growing(PART_BYTES as u64));
+        self.max_value_bytes(u64::MAX)
     }
 
     /// Makes lists use the pages of the service instead of the streams of `object_store`.
@@ -201,7 +213,10 @@ impl StorageAdapter for ObjectStoreAdapter {
     }
 
     async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
-        self.store.get(key, options).await.map_err(self.annotate("get", key))
+        let result = self.store.get(key, options).await.map_err(self.annotate("get", key))?;
+        Ok(self.store.link.download(self, key, result, |adapter, key, options| async move {
+            adapter.store.get(&key, options).await
+        }))
     }
 
     async fn put(&self, key: &Key, body: Body, options: PutOptions) -> Result<Version> {

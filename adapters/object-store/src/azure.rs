@@ -124,10 +124,17 @@ impl Azure {
 
     /// Sets how long to wait for a response, and then for each chunk of its body.
     ///
-    /// The default is 30 seconds. The time includes sending the request, whose body can have
-    /// 64 MiB.
+    /// The default is 30 seconds. The progress of an upload is not visible, so uploads get this
+    /// time for each 2 MiB that they send together.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.options.timeout = timeout;
+        self
+    }
+
+    /// Sets how long a large upload or download is retried without progress. The default is one
+    /// minute.
+    pub fn retry_time(mut self, time: Duration) -> Self {
+        self.options.retry_time = time;
         self
     }
 
@@ -154,8 +161,8 @@ impl Azure {
                 "{shortened:?} is no container name; use 3 to 63 lower-case letters, digits and \"-\""
             )));
         }
-        let connector =
-            Connector { backoff: self.options.throttling_backoff, accepts_gzip: false, tokens: None };
+        let connector = self.options.connector(false);
+        let link = connector.link.clone();
         let builder = MicrosoftAzureBuilder::from_env()
             .with_container_name(self.container)
             .with_http_connector(connector.clone())
@@ -193,6 +200,7 @@ impl Azure {
         let store = Arc::new(builder.build().map_err(build_error)?);
         Ok(ObjectStoreAdapter::new(store.clone(), profile)
             .resolve_backoff(self.options.resolve_backoff())
+            .large_transfers(link)
             .paged_lists(PagedLists { store, is_azure: true }))
     }
 }

@@ -1,11 +1,11 @@
 //! The connection settings that `Google` and `Azure` have in common.
 
-use std::{io, ops::RangeInclusive, time::Duration};
+use std::{io, ops::RangeInclusive, sync::Arc, time::Duration};
 
-use leasehold_core::{Backoff, Error, Result, is_loopback};
+use leasehold_core::{Backoff, Environment, Error, Result, is_loopback, transfer::Link};
 use object_store::{ClientConfigKey, RetryConfig};
 
-use crate::error;
+use crate::{error, transport::Connector};
 
 /// The limit for a whole request, with its body. A large value may take long, so this is very high,
 /// and the read timeout detects a connection that is no longer used.
@@ -19,6 +19,7 @@ pub(crate) struct ConnectionOptions {
     pub(crate) timeout: Duration,
     pub(crate) connect_timeout: Duration,
     pub(crate) throttling_backoff: Duration,
+    pub(crate) retry_time: Duration,
 }
 
 impl ConnectionOptions {
@@ -29,6 +30,18 @@ impl ConnectionOptions {
             timeout: Duration::from_secs(30),
             connect_timeout: Duration::from_secs(5),
             throttling_backoff: Duration::from_millis(200),
+            retry_time: Link::DEFAULT_RETRY_TIME,
+        }
+    }
+
+    pub(crate) fn connector(&self, accepts_gzip: bool) -> Connector {
+        let link = Arc::new(Link::new(self.retry_time, Environment::default()).parallel());
+        Connector {
+            backoff: self.throttling_backoff,
+            timeout: self.timeout,
+            link,
+            accepts_gzip,
+            tokens: None,
         }
     }
 

@@ -20,7 +20,6 @@ use crate::{
     ObjectStoreAdapter, StoreProfile,
     adapter::PagedLists,
     connection_options::{self, ConnectionOptions},
-    transport::Connector,
 };
 
 /// A builder that opens a bucket on Google Cloud Storage.
@@ -101,10 +100,17 @@ impl Google {
 
     /// Sets how long to wait for a response, and then for each chunk of its body.
     ///
-    /// The default is 30 seconds. The time includes sending the request, whose body can have
-    /// 64 MiB.
+    /// The default is 30 seconds. The progress of an upload is not visible, so uploads get this
+    /// time for each 2 MiB that they send together.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.options.timeout = timeout;
+        self
+    }
+
+    /// Sets how long a large upload or download is retried without progress. The default is one
+    /// minute.
+    pub fn retry_time(mut self, time: Duration) -> Self {
+        self.options.retry_time = time;
         self
     }
 
@@ -129,8 +135,8 @@ impl Google {
                 "{shortened:?} is no bucket name; use 3 to 222 of a-z, 0-9, \"-\", \"_\" and \".\""
             )));
         }
-        let connector =
-            Connector { backoff: self.options.throttling_backoff, accepts_gzip: true, tokens: None };
+        let connector = self.options.connector(true);
+        let link = connector.link.clone();
         let (builder, key_file) = environment::from_env();
         let builder = builder
             .with_bucket_name(self.bucket)
@@ -157,6 +163,7 @@ impl Google {
         let store = Arc::new(builder.build().map_err(environment::build_error)?);
         Ok(ObjectStoreAdapter::new(store.clone(), StoreProfile::google().without_internal_retries())
             .resolve_backoff(self.options.resolve_backoff())
+            .large_transfers(link)
             .paged_lists(PagedLists { store, is_azure: false }))
     }
 }

@@ -2,10 +2,18 @@
 //!
 //! The retries of `object_store` are disabled, because they also resend writes that were applied.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    pin::pin,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use async_trait::async_trait;
-use leasehold_core::{Backoff, Environment};
+use leasehold_core::{
+    Backoff, Environment,
+    transfer::{Link, Outage},
+};
 use object_store::{
     ClientOptions,
     client::{
@@ -23,6 +31,12 @@ const MAX_ATTEMPTS: u32 = 5;
 /// for all other writers of its key.
 const MAX_RATE_LIMITED_ATTEMPTS: u32 = 61;
 
+/// The largest body of a request that has only one timeout, such as the renewal of a lease.
+const MAX_SMALL_BYTES: usize = 16 << 10;
+
+/// Only this part of a body counts as buffered, because the default timeout is longer than on S3.
+const TIMEOUT_DIVISOR: u64 = 4;
+
 /// The headers that make a write conditional.
 const CONDITIONS: [&str; 3] = ["if-match", "if-none-match", "x-goog-if-generation-match"];
 
@@ -37,6 +51,8 @@ pub(crate) trait TokenSource: fmt::Debug + Send + Sync {
 pub(crate) struct Connector {
     /// The first delay between two attempts.
     pub(crate) backoff: Duration,
+    pub(crate) timeout: Duration,
+    pub(crate) link: Arc<Link>,
     /// Google unpacks values with `Content-Encoding: gzip` unless the request accepts it.
     pub(crate) accepts_gzip: bool,
     pub(crate) tokens: Option<Arc<dyn TokenSource>>,
@@ -45,9 +61,11 @@ pub(crate) struct Connector {
 #[derive(Debug)]
 struct Transport {
     client: HttpClient,
+    /// A client without the read timeout, which would include the time to send the request.
+    upload_client: OnceLock<Option<HttpClient>>,
+    options: ClientOptions,
+    connector: Connector,
     backoff: Backoff,
-    accepts_gzip: bool,
-    tokens: Option<Arc<dyn TokenSource>>,
     environment: Environment,
 }
 
@@ -60,8 +78,9 @@ impl HttpConnector for Connector {
                 initial_backoff: self.backoff,
                 max_backoff: self.backoff.saturating_mul(5),
             },
-            accepts_gzip: self.accepts_gzip,
-            tokens: self.tokens.clone(),
+            upload_client: OnceLock::new(),
+            options: options.clone(),
+            connector: self.clone(),
             environment: Environment::default(),
         }))
     }
@@ -73,17 +92,21 @@ impl HttpService for Transport {
         let is_list = has_parameter(&request, &["list-type=2", "comp=list"]);
         // Requests for the access token of the machine use this client, too.
         let is_for_token = request.headers().contains_key("metadata-flavor");
-        if self.accepts_gzip && is_read(&request) && !is_list && !is_for_token {
+        if self.connector.accepts_gzip && is_read(&request) && !is_list && !is_for_token {
             let gzip = "gzip".try_into().expect("a word is valid in a header");
             request.headers_mut().insert("accept-encoding", gzip);
         }
         let (mut attempts, mut uncertain_completion) = (1, None);
+        let mut outage = is_upload(&request).then(Outage::default);
         loop {
             let result = match self.send(&mut request).await {
                 Ok(response) if is_list && response.status().is_success() => list_page::read(response).await,
                 result => result,
             };
-            if attempts >= max_attempts(&request, &result) {
+            let max_attempts = max_attempts(&request, &result);
+            let outlasts =
+                max_attempts > 1 && outage.as_mut().is_some_and(|it| self.connector.link.outlasts(it));
+            if attempts >= max_attempts && !outlasts {
                 // An earlier copy may have completed the upload, so a later error proves nothing.
                 let is_success = result.as_ref().is_ok_and(|response| response.status().is_success());
                 return uncertain_completion
@@ -104,18 +127,40 @@ impl Transport {
     /// Sends a request. If its access token is refused and has been replaced, sends it with the new
     /// one.
     async fn send(&self, request: &mut HttpRequest) -> Result<HttpResponse, HttpError> {
-        let response = self.client.execute(request.clone()).await?;
+        let response = self.execute(request.clone()).await?;
         if matches!(response.status().as_u16(), 401 | 403)
-            && let Some(tokens) = &self.tokens
+            && let Some(tokens) = &self.connector.tokens
             && let Some(header) = request.headers_mut().get_mut("authorization")
             && let Some(token) = tokens.token_after_refusal().await
             && let Ok(renewed) = format!("Bearer {token}").parse()
             && std::mem::replace(header, renewed) != *header
         {
             header.set_sensitive(true);
-            return self.client.execute(request.clone()).await;
+            return self.execute(request.clone()).await;
         }
         Ok(response)
+    }
+
+    /// Sends a request once. A large one has more time, because it shares the link with others.
+    async fn execute(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let size = request.body().content_length();
+        let connect =
+            || ReqwestConnector::default().connect(&self.options.clone().with_read_timeout_disabled()).ok();
+        let client = (size > MAX_SMALL_BYTES).then(|| self.upload_client.get_or_init(connect));
+        let Some(Some(client)) = client else { return self.client.execute(request).await };
+        let mut upload = self.connector.link.upload(size as u64 / TIMEOUT_DIVISOR);
+        let mut response = pin!(async {
+            let (head, body) = client.execute(request).await?.into_parts();
+            Ok(HttpResponse::from_parts(head, body.bytes().await?.into()))
+        });
+        let mut silent = 0;
+        while silent < upload.max_silent_timeouts() {
+            match tokio::time::timeout(self.connector.timeout, response.as_mut()).await {
+                Ok(response) => return response,
+                Err(_) => silent += 1,
+            }
+        }
+        Err(HttpError::new(HttpErrorKind::Timeout, std::io::Error::from(std::io::ErrorKind::TimedOut)))
     }
 }
 
@@ -132,6 +177,9 @@ fn max_attempts(request: &HttpRequest, result: &Result<HttpResponse, HttpError>)
         {
             MAX_ATTEMPTS
         }
+        Err(HttpErrorKind::Timeout | HttpErrorKind::Unknown) if is_idempotent && is_upload(request) => {
+            MAX_ATTEMPTS
+        }
         // An upload can be completed only once.
         Ok(500 | 502..=504) if is_completion(request) => MAX_ATTEMPTS,
         // The adapter retries a conditional write itself, because it reads the key in between.
@@ -139,6 +187,13 @@ fn max_attempts(request: &HttpRequest, result: &Result<HttpResponse, HttpError>)
         Ok(503) if is_busy && !is_conditional => MAX_RATE_LIMITED_ATTEMPTS,
         _ => 1,
     }
+}
+
+/// Returns whether the request belongs to a large upload, and so is retried during an outage.
+fn is_upload(request: &HttpRequest) -> bool {
+    let is_multipart =
+        has_parameter(request, &["uploads", "uploadId=", "comp=block"]) && request.method() != "DELETE";
+    is_multipart || request.body().content_length() > Link::MAX_SMALL_BYTES
 }
 
 fn is_read(request: &HttpRequest) -> bool {

@@ -131,10 +131,21 @@ impl R2Builder {
         self
     }
 
-    /// Sets how long to wait for the head of a response, and then for each 4 KiB of its body. The
-    /// default is 10 seconds.
+    /// Sets the time after which a request without progress fails. See [`S3Builder::timeout`].
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.s3 = self.s3.timeout(timeout);
+        self
+    }
+
+    /// Sets how long a large transfer is retried. See [`S3Builder::retry_time`].
+    pub fn retry_time(mut self, time: Duration) -> Self {
+        self.s3 = self.s3.retry_time(time);
+        self
+    }
+
+    /// Sets the size of a part of an upload in bytes. See [`S3Builder::part_bytes`].
+    pub fn part_bytes(mut self, bytes: u64) -> Self {
+        self.s3 = self.s3.part_bytes(bytes);
         self
     }
 

@@ -8,7 +8,7 @@ use std::{
 use leasehold_core::{
     BatchOptions, Body, BoxStream, Capabilities, ChangeStream, DeleteOptions, Entry, Error, GetOptions,
     GetResult, Key, ListOptions, Metadata, Operation, Outcome, ProcessRegistry, PutOptions, Result,
-    StorageAdapter, Version, WatchScope, async_trait,
+    StorageAdapter, Version, WatchScope, async_trait, transfer::Link,
 };
 use tokio::{sync::Semaphore, task::JoinSet};
 use tonic::Status;
@@ -41,6 +41,7 @@ pub(crate) struct Inner {
     /// The URL, without secrets.
     pub(crate) url: String,
     pub(crate) client: Client,
+    pub(crate) link: Arc<Link>,
     pub(crate) capabilities: Capabilities,
     /// One for each further watch.
     pub(crate) watches: Arc<Semaphore>,
@@ -67,9 +68,10 @@ impl StorageAdapter for Remote {
     }
 
     async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
-        let request = GetRequest::new(key, options);
-        let value = self.0.client.read(|calls| value::read(calls, request.clone())).await;
-        value.and_then(ReceivedValue::into_result).map_err(self.annotate("get", key))
+        let result = self.get_once(key, options).await?;
+        Ok(self.0.link.download(self, key, result, |store, key, options| async move {
+            store.get_once(&key, options).await
+        }))
     }
 
     async fn put(&self, key: &Key, body: Body, options: PutOptions) -> Result<Version> {
@@ -162,6 +164,13 @@ impl StorageAdapter for Remote {
 }
 
 impl Remote {
+    /// Reads a value whose body ends if the connection breaks.
+    async fn get_once(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
+        let request = GetRequest::new(key, options);
+        let value = self.0.client.read(|calls| value::read(calls, request.clone())).await;
+        value.and_then(ReceivedValue::into_result).map_err(self.annotate("get", key))
+    }
+
     /// Returns a function that adds the operation, the key and the store to an error.
     pub(crate) fn annotate(&self, operation: &'static str, key: &Key) -> impl Fn(Error) -> Error {
         move |error| error.with_context(operation, key).with_store(self)

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use leasehold_core::{BoxFuture, Environment, Error, Result, is_loopback};
+use leasehold_core::{BoxFuture, Environment, Error, Result, is_loopback, transfer::Link};
 use leasehold_grpc::{Calls, Certificates, RenewingChannel, connect_lazy};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -203,6 +203,7 @@ impl RemoteBuilder {
             })
             .collect();
         let router = Router::new(servers.len(), self.routing, self.zone);
+        let link = Arc::new(Link::new(self.retry_time, self.environment.clone()));
         let client = Client {
             servers,
             router: Mutex::new(router),
@@ -214,7 +215,7 @@ impl RemoteBuilder {
         };
         let capabilities = client.connect().await?;
         let watches = Arc::new(Semaphore::new(MAX_WATCHES));
-        Ok(Remote(Arc::new(Inner { url, client, capabilities, watches })))
+        Ok(Remote(Arc::new(Inner { url, client, link, capabilities, watches })))
     }
 }
 

@@ -43,7 +43,7 @@ impl StorageAdapter for S3 {
     }
 
     async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
-        read::get(&self.client, key, options).await.map_err(self.annotate("get", key))
+        self.get_value(key, options).await.map_err(self.annotate("get", key))
     }
 
     async fn put(&self, key: &Key, body: Body, options: PutOptions) -> Result<Version> {

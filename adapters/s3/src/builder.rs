@@ -4,7 +4,10 @@ use std::{fmt, future::IntoFuture, time::Duration};
 
 #[cfg(feature = "aws")]
 use aws_credential_types::provider::SharedCredentialsProvider;
-use leasehold_core::{BoxFuture, Environment, Result};
+use leasehold_core::{
+    BoxFuture, Environment, Result,
+    transfer::{Link, MAX_PARTS},
+};
 
 use crate::{endpoint::AddressingStyle, new_values::NewValues, retry::RetryConfig, store::S3};
 
@@ -65,6 +68,7 @@ pub struct S3Builder {
     pub(crate) timeout: Duration,
     pub(crate) connect_timeout: Duration,
     pub(crate) retry: RetryConfig,
+    pub(crate) retry_time: Duration,
     pub(crate) part_bytes: u64,
     pub(crate) max_value_bytes: u64,
     pub(crate) conditional_delete: Option<bool>,
@@ -122,8 +126,9 @@ impl S3 {
             timeout: Duration::from_secs(10),
             connect_timeout: Duration::from_secs(5),
             retry: RetryConfig::default(),
+            retry_time: Link::DEFAULT_RETRY_TIME,
             part_bytes: 8 << 20,
-            max_value_bytes: 5 << 40,
+            max_value_bytes: MAX_PARTS * (5 << 30),
             conditional_delete: None,
             conditional_multipart: None,
             create: false,
@@ -254,12 +259,21 @@ impl S3Builder {
         self
     }
 
-    /// Sets how long to wait for the head of a response, and then for each 4 KiB of its body. The
-    /// default is 10 seconds.
+    /// Sets the time after which a request without progress fails. The default is 10 seconds.
     ///
-    /// The maximum is one day. Uploads get one more second for each 256 KiB.
+    /// The maximum is one day. The progress of an upload is hidden by buffers. So uploads that run
+    /// at the same time get this time once for each of them.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout.min(MAX_TIMEOUT);
+        self
+    }
+
+    /// Sets how long a large upload or download is retried without progress. The default is one
+    /// minute.
+    ///
+    /// It has no effect if [`max_attempts`](Self::max_attempts) is 1.
+    pub fn retry_time(mut self, time: Duration) -> Self {
+        self.retry_time = time;
         self
     }
 
@@ -290,13 +304,17 @@ impl S3Builder {
 
     /// Sets the size of a part in bytes, from 5 MiB to 5 GiB. The default is 8 MiB.
     ///
-    /// Larger values are written as a multipart upload. An upload holds up to five parts in memory.
+    /// Larger values are written as a multipart upload. An upload holds up to seven parts in memory.
+    ///
+    /// For a stream of unknown size, the parts double after each 1,000, up to 32 times this size.
+    /// So the default is enough for 1.4 TiB. At least two such parts are in memory. On R2, all
+    /// parts must be equal, so a stream ends after 10,000 of them.
     pub fn part_bytes(mut self, bytes: u64) -> Self {
         self.part_bytes = bytes;
         self
     }
 
-    /// Sets the size of the largest accepted value in bytes. The default is 5 TiB.
+    /// Sets the size of the largest accepted value in bytes. The default is 48.8 TiB.
     ///
     /// A put of a larger value fails with
     /// [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput).

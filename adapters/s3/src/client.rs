@@ -4,7 +4,7 @@ use std::{sync::atomic::AtomicBool, time::Duration};
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, Uri, header};
-use leasehold_core::{Environment, Error, ErrorKind, Result};
+use leasehold_core::{Environment, Error, ErrorKind, Result, transfer::Outage};
 use serde::de::DeserializeOwned;
 
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
     endpoint::Endpoint,
     error_response::ErrorResponse,
     headers,
-    http::{HttpClient, Request, ResponseBody, body_error, timeout_error},
+    http::{HttpClient, Request, ResponseBody},
     request::{Content, S3Request, S3Response, SendError},
     response_ids,
     retry::RetryConfig,
@@ -28,9 +28,6 @@ const MAX_DOCUMENT_BYTES: usize = 8 << 20;
 /// A larger one is hashed on a blocking thread. Over TLS it is not hashed at all, because TLS
 /// already authenticates its records.
 const MAX_HASHED_INLINE: usize = 1 << 20;
-
-/// The lowest upload rate that does not time out, in bytes per second.
-const MIN_UPLOAD_RATE: u64 = 256 << 10;
 
 /// The values of `Content-Encoding` that R2 and Google decompress unless a request accepts them.
 const DECOMPRESSED_ENCODINGS: HeaderValue = HeaderValue::from_static("gzip, br");
@@ -50,7 +47,7 @@ pub(crate) struct S3Client {
     pub(crate) new_value_headers: HeaderMap,
     pub(crate) requester_pays: bool,
     pub(crate) retry: RetryConfig,
-    /// The time limit for the head of a response, and for each chunk of its body.
+    /// The time limit for a request that makes no progress.
     pub(crate) timeout: Duration,
     pub(crate) environment: Environment,
     /// Set when the bucket is known to exist.
@@ -91,10 +88,14 @@ impl S3Client {
         request: &S3Request<'_>,
         max_buffered_bytes: u64,
     ) -> Result<S3Response, SendError> {
-        let mut attempt = 0;
+        let (mut attempt, mut outage) = (0, Outage::default());
         loop {
             match self.send_and_buffer(request, max_buffered_bytes).await {
-                Err(error) if self.retry.allows_retry_after(attempt) && error.is_transient() => {
+                Err(error)
+                    if error.is_transient()
+                        && (request.is_transfer && self.http.link.outlasts(&mut outage)
+                            || self.retry.allows_retry_after(attempt)) =>
+                {
                     self.retry.wait(attempt, error.is_throttled(), &error, &self.environment).await;
                     attempt += 1;
                 }
@@ -130,11 +131,7 @@ impl S3Client {
         body: ResponseBody,
         timeout: Duration,
     ) -> Result<Bytes, SendError> {
-        match tokio::time::timeout(timeout, body.collect(MAX_DOCUMENT_BYTES)).await {
-            Ok(Ok(document)) => Ok(document),
-            Ok(Err(source)) => Err(SendError::NoResponse(body_error(source))),
-            Err(_) => Err(SendError::NoResponse(timeout_error(timeout))),
-        }
+        body.collect(MAX_DOCUMENT_BYTES, timeout).await.map_err(SendError::NoResponse)
     }
 
     /// Returns the error for the caller. It is not marked as indeterminate.
@@ -155,8 +152,7 @@ impl S3Client {
     ) -> Result<Response<ResponseBody>, SendError> {
         let http_request =
             self.http_request(request, payload_hash, credentials).map_err(SendError::NotSent)?;
-        let upload_time = Duration::from_secs(request.body.len() as u64 / MIN_UPLOAD_RATE);
-        let response = self.http.send(http_request, self.timeout + upload_time + request.extra_time).await?;
+        let response = self.http.send(http_request, self.timeout + request.extra_time).await?;
         response_ids::note(response.headers());
         // Some servers also send 304 if the precondition of a write fails. That is an error.
         let is_not_modified = response.status() == StatusCode::NOT_MODIFIED

@@ -1,6 +1,9 @@
 //! Interprets the error responses of a server.
 
-use std::{fmt, time::SystemTime};
+use std::{
+    fmt,
+    time::{Duration, SystemTime},
+};
 
 use http::{HeaderMap, StatusCode, header};
 use leasehold_core::{Capability, Error, ErrorKind};
@@ -25,6 +28,9 @@ pub(crate) struct ErrorResponse {
     /// The time on the server's clock.
     date: Option<SystemTime>,
 }
+
+/// The largest difference between two clocks at which S3 accepts a signature.
+const MAX_CLOCK_SKEW: Duration = Duration::from_secs(15 * 60);
 
 /// The class of an error response. It decides whether a request is sent again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -248,6 +254,14 @@ impl ErrorResponse {
                 ErrorKind::PermissionDenied,
                 "the proxy requires credentials; add them to HTTP_PROXY".to_owned(),
             ),
+            // The response to a HEAD has no code.
+            ("", 400 | 403)
+                if self
+                    .date
+                    .is_some_and(|date| date > now + MAX_CLOCK_SKEW || date + MAX_CLOCK_SKEW < now) =>
+            {
+                (ErrorKind::PermissionDenied, self.explain_clock_skew(now))
+            }
             (_, 401 | 403) => {
                 let message = format!("access to bucket {bucket:?} is denied; check credentials and policy");
                 (ErrorKind::PermissionDenied, message)

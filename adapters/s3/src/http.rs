@@ -5,16 +5,16 @@
 mod connection;
 mod network;
 mod pool;
+mod request_body;
 mod response;
 mod tls;
 
-use std::{error::Error as StdError, fmt, sync::Arc, time::Duration};
+use std::{error::Error as StdError, fmt, pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use http::{HeaderValue, Response, Uri, header};
-use http_body_util::Full;
 use hyper::body::Incoming;
-use leasehold_core::{Error, ErrorKind, Result};
+use leasehold_core::{Environment, Error, ErrorKind, Result, transfer::Link};
 use tokio::time;
 
 pub(crate) use network::{Network, is_link_local};
@@ -23,12 +23,19 @@ pub(crate) use response::ResponseBody;
 use connection::Connection;
 use network::Connector;
 use pool::Pool;
+use request_body::{FRAME_BYTES, RequestBody};
 
 /// A request. Its URI is only the path and the query, and its headers include `host`.
-pub(crate) type Request = http::Request<Full<Bytes>>;
+pub(crate) type Request = http::Request<RequestBody>;
 
 /// The largest response that [`Network::fetch`] reads.
 const MAX_FETCHED_BYTES: usize = 1 << 20;
+
+/// The most bytes of a request that wait in the buffers of hyper, the kernel and a relay.
+const MAX_BUFFERED_BYTES: usize = 512 << 10;
+
+/// The server has one further timeout to store each of these bytes, after it has received all.
+const STORED_BYTES_PER_TIMEOUT: usize = 2560 << 10;
 
 type BoxedError = Box<dyn StdError + Send + Sync>;
 
@@ -36,6 +43,7 @@ type BoxedError = Box<dyn StdError + Send + Sync>;
 pub(crate) struct HttpClient {
     connector: Connector,
     pool: Arc<Pool>,
+    pub(crate) link: Arc<Link>,
 }
 
 /// The reason why a request has no response.
@@ -48,6 +56,8 @@ pub(crate) enum HttpError {
     /// No response arrived within this time. The server may have received the request, and may
     /// still act on it.
     TimedOut(Duration),
+    /// One of the last two, but before the end of the body was sent.
+    Incomplete(Box<Self>),
 }
 
 impl HttpClient {
@@ -55,8 +65,8 @@ impl HttpClient {
     ///
     /// # Errors
     /// The same errors as [`Network::connector`].
-    pub(crate) fn new(network: &Network, server: &Uri) -> Result<Self> {
-        Ok(Self { connector: network.connector(server)?, pool: Arc::default() })
+    pub(crate) fn new(network: &Network, server: &Uri, link: Link) -> Result<Self> {
+        Ok(Self { connector: network.connector(server)?, pool: Arc::default(), link: Arc::new(link) })
     }
 
     /// Checks that the server can receive a secret, such as an access token.
@@ -73,25 +83,48 @@ impl HttpClient {
         ))
     }
 
-    /// Sends a request once and waits for the head of the response, for at most `timeout`.
+    /// Sends a request once and waits for the head of the response.
     ///
+    /// `timeout` limits the time without progress.
+    pub(crate) async fn send(
+        &self,
+        request: Request,
+        timeout: Duration,
+    ) -> Result<Response<ResponseBody>, HttpError> {
+        let body = request.body().clone();
+        let is_large = body.unsent_bytes() > FRAME_BYTES;
+        match self.send_on_open_connection(request, timeout).await {
+            Err(error @ (HttpError::NoResponse { .. } | HttpError::TimedOut(_)))
+                if is_large && body.withdraw() =>
+            {
+                Err(HttpError::Incomplete(Box::new(error)))
+            }
+            result => result,
+        }
+    }
+
     /// The server may have closed a pooled connection. hyper returns the request if it sent no part
     /// of it. Only such a request is sent again, on another connection.
-    pub(crate) async fn send(
+    async fn send_on_open_connection(
         &self,
         mut request: Request,
         timeout: Duration,
     ) -> Result<Response<ResponseBody>, HttpError> {
         self.connector.prepare_for_proxy(&mut request);
+        let (body, is_read) = (request.body().clone(), request.method().is_safe());
+        let has_body = body.unsent_bytes() > 0;
         loop {
-            let (mut connection, is_reused) = match self.pool.take().await {
+            let (mut connection, is_reused) = match self.pool.take(is_read).await {
                 Some(connection) => (connection, true),
                 None => (self.connector.connect().await.map_err(HttpError::NotSent)?, false),
             };
             connection.limit_interim_responses(&mut request);
-            match time::timeout(timeout, connection.sender.try_send_request(request)).await {
-                Ok(Ok(response)) => return Ok(self.attach_connection(response, connection)),
-                Ok(Err(mut error)) => match error.take_message() {
+            match self.until_stalled(&body, timeout, || connection.sender.try_send_request(request)).await? {
+                Ok(response) => {
+                    connection.may_close = has_body && matches!(response.status().as_u16(), 404 | 409 | 412);
+                    return Ok(self.attach_connection(response, connection));
+                }
+                Err(mut error) => match error.take_message() {
                     Some(unsent) if is_reused => request = unsent,
                     Some(_) => return Err(HttpError::NotSent(error.into_error().into())),
                     None => {
@@ -99,7 +132,31 @@ impl HttpClient {
                         return Err(HttpError::NoResponse { source: error.into_error(), uses_tls });
                     }
                 },
-                Err(_) => return Err(HttpError::TimedOut(timeout)),
+            }
+        }
+    }
+
+    /// Starts a request with `send`, and waits for it as long as its `body` makes progress.
+    async fn until_stalled<F: Future>(
+        &self,
+        body: &RequestBody,
+        timeout: Duration,
+        send: impl FnOnce() -> F,
+    ) -> Result<F::Output, HttpError> {
+        let size = body.unsent_bytes();
+        let mut response = pin!(send());
+        // A small request, such as the renewal of a lease, never waits longer because of others.
+        let mut upload = (size > FRAME_BYTES).then(|| self.link.upload(size.min(MAX_BUFFERED_BYTES) as u64));
+        let (mut unsent, mut silent) = (size.saturating_sub(MAX_BUFFERED_BYTES), 0);
+        loop {
+            if let Ok(response) = time::timeout(timeout, response.as_mut()).await {
+                return Ok(response);
+            }
+            silent = if body.unsent_bytes() < unsent { 0 } else { silent + 1 };
+            unsent = body.unsent_bytes();
+            let for_server = if unsent == 0 { (size / STORED_BYTES_PER_TIMEOUT) as u64 } else { 0 };
+            if silent >= for_server + upload.as_mut().map_or(1, |upload| upload.max_silent_timeouts()) {
+                return Err(HttpError::TimedOut(timeout.saturating_mul(silent as u32)));
             }
         }
     }
@@ -129,13 +186,11 @@ impl Network {
             .map_err(|source| Error::invalid_input("the URL has no valid host").with_source(source))?;
         head.headers.entry(header::HOST).or_insert(host);
         head.uri = server.path_and_query().cloned().map(Uri::from).unwrap_or_default();
-        let client = HttpClient::new(self, &server)?;
+        let client = HttpClient::new(self, &server, Link::new(Duration::ZERO, Environment::default()))?;
         client.check_confidential()?;
         let response = client.send(Request::from_parts(head, body.into()), timeout).await?;
         let (head, body) = response.into_parts();
-        let body = time::timeout(timeout, body.collect(MAX_FETCHED_BYTES)).await;
-        let body = body.map_err(|_| timeout_error(timeout))?.map_err(body_error)?;
-        Ok(Response::from_parts(head, body))
+        Ok(Response::from_parts(head, body.collect(MAX_FETCHED_BYTES, timeout).await?))
     }
 }
 
@@ -165,18 +220,14 @@ impl From<HttpError> for Error {
                 unavailable(message).with_source(source)
             }
             HttpError::TimedOut(timeout) => timeout_error(timeout),
+            HttpError::Incomplete(error) => (*error).into(),
         }
     }
 }
 
 /// Returns the error for a response that did not arrive within `timeout`.
-pub(crate) fn timeout_error(timeout: Duration) -> Error {
+fn timeout_error(timeout: Duration) -> Error {
     Error::new(ErrorKind::Timeout, format!("no response within {timeout:?}; try again"))
-}
-
-/// Returns the error for a response whose body cannot be read to its end.
-pub(crate) fn body_error(source: BoxedError) -> Error {
-    Error::new(ErrorKind::Unavailable, "the response is incomplete; try again").with_source(source)
 }
 
 impl fmt::Debug for HttpClient {

@@ -10,10 +10,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::stream::{FuturesUnordered, StreamExt};
 use http::Method;
 use leasehold_core::{
     Attributes, Error, ErrorKind, Key, Part, PartReader, Precondition, Result, Version, WriteError,
+    transfer::{PartSizes, PendingAbort, send_parts},
 };
 use serde::Deserialize;
 use tokio::runtime::Handle;
@@ -29,12 +29,6 @@ use crate::{
 
 /// The time that a server may need to combine the parts before it responds. Some copy all of them.
 const COMPLETION_TIME: Duration = Duration::from_secs(60);
-
-/// The largest number of parts in an upload.
-pub(crate) const MAX_PARTS: u64 = 10_000;
-
-/// The number of parts that are sent at the same time.
-const PARTS_IN_FLIGHT: usize = 4;
 
 /// A multipart upload. Dropping it aborts the upload, unless it was or may have been completed.
 pub(crate) struct MultipartUpload {
@@ -57,6 +51,7 @@ impl MultipartUpload {
         let write_id = WriteId::random(&client.environment);
         let mut request = S3Request::new(Method::POST, Some(key));
         request.query = vec![("uploads", "")];
+        request.is_transfer = true;
         request.headers.clone_from(&client.new_value_headers);
         headers::insert_metadata(&mut request.headers, attributes, &write_id, &WriteHistory::default())?;
         let result: InitiateMultipartUploadResult =
@@ -70,46 +65,37 @@ impl MultipartUpload {
         })
     }
 
-    /// Sends `first` and the remaining parts, a few at a time. Returns their ETags in order.
+    /// Sends `first` and the remaining parts, and creates the value if the precondition holds.
     ///
-    /// # Errors
-    /// The first error of the body or of a part.
-    pub(crate) async fn send_parts(
-        &self,
+    /// Aborts the upload before it returns an error, because the process may exit then.
+    pub(crate) async fn finish(
+        self,
         first: Part,
-        mut remaining: PartReader,
-        part_bytes: usize,
-    ) -> Result<Vec<String>> {
-        let mut in_flight = FuturesUnordered::new();
-        let mut etags = Vec::new();
-        let mut part = first;
-        loop {
-            if etags.len() as u64 == MAX_PARTS {
-                let message =
-                    format!("a value has at most {MAX_PARTS} parts; announce its size, or use larger parts");
-                return Err(Error::invalid_input(message));
-            }
-            let is_last = part.is_last;
-            etags.push(String::new());
-            in_flight.push(self.send_part(etags.len(), part.into_bytes()));
-            while in_flight.len() >= PARTS_IN_FLIGHT || (is_last && !in_flight.is_empty()) {
-                if let Some(result) = in_flight.next().await {
-                    let (number, etag): (usize, String) = result?;
-                    etags[number - 1] = etag;
+        remaining: PartReader,
+        sizes: PartSizes,
+        precondition: &Precondition,
+    ) -> Result<Version> {
+        let result =
+            match send_parts(first, remaining, sizes, |number, part| self.send_part(number, part)).await {
+                Ok(etags) => {
+                    self.complete(&etags, precondition).await.map_err(|error| error.into_error(precondition))
                 }
-            }
-            if is_last {
-                return Ok(etags);
-            }
-            part = remaining.next_contiguous(part_bytes).await?;
+                Err(error) => Err(error),
+            };
+        if self.aborts_on_drop.load(Ordering::Relaxed) {
+            abort(&self.client, &self.key, &self.upload_id).await;
+            self.aborts_on_drop.store(false, Ordering::Relaxed);
         }
+        result
     }
 
-    async fn send_part(&self, number: usize, content: Bytes) -> Result<(usize, String)> {
+    /// Returns the ETag of the part.
+    async fn send_part(&self, number: u64, content: Bytes) -> Result<String> {
         let number_text = number.to_string();
         let mut request = S3Request::new(Method::PUT, Some(&self.key));
         request.query = vec![("partNumber", number_text.as_str()), ("uploadId", self.upload_id.as_str())];
         request.body = content.clone();
+        request.is_transfer = true;
         // Buckets with Object Lock require a checksum. Unlike the newer algorithms, MD5 works on
         // all servers without a declaration at the start of the upload.
         let digest = tokio::task::spawn_blocking(move || content_md5(&content)).await.map_err(|source| {
@@ -119,15 +105,11 @@ impl MultipartUpload {
         let response = self.client.send_idempotent(&request, 0).await;
         let response = response.map_err(|error| self.client.to_error(error))?;
         let version = headers::version(&response.head.headers)?;
-        Ok((number, version.as_str().to_owned()))
+        Ok(version.as_str().to_owned())
     }
 
     /// Creates the value from the uploaded parts, if the precondition holds.
-    pub(crate) async fn complete(
-        self,
-        etags: &[String],
-        precondition: &Precondition,
-    ) -> Result<Version, WriteError> {
+    async fn complete(&self, etags: &[String], precondition: &Precondition) -> Result<Version, WriteError> {
         let mut document =
             String::from("<CompleteMultipartUpload xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">");
         for (index, etag) in etags.iter().enumerate() {
@@ -140,6 +122,7 @@ impl MultipartUpload {
         request.query = vec![("uploadId", self.upload_id.as_str())];
         request.body = document.into();
         request.extra_time = COMPLETION_TIME;
+        request.is_transfer = true;
         insert_precondition(&mut request.headers, precondition).map_err(WriteError::NotApplied)?;
         let write = PendingWrite {
             key: &self.key,
@@ -164,12 +147,17 @@ impl Drop for MultipartUpload {
     fn drop(&mut self) {
         let (true, Ok(runtime)) = (*self.aborts_on_drop.get_mut(), Handle::try_current()) else { return };
         let (client, key) = (self.client.clone(), self.key.clone());
-        let upload_id = std::mem::take(&mut self.upload_id);
-        // A lifecycle rule of the bucket can delete the parts if this fails.
+        let (upload_id, pending) = (std::mem::take(&mut self.upload_id), PendingAbort::start());
         runtime.spawn(async move {
-            let mut request = S3Request::new(Method::DELETE, Some(&key));
-            request.query = vec![("uploadId", upload_id.as_str())];
-            let _ = client.send_idempotent(&request, 0).await;
+            abort(&client, &key, &upload_id).await;
+            drop(pending);
         });
     }
+}
+
+async fn abort(client: &S3Client, key: &Key, upload_id: &str) {
+    let mut request = S3Request::new(Method::DELETE, Some(key));
+    request.query = vec![("uploadId", upload_id)];
+    // A lifecycle rule of the bucket can delete the parts if this fails.
+    let _ = client.send_idempotent(&request, 0).await;
 }

@@ -3,10 +3,11 @@
 use std::{
     net::IpAddr,
     sync::{Arc, atomic::AtomicBool},
+    time::Duration,
 };
 
 use http::{HeaderValue, Uri};
-use leasehold_core::{Error, Result};
+use leasehold_core::{Error, Result, transfer::Link};
 
 use crate::{
     active_profile::ActiveProfile,
@@ -61,13 +62,19 @@ impl S3Builder {
             #[cfg(feature = "aws")]
             CredentialSource::Provider(provider) => cached(CredentialProvider::Sdk(provider)),
         };
-        let http = HttpClient::new(&network, &endpoint.server)?;
+        let retry_time = if self.retry.max_attempts == 1 { Duration::ZERO } else { self.retry_time };
+        let link = Link::new(retry_time, self.environment.clone()).parallel();
+        let http = HttpClient::new(&network, &endpoint.server, link)?;
         if matches!(authentication, Authentication::BearerToken(_)) {
             http.check_confidential()?;
         }
         let store = S3 {
             settings: Settings {
                 part_bytes: self.part_bytes,
+                needs_equal_parts: endpoint
+                    .server
+                    .host()
+                    .is_some_and(|host| host.ends_with(".r2.cloudflarestorage.com")),
                 max_value_bytes: self.max_value_bytes,
                 conditional_delete: self.conditional_delete.unwrap_or(is_aws),
                 conditional_multipart: self.conditional_multipart.unwrap_or(is_aws),

@@ -8,7 +8,7 @@ use crc_fast::CrcAlgorithm;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 use leasehold_core::{
     Attributes, ErrorKind, Key, Precondition, ReadBack, Result, SendOutcome, Version, WriteError,
-    WriteResolver,
+    WriteResolver, transfer::Link,
 };
 use serde::Deserialize;
 
@@ -61,17 +61,47 @@ impl<'a> PendingWrite<'a> {
         insert_precondition(&mut request.headers, precondition)?;
         let checksum = crc_fast::checksum(CrcAlgorithm::Crc64Nvme, &body).to_be_bytes();
         request.headers.insert(CHECKSUM, header_value(&BASE64_STANDARD.encode(checksum))?);
+        request.is_transfer = body.len() > Link::MAX_SMALL_BYTES;
         request.body = body;
         Ok(Self { key, request, precondition, id, completes_upload: false, is_probe: false })
     }
 
     /// Sends the write until its outcome is known. Returns the version of the value.
     pub(crate) async fn execute(&self, client: &S3Client) -> Result<Version, WriteError> {
-        let mut resolver = WriteResolver::new(self.precondition, client.retry.max_attempts);
-        if self.completes_upload {
-            resolver = resolver.slow();
-        }
+        let resolver = match self.completes_upload {
+            // An upload can be completed only once, which makes each completion conditional.
+            true => WriteResolver::new(&Precondition::Absent, client.retry.max_attempts).slow(),
+            false => WriteResolver::new(self.precondition, client.retry.max_attempts),
+        };
         resolve(client, self, resolver).await
+    }
+
+    async fn read_key(&self, client: &S3Client) -> ReadBack {
+        let response = match client.send(&S3Request::new(Method::HEAD, Some(self.key))).await {
+            Ok(response) => response,
+            Err(error) if error.class() == Some(ErrorClass::NoSuchKey) => {
+                return match self.precondition {
+                    Precondition::Absent => ReadBack::Expected,
+                    _ => ReadBack::Other,
+                };
+            }
+            Err(error) => return ReadBack::Failed(client.to_error(error)),
+        };
+        let version = match headers::version(response.headers()) {
+            Ok(version) => version,
+            Err(error) => return ReadBack::Failed(error),
+        };
+        let history = WriteHistory::from_headers(response.headers());
+        if history.newest_is(&self.id) {
+            ReadBack::Own(version)
+        } else if history.contains(&self.id) {
+            // The write was applied, and an increment replaced it since.
+            ReadBack::Own(self.id.replaced_version())
+        } else if *self.precondition == Precondition::Matches(version) {
+            ReadBack::Expected
+        } else {
+            ReadBack::Other
+        }
     }
 
     fn completion_outcome(&self, client: &S3Client, headers: &HeaderMap, document: &Bytes) -> Attempt {
@@ -129,6 +159,10 @@ impl ResolvableWrite for PendingWrite<'_> {
         self.is_probe
     }
 
+    fn is_transfer(&self) -> bool {
+        self.request.is_transfer
+    }
+
     async fn send(&self, client: &S3Client) -> Attempt {
         match client.send(&self.request).await {
             Ok(response) if self.completes_upload => {
@@ -149,30 +183,19 @@ impl ResolvableWrite for PendingWrite<'_> {
     }
 
     async fn read_back(&self, client: &S3Client) -> ReadBack {
-        let response = match client.send(&S3Request::new(Method::HEAD, Some(self.key))).await {
-            Ok(response) => response,
-            Err(error) if error.class() == Some(ErrorClass::NoSuchKey) => {
-                return match self.precondition {
-                    Precondition::Absent => ReadBack::Expected,
-                    _ => ReadBack::Other,
-                };
-            }
-            Err(error) => return ReadBack::Failed(client.to_error(error)),
-        };
-        let version = match headers::version(response.headers()) {
-            Ok(version) => version,
-            Err(error) => return ReadBack::Failed(error),
-        };
-        let history = WriteHistory::from_headers(response.headers());
-        if history.newest_is(&self.id) {
-            ReadBack::Own(version)
-        } else if history.contains(&self.id) {
-            // The write was applied, and an increment replaced it since.
-            ReadBack::Own(self.id.replaced_version())
-        } else if *self.precondition == Precondition::Matches(version) {
-            ReadBack::Expected
-        } else {
-            ReadBack::Other
+        let found = self.read_key(client).await;
+        if !matches!(found, ReadBack::Other)
+            || !self.completes_upload
+            || *self.precondition != Precondition::None
+        {
+            return found;
+        }
+        // The parts of an upload can be listed until it is completed.
+        let mut request = S3Request::new(Method::GET, Some(self.key));
+        request.query = [&[("max-parts", "1")], &self.request.query[..]].concat();
+        match client.send(&request).await {
+            Ok(_) => ReadBack::Expected,
+            Err(error) => ReadBack::Failed(client.to_error(error)),
         }
     }
 }

@@ -2,21 +2,16 @@
 
 use leasehold_core::{
     Body, Bytes, Error, Key, PartReader, Precondition, PutOptions, Result, StorageAdapter, Version,
+    transfer::PartSizes,
 };
 
 use crate::{
-    multipart::{MAX_PARTS, MultipartUpload},
-    pending_write::PendingWrite,
-    store::S3,
-    write_history::WriteHistory,
+    multipart::MultipartUpload, pending_write::PendingWrite, store::S3, write_history::WriteHistory,
 };
 
 /// The largest value with a precondition on a server without exact conditional multipart uploads.
 /// Such a value must be in memory, because it is sent in one request.
 const MAX_CONDITIONAL_BYTES: u64 = 256 << 20;
-
-/// The largest part, and the largest value in one request, on S3.
-const MAX_PART_BYTES: u64 = 5 << 30;
 
 impl S3 {
     pub(crate) async fn put_value(&self, key: &Key, body: Body, options: &PutOptions) -> Result<Version> {
@@ -29,13 +24,14 @@ impl S3 {
         self.capabilities().check_put(options)?;
         let needs_single_request =
             options.precondition != Precondition::None && !self.settings.conditional_multipart;
-        let mut part_bytes = self.settings.part_bytes;
-        if needs_single_request {
-            let size = body.size().unwrap_or(MAX_CONDITIONAL_BYTES);
-            part_bytes = size.min(MAX_CONDITIONAL_BYTES).max(part_bytes);
-        } else if let Some(size) = body.size() {
-            part_bytes = part_bytes.max(size.div_ceil(MAX_PARTS)).min(MAX_PART_BYTES);
-        }
+        let sizes = match body.size() {
+            None if !self.settings.needs_equal_parts => PartSizes::growing(self.settings.part_bytes),
+            size => PartSizes::equal(self.settings.part_bytes, size),
+        };
+        let part_bytes = match needs_single_request {
+            true => body.size().unwrap_or(u64::MAX).min(MAX_CONDITIONAL_BYTES).max(self.settings.part_bytes),
+            false => sizes.of(0),
+        };
         let body = match body.try_into_bytes() {
             Ok(bytes) if bytes.len() as u64 <= part_bytes => {
                 return self.put_in_one_request(key, bytes, options).await;
@@ -55,9 +51,7 @@ impl S3 {
             )));
         }
         let upload = MultipartUpload::create(&self.client, key, &options.attributes).await?;
-        let etags = upload.send_parts(first, parts, part_bytes as usize).await?;
-        let result = upload.complete(&etags, &options.precondition).await;
-        result.map_err(|error| error.into_error(&options.precondition))
+        upload.finish(first, parts, sizes, &options.precondition).await
     }
 
     async fn put_in_one_request(&self, key: &Key, body: Bytes, options: &PutOptions) -> Result<Version> {

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use futures_util::stream::{self, StreamExt, TryStreamExt};
 use http::{HeaderName, HeaderValue, Method, StatusCode, header};
 use leasehold_core::{
     Body, ByteRange, Error, ErrorKind, GetOptions, GetResult, Key, Metadata, Object, Result, Version,
@@ -10,12 +11,13 @@ use leasehold_core::{
 
 use crate::{
     bucket,
-    checksum::{Checksum, verified_body},
+    checksum::Checksum,
     client::S3Client,
     error_response::ErrorClass,
     headers::{self, missing_length},
     range::{RequestedRange, parse_content_range},
     request::{Content, S3Request, S3Response, SendError},
+    store::S3,
 };
 
 const CHECKSUM_MODE: HeaderName = HeaderName::from_static("x-amz-checksum-mode");
@@ -42,11 +44,31 @@ pub(crate) async fn head(client: &S3Client, key: &Key) -> Result<Option<Metadata
     }
 }
 
-/// Reads a value or a range of it.
+impl S3 {
+    /// Reads a value or a range of it. A large body continues after a broken connection.
+    pub(crate) async fn get_value(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
+        let (result, checksum) = get(&self.client, key, options).await?;
+        let result = self.client.http.link.download(self, key, result, |store, key, options| async move {
+            Ok(get(&store.client, &key, options).await?.0)
+        });
+        match (result, checksum) {
+            (GetResult::Found(mut object), Some(checksum)) if object.body.as_bytes().is_none() => {
+                let (store, key, size) = (self.clone(), key.clone(), object.body.size());
+                let chunks = checksum.verify_stream(object.body.into_stream());
+                let chunks = chunks.map_err(move |error| store.annotate("get", &key)(error));
+                object.body = Body::from_stream(chunks.boxed(), size);
+                Ok(GetResult::Found(object))
+            }
+            (result, _) => Ok(result),
+        }
+    }
+}
+
+/// Reads a value or a range of it. Also returns the checksum of a body that is not in memory.
 ///
 /// If the server cannot satisfy the range, its offsets are computed from the size of the value.
 /// HTTP servers disagree about ranges at the end of a value, and about empty ones.
-pub(crate) async fn get(client: &S3Client, key: &Key, options: GetOptions) -> Result<GetResult> {
+async fn get(client: &S3Client, key: &Key, options: GetOptions) -> Result<(GetResult, Option<Checksum>)> {
     let GetOptions { range: requested, if_none_match, .. } = options;
     // Computed offsets are valid only for the version whose size was read.
     let (mut range, mut only_version) = (requested, None);
@@ -55,28 +77,29 @@ pub(crate) async fn get(client: &S3Client, key: &Key, options: GetOptions) -> Re
             RequestedRange::Full => None,
             RequestedRange::Part(header) => Some(header),
             RequestedRange::Empty => {
-                return Ok(match head(client, key).await? {
+                let result = match head(client, key).await? {
                     None => GetResult::NotFound,
                     Some(metadata) if Some(&metadata.version) == if_none_match.as_ref() => {
                         GetResult::NotModified
                     }
                     Some(metadata) => empty_object(range.resolve(metadata.size)?, metadata),
-                });
+                };
+                return Ok((result, None));
             }
         };
         let request = get_request(key, range_header, if_none_match.as_ref(), only_version.as_ref());
         match get_once(client, &request, range).await? {
-            RangeResult::Done(result) => return Ok(*result),
+            RangeResult::Done(result, checksum) => return Ok((*result, checksum)),
             RangeResult::VersionChanged => (range, only_version) = (requested, None),
             RangeResult::NotSatisfiable => match head(client, key).await? {
-                None => return Ok(GetResult::NotFound),
+                None => return Ok((GetResult::NotFound, None)),
                 Some(metadata) if Some(&metadata.version) == if_none_match.as_ref() => {
-                    return Ok(GetResult::NotModified);
+                    return Ok((GetResult::NotModified, None));
                 }
                 Some(metadata) => {
                     let resolved = requested.resolve(metadata.size)?;
                     if resolved.is_empty() {
-                        return Ok(empty_object(resolved, metadata));
+                        return Ok((empty_object(resolved, metadata), None));
                     }
                     // Some servers reject a suffix that is longer than the value.
                     (range, only_version) = (resolved.into(), Some(metadata.version));
@@ -92,7 +115,7 @@ pub(crate) async fn get(client: &S3Client, key: &Key, options: GetOptions) -> Re
 
 /// The result of one request for a range.
 enum RangeResult {
-    Done(Box<GetResult>),
+    Done(Box<GetResult>, Option<Checksum>),
     /// The server cannot satisfy the range.
     NotSatisfiable,
     /// The value no longer has the version that the request requires.
@@ -101,7 +124,7 @@ enum RangeResult {
 
 impl From<GetResult> for RangeResult {
     fn from(result: GetResult) -> Self {
-        Self::Done(Box::new(result))
+        Self::Done(Box::new(result), None)
     }
 }
 
@@ -154,12 +177,12 @@ async fn get_once(client: &S3Client, request: &S3Request<'_>, range: ByteRange) 
         StatusCode::NOT_MODIFIED => Ok(GetResult::NotModified.into()),
         // Some servers send an empty part instead of status 416.
         StatusCode::PARTIAL_CONTENT if is_empty => Ok(RangeResult::NotSatisfiable),
-        _ => read_object(client, range, response).map(RangeResult::from),
+        _ => read_object(client, range, response),
     }
 }
 
 /// Checks that the response contains `range`, and returns the object.
-fn read_object(client: &S3Client, range: ByteRange, response: S3Response) -> Result<GetResult> {
+fn read_object(client: &S3Client, range: ByteRange, response: S3Response) -> Result<RangeResult> {
     let headers = &response.head.headers;
     let received_bytes = match &response.content {
         Content::Buffered(bytes) => bytes.len() as u64,
@@ -195,14 +218,18 @@ fn read_object(client: &S3Client, range: ByteRange, response: S3Response) -> Res
             Body::from_bytes(bytes.slice(start..start + (requested.end - requested.start) as usize))
         }
         Content::Streaming(body) if received == requested => {
-            verified_body(body, received_bytes, checksum, client.timeout)
+            let timeout = client.timeout;
+            let chunks = stream::try_unfold(body, move |mut body| async move {
+                Ok(body.next(timeout).await?.map(|chunk| (chunk, body)))
+            });
+            Body::from_stream(chunks.boxed(), Some(received_bytes))
         }
         Content::Streaming(_) => {
             let message = "the server does not support ranges of large values";
             return Err(Error::new(ErrorKind::Unexpected, message));
         }
     };
-    Ok(GetResult::Found(Object::new(metadata, requested, body)))
+    Ok(RangeResult::Done(Box::new(GetResult::Found(Object::new(metadata, requested, body))), checksum))
 }
 
 fn empty_object(range: Range<u64>, metadata: Metadata) -> GetResult {

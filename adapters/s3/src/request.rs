@@ -23,6 +23,8 @@ pub(crate) struct S3Request<'a> {
     pub(crate) body: Bytes,
     /// The time that the server may need in addition to the usual limit.
     pub(crate) extra_time: Duration,
+    /// Whether the request belongs to a large upload, and so is retried during an outage.
+    pub(crate) is_transfer: bool,
 }
 
 impl<'a> S3Request<'a> {
@@ -34,6 +36,7 @@ impl<'a> S3Request<'a> {
             headers: HeaderMap::new(),
             body: Bytes::new(),
             extra_time: Duration::ZERO,
+            is_transfer: false,
         }
     }
 
@@ -104,7 +107,7 @@ impl SendError {
 impl From<HttpError> for SendError {
     fn from(error: HttpError) -> Self {
         match error {
-            HttpError::NotSent(_) => Self::NotSent(error.into()),
+            HttpError::NotSent(_) | HttpError::Incomplete(_) => Self::NotSent(error.into()),
             HttpError::NoResponse { .. } | HttpError::TimedOut(_) => Self::NoResponse(error.into()),
         }
     }

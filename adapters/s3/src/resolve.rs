@@ -2,7 +2,7 @@
 
 use leasehold_core::{
     Error, ErrorKind, Key, Precondition, ReadBack, RetryDelay, SendOutcome, Version, WriteError,
-    WriteResolver, WriteStep,
+    WriteResolver, WriteStep, transfer::Outage,
 };
 
 use crate::client::S3Client;
@@ -25,6 +25,11 @@ pub(crate) trait ResolvableWrite: Sync {
         false
     }
 
+    /// Returns `true` if the write is large, and so is retried during an outage.
+    fn is_transfer(&self) -> bool {
+        false
+    }
+
     /// Sends the write once.
     fn send(&self, client: &S3Client) -> impl Future<Output = Attempt> + Send;
 
@@ -40,6 +45,7 @@ pub(crate) async fn resolve(
 ) -> Result<Version, WriteError> {
     let key = write.key().as_str();
     let (mut step, mut delays, mut is_uncertain) = (WriteStep::Send { delay: None }, 0, false);
+    let mut outage = Outage::default();
     loop {
         if let WriteStep::Send { delay: Some(delay) } | WriteStep::ReadBack { delay: Some(delay) } = step {
             let cause = resolver.last_error().map_or_else(|| "a conflict".to_owned(), Error::to_string);
@@ -48,7 +54,7 @@ pub(crate) async fn resolve(
             delays += 1;
         }
         step = match step {
-            WriteStep::Send { .. } => match send_until_accepted(client, write).await {
+            WriteStep::Send { .. } => match send_until_accepted(client, write, &mut outage).await {
                 Err(found) => {
                     resolver.sent(SendOutcome::PreconditionFailed);
                     resolver.read_back(found)
@@ -59,13 +65,13 @@ pub(crate) async fn resolve(
                 }
                 Ok(outcome) => {
                     if let SendOutcome::NoResponse(error) | SendOutcome::ServerError(error) = &outcome {
-                        tracing::warn!(key, %error, "the outcome of a write is unknown; the key is read back");
+                        tracing::debug!(key, %error, "a write has no response; the key is read back");
                         is_uncertain = true;
                     }
                     resolver.sent(outcome)
                 }
             },
-            WriteStep::ReadBack { .. } => resolver.read_back(write.read_back(client).await),
+            WriteStep::ReadBack { .. } => resolver.read_back(read_back(client, write, &mut outage).await),
             WriteStep::Done(result) => {
                 if is_uncertain {
                     let outcome = match &result {
@@ -81,7 +87,23 @@ pub(crate) async fn resolve(
     }
 }
 
-/// Sends a write, and sends it again while the server refuses it.
+/// Reads the key of a write. For a large write, also waits for the end of an outage.
+async fn read_back(client: &S3Client, write: &impl ResolvableWrite, outage: &mut Outage) -> ReadBack {
+    let mut attempt = 0;
+    loop {
+        match write.read_back(client).await {
+            ReadBack::Failed(error)
+                if write.is_transfer() && error.is_retryable() && client.http.link.outlasts(outage) =>
+            {
+                client.retry.wait(attempt, false, &error, &client.environment).await;
+                attempt += 1;
+            }
+            found => return found,
+        }
+    }
+}
+
+/// Sends a write, and sends it again while the server refuses it, or a large one does not arrive.
 ///
 /// # Errors
 /// The state of the key, if it shows that the precondition does not hold any more. The server
@@ -89,17 +111,23 @@ pub(crate) async fn resolve(
 async fn send_until_accepted(
     client: &S3Client,
     write: &impl ResolvableWrite,
+    outage: &mut Outage,
 ) -> Result<SendOutcome, ReadBack> {
     let is_conditional = *write.precondition() != Precondition::None;
     let mut attempt = 0;
     loop {
-        let error = match write.send(client).await {
-            Attempt::Refused(error) => error,
+        let (error, is_outage) = match write.send(client).await {
+            Attempt::Refused(error) => (error, false),
+            Attempt::Other(SendOutcome::NotApplied(error))
+                if write.is_transfer() && client.http.link.outlasts(outage) =>
+            {
+                (error, true)
+            }
             Attempt::Other(outcome) => return Ok(outcome),
         };
         let is_throttled = error.kind() == ErrorKind::Throttled;
         let retry = if is_throttled { client.retry.for_rate_limit(is_conditional) } else { client.retry };
-        let is_last = !retry.allows_retry_after(attempt);
+        let is_last = !is_outage && !retry.allows_retry_after(attempt);
         if !is_last {
             // Without a warning, because on R2 even one process that takes a lock is refused.
             retry.wait(attempt, false, &error, &client.environment).await;

@@ -51,6 +51,7 @@ pub(crate) const MAX_ATTRIBUTES_BYTES: usize = 1_536;
 /// | call | requests |
 /// |---|---|
 /// | get, head | 1; one more for the first `head` of a missing key |
+/// | get of more than 17 MiB | 1 for each 4 MiB |
 /// | put | 1; as a multipart upload 2 and one for each part |
 /// | delete | 1 |
 /// | increment | 2 |
@@ -68,6 +69,8 @@ pub struct S3 {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Settings {
     pub(crate) part_bytes: u64,
+    /// Whether the server refuses an upload whose parts differ in size.
+    pub(crate) needs_equal_parts: bool,
     pub(crate) max_value_bytes: u64,
     pub(crate) conditional_delete: bool,
     pub(crate) conditional_multipart: bool,

@@ -45,7 +45,7 @@ impl Store {
         self.call(|connection| async move {
             let Some(object) = connection.store().await?.get(key).await? else { return Ok(None) };
             let version = object.version().to_string();
-            Ok(Some((Vec::from(object.bytes().await?), version)))
+            Ok(Some((Vec::from(leasehold::trim_counter(object.bytes().await?)), version)))
         })
     }
 

@@ -44,7 +44,7 @@ impl Values {
                 return Ok(fenced.get(key).await?.map(Vec::from));
             }
             let Some(object) = connection.store().await?.get(key).await? else { return Ok(None) };
-            Ok(Some(object.bytes().await?.into()))
+            Ok(Some(leasehold::trim_counter(object.bytes().await?).into()))
         }))
     }
 

@@ -130,3 +130,7 @@ def test_examples_of_the_guide_run(tmp_path: Path, monkeypatch: pytest.MonkeyPat
     assert examples
     monkeypatch.chdir(tmp_path)
     exec("\n".join(examples), {})
+
+
+def test_counter_is_read_as_its_number(store: pyleasehold.Store) -> None:
+    assert (store.increment("n"), store.get("n")) == (1, b"1")

@@ -6,7 +6,7 @@ use futures_util::{
     stream::{self, BoxStream},
 };
 use leasehold::{
-    BatchOptions, DeleteOptions, Key, Operation, Store, Version,
+    BatchOptions, DeleteOptions, Key, OmittedNames, Operation, Store, Version,
     safety::{Membership, Role},
 };
 use serde_json::json;
@@ -110,7 +110,8 @@ impl DelArgs {
 
     async fn delete(&self, store: &Store, targets: Vec<Target>) -> Result<(), CliError> {
         let max_batch = MAX_BATCH.min(store.capabilities().limits().max_batch_operations);
-        let mut batches = self.find(store, targets).try_chunks(max_batch);
+        let omitted = OmittedNames::default();
+        let mut batches = self.find(store, targets, &omitted).try_chunks(max_batch);
         let mut refused = Ok(());
         while let Some(batch) = batches.next().await {
             // If the list fails, this also leaves the keys that were listed after the last batch.
@@ -143,18 +144,29 @@ impl DelArgs {
                 return Err(error.into());
             }
         }
+        if omitted.count() > 0 {
+            let names = output::count(omitted.count(), "name that is", "names that are");
+            output::print_error(&format!(
+                "warning: left {names} not valid as a key; use the tools of the store"
+            ));
+        }
         refused.map_err(|error: CliError| {
             CliError::usage(format!("only keys that are not internal are deleted: {}", error.message))
         })
     }
 
     /// Returns the keys to delete. With `--recursive` or `--dry-run`, these are only existing ones.
-    fn find<'a>(&self, store: &'a Store, targets: Vec<Target>) -> BoxStream<'a, leasehold::Result<Key>> {
+    fn find<'a>(
+        &self,
+        store: &'a Store,
+        targets: Vec<Target>,
+        omitted: &'a OmittedNames,
+    ) -> BoxStream<'a, leasehold::Result<Key>> {
         if !self.recursive && !self.dry_run {
             return stream::iter(targets).map(|target| Ok(target.key)).boxed();
         }
         let existing = move |Target { key, has_key, has_keys_below }| {
-            let below = has_keys_below.then(|| store.list(format!("{key}/")).stream());
+            let below = has_keys_below.then(|| store.list(format!("{key}/")).count_omitted(omitted).stream());
             let below = stream::iter(below).flatten().map_ok(|entry| entry.key);
             let exists = async move { Ok(if has_key { store.head(&key).await?.map(|_| key) } else { None }) };
             stream::once(exists).try_filter_map(|key| async { Ok(key) }).chain(below)

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use futures_util::StreamExt;
+use leasehold::{adapter::MAX_COUNTER_BYTES, trim_counter};
 
 use super::{not_found, object_json, output_file};
 use crate::{exit::CliError, output, signals::Signals, store};
@@ -31,9 +32,12 @@ pub(crate) struct GetArgs {
 impl GetArgs {
     pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
         let store = store::open_existing(url).await?;
-        let object = store.get(&self.key).await?.ok_or_else(|| not_found(&store, &self.key))?;
+        let mut object = store.get(&self.key).await?.ok_or_else(|| not_found(&store, &self.key))?;
         if self.json {
             return output::print_json(&object_json(&self.key, object).await?).map(drop);
+        }
+        if object.metadata.size <= MAX_COUNTER_BYTES as u64 {
+            object.body = trim_counter(object.body.receive(MAX_COUNTER_BYTES as u64).await?).into();
         }
         let is_stdout = |path: &PathBuf| ["-", "/dev/stdout"].iter().any(|stdout| path == Path::new(stdout));
         if let Some(path) = self.output.filter(|path| !is_stdout(path)) {

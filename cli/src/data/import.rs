@@ -1,5 +1,6 @@
 //! The command `import`.
 
+mod listed;
 mod unchanged_file;
 
 use std::{iter, path::Path, sync::Once};
@@ -10,8 +11,10 @@ use leasehold::{
     Capability, ErrorKind, Key, Precondition, Prefix, Stack, Store,
     safety::{Encoding, Frame, SNAPSHOT_HISTORY},
 };
+use tokio::sync::Semaphore;
 use walkdir::{DirEntry, WalkDir};
 
+use self::listed::Listed;
 use super::{
     destination,
     internal_keys::ForceArg,
@@ -29,6 +32,12 @@ const IS_STORE: &str = "is a store; copy its values with leasehold export or lea
 
 /// The reason why the directory `.leasehold` of a store is not copied.
 const HAS_LOCK_FILES: &str = "has the lock files of a store, which are not values";
+
+/// The memory for the values of all uploads, and the most that one of them needs, in bytes.
+const MAX_BUFFERED_BYTES: u32 = 64 << 20;
+const MAX_UPLOAD_BYTES: u64 = 56 << 20;
+
+static MEMORY: Semaphore = Semaphore::const_new(MAX_BUFFERED_BYTES as usize);
 
 /// Limits the warnings of files in the stored form of a layer to one.
 static STORED_FORM_WARNING: Once = Once::new();
@@ -67,8 +76,12 @@ impl ImportArgs {
         self.transfer.warn_of_missing_slash();
         // This can create a store, so everything else is checked first.
         let store = destination::open(url, *dry_run).await?;
-        let files = self.files_and_stores();
-        let copied = self.transfer.copy_all(stream::iter(files).map(|file| self.import(&store, file))).await;
+        let files = stream::iter(self.files_and_stores()).chunks(listed::MAX_FILES).then(async |files| {
+            let keys: Vec<_> = files.iter().map(|file| self.key(file.as_ref().ok()?.path()).ok()).collect();
+            stream::iter(iter::zip(files, listed::find(&store, prefix, &keys).await))
+        });
+        let copies = files.flatten().map(|(file, listed)| self.import(&store, file, listed));
+        let copied = self.transfer.copy_all(copies).await;
         // A layer can delay the writes before an error.
         let flushed = store.flush().await;
         let totals = copied?;
@@ -83,6 +96,7 @@ impl ImportArgs {
         &self,
         store: &Store,
         file: Result<DirEntry, walkdir::Error>,
+        listed: Listed,
     ) -> Result<Transferred, CliError> {
         let file = match file {
             Ok(file) => file,
@@ -106,11 +120,7 @@ impl ImportArgs {
             output::print_note(&format!("left out {path:?}, a temporary file of export or get"));
             return Ok(Transferred::Ignored);
         }
-        let relative = path.strip_prefix(&self.transfer.directory).expect("the walk is below the directory");
-        let Some(relative) = relative.to_str() else {
-            return Ok(Transferred::skipped(path, "its name is not UTF-8"));
-        };
-        match self.force.parse(&format!("{}{relative}", self.transfer.prefix)) {
+        match self.key(path) {
             // With it, the snapshots of this store would replace those of the exported one.
             Ok(key) if Path::new(key.as_str()).ends_with(SNAPSHOT_HISTORY) => {
                 output::print_note(&format!(
@@ -118,15 +128,34 @@ impl ImportArgs {
                 ));
                 Ok(Transferred::Ignored)
             }
-            Ok(key) => {
-                self.copy(store, &key, path).await.or_else(|error| Transferred::skipped_by(&key, error))
-            }
-            Err(error) => Ok(Transferred::skipped(path, error.message)),
+            Ok(key) => self
+                .copy(store, &key, path, listed)
+                .await
+                .or_else(|error| Transferred::skipped_by(&key, error)),
+            Err(reason) => Ok(Transferred::skipped(path, reason)),
         }
     }
 
-    async fn copy(&self, store: &Store, key: &Key, path: &Path) -> leasehold::Result<Transferred> {
+    /// Returns the key of a file, or the reason why it can have none.
+    fn key(&self, path: &Path) -> Result<Key, String> {
+        let relative = path.strip_prefix(&self.transfer.directory).expect("the walk is below the directory");
+        let relative = relative.to_str().ok_or("its name is not UTF-8")?;
+        self.force.parse(&format!("{}{relative}", self.transfer.prefix)).map_err(|error| error.message)
+    }
+
+    async fn copy(
+        &self,
+        store: &Store,
+        key: &Key,
+        path: &Path,
+        listed: Listed,
+    ) -> leasehold::Result<Transferred> {
         let compared = async {
+            match listed {
+                Listed::Missing => return Ok(None),
+                Listed::Found(value) if listed::has_etag(path, value.clone()).await => return Ok(Some(true)),
+                Listed::Found(_) | Listed::Unknown => {}
+            }
             let Some(object) = store.get(key).await? else { return Ok(None) };
             is_equal(path, object).await.map(Some)
         };
@@ -149,6 +178,8 @@ impl ImportArgs {
             Err(error) if error.kind() == ErrorKind::Corrupt && self.transfer.replace => true,
             Err(error) => return Err(error),
         };
+        let size = path.metadata().map_or(0, |file| file.len());
+        let _memory = MEMORY.acquire_many(size.min(MAX_UPLOAD_BYTES) as u32).await;
         let mut body = unchanged_file::body(path).await?;
         if !self.force.is_set() && Encoding::of(store) != Encoding::PLAIN {
             let frame;
@@ -185,7 +216,8 @@ impl ImportArgs {
             let end = if entry.file_type().is_dir() { "/" } else { "" };
             !self.transfer.excludes(&format!("{}{end}", relative.display()))
         };
-        let mut entries = WalkDir::new(directory).min_depth(1).into_iter();
+        // In this order, the keys of consecutive files are close to each other in a list.
+        let mut entries = WalkDir::new(directory).min_depth(1).sort_by_file_name().into_iter();
         iter::from_fn(move || {
             loop {
                 let entry = match entries.next()? {

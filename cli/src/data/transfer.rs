@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// The number of files that are copied at the same time.
-const MAX_CONCURRENT_FILES: usize = 16;
+const MAX_CONCURRENT_FILES: usize = 64;
 
 #[derive(Args, Debug)]
 pub(super) struct TransferArgs {

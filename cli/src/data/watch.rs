@@ -148,7 +148,9 @@ async fn next_value(watch: &mut KeyWatch, store: &Store, key: &Key) -> Result<Op
         let Some(object) = watch.next().await? else { return Ok(None) };
         let (metadata, range) = (object.metadata.clone(), object.range.clone());
         match object.bytes().await {
-            Ok(bytes) => Ok(Some(Object::new(metadata, range, Body::from_bytes(bytes)))),
+            Ok(bytes) => {
+                Ok(Some(Object::new(metadata, range, Body::from_bytes(leasehold::trim_counter(bytes)))))
+            }
             Err(error) => {
                 // The old watch would not return this version again.
                 *watch = start(store, key)?;

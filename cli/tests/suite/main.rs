@@ -114,6 +114,7 @@ mod terminal;
 mod tier;
 mod transact;
 mod transfer;
+mod transfers;
 mod ui;
 mod unreadable_values;
 mod update;

@@ -10,8 +10,9 @@ use futures_util::{
 
 use super::DelimitedList;
 use crate::{
-    Attributes, Body, ByteRange, DeleteOptions, Entry, GetOptions, GetResult, IntoKey, Key, ListOptions,
-    Object, OmittedNames, Precondition, Prefix, PutOptions, Result, StorageAdapter, Version, list_with_sizes,
+    Attributes, Body, ByteRange, DeleteOptions, Entry, ErrorKind, GetOptions, GetResult, IntoKey, Key,
+    ListOptions, Object, OmittedNames, Precondition, Prefix, PutOptions, Result, StorageAdapter, Version,
+    WriteError, list_with_sizes,
 };
 
 type Adapter<'a> = &'a dyn StorageAdapter;
@@ -21,6 +22,8 @@ type Adapter<'a> = &'a dyn StorageAdapter;
 /// `.await` returns the value, or `None` if the key does not exist.
 ///
 /// # Errors
+/// - [`Conflict`](crate::ErrorKind::Conflict) if [`if_match`](Get::if_match) was called, and the
+///   value has another version or does not exist.
 /// - [`InvalidInput`](crate::ErrorKind::InvalidInput) if the key or the range is not valid.
 /// - The error of the adapter.
 #[must_use = "a request is only sent by .await"]
@@ -29,16 +32,23 @@ pub struct Get<'a> {
     adapter: Adapter<'a>,
     key: Result<Key>,
     options: GetOptions,
+    if_match: Option<Version>,
 }
 
 impl<'a> Get<'a> {
     pub(super) fn new(adapter: Adapter<'a>, key: Result<Key>) -> Self {
-        Self { adapter, key, options: GetOptions::default() }
+        Self { adapter, key, options: GetOptions::default(), if_match: None }
     }
 
     /// Reads only the bytes in `range`, for example `0..100`.
     pub fn range(mut self, range: impl Into<ByteRange>) -> Self {
         self.options.range = range.into();
+        self
+    }
+
+    /// Reads the value only if it still has `version`. Use it to read several ranges of one value.
+    pub fn if_match(mut self, version: Version) -> Self {
+        self.if_match = Some(version);
         self
     }
 
@@ -50,6 +60,33 @@ impl<'a> Get<'a> {
         self.options.if_none_match = Some(version);
         ConditionalGet(self)
     }
+
+    async fn send(self) -> Result<GetResult> {
+        let Self { adapter, key, options, if_match } = self;
+        let (key, known) = (key?, options.if_none_match.clone());
+        let result = adapter.get(&key, options).await;
+        let Some(expected) = if_match else { return result };
+        let is_current = async |version: &Version| -> Result<bool> {
+            let options = GetOptions::default().range(0..0).if_none_match(version.clone());
+            Ok(matches!(adapter.get(&key, options).await?, GetResult::NotModified))
+        };
+        let found = match &result {
+            Ok(GetResult::Found(object)) => Some(object.version().clone()),
+            Ok(GetResult::NotModified) => known,
+            Err(error) if error.kind() != ErrorKind::InvalidInput => return result,
+            // The range can be past the end of a new value.
+            Ok(GetResult::NotFound) | Err(_) => None,
+        };
+        let is_match = match found {
+            // A value that a store has moved has two versions.
+            Some(found) => found == expected || is_current(&expected).await? && is_current(&found).await?,
+            None => result.is_err() && is_current(&expected).await?,
+        };
+        if is_match {
+            return result;
+        }
+        Err(WriteError::Conflict.into_error(&Precondition::Matches(expected)).with_context("get", &key))
+    }
 }
 
 impl<'a> IntoFuture for Get<'a> {
@@ -57,7 +94,7 @@ impl<'a> IntoFuture for Get<'a> {
     type IntoFuture = BoxFuture<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(async move { Ok(self.adapter.get(&self.key?, self.options).await?.found()) })
+        Box::pin(async move { Ok(self.send().await?.found()) })
     }
 }
 
@@ -76,8 +113,7 @@ impl<'a> IntoFuture for ConditionalGet<'a> {
     type IntoFuture = BoxFuture<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let Get { adapter, key, options } = self.0;
-        Box::pin(async move { adapter.get(&key?, options).await })
+        Box::pin(self.0.send())
     }
 }
 

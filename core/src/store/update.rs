@@ -5,7 +5,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
     Backoff, Body, DeleteOptions, Error, GetOptions, IntoKey, Json, Key, Metadata, Precondition, PutOptions,
-    Result, Store,
+    Result, Store, trim_counter,
 };
 
 /// An expected or a new value for [`Store::compare_and_swap`]: bytes, or [`ABSENT`](Value::ABSENT).
@@ -111,6 +111,7 @@ impl Store {
         new: impl Into<Value> + Send,
     ) -> Result<bool> {
         let (Value(expected), Value(new)) = (expected.into(), new.into());
+        let expected = expected.map(trim_counter);
         let mut is_expected = false;
         let mut replace = |current| {
             is_expected = current == expected;
@@ -262,7 +263,7 @@ impl Store {
             None => Ok((None, None)),
             Some(object) => {
                 let metadata = object.metadata.clone();
-                Ok((Some(object.bytes().await?), Some(metadata)))
+                Ok((Some(trim_counter(object.bytes().await?)), Some(metadata)))
             }
         }
     }

@@ -9,7 +9,8 @@ use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use leasehold_coordination::FencedStore;
 use leasehold_coordination::IdSkip;
 use leasehold_core::{
-    Body, BoxFuture, Bytes, Capability, Error, ErrorKind, Key, Precondition, Result, Store, pair_lists,
+    BatchOptions, Body, BoxFuture, Bytes, Capability, Error, ErrorKind, Key, Operation, Precondition,
+    PutOptions, Result, Store, pair_lists,
     safety::{InternalFolder, UNFINISHED_RESTORE},
 };
 use leasehold_log::backup::{LogKey, is_empty_archive};
@@ -34,6 +35,13 @@ use crate::{
     verify::find_damaged,
 };
 
+/// The memory for the values of all groups, and the most that the upload of one needs, in bytes.
+const MAX_BUFFERED_BYTES: usize = 64 << 20;
+const MAX_GROUP_BYTES: u64 = 56 << 20;
+
+/// The largest number of values in a batch. The writes of a batch share their syncs.
+const MAX_BATCH_VALUES: usize = 256;
+
 /// A request to restore a snapshot, created by
 /// [`SnapshotRepository::restore`](crate::SnapshotRepository::restore).
 #[must_use = "a request is only sent by .await"]
@@ -49,6 +57,8 @@ pub struct Restore {
     progress: SnapshotProgress,
     /// One for each value that can be read or written at the same time.
     permits: Semaphore,
+    /// One for each byte that further groups can have in memory.
+    memory: Semaphore,
     /// The values that cannot be restored, because their saved data is damaged.
     damaged: Mutex<AffectedKeys>,
     unfit: Mutex<Unfit>,
@@ -66,6 +76,7 @@ impl Restore {
             is_dry_run: false,
             progress: SnapshotProgress::default(),
             permits: Semaphore::new(MAX_CONCURRENT_VALUES),
+            memory: Semaphore::new(MAX_BUFFERED_BYTES),
             damaged: Mutex::default(),
             unfit: Mutex::default(),
         }
@@ -272,7 +283,21 @@ impl Restore {
             .try_filter_map(|value| ready(Ok(value)))
             .try_collect()
             .await?;
-        stream::iter(read_group(&self.repository, missing).await?)
+        let bytes = missing.iter().map(|value| value.size).sum::<u64>().min(MAX_GROUP_BYTES);
+        let _memory = self.memory.acquire_many(bytes as u32).await;
+        let (mut new, mut others) = (Vec::new(), Vec::new());
+        for (value, content) in read_group(&self.repository, missing).await? {
+            let is_new = !existing.contains(&value.key) && check_fits(&value, &self.destination).is_ok();
+            match content {
+                Ok(Some(content)) if is_new && !self.is_dry_run => new.push((value, content)),
+                content => others.push((value, content)),
+            }
+        }
+        let max_batch = MAX_BATCH_VALUES.min(self.destination.capabilities().limits().max_batch_operations);
+        for batch in new.chunks(max_batch.max(1)) {
+            self.write_new(batch, stats).await?;
+        }
+        stream::iter(others)
             .map(Ok)
             .try_for_each_concurrent(MAX_CONCURRENT_VALUES, |(value, content)| async {
                 let key = value.key.clone();
@@ -289,6 +314,26 @@ impl Restore {
                 }
             })
             .await
+    }
+
+    /// Writes small values whose keys were missing, in one batch.
+    async fn write_new(&self, values: &[(SavedValue, Bytes)], stats: &Mutex<RestoreStats>) -> Result<()> {
+        let put = |(value, content): &(SavedValue, Bytes)| {
+            Operation::Put(
+                value.key.clone(),
+                content.clone().into(),
+                self.put_options(value, self.condition(false)),
+            )
+        };
+        // A store without batches of its own writes 16 keys at a time.
+        let permits = self.permits.acquire_many(values.len().min(16) as u32).await;
+        let results = self.destination.batch(values.iter().map(put).collect(), BatchOptions::default()).await;
+        drop(permits);
+        for ((value, _), result) in values.iter().zip(results) {
+            self.progress.add_bytes(value.size);
+            self.count_write(value.clone(), false, result.map(drop), stats).await?;
+        }
+        Ok(())
     }
 
     /// Compares a value with the existing one. Returns it if it must be written.
@@ -346,7 +391,19 @@ impl Restore {
             }
             None => verified(read_large(&self.repository, &value).await?, value.crc64, &self.progress)?,
         };
-        match self.put(&value, body, exists).await {
+        let result = self.put(&value, body, exists).await;
+        drop(permit);
+        self.count_write(value, exists, result, stats).await
+    }
+
+    async fn count_write(
+        &self,
+        value: SavedValue,
+        exists: bool,
+        result: Result<()>,
+        stats: &Mutex<RestoreStats>,
+    ) -> Result<()> {
+        match result {
             Ok(()) => {
                 let mut stats = stats.lock();
                 stats.restored += u64::from(KeyKind::of(&value.key).is_value());
@@ -356,7 +413,6 @@ impl Restore {
             }
             // The key was created after the destination was listed, perhaps by another restore.
             Err(error) if error.is_conflict() && !self.overwrite.is_allowed(exists) => {
-                drop(permit);
                 self.compare(value, stats).await.map(drop)
             }
             Err(error) => Err(error),
@@ -380,13 +436,20 @@ impl Restore {
             let stored = stored.bytes().await?;
             (FencedStore::restored_record(&body.bytes().await?, &stored).into(), condition)
         } else {
-            (body, if self.overwrite.is_allowed(exists) { Precondition::None } else { Precondition::Absent })
+            (body, self.condition(exists))
         };
-        let mut put = destination.put(key, body).precondition(condition);
-        if destination.capabilities().supports(Capability::Attributes) {
-            put = put.attributes(value.attributes.clone());
+        destination.adapter().put(key, body, self.put_options(value, condition)).await.map(drop)
+    }
+
+    fn condition(&self, exists: bool) -> Precondition {
+        if self.overwrite.is_allowed(exists) { Precondition::None } else { Precondition::Absent }
+    }
+
+    fn put_options(&self, value: &SavedValue, condition: Precondition) -> PutOptions {
+        match self.destination.capabilities().supports(Capability::Attributes) {
+            true => PutOptions::from(condition).attributes(value.attributes.clone()),
+            false => condition.into(),
         }
-        put.await.map(drop)
     }
 }
 

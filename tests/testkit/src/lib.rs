@@ -18,6 +18,8 @@ mod fixed_age;
 pub mod fuse;
 mod hooks;
 mod mounted;
+#[cfg(feature = "poor-network")]
+pub mod poor_network;
 #[cfg(all(unix, feature = "postgres"))]
 pub mod postgres;
 #[cfg(feature = "processes")]

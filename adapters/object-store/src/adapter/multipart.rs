@@ -1,34 +1,29 @@
 //! Writes long values as multipart uploads.
 
-use futures_util::{
-    future::{self, TryFutureExt},
-    stream::{self, StreamExt, TryStreamExt},
+use futures_util::future::TryFutureExt;
+use leasehold_core::{
+    Part, PartReader, Result, Version,
+    transfer::{PendingAbort, send_parts},
 };
-use leasehold_core::{PartReader, Result, Version};
 use object_store::{MultipartUpload, PutMultipartOptions, PutPayload, PutResult, UploadPart};
 
-use super::{
-    profiled_store::{PART_BYTES, ProfiledStore},
-    write::{PendingWrite, payload},
-};
+use super::{profiled_store::ProfiledStore, write::PendingWrite};
 use crate::error::WriteError;
-
-/// The number of parts of one upload that are sent at the same time.
-const MAX_CONCURRENT_PARTS: usize = 4;
 
 impl ProfiledStore {
     /// Writes a value in parts. Readers see it only after the upload is completed.
     pub(super) async fn put_multipart(
         &self,
         write: &PendingWrite,
-        first: PutPayload,
+        first: Part,
         parts: PartReader,
     ) -> Result<Version> {
         let options =
             PutMultipartOptions { attributes: write.attributes.clone(), ..PutMultipartOptions::default() };
         let upload = self.store.put_multipart_opts(&write.path, options).await.map_err(upload_error)?;
         let mut upload = UploadGuard::new(upload);
-        if let Err(error) = send_parts(&mut upload, first, parts).await {
+        let send = |_, part: bytes::Bytes| upload.put_part(part.into()).map_err(upload_error);
+        if let Err(error) = send_parts(first, parts, self.part_sizes, send).await {
             upload.abort().await;
             return Err(error);
         }
@@ -43,25 +38,6 @@ impl ProfiledStore {
         }
         self.resolve_unconditional(write, sent).await
     }
-}
-
-/// Sends the parts while the body is read.
-///
-/// Parts in flight make progress even if the source of the body is slow. Otherwise the service
-/// could close their connections.
-async fn send_parts(upload: &mut UploadGuard, first: PutPayload, parts: PartReader) -> Result<()> {
-    let remaining = stream::try_unfold(Some(parts), async |parts| {
-        let Some(mut parts) = parts else { return Ok(None) };
-        let part = parts.next(PART_BYTES).await?;
-        let remaining = (!part.is_last).then_some(parts);
-        Ok(Some((payload(part), remaining)))
-    });
-    stream::once(future::ready(Ok(first)))
-        .chain(remaining)
-        .map_ok(|part| upload.put_part(part).map_err(upload_error))
-        .try_buffer_unordered(MAX_CONCURRENT_PARTS)
-        .try_collect()
-        .await
 }
 
 /// Converts the error of a request before the completion. Such a request never changes the value.
@@ -113,7 +89,8 @@ impl Drop for UploadGuard {
         }
         if let (Some(mut upload), Ok(runtime)) = (self.upload.take(), tokio::runtime::Handle::try_current()) {
             // The task needs no owner: it sends one request, which has a timeout.
-            runtime.spawn(async move { drop(upload.abort().await) });
+            let pending = PendingAbort::start();
+            runtime.spawn(async move { drop((upload.abort().await, pending)) });
         }
     }
 }

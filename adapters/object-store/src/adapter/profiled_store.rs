@@ -5,6 +5,7 @@ use std::{fmt, sync::Arc, time::Duration};
 use leasehold_core::{
     Attributes, Backoff, Capabilities, Capability, Environment, Error, Key, Limits, MAX_KEY_BYTES, Result,
     Version,
+    transfer::{Link, PartSizes},
 };
 use object_store::{ObjectMeta, ObjectStore, path::Path};
 
@@ -12,11 +13,6 @@ use crate::{StoreProfile, attributes::MAX_WRITE_ID_BYTES, error};
 
 /// The size of the parts of a multipart upload.
 pub(super) const PART_BYTES: usize = 8 << 20;
-
-/// The largest number of parts that services accept for one object.
-const MAX_PARTS: u64 = 10_000;
-
-pub(super) const MAX_VALUE_BYTES: u64 = MAX_PARTS * PART_BYTES as u64;
 
 const DEFAULT_MAX_SINGLE_PUT_BYTES: u64 = 64 << 20;
 
@@ -30,6 +26,8 @@ pub(super) struct ProfiledStore {
     #[cfg(any(feature = "azure", feature = "gcp"))]
     pub(super) paged_lists: Option<super::PagedLists>,
     pub(super) limits: Limits,
+    pub(super) link: Arc<Link>,
+    pub(super) part_sizes: PartSizes,
     pub(super) max_single_put_bytes: u64,
     /// The back-off between the steps that resolve a conditional write with an uncertain response.
     pub(super) resolve_backoff: Backoff,
@@ -38,8 +36,9 @@ pub(super) struct ProfiledStore {
 
 impl ProfiledStore {
     pub(super) fn new(store: Arc<dyn ObjectStore>, profile: StoreProfile) -> Self {
+        let part_sizes = PartSizes::equal(PART_BYTES as u64, None);
         let limits = Limits {
-            max_value_bytes: MAX_VALUE_BYTES,
+            max_value_bytes: part_sizes.max_value_bytes(),
             max_attributes_bytes: profile
                 .max_metadata_bytes
                 .saturating_sub(MAX_WRITE_ID_BYTES)
@@ -52,6 +51,8 @@ impl ProfiledStore {
             #[cfg(any(feature = "azure", feature = "gcp"))]
             paged_lists: None,
             limits,
+            link: Arc::new(Link::new(Link::DEFAULT_RETRY_TIME, Environment::default())),
+            part_sizes,
             max_single_put_bytes: DEFAULT_MAX_SINGLE_PUT_BYTES,
             resolve_backoff: Backoff {
                 max_attempts: 6,

@@ -76,7 +76,7 @@ impl ProfiledStore {
             let sent = self.send_while_overloaded(send, || self.find_own_write(write)).await;
             self.resolve_unconditional(write, sent).await
         } else {
-            self.put_multipart(write, payload(first), parts).await
+            self.put_multipart(write, first, parts).await
         }
     }
 

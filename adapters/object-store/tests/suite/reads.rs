@@ -8,12 +8,11 @@ use crate::{
 };
 
 #[tokio::test]
-async fn truncated_response_is_retryable_error() {
+async fn truncated_response_is_continued() {
     let (flaky, store) = new_flaky();
     store.put("k", "a value").await.unwrap();
     flaky.fail_reads([Fault::BodyTruncated]);
-    let error = store.get("k").await.unwrap().unwrap().bytes().await.unwrap_err();
-    assert!(error.is_retryable() && error.message().contains("ended after"), "{error}");
+    assert_eq!(store.get("k").await.unwrap().unwrap().text().await.unwrap(), "a value");
 }
 
 #[tokio::test]

@@ -11,12 +11,12 @@ use leasehold_conformance::{Effort, Options, Subject, run};
 use leasehold_core::{
     Attributes, BatchOptions, Body, Bytes, DeleteOptions, ErrorKind, Key, OmittedNames, Operation, Store,
 };
-use leasehold_fault_proxy::{ErrorResponse, Fault, FaultProxy, RequestMatcher, Service};
+use leasehold_fault_proxy::{ErrorResponse, Fault, FaultProxy, RequestMatcher, Service, SlowLink};
 use leasehold_memory::Memory;
 use leasehold_object_store::{Azure, Google};
 use leasehold_s3::S3;
 use leasehold_s3_server::{S3Server, ServerHandle};
-use leasehold_testkit::coordinators;
+use leasehold_testkit::{coordinators, poor_network::PoorNetwork};
 
 const SHORT_SECOND: Duration = Duration::from_millis(5);
 
@@ -267,4 +267,39 @@ async fn attributes_that_a_key_cannot_sign_are_named() {
     store.put("k", "v").attributes(with("ab")).await.unwrap();
     let error = store.put("k", "v").attributes(with("a1")).await.unwrap_err();
     assert!(error.message().contains("\"a1\" and \"a-b\""), "{error}");
+}
+
+/// Runs the checks of large transfers. `open` returns the store at an endpoint, with a timeout.
+async fn check_poor_network(proxy: FaultProxy, open: impl AsyncFn(String, Duration) -> Store) {
+    let start = async |timeout| {
+        let link = SlowLink::start(proxy.address());
+        let store = open(format!("http://{}", link.address()), Duration::from_secs(timeout)).await;
+        PoorNetwork { store, direct: open(proxy.url(), Duration::from_secs(30)).await, link, server: () }
+    };
+    start(4).await.check_shared_link_causes_no_timeout().await;
+    start(30).await.check_download_continues().await;
+    start(30).await.check_download_mixes_no_versions().await;
+    start(30).await.check_upload_outlasts_an_outage().await;
+}
+
+#[tokio::test]
+async fn transfers_survive_a_poor_network_on_google() {
+    let (_server, proxy, bucket) = imitate_google(SHORT_SECOND).await;
+    check_poor_network(proxy, async |url, timeout| {
+        Store::new(bucket.clone().endpoint(url).timeout(timeout).await.unwrap())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn transfers_survive_a_poor_network_on_azure() {
+    let Some((proxy, store)) = imitate_azure("leasehold").await else { return };
+    let folder = store.environment().random_id();
+    check_poor_network(proxy, async |url, timeout| {
+        let container = Azure::container("leasehold").account("tests").endpoint(format!("{url}/tests"));
+        let container = container.account_key(std::env::var("LEASEHOLD_TEST_AZURITE_KEY").unwrap());
+        let container = container.timeout(timeout).throttling_backoff(SHORT_SECOND);
+        Store::new(container.await.unwrap()).namespace(&folder).unwrap()
+    })
+    .await;
 }

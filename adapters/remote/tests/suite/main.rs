@@ -9,5 +9,6 @@ mod conformance;
 mod limits;
 mod lost_responses;
 mod panics;
+mod poor_network;
 mod several_servers;
 mod watches;

@@ -1,5 +1,7 @@
 //! Loads credentials from the endpoint that ECS and EKS provide in a container.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use http::{Request, header};
 use reqsign_aws_v4::Credential;
@@ -9,6 +11,9 @@ use super::{
     service::{self, IssuedKey},
 };
 use crate::{http::Network, variables::Variables};
+
+/// The time limit for a response. The agent of EKS Pod Identity calls a service of AWS first.
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The credentials endpoint of a container.
 pub(super) struct Container {
@@ -35,7 +40,7 @@ impl Container {
         if let Some(token) = in_file.as_ref().or(self.token.as_ref()) {
             request = request.header(header::AUTHORIZATION, token);
         }
-        let response = service::send(network, service::request(request, Bytes::new())?).await?;
+        let response = network.fetch(service::request(request, Bytes::new())?, TIMEOUT).await?;
         let document = service::body(response, "check the role of the container")?;
         Ok(service::parse_json::<IssuedKey>(&document)?.into())
     }

@@ -15,8 +15,10 @@ use super::{
 use crate::{aws_host, http::Network, sign, xml};
 
 /// The codes with which STS reports an outage, although the status is 400.
-const OUTAGE_CODES: [&str; 6] = [
+const OUTAGE_CODES: [&str; 7] = [
     "IDPCommunicationError",
+    // STS also reports this if it cannot load the keys of the provider, so the SDKs of AWS retry it.
+    "InvalidIdentityToken",
     "PriorRequestNotComplete",
     "RequestLimitExceeded",
     "RequestTimeout",
@@ -25,7 +27,7 @@ const OUTAGE_CODES: [&str; 6] = [
 ];
 
 /// The codes with which STS refuses the caller, although the status is 400.
-const REFUSAL_CODES: [&str; 3] = ["AccessDenied", "IDPRejectedClaim", "InvalidIdentityToken"];
+const REFUSAL_CODES: [&str; 2] = ["AccessDenied", "IDPRejectedClaim"];
 
 /// A role, and the parameters of its session.
 #[derive(Default)]

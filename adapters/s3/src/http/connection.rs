@@ -5,8 +5,6 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
-use http_body_util::Full;
 use hyper::{
     client::conn::http1::{Builder, SendRequest},
     ext::on_informational,
@@ -18,7 +16,7 @@ use tokio::{
     time,
 };
 
-use super::Request;
+use super::{Request, RequestBody};
 
 /// The largest number of interim responses to one request, such as `100 Continue`.
 const MAX_INTERIM_RESPONSES: usize = 100;
@@ -33,9 +31,11 @@ const READY_TIMEOUT: Duration = Duration::from_millis(50);
 /// An open connection. Dropping it closes the socket, also in the middle of a request or a
 /// response.
 pub(super) struct Connection {
-    pub(super) sender: SendRequest<Full<Bytes>>,
+    pub(super) sender: SendRequest<RequestBody>,
     /// The runtime that polls the socket.
     pub(super) runtime: Id,
+    /// Whether the last write had a failed precondition. MinIO can then close the connection.
+    pub(super) may_close: bool,
     driver: AbortHandle,
 }
 
@@ -43,7 +43,12 @@ impl Connection {
     pub(super) async fn new(stream: impl Read + Write + Unpin + Send + 'static) -> hyper::Result<Self> {
         let (sender, driver) = Builder::new().max_headers(MAX_HEADERS).handshake(stream).await?;
         let runtime = Handle::current();
-        Ok(Self { sender, runtime: runtime.id(), driver: runtime.spawn(driver).abort_handle() })
+        Ok(Self {
+            sender,
+            runtime: runtime.id(),
+            may_close: false,
+            driver: runtime.spawn(driver).abort_handle(),
+        })
     }
 
     /// Closes the connection if the server sends too many interim responses to `request`.

@@ -22,6 +22,11 @@ use tokio_rustls::TlsConnector;
 use tower_service::Service;
 
 use super::{BoxedError, Request, connection::Connection, tls};
+use crate::variables::Variables;
+
+/// The most bytes that wait in the kernel for their first transmission.
+#[cfg(target_os = "linux")]
+const MAX_UNSENT_BYTES: u32 = 128 << 10;
 
 /// The network settings that all connections of a store share.
 pub(crate) struct Network {
@@ -45,9 +50,14 @@ pub(super) struct Connector {
 
 impl Network {
     /// Reads the proxies from the variables that curl reads: `HTTPS_PROXY`, `HTTP_PROXY`,
-    /// `ALL_PROXY` and `NO_PROXY`, in upper or lower case.
+    /// `ALL_PROXY` and `NO_PROXY`, in upper or lower case. An empty variable counts as unset.
     pub(crate) fn new(connect_timeout: Duration) -> Self {
-        Self { proxies: Matcher::from_env(), connect_timeout, ca_bundle: None, tls: OnceLock::new() }
+        Self {
+            proxies: proxies(&Variables::default()),
+            connect_timeout,
+            ca_bundle: None,
+            tls: OnceLock::new(),
+        }
     }
 
     pub(crate) fn ca_bundle(self, ca_bundle: Option<String>) -> Self {
@@ -126,31 +136,57 @@ impl Connector {
 
     /// Opens a connection to the server, or to the proxy in front of it.
     pub(super) async fn connect(&self) -> Result<Connection, BoxedError> {
-        time::timeout(self.connect_timeout, self.connect_without_timeout())
-            .await
-            .map_err(|_| format!("no connection within {:?}", self.connect_timeout))?
+        time::timeout(self.connect_timeout, self.connect_without_timeout()).await.map_err(|_| {
+            let message = format!("no connection within {:?}", self.connect_timeout);
+            self.proxy
+                .as_ref()
+                .map_or_else(|| message.clone().into(), |proxy| proxy_error(proxy, message.clone()))
+        })?
     }
 
     async fn connect_without_timeout(&self) -> Result<Connection, BoxedError> {
         let (tcp, server) = (self.tcp.clone(), self.server.clone());
         let stream = match (&self.proxy, &self.tls) {
             (None, _) => connect_with(tcp, server).await?,
-            (Some(proxy), None) => connect_with(tcp, proxy.uri().clone()).await?,
+            (Some(proxy), None) => {
+                connect_with(tcp, proxy.uri().clone()).await.map_err(|source| proxy_error(proxy, source))?
+            }
             (Some(proxy), Some(_)) => {
                 let mut tunnel = Tunnel::new(proxy.uri().clone(), tcp);
                 if let Some(credentials) = proxy.basic_auth() {
                     tunnel = tunnel.with_auth(credentials.clone());
                 }
-                connect_with(tunnel, server).await.map_err(|source| {
-                    let message = format!("the proxy {} does not connect to the server", proxy.uri());
-                    Error::new(ErrorKind::Unavailable, message).with_source(source)
-                })?
+                connect_with(tunnel, server).await.map_err(|source| proxy_error(proxy, source))?
             }
         };
+        // Otherwise the kernel accepts megabytes at once, and a slow upload shows no progress.
+        #[cfg(target_os = "linux")]
+        let _ = socket2::SockRef::from(stream.inner()).set_tcp_notsent_lowat(MAX_UNSENT_BYTES);
         let Some((tls, name)) = &self.tls else { return Ok(Connection::new(stream).await?) };
         let stream = tls.connect(name.clone(), stream.into_inner()).await?;
         Ok(Connection::new(TokioIo::new(stream)).await?)
     }
+}
+
+fn proxies(variables: &Variables) -> Matcher {
+    // Under CGI, a client can set `HTTP_PROXY` with a header.
+    if variables.get("REQUEST_METHOD").is_some() {
+        return Matcher::builder().build();
+    }
+    let get =
+        |name: &str| variables.get(name).or_else(|| variables.get(&name.to_lowercase())).unwrap_or_default();
+    let exceptions = get("NO_PROXY").split_whitespace().collect::<Vec<_>>().join(",");
+    Matcher::builder()
+        .all(get("ALL_PROXY"))
+        .http(get("HTTP_PROXY"))
+        .https(get("HTTPS_PROXY"))
+        .no(exceptions)
+        .build()
+}
+
+fn proxy_error(proxy: &Intercept, source: impl Into<BoxedError>) -> BoxedError {
+    let message = format!("the proxy {} does not connect to the server", proxy.uri());
+    Error::new(ErrorKind::Unavailable, message).with_source(source.into()).into()
 }
 
 async fn connect_with<S: Service<Uri>>(mut connector: S, server: Uri) -> Result<S::Response, S::Error> {
@@ -169,4 +205,20 @@ fn is_near(server: &Uri) -> bool {
 pub(crate) fn is_link_local(server: &Uri) -> bool {
     let host = server.host().unwrap_or_default();
     host.starts_with("169.254.") || host.starts_with("[fd00:ec2:")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn proxy_variables_are_read_like_curl_does() {
+        let variables =
+            [("HTTP_PROXY", ""), ("http_proxy", "http://proxy:3128"), ("no_proxy", "a.test b.test")];
+        let proxies = proxies(&Variables::from_iter(variables));
+        for (url, has_proxy) in [("http://a.test", false), ("http://b.test", false), ("http://c.test", true)]
+        {
+            assert_eq!(proxies.intercept(&url.parse().unwrap()).is_some(), has_proxy, "{url}");
+        }
+    }
 }

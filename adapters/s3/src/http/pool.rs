@@ -23,19 +23,23 @@ pub(super) struct Pool {
 
 impl Pool {
     /// Removes an open connection of this runtime from the pool. Returns `None` if there is none.
-    pub(super) async fn take(&self) -> Option<Connection> {
+    ///
+    /// Only a read receives a connection that may close, because it can simply be sent again.
+    pub(super) async fn take(&self, is_read: bool) -> Option<Connection> {
         loop {
-            let (mut connection, since) = self.take_last()?;
+            let (mut connection, since) = self.take_last(is_read)?;
             if since.elapsed() < MAX_IDLE && connection.is_reusable().await {
                 return Some(connection);
             }
         }
     }
 
-    fn take_last(&self) -> Option<(Connection, Instant)> {
+    fn take_last(&self, is_read: bool) -> Option<(Connection, Instant)> {
         let runtime = Handle::current().id();
         let mut idle = self.idle.lock();
-        let index = idle.iter().rposition(|(connection, _)| connection.runtime == runtime)?;
+        let index = idle.iter().rposition(|(connection, _)| {
+            connection.runtime == runtime && (is_read || !connection.may_close)
+        })?;
         Some(idle.remove(index))
     }
 

@@ -1,12 +1,19 @@
 //! The body of a response.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
+use leasehold_core::{Error, ErrorKind, Result};
+use tokio::time::{Instant, timeout_at};
 
-use super::{BoxedError, connection::Connection, pool::Pool};
+use super::{BoxedError, connection::Connection, pool::Pool, timeout_error};
+
+/// The number of bytes that a server must send within the time limit.
+///
+/// A limit for each chunk would not end a body that arrives byte by byte.
+const MIN_BYTES_WITHIN_TIMEOUT: usize = 4 << 10;
 
 /// The body of a response, and its connection. Dropping it before its end closes the connection.
 pub(crate) struct ResponseBody {
@@ -15,11 +22,15 @@ pub(crate) struct ResponseBody {
     connection: Option<Connection>,
     /// Receives the connection at the end of the body.
     pool: Arc<Pool>,
+    /// The time waited for `recent_bytes`. The time between the calls of the reader does not count.
+    waited: Duration,
+    recent_bytes: usize,
 }
 
 impl ResponseBody {
     pub(super) fn new(incoming: Incoming, connection: Connection, pool: Arc<Pool>) -> Self {
-        let mut body = Self { incoming, connection: Some(connection), pool };
+        let mut body =
+            Self { incoming, connection: Some(connection), pool, waited: Duration::ZERO, recent_bytes: 0 };
         if body.incoming.is_end_stream() {
             body.release();
         }
@@ -33,9 +44,21 @@ impl ResponseBody {
 
     /// Returns the next chunk, or `None` at the end.
     ///
-    /// # Cancel safety
-    /// Dropping the future loses no data.
-    pub(crate) async fn next(&mut self) -> hyper::Result<Option<Bytes>> {
+    /// # Errors
+    /// A retryable error if the connection breaks, or the next 4 KiB take longer than `timeout`.
+    pub(crate) async fn next(&mut self, timeout: Duration) -> Result<Option<Bytes>> {
+        let start = Instant::now();
+        let chunk = timeout_at(start + timeout.saturating_sub(self.waited), self.next_frame()).await;
+        let chunk = chunk.map_err(|_| timeout_error(timeout))?.map_err(body_error)?;
+        self.waited += start.elapsed();
+        self.recent_bytes += chunk.as_ref().map_or(0, Bytes::len);
+        if self.recent_bytes >= MIN_BYTES_WITHIN_TIMEOUT {
+            (self.waited, self.recent_bytes) = (Duration::ZERO, 0);
+        }
+        Ok(chunk)
+    }
+
+    async fn next_frame(&mut self) -> hyper::Result<Option<Bytes>> {
         let chunk = loop {
             match self.incoming.frame().await.transpose() {
                 // Ignore trailers.
@@ -58,16 +81,16 @@ impl ResponseBody {
     ///
     /// # Errors
     /// An error if the body has more than `max_bytes` bytes or is incomplete.
-    pub(crate) async fn collect(mut self, max_bytes: usize) -> Result<Bytes, BoxedError> {
+    pub(crate) async fn collect(mut self, max_bytes: usize, timeout: Duration) -> Result<Bytes> {
         let announced = self.remaining().map_or(0, |bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
-        let too_long = || format!("the response has more than {max_bytes} bytes");
+        let too_long = || body_error(format!("the response has more than {max_bytes} bytes"));
         if announced > max_bytes {
-            return Err(too_long().into());
+            return Err(too_long());
         }
         let mut bytes = Vec::with_capacity(announced);
-        while let Some(chunk) = self.next().await? {
+        while let Some(chunk) = self.next(timeout).await? {
             if chunk.len() > max_bytes - bytes.len() {
-                return Err(too_long().into());
+                return Err(too_long());
             }
             bytes.extend_from_slice(&chunk);
         }
@@ -80,6 +103,11 @@ impl ResponseBody {
             self.pool.put(connection);
         }
     }
+}
+
+/// Returns the error for a response whose body cannot be read to its end.
+fn body_error(source: impl Into<BoxedError>) -> Error {
+    Error::new(ErrorKind::Unavailable, "the response is incomplete; try again").with_source(source.into())
 }
 
 impl fmt::Debug for ResponseBody {

@@ -399,8 +399,7 @@ async fn truncated_value_is_never_returned() {
     server.proxy.script(RequestMatcher::method("GET"), [Fault::TruncateReply { bytes: 100 }]);
     assert_eq!(store.get("small").await.unwrap().unwrap().bytes().await.unwrap().len(), 10_000);
     server.proxy.script(RequestMatcher::method("GET"), [Fault::TruncateReply { bytes: 1 << 20 }]);
-    let error = store.get("large").await.unwrap().unwrap().bytes().await.unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
+    assert_eq!(store.get("large").await.unwrap().unwrap().bytes().await.unwrap().len(), 3 << 20);
 }
 
 #[tokio::test]

@@ -17,7 +17,6 @@ async fn throttling_and_lost_response_are_logged() {
     let lines: Vec<&str> = text.lines().filter(|line| line.contains("leasehold_s3::")).collect();
     let expected = [
         &["WARN", "lower request rate", "attempt=1", "delay="][..],
-        &["WARN", "outcome of a write is unknown", "key=\"k\"", "connection broke"],
         &["INFO", "resolved", "key=\"k\"", "outcome=\"applied\""],
     ];
     assert_eq!(lines.len(), expected.len(), "{text}");

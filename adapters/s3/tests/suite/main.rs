@@ -16,6 +16,7 @@ mod log_events;
 #[cfg(target_os = "linux")]
 mod memory_usage;
 mod planted_bugs;
+mod poor_network;
 mod proxies;
 mod raw_responses;
 mod request_counts;

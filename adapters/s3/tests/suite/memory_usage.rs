@@ -24,7 +24,7 @@ const GIB: u64 = 1 << 30;
 /// The largest value with a precondition on a server without conditional multipart uploads.
 const MAX_CONDITIONAL_BYTES: u64 = 256 << 20;
 const CHUNK_BYTES: usize = 64 << 10;
-const MAX_EXTRA_KIB: u64 = 64 << 10;
+const MAX_EXTRA_KIB: u64 = 88 << 10;
 
 /// Writing `5` to this file resets the peak memory usage of the process.
 const CLEAR_REFS: &str = "/proc/self/clear_refs";

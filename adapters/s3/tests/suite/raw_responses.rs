@@ -180,7 +180,7 @@ async fn value_that_arrives_byte_by_byte_times_out() {
     let head = format!("HTTP/1.1 200 OK\r\netag: \"1\"\r\ncontent-length: {LARGE}\r\n\r\n");
     // If the client waited longer, it would report a broken connection.
     let url = serve_endlessly(head, b"x", timeout / 8, 100).await;
-    let store = Store::new(bucket(url).timeout(timeout).await.unwrap());
+    let store = Store::new(bucket(url).timeout(timeout).retry_time(Duration::ZERO).await.unwrap());
     let value = store.get("k").await.unwrap().unwrap();
     let error = value.bytes().await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Timeout, "{error}");

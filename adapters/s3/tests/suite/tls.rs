@@ -83,8 +83,9 @@ async fn sequential_requests_reuse_one_tls_connection() {
         assert_eq!(run_with_tls_server(test, true).await, 1);
         return;
     };
-    let store = Store::new(bucket(url).part_bytes(2 * LARGE as u64).await.unwrap());
-    for bytes in [0, 1, 4 << 10, 1 << 20, LARGE, 1] {
+    // A larger value would be read through several connections.
+    let store = Store::new(bucket(url).part_bytes(LARGE as u64).await.unwrap());
+    for bytes in [0, 1, 4 << 10, 1 << 20, 16 << 20, 1] {
         let value = vec![7; bytes];
         store.put("k", value.clone()).await.unwrap();
         assert!(store.get("k").await.unwrap().unwrap().bytes().await.unwrap() == value, "{bytes} bytes");

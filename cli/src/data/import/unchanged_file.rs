@@ -77,7 +77,7 @@ mod tests {
 
     use super::*;
 
-    const SIZE: u64 = 100_000;
+    const SIZE: u64 = 2_000_000;
 
     #[tokio::test]
     async fn changed_file_fails_before_its_last_byte() {

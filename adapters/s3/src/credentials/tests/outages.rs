@@ -73,7 +73,7 @@ async fn response_decides_whether_a_failure_is_retryable() {
         (WEB_IDENTITY, Fault::Status(400, "Throttling"), true, true),
         (WEB_IDENTITY, Fault::Status(400, "ExpiredTokenException"), false, true),
         (WEB_IDENTITY, Fault::Status(200, ""), false, true),
-        (WEB_IDENTITY, Fault::Status(400, "InvalidIdentityToken"), false, false),
+        (WEB_IDENTITY, Fault::Status(400, "InvalidIdentityToken"), true, true),
         (WEB_IDENTITY, Fault::Status(403, "AccessDenied"), false, false),
         (CONTAINER, Fault::Status(404, ""), false, true),
         (CONTAINER, Fault::Status(403, ""), false, false),

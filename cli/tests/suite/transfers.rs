@@ -1,0 +1,107 @@
+//! Uploads, imports and counters on a bucket.
+
+use std::{fs, process::Command};
+
+use futures_util::{StreamExt, TryStreamExt};
+use leasehold::{BoxStream, Entry, ListOptions, Middleware, StorageAdapter, Store, Version, memory::Memory};
+use leasehold_fault_proxy::{Fault, FaultProxy, RequestMatcher};
+use leasehold_s3_server::{S3Server, ServerHandle};
+use leasehold_testkit::wait_for;
+use md5::{Digest, Md5};
+use tokio::runtime::Runtime;
+
+use crate::support::{Running, leasehold, run};
+
+/// Lists the MD5 of each value as its version, like S3.
+struct Md5InLists(Store);
+
+impl Middleware for Md5InLists {
+    fn list(
+        &self,
+        inner: &dyn StorageAdapter,
+        options: ListOptions,
+    ) -> BoxStream<'static, leasehold::Result<Entry>> {
+        let store = self.0.clone();
+        let with_md5 = move |mut entry: Entry| {
+            let store = store.clone();
+            async move {
+                let digest = Md5::digest(store.get(&entry.key).await?.unwrap().bytes().await?);
+                let digest = u128::from_be_bytes(digest.into());
+                entry.metadata.version = Version::new(format!("{digest:032x}"));
+                Ok(entry)
+            }
+        };
+        inner.list(options).and_then(with_md5).boxed()
+    }
+}
+
+struct Bucket {
+    proxy: FaultProxy,
+    _server: ServerHandle,
+    _runtime: Runtime,
+}
+
+impl Bucket {
+    fn start() -> Self {
+        let (runtime, store) = (Runtime::new().unwrap(), Store::new(Memory::new()));
+        let server =
+            S3Server::new(store.clone().layer(Md5InLists(store).into_layer())).anonymous().bucket("bucket");
+        let server = runtime.block_on(async { server.bind("127.0.0.1:0").await }).unwrap();
+        let proxy = runtime.block_on(async { FaultProxy::start(server.address()) });
+        Self { proxy, _server: server, _runtime: runtime }
+    }
+
+    fn command(&self, arguments: &[&str]) -> Command {
+        let url =
+            format!("s3://bucket?anonymous=true&part_bytes=5MiB&retry_time=1m&endpoint={}", self.proxy.url());
+        leasehold([&["--store", &url], arguments].concat())
+    }
+
+    fn count(&self, method: &str) -> usize {
+        self.proxy.count_of(&RequestMatcher::method(method))
+    }
+}
+
+#[test]
+fn interrupted_put_aborts_its_upload() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    file.as_file().set_len(6 << 20).unwrap();
+    for signal in ["INT", "TERM"] {
+        let bucket = Bucket::start();
+        bucket.proxy.always(RequestMatcher::method("PUT"), Fault::BlackHole);
+        let put = Running::start(bucket.command(&["put", "k", &format!("@{}", file.path().display())]));
+        wait_for("both parts are sent", || (bucket.count("PUT") == 2).then_some(()));
+        put.signal(signal);
+        put.wait();
+        assert_eq!(bucket.count("DELETE"), 1, "{signal}");
+    }
+}
+
+#[test]
+fn counter_is_printed_and_compared_as_its_number() {
+    let bucket = Bucket::start();
+    let stdout = |arguments: &[&str]| run(&mut bucket.command(arguments)).expect(0).stdout;
+    stdout(&["incr", "n"]);
+    assert_eq!(stdout(&["get", "n"]), "1");
+    assert!(stdout(&["get", "n", "--json"]).contains(r#""value":"1""#));
+    stdout(&["cas", "n", "1", "0"]);
+    assert_eq!(stdout(&["incr", "n", "5"]), "5\n");
+}
+
+#[test]
+fn repeated_import_downloads_only_changed_files() {
+    let (bucket, directory) = (Bucket::start(), tempfile::tempdir().unwrap());
+    for name in 10..50 {
+        fs::write(directory.path().join(name.to_string()), "old").unwrap();
+    }
+    let import = || {
+        bucket.proxy.clear_requests();
+        let arguments = ["import", directory.path().to_str().unwrap(), "--replace", "--json"];
+        let totals = run(&mut bucket.command(&arguments)).expect(0).json();
+        assert!(bucket.count("GET") < 10, "{:?}", bucket.proxy.requests());
+        ["copied", "replaced", "unchanged"].map(|name| totals[name].as_u64().unwrap())
+    };
+    assert_eq!(import(), [40, 0, 0]);
+    fs::write(directory.path().join("30"), "new").unwrap();
+    assert_eq!(import(), [1, 1, 39]);
+}

@@ -1,0 +1,10 @@
+//! Large transfers over a network that is slow, distant or breaks. The adapters share this code.
+
+mod abort;
+mod download;
+mod link;
+mod upload;
+
+pub use abort::{PendingAbort, aborts_sent};
+pub use link::{Link, Outage, Upload};
+pub use upload::{MAX_PARTS, PartSizes, send_parts};
