@@ -15,7 +15,8 @@ Creates a directory, whose parent must exist, or a bucket on S3. If the store ex
 not changed, and init only checks that it can be read.
 
 Commands that read or coordinate never create a store. With a mistyped path or a missing mount, \
-they fail instead of working on an empty one.
+they fail instead of working on an empty one. But each prefix of an existing bucket is a store \
+already, so a mistyped one has its own locks.
 
 Examples:
   leasehold init ./data

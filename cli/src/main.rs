@@ -293,6 +293,9 @@ fn explain(error: &clap::Error) -> ExitCode {
 async fn run(cli: Cli) -> Result<u8, CliError> {
     // A draft of a stack file must not change the role of a store that programs use.
     let is_dry_run = cli.is_dry_run || cli.command.only_describes();
+    let reads_count =
+        !is_dry_run && matches!(cli.command, Command::Data(_) | Command::Log(_) | Command::Serve(_));
+    opened_stores::READS_COUNT.store(reads_count, std::sync::atomic::Ordering::Relaxed);
     let command = Box::pin(dispatch(cli));
     if is_dry_run { Stack::dry_run(command).await } else { command.await }
 }

@@ -1,9 +1,16 @@
 //! Flushes the stores of the command before it exits.
 
-use std::{mem, sync::Mutex, time::Duration};
+use std::{
+    mem,
+    sync::{
+        Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use futures_util::future::join_all;
-use leasehold::{Capability, Error, ErrorKind, OpenStack, Store};
+use leasehold::{Capability, Error, ErrorKind, OpenStack, Store, layers::TieredStore};
 use tokio::time;
 
 use crate::exit::CliError;
@@ -13,11 +20,17 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(6);
 
 static STORES: Mutex<Vec<Store>> = Mutex::new(Vec::new());
 
+/// Whether the command reads values for its user. Otherwise its reads keep no value hot.
+pub(crate) static READS_COUNT: AtomicBool = AtomicBool::new(false);
+
 /// Remembers the store of `stack` for [`flush_after`], unless it has no layers.
 ///
 /// A store without layers has no work in the background. Its flush could only wait for a server
 /// that is down.
 pub(crate) fn add(stack: OpenStack) -> OpenStack {
+    if !READS_COUNT.load(Ordering::Relaxed) {
+        stack.tiered.iter().for_each(TieredStore::ignore_reads);
+    }
     if !matches!(&*stack.levels, [only] if only.members.is_empty()) {
         STORES.lock().expect("no thread panics with the lock").push(stack.store.clone());
     }

@@ -352,9 +352,15 @@ pub(crate) async fn expect_number(store: &Store, key: &str, expected: i64) -> Ca
 /// Checks that get returns `expected` for `key`, or nothing.
 pub(crate) async fn expect_get(store: &Store, key: &str, expected: Option<&[u8]>) -> CaseResult {
     let actual = read_value(store, key).await?;
+    let pairs = expected.unwrap_or_default().iter().zip(actual.as_deref().unwrap_or_default());
+    let difference = pairs.take_while(|(expected, actual)| expected == actual).count();
     let describe = |bytes: Option<&[u8]>| match bytes {
         None => "no value".into(),
-        Some(bytes) if bytes.len() > 40 => format!("a value of {} bytes", bytes.len()),
+        Some(bytes) if bytes.len() > 40 => {
+            let start = difference.min(bytes.len());
+            let shown = String::from_utf8_lossy(&bytes[start..bytes.len().min(start + 20)]);
+            format!("a value of {} bytes with {shown:?} at offset {start}", bytes.len())
+        }
         Some(bytes) => format!("{:?}", String::from_utf8_lossy(bytes)),
     };
     ensure!(

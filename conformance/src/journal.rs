@@ -197,13 +197,14 @@ impl Journal {
         };
         report.history.clone_from(&state.history);
         let Some(finding) = state.is_linearizable.then(|| audit::audit(&state.log)).flatten() else {
-            report.calls = state.last_calls(is_only_list);
+            report.calls = state.log.with_puts_below(state.last_calls(is_only_list));
             return;
         };
         if is_only_list || state.suspect.is_some() || !matches!(report.outcome, Outcome::Failed(_)) {
             report.outcome = Outcome::Failed(finding.text);
         }
-        (report.violation, report.calls) = (Some(finding.violation), finding.calls);
+        (report.violation, report.calls) =
+            (Some(finding.violation), state.log.with_puts_below(finding.calls));
     }
 
     /// Returns the keys of all puts and increments, with any outcome.

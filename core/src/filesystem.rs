@@ -18,7 +18,7 @@ pub fn check_local_filesystem(directory: BorrowedFd<'_>) -> Result<()> {
     };
     Err(Error::invalid_input(format!(
         "machines cannot share a store on this filesystem ({name}); use a bucket such as \
-         \"s3://BUCKET\", or add \"?single_host=true\" to the URL if only this machine uses the directory"
+         \"s3://BUCKET\", or a named volume in a container, or add \"?single_host=true\" to the URL if only this machine uses the directory"
     )))
 }
 

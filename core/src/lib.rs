@@ -49,6 +49,8 @@ mod layer;
 mod limits;
 mod list_with_sizes;
 mod loopback;
+#[doc(hidden)]
+pub mod metrics;
 mod middleware;
 mod namespace;
 mod object;

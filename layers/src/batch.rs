@@ -31,7 +31,7 @@ const MAX_IN_FLIGHT: usize = 4;
 /// - **[Write-behind](Batch::write_behind)**: a call returns immediately, and the write is sent
 ///   later.
 ///
-/// Reads are never batched. The handle is cheap to clone: keep one to call [`flush`](Batch::flush)
+/// Reads, and the records of locks and clusters, are never batched. The handle is cheap to clone: keep one to call [`flush`](Batch::flush)
 /// and [`close`](Batch::close).
 ///
 /// # When a batch is sent
@@ -52,7 +52,7 @@ const MAX_IN_FLIGHT: usize = 4;
 ///
 /// - Reads through this layer see pending writes. Other clients do not, and a crash loses them.
 /// - A call waits if more than 10,000 entries or 64 MiB are pending.
-/// - Errors are reported to [`on_error`](Batch::on_error) and by the next [`flush`](Batch::flush).
+/// - Each lost write is logged as a warning. Errors are also reported to [`on_error`](Batch::on_error) and by the next [`flush`](Batch::flush).
 ///   Place a [`Retry`](crate::Retry) below this layer, because the caller cannot retry.
 /// - That flush can be one of another task. A task that needs the result of its own write must
 ///   give it a condition.
@@ -257,6 +257,8 @@ impl Batch {
     }
 
     /// Refuses new writes and waits until all earlier ones are stored.
+    ///
+    /// Locks can still be renewed and released afterwards.
     ///
     /// # Errors
     ///

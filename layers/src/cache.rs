@@ -44,7 +44,7 @@ use entries::{CacheCounters, CacheEntries};
 ///   nothing is cached in memory.
 /// - Lists always come from the store.
 /// - Values larger than [a limit](Cache::max_value_bytes), or of unknown size, are passed on and
-///   not cached in memory.
+///   not cached in memory. Concurrent reads still share one of up to half the capacity or 64 MiB.
 ///
 /// The handle is cheap to clone: keep one to read the [`stats`](Cache::stats). Stores that share a
 /// handle share its statistics, but each has its own entries.
@@ -93,6 +93,7 @@ pub struct Cache {
     mode: Mode,
     capacity: u64,
     max_value_bytes: u64,
+    min_range_bytes: u64,
     time_to_live: Option<Duration>,
     time_to_idle: Option<Duration>,
     negative_ttl: Option<Duration>,
@@ -153,6 +154,7 @@ impl Cache {
             mode,
             capacity,
             max_value_bytes: capacity / 32,
+            min_range_bytes: 0,
             time_to_live: age,
             time_to_idle: None,
             negative_ttl: age,
@@ -168,6 +170,15 @@ impl Cache {
     #[must_use]
     pub fn max_value_bytes(mut self, bytes: u64) -> Self {
         self.max_value_bytes = bytes.min(self.capacity / 2);
+        self
+    }
+
+    /// Sets the length of the shortest range whose read writes its parts to the disk.
+    ///
+    /// Shorter ranges still use the parts that are there. The default is 0.
+    #[must_use]
+    pub fn min_range_bytes(mut self, bytes: u64) -> Self {
+        self.min_range_bytes = bytes;
         self
     }
 
@@ -203,7 +214,8 @@ impl Cache {
     ///
     /// The disk has the values for which the memory has no space. A value is written to it when it
     /// is read from the store for the second time within an hour. Values are stored in parts of 4
-    /// MiB, so large values and ranges are cached as well.
+    /// MiB, so large values and ranges are cached as well. A [flush](Store::flush) saves up to 4,096
+    /// first reads with one small write, so that they also count for later processes.
     ///
     /// The store decides which version is current, and the cache only saves the transfer. So the
     /// disk can be damaged, full, read-only or emptied at any time: the values are then read from

@@ -5,9 +5,13 @@ use std::{fmt, sync::Arc};
 use leasehold_core::{
     BatchOptions, Body, BoxStream, DeleteOptions, Entry, Error, GetOptions, GetResult, Key, ListOptions,
     Metadata, Operation, Outcome, PutOptions, Result, StorageAdapter, Version, async_trait, forward_calls,
+    safety::InternalFolder,
 };
 
 use crate::OperationKind;
+
+/// The largest value that counts as a record of coordination, in bytes.
+const MAX_RECORD_BYTES: usize = 256 << 10;
 
 /// A call that passes through the layer.
 #[derive(Clone, Copy, Debug)]
@@ -17,6 +21,8 @@ pub(crate) struct Call<'a> {
     pub(crate) key: Option<&'a Key>,
     /// The number of operations in a batch, or 1 for other calls.
     pub(crate) entries: usize,
+    /// Whether it is a small call for a record of locks or clusters, such as a renewal.
+    pub(crate) is_coordination: bool,
 }
 
 /// The result of a call: a single result, or one for each entry of a batch.
@@ -75,7 +81,7 @@ impl<I> fmt::Display for Intercepted<I> {
 }
 
 fn call_on(kind: OperationKind, key: &Key) -> Call<'_> {
-    Call { kind, key: Some(key), entries: 1 }
+    Call { kind, key: Some(key), entries: 1, is_coordination: InternalFolder::is_coordination(key) }
 }
 
 #[async_trait]
@@ -92,7 +98,9 @@ impl<I: Interceptor> StorageAdapter for Intercepted<I> {
     }
 
     async fn put(&self, key: &Key, body: Body, options: PutOptions) -> Result<Version> {
-        self.interceptor.call(call_on(OperationKind::Put, key), self.inner.put(key, body, options)).await
+        let mut call = call_on(OperationKind::Put, key);
+        call.is_coordination &= body.as_bytes().is_some_and(|bytes| bytes.len() <= MAX_RECORD_BYTES);
+        self.interceptor.call(call, self.inner.put(key, body, options)).await
     }
 
     async fn delete(&self, key: &Key, options: DeleteOptions) -> Result<()> {
@@ -108,7 +116,8 @@ impl<I: Interceptor> StorageAdapter for Intercepted<I> {
     }
 
     async fn batch(&self, operations: Vec<Operation>, options: BatchOptions) -> Vec<Result<Outcome>> {
-        let call = Call { kind: OperationKind::Batch, key: None, entries: operations.len() };
+        let call =
+            Call { kind: OperationKind::Batch, key: None, entries: operations.len(), is_coordination: false };
         self.interceptor.call(call, self.inner.batch(operations, options)).await
     }
 }

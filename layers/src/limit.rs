@@ -10,9 +10,13 @@ use futures_util::{
     stream::{self, StreamExt},
 };
 use leasehold_core::{BoxStream, Entry, Environment, Error, ErrorKind, Layer, Result, StorageAdapter};
-use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::intercept::{Call, Intercepted, Interceptor, Reply};
+
+/// The number of calls for records of coordination that can run while all permits are taken.
+const COORDINATION_PERMITS: usize = 2;
 
 /// Limits the number of concurrent calls, the number of calls per second, or both.
 ///
@@ -28,6 +32,9 @@ use crate::intercept::{Call, Intercepted, Interceptor, Reply};
 /// - A call that streams a value to the store counts until the stream ends. The stream must not
 ///   depend on another call with the same limit, because both could wait for each other.
 /// - The body of a get does not count while it is read.
+/// - A small call for a record of a lock or a cluster waits only behind others of its kind, so that
+///   bulk work cannot make a lease expire. It counts for the rate, which delays later calls. Two
+///   such calls can run in addition to the largest number of concurrent calls.
 ///
 /// The handle is cheap to clone. Stores that share a handle share its limits.
 ///
@@ -64,6 +71,7 @@ pub struct Limit(Arc<LimitState>);
 #[derive(Clone)]
 struct LimitState {
     permits: Option<Arc<Semaphore>>,
+    coordination_permits: Arc<Semaphore>,
     max_concurrent: usize,
     rate: Option<Arc<RateLimiter>>,
     max_wait: Duration,
@@ -77,11 +85,25 @@ struct RateLimiter {
     interval: Duration,
     /// The largest age of a start time. It allows a burst after a pause.
     burst: Duration,
-    /// The start time of the next call. Locked by the call that waits for it, and all others wait
-    /// for this lock.
-    ///
-    /// A cancelled call releases the lock without taking the start time.
-    next: Mutex<Duration>,
+    /// The start time of the next call, and of the next one for a record of coordination.
+    next: Mutex<[Duration; 2]>,
+}
+
+/// A start time that a call waits for. Dropping it returns its share of the rate.
+struct Reservation<'a> {
+    rate: &'a RateLimiter,
+    start: Duration,
+    /// The time by which it has delayed each of the two queues.
+    delays: [Duration; 2],
+}
+
+impl Drop for Reservation<'_> {
+    fn drop(&mut self) {
+        if self.delays != [Duration::ZERO; 2] {
+            let mut next = self.rate.next.lock();
+            *next = [0, 1].map(|queue| next[queue].saturating_sub(self.delays[queue]));
+        }
+    }
 }
 
 impl RateLimiter {
@@ -90,6 +112,16 @@ impl RateLimiter {
         let start = next.max(now.saturating_sub(self.burst));
         let calls = u32::try_from(calls).unwrap_or(u32::MAX);
         (start, start.saturating_add(self.interval.saturating_mul(calls)))
+    }
+
+    /// Takes the next start time. A call for coordination takes one in both queues, and uses its own.
+    fn reserve(&self, now: Duration, calls: usize, is_coordination: bool) -> Reservation<'_> {
+        let mut reservation = Reservation { rate: self, start: now, delays: [Duration::ZERO; 2] };
+        for (queue, next) in self.next.lock().iter_mut().enumerate().take(1 + usize::from(is_coordination)) {
+            (reservation.start, *next) = self.schedule(*next, now, calls);
+            reservation.delays[queue] = next.saturating_sub(reservation.start);
+        }
+        reservation
     }
 }
 
@@ -104,6 +136,7 @@ impl Limit {
     pub fn new() -> Self {
         Self(Arc::new(LimitState {
             permits: None,
+            coordination_permits: Arc::new(Semaphore::new(COORDINATION_PERMITS)),
             max_concurrent: 0,
             rate: None,
             max_wait: Duration::from_secs(30),
@@ -151,30 +184,32 @@ impl Limit {
     }
 
     /// Waits for a start time, unless `calls` is 0, and for a permit.
-    async fn acquire(&self, calls: usize) -> Result<Option<OwnedSemaphorePermit>> {
-        let LimitState { permits, rate, max_wait, environment, .. } = &*self.0;
+    async fn acquire(&self, calls: usize, is_coordination: bool) -> Result<Option<OwnedSemaphorePermit>> {
+        let LimitState { permits, coordination_permits, rate, max_wait, environment, .. } = &*self.0;
         let clock = &environment.clock;
         let deadline = clock.monotonic().saturating_add(*max_wait);
         if let Some(rate) = rate.as_ref().filter(|_| calls > 0) {
-            let mut next = match rate.next.try_lock() {
-                Ok(next) => next,
-                Err(_) => self.wait_until(deadline, rate.next.lock()).await?,
-            };
             let now = clock.monotonic();
-            let (start, following) = rate.schedule(*next, now, calls);
-            if start > now {
-                if start > deadline {
-                    return Err(self.throttled());
-                }
-                clock.sleep(start.saturating_sub(now)).await;
+            let mut reservation = rate.reserve(now, calls, is_coordination);
+            if reservation.start > deadline.max(now) {
+                return Err(self.throttled());
             }
-            *next = following;
+            if reservation.start > now {
+                clock.sleep(reservation.start.saturating_sub(now)).await;
+            }
+            reservation.delays = [Duration::ZERO; 2];
         }
         let Some(permits) = permits else { return Ok(None) };
         if let Ok(permit) = permits.clone().try_acquire_owned() {
             return Ok(Some(permit));
         }
-        let permit = self.wait_until(deadline, permits.clone().acquire_owned()).await?;
+        let permit = pin!(permits.clone().acquire_owned());
+        let permit = if is_coordination {
+            let own = pin!(coordination_permits.clone().acquire_owned());
+            self.wait_until(deadline, select(own, permit)).await?.factor_first().0
+        } else {
+            self.wait_until(deadline, permit).await?
+        };
         Ok(Some(permit.expect("the semaphore is never closed")))
     }
 
@@ -198,7 +233,7 @@ impl Limit {
 
 impl Interceptor for Limit {
     async fn call<R: Reply>(&self, call: Call<'_>, run: impl Future<Output = R> + Send) -> R {
-        match self.acquire(call.entries.max(1)).await {
+        match self.acquire(call.entries.max(1), call.is_coordination).await {
             Ok(_permit) => run.await,
             Err(error) => {
                 let error = call.key.map_or_else(
@@ -213,7 +248,7 @@ impl Interceptor for Limit {
     fn list(&self, entries: BoxStream<'static, Result<Entry>>) -> BoxStream<'static, Result<Entry>> {
         let state = (entries, self.clone(), 1);
         stream::try_unfold(state, |(mut entries, limit, calls)| async move {
-            let permit = limit.acquire(calls).await.map_err(|error| error.with_operation("list"))?;
+            let permit = limit.acquire(calls, false).await.map_err(|error| error.with_operation("list"))?;
             let entry = entries.next().await.transpose()?;
             drop(permit);
             Ok(entry.map(|entry| (entry, (entries, limit, 0))))

@@ -28,7 +28,7 @@ pub(super) const ERROR_KINDS: usize = 12;
 /// # Export
 ///
 /// A layer that is created [`with_recorder`](Metrics::with_recorder) also sends its data to the
-/// [global recorder](metrics::set_global_recorder) of the `metrics` crate. All of these metrics
+/// global recorder of the `metrics` crate, in version 0.24 or 0.25. All of these metrics
 /// have the label `store`.
 ///
 /// | name | other labels | |

@@ -43,6 +43,13 @@ use leasehold_core::{
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ReadOnly;
 
+impl ReadOnly {
+    /// Creates the layer. It has no settings.
+    pub fn new() -> Self {
+        Self
+    }
+}
+
 impl Layer for ReadOnly {
     fn layer(self, inner: Arc<dyn StorageAdapter>) -> Arc<dyn StorageAdapter> {
         Arc::new(ReadOnlyAdapter(inner))

@@ -122,7 +122,12 @@ impl Interceptor for TraceInterceptor {
     }
 
     fn list(&self, entries: BoxStream<'static, Result<Entry>>) -> BoxStream<'static, Result<Entry>> {
-        let span = self.span(Call { kind: crate::OperationKind::List, key: None, entries: 1 });
+        let span = self.span(Call {
+            kind: crate::OperationKind::List,
+            key: None,
+            entries: 1,
+            is_coordination: false,
+        });
         if span.is_disabled() {
             return entries;
         }

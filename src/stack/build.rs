@@ -143,25 +143,25 @@ impl CacheSettings {
         };
         let SizeText(size) = self.disk_size.unwrap_or(DEFAULT_DISK_SIZE);
         reject_if(size < MIN_DISK_SIZE, "disk-size must be at least \"64MiB\"")?;
-        Ok(cache.on_disk(open_cache_directory(path).await?, size))
+        Ok(set(cache, open_cache_directory(path).await?, |cache, disk| cache.on_disk(disk, size)))
     }
 }
 
+/// Returns `None` after a warning if the directory cannot be used.
 #[cfg(unix)]
-async fn open_cache_directory(path: &str) -> Result<Store> {
+async fn open_cache_directory(path: &str) -> Result<Option<Store>> {
     reject_if(
         path.is_empty() || leasehold_core::store_url::StoreUrl(path).scheme().is_some(),
         "disk is the path of a directory, for example \"/var/cache/app\"",
     )?;
     // After a power failure, damaged parts are read from the store again.
     let directory = leasehold_fs::Fs::open(path).durable(false).await;
-    directory.map(Store::new).map_err(|error| {
-        Error::invalid_input(format!("the cache cannot use disk = {path:?}: {}", error.message()))
-    })
+    let warn = |error: &Error| tracing::warn!(path, %error, "the disk of the cache failed; reads continue without it");
+    Ok(directory.inspect_err(warn).ok().map(Store::new))
 }
 
 #[cfg(not(unix))]
-async fn open_cache_directory(_path: &str) -> Result<Store> {
+async fn open_cache_directory(_path: &str) -> Result<Option<Store>> {
     Err(Error::invalid_input("disk needs Linux or macOS; remove it"))
 }
 

@@ -1,6 +1,7 @@
 //! Tests of the library as a whole: adapters, layers and coordinators together.
 
 mod atomic_guard;
+mod busy_service;
 mod cache_consistency;
 mod coordination;
 mod examples;

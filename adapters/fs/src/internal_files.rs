@@ -62,7 +62,14 @@ pub(crate) fn create_internal_file(
     name: &str,
     flags: OFlags,
 ) -> Result<OwnedFd, Errno> {
-    Permissions::of(&directory)?.create_file(directory, name, flags, Mode::empty())
+    let created = Permissions::of(&directory)?.create_file(&directory, name, flags, Mode::empty())?;
+    // On a bind mount of Docker Desktop, a lock through the descriptor that has created its file is
+    // invisible to other processes. See <https://github.com/docker/for-mac/issues/7004>.
+    match fs::openat(directory, name, flags | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty()) {
+        // Another process has removed it as abandoned. The caller finds that out.
+        Err(Errno::NOENT) => Ok(created),
+        reopened => reopened,
+    }
 }
 
 fn internal_file_error(errno: Errno) -> Error {

@@ -9,7 +9,10 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use leasehold_core::{ErrorKind, Key, Result};
+use leasehold_core::{
+    ErrorKind, Key, Result,
+    safety::{InternalFolder, is_mark_content},
+};
 use rustix::fs::{self, AtFlags, FallocateFlags};
 
 use crate::{
@@ -30,6 +33,13 @@ pub(crate) fn is_record(key: &Key) -> bool {
     let mut segments = key.segments();
     segments.next_back();
     segments.any(|segment| matches!(segment, "_locks" | "_cluster"))
+}
+
+/// Returns whether a write may use the reserve: a record, or what a tier run needs to free space.
+pub(crate) fn may_use_reserve(key: &Key, value: &[u8]) -> bool {
+    is_record(key)
+        || is_mark_content(value)
+        || value.len() as u64 <= RESERVED_BYTES && InternalFolder::Leasehold.contains(key)
 }
 
 /// Returns whether `key` is the session of a process that uses locks.
@@ -56,16 +66,17 @@ pub(crate) struct Reserve {
 }
 
 impl Reserve {
-    /// Runs `write`, which writes the value of `key`. If the filesystem is full and the value is a
-    /// record, this releases reserved space and runs it again.
+    /// Runs `write`, which writes `value` to `key`. If the filesystem is full and the write
+    /// [may use the reserve](may_use_reserve), this releases reserved space and runs it again.
     pub(crate) fn run<T>(
         &self,
         root: &Root,
         key: &Key,
+        value: &[u8],
         write: impl Fn() -> Result<T, WriteError>,
     ) -> Result<T, WriteError> {
         let mut result = write();
-        if !is_record(key) {
+        if !may_use_reserve(key, value) {
             return result;
         }
         for _ in 0..RESERVED_FILES {

@@ -44,7 +44,7 @@ impl StorageAdapter for Postgres {
         let parameters: [Parameter<'_>; 2] = [(&key_text, Type::TEXT), (&delta, Type::INT8)];
         let written = self
             .0
-            .write(&self.0.statements.increment, &parameters)
+            .write(key, &self.0.statements.increment, &parameters)
             .await
             .map_err(self.annotate("increment", key))?;
         if let Some(written) = written {

@@ -19,7 +19,7 @@ use std::{
 };
 
 use futures_util::FutureExt;
-use leasehold_core::{Environment, Error, ErrorKind, Result};
+use leasehold_core::{Environment, Error, ErrorKind, Key, Result, safety::InternalFolder};
 use parking_lot::Mutex;
 use tokio::{
     runtime::{Handle, Id},
@@ -56,6 +56,8 @@ pub(crate) struct Pool {
     clean: String,
     idle: Mutex<Vec<Idle>>,
     permits: Arc<Semaphore>,
+    /// Calls wait here first, except those for locks. These wait only for the next free connection.
+    queue: tokio::sync::Mutex<()>,
     /// Set from a timeout or a failure to connect until the next response.
     is_failing: AtomicBool,
 }
@@ -90,6 +92,7 @@ impl Pool {
             clean,
             idle: Mutex::default(),
             permits,
+            queue: tokio::sync::Mutex::default(),
             is_failing: AtomicBool::new(false),
         }
     }
@@ -102,10 +105,15 @@ impl Pool {
     /// - [`Timeout`](ErrorKind::Timeout) if the calls that use the connections make no progress.
     /// - The errors of [`Connector::connect`].
     pub(crate) async fn get(&self, access: Access) -> Result<Connection<'_>> {
+        self.get_for(None, access).await
+    }
+
+    /// Works like [`get`](Self::get). A call for a record of locks or clusters overtakes others.
+    pub(crate) async fn get_for(&self, key: Option<&Key>, access: Access) -> Result<Connection<'_>> {
         let runtime = Handle::try_current()
             .map_err(|_| Error::invalid_input("a PostgreSQL store needs a running Tokio runtime"))?
             .id();
-        let permit = self.permit().await?;
+        let permit = self.permit(key.is_some_and(|key| InternalFolder::is_coordination(key))).await?;
         let pooled = match self.take_idle(runtime) {
             Some(pooled) => pooled,
             None => {
@@ -123,8 +131,11 @@ impl Pool {
 
     /// Waits until a connection may be used. Otherwise each call would wait for the timeouts of all
     /// calls before it.
-    async fn permit(&self) -> Result<OwnedSemaphorePermit> {
-        let mut acquire = pin!(self.permits.clone().acquire_owned());
+    async fn permit(&self, is_urgent: bool) -> Result<OwnedSemaphorePermit> {
+        let mut acquire = pin!(async {
+            let _first = if is_urgent { None } else { Some(self.queue.lock().await) };
+            self.permits.clone().acquire_owned().await
+        });
         loop {
             match tokio::time::timeout(self.connector.timeout, &mut acquire).await {
                 Ok(permit) => return Ok(permit.expect("the semaphore is never closed")),

@@ -24,10 +24,15 @@ const MAX_PAGE_ENTRIES: usize = 1000;
 
 impl Inner {
     /// Runs a query whose first column says whether the server is a standby.
-    async fn read(&self, statement: &str, parameters: &[Parameter<'_>]) -> Result<Vec<Row>> {
+    async fn read(
+        &self,
+        key: Option<&Key>,
+        statement: &str,
+        parameters: &[Parameter<'_>],
+    ) -> Result<Vec<Row>> {
         let mut attempts = Attempts::new(&self.environment);
         loop {
-            let connection = self.pool.get(Access::Read).await?;
+            let connection = self.pool.get_for(key, Access::Read).await?;
             // Dropping the connection closes it, so that the next one may lead to the primary.
             let error = match connection.query_typed(statement, parameters).await {
                 Ok(rows) if rows.first().is_none_or(|row| row.get(0)) => standby(),
@@ -50,13 +55,13 @@ impl Inner {
 
     pub(crate) async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
         let parameters: [Parameter<'_>; 2] = [(&key.as_str(), Type::TEXT), (&None::<Uuid>, Type::UUID)];
-        let rows = self.read(&self.statements.head, &parameters).await?;
+        let rows = self.read(Some(key), &self.statements.head, &parameters).await?;
         rows.first().map_or(Ok(None), metadata)
     }
 
     pub(crate) async fn get(&self, key: &Key, options: &GetOptions) -> Result<GetResult> {
         let query = GetQuery::new(key, options);
-        let rows = self.read(query.statement(self), &query.parameters()).await?;
+        let rows = self.read(Some(key), query.statement(self), &query.parameters()).await?;
         query.result(&rows)
     }
 }
@@ -138,7 +143,7 @@ pub(crate) fn list(store: Postgres, options: ListOptions) -> BoxStream<'static, 
                 (&end, Type::TEXT),
                 (&(MAX_PAGE_ENTRIES as i64), Type::INT8),
             ];
-            let rows = store.0.read(&store.0.statements.list, &parameters).await;
+            let rows = store.0.read(None, &store.0.statements.list, &parameters).await;
             let rows = rows.map_err(|error| error.with_operation("list").with_store(&store))?;
             let next_page = (rows.len() == MAX_PAGE_ENTRIES).then(|| rows.last().and_then(|row| row.get(1)));
             // Another program can insert any text as a key.

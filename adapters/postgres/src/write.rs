@@ -113,7 +113,7 @@ impl Inner {
         precondition: &Precondition,
     ) -> Result<Version> {
         let row = NewRow::new(key, content, attributes, precondition, true)?;
-        let written = self.write(&self.statements.put, &row.parameters()).await?;
+        let written = self.write(key, &self.statements.put, &row.parameters()).await?;
         written.map(|written| version(written.operation)).ok_or_else(|| conflict(precondition))
     }
 
@@ -121,7 +121,7 @@ impl Inner {
         let expected = options.if_match.as_ref().map(parse_version).transpose()?;
         let parameters: [Parameter<'_>; 3] =
             [(&key.as_str(), Type::TEXT), (&expected, Type::UUID), (&true, Type::BOOL)];
-        match self.write(&self.statements.delete, &parameters).await? {
+        match self.write(key, &self.statements.delete, &parameters).await? {
             None if expected.is_some() => Err(conflict(&options.precondition())),
             _ => Ok(()),
         }
@@ -136,13 +136,14 @@ impl Inner {
     /// The error is indeterminate only if the server cannot be asked for the outcome.
     pub(crate) async fn write(
         &self,
+        key: &Key,
         statement: &str,
         parameters: &[Parameter<'_>],
     ) -> Result<Option<Written>> {
         let mut attempts = Attempts::new(&self.environment);
         loop {
             let operation = self.new_id();
-            let mut connection = self.pool.get(Access::Write).await?;
+            let mut connection = self.pool.get_for(Some(key), Access::Write).await?;
             let started = self.environment.clock.boottime();
             let all: Vec<Parameter<'_>> =
                 std::iter::once((&operation as _, Type::UUID)).chain(parameters.iter().cloned()).collect();

@@ -52,7 +52,7 @@ impl Group {
     /// Answers the greeting of another process.
     pub(crate) async fn answer_greeting(self: Arc<Self>, greeting: Greeting) -> Result<Greeting, Status> {
         if greeting.group != self.id {
-            metrics::counter!("leasehold_refusals_total", "reason" => "group").increment(1);
+            leasehold_core::metric!(Counter, "leasehold_refusals_total", "reason" => "group").increment(1);
             tracing::warn!(
                 "a member of another cluster calls this address, so clients can reach two different stores; \
                  compare `leasehold node status` on all members"

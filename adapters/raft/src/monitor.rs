@@ -5,7 +5,7 @@ mod contacts;
 
 use std::{convert::Infallible, sync::Arc};
 
-use metrics::gauge;
+use leasehold_core::metric;
 use parking_lot::Mutex;
 
 use self::contacts::Contacts;
@@ -49,32 +49,32 @@ impl NodeMonitor {
 
     /// Sets the gauges of the member in the current recorder of the crate `metrics`.
     ///
-    /// Use a new [local recorder](metrics::with_local_recorder) for each export. Another one would
+    /// Use a new local recorder for each export. Another one would
     /// keep the gauges of removed members, and the lags that a former leader has measured.
     pub fn record_gauges(&self) {
         let (status, contacts) = (self.group.status(), self.contacts.lock().clone());
         let is_leader = status.leader.as_ref() == Some(&status.name);
-        gauge!("leasehold_group_has_leader").set(u8::from(is_leader || contacts.has_leader));
-        gauge!("leasehold_group_is_leader").set(u8::from(is_leader));
-        gauge!("leasehold_group_term").set(status.term as f64);
-        gauge!("leasehold_group_applied_index").set(status.applied as f64);
-        gauge!("leasehold_group_values").set(status.values as f64);
+        metric!(Gauge, "leasehold_group_has_leader").set(u8::from(is_leader || contacts.has_leader));
+        metric!(Gauge, "leasehold_group_is_leader").set(u8::from(is_leader));
+        metric!(Gauge, "leasehold_group_term").set(status.term as f64);
+        metric!(Gauge, "leasehold_group_applied_index").set(status.applied as f64);
+        metric!(Gauge, "leasehold_group_values").set(status.values as f64);
         let outcome_bytes = self.group.replica.current.read().sessions.bytes();
-        gauge!("leasehold_group_state_bytes").set(status.state_bytes.unwrap_or_default() as f64);
-        gauge!("leasehold_group_max_state_bytes").set(self.group.max_state_bytes as f64);
-        gauge!("leasehold_group_log_bytes").set(status.log_bytes as f64);
-        gauge!("leasehold_group_outcome_bytes").set(outcome_bytes as f64);
-        gauge!("leasehold_group_max_outcome_bytes").set(MAX_OUTCOME_BYTES as f64);
-        gauge!("leasehold_group_sync_stalled_seconds").set(self.group.log.stalled().as_secs_f64());
+        metric!(Gauge, "leasehold_group_state_bytes").set(status.state_bytes.unwrap_or_default() as f64);
+        metric!(Gauge, "leasehold_group_max_state_bytes").set(self.group.max_state_bytes as f64);
+        metric!(Gauge, "leasehold_group_log_bytes").set(status.log_bytes as f64);
+        metric!(Gauge, "leasehold_group_outcome_bytes").set(outcome_bytes as f64);
+        metric!(Gauge, "leasehold_group_max_outcome_bytes").set(MAX_OUTCOME_BYTES as f64);
+        metric!(Gauge, "leasehold_group_sync_stalled_seconds").set(self.group.log.stalled().as_secs_f64());
         for member in status.members {
             let labels = [("member", member.name.clone())];
-            gauge!("leasehold_group_member_is_voter", &labels).set(u8::from(member.is_voter));
+            metric!(Gauge, "leasehold_group_member_is_voter", &labels).set(u8::from(member.is_voter));
             if let Some(responds) = contacts.responds.get(&member.name) {
-                gauge!("leasehold_group_member_up", &labels).set(u8::from(*responds));
+                metric!(Gauge, "leasehold_group_member_up", &labels).set(u8::from(*responds));
             }
             if let Some((entries, millis)) = member.lag.zip(member.lag_ms) {
-                gauge!("leasehold_group_member_lag_entries", &labels).set(entries as f64);
-                gauge!("leasehold_group_member_lag_seconds", &labels).set(millis as f64 / 1_000.0);
+                metric!(Gauge, "leasehold_group_member_lag_entries", &labels).set(entries as f64);
+                metric!(Gauge, "leasehold_group_member_lag_seconds", &labels).set(millis as f64 / 1_000.0);
             }
         }
     }

@@ -13,7 +13,7 @@ use std::{
 use http::header;
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use metrics::gauge;
+use leasehold_core::metric;
 use s3s::HttpError;
 use tokio::{
     net::{TcpListener, TcpStream},
@@ -135,13 +135,13 @@ struct Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        gauge!("leasehold_connections").decrement(1);
+        metric!(Gauge, "leasehold_connections").add(-1);
     }
 }
 
 impl Connection {
     fn new(address: SocketAddr) -> Self {
-        gauge!("leasehold_connections").increment(1);
+        metric!(Gauge, "leasehold_connections").add(1);
         Self {
             client: ClientAddress(address),
             state: Arc::new(ConnectionState::new()),

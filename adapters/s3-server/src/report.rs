@@ -10,7 +10,7 @@ use std::{
 use http::{Method, StatusCode};
 use http_body::Body as _;
 use leasehold_core::Clock;
-use metrics::{counter, histogram};
+use leasehold_core::metric;
 use s3s::{HttpRequest, HttpResponse};
 use tokio_rustls::rustls;
 use tracing::{field::display, warn};
@@ -91,9 +91,9 @@ impl<'a> RunningRequest<'a> {
 impl Drop for RunningRequest<'_> {
     fn drop(&mut self) {
         let operation = self.operation().to_owned();
-        histogram!("leasehold_request_duration_seconds", "operation" => operation.clone())
+        metric!(Histogram, "leasehold_request_duration_seconds", "operation" => operation.clone())
             .record(self.elapsed());
-        counter!("leasehold_requests_total", "operation" => operation, "outcome" => self.outcome)
+        metric!(Counter, "leasehold_requests_total", "operation" => operation.clone(), "outcome" => self.outcome)
             .increment(1);
     }
 }
@@ -116,7 +116,7 @@ pub(crate) fn handshake_failed(client: Option<SocketAddr>, error: &io::Error) {
 
 /// Reports a refused client. `reason` is `tls`, `credentials` or `permission`.
 fn refused(client: Option<SocketAddr>, reason: &'static str, error: &str) {
-    counter!("leasehold_refusals_total", "reason" => reason).increment(1);
+    metric!(Counter, "leasehold_refusals_total", "reason" => reason).increment(1);
     warn!(client = client.map(display), reason, error, "a client was refused");
 }
 

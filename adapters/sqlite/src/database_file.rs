@@ -23,6 +23,10 @@ use rustix::{fs::Access, process::geteuid};
 /// Otherwise SQLite could lock the new file in another thread before it is closed.
 static CREATION: Mutex<()> = Mutex::new(());
 
+/// The magic number of the filesystem `fakeowner`.
+#[cfg(target_os = "linux")]
+const DOCKER_DESKTOP_MOUNT: u32 = 0x6a65_6a63;
+
 const STICKY: u32 = 0o1000;
 const SETGID: u32 = 0o2000;
 
@@ -80,6 +84,14 @@ impl DatabaseFile {
         check_owner(&path, &stat)?;
         rustix::fs::access(&path, Access::READ_OK).map_err(|errno| from_io(errno.into()))?;
         let directory = File::open(parent(&path)).map_err(from_io)?;
+        // SQLite locks its shared memory through the descriptor that has created that file.
+        #[cfg(target_os = "linux")]
+        if rustix::fs::fstatfs(&directory).is_ok_and(|stat| stat.f_type as u32 == DOCKER_DESKTOP_MOUNT) {
+            tracing::warn!(
+                ?path,
+                "SQLite's locks fail on a bind mount of Docker Desktop; use a named volume"
+            );
+        }
         if !single_host {
             check_local_filesystem(directory.as_fd())?;
         }

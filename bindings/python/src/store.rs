@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::TryStreamExt;
 use leasehold::{
     Result, Version,
     coordination::{FencedStore, Node, Ttl},
@@ -47,6 +48,17 @@ impl Store {
             let version = object.version().to_string();
             Ok(Some((Vec::from(leasehold::trim_counter(object.bytes().await?)), version)))
         })
+    }
+
+    fn list_own(&self, prefix: String) -> PyResult<Call> {
+        self.call(|connection| async move {
+            let entries = connection.store().await?.list(prefix).without_internal().stream();
+            entries.map_ok(|entry| entry.key.to_string()).try_collect::<Vec<_>>().await
+        })
+    }
+
+    fn delete_prefix(&self, prefix: String) -> PyResult<Call> {
+        self.call(|connection| async move { connection.store().await?.delete_prefix(prefix).await })
     }
 
     fn read_unfenced(&self, key: String) -> PyResult<Call> {

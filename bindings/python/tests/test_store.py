@@ -134,3 +134,10 @@ def test_examples_of_the_guide_run(tmp_path: Path, monkeypatch: pytest.MonkeyPat
 
 def test_counter_is_read_as_its_number(store: pyleasehold.Store) -> None:
     assert (store.increment("n"), store.get("n")) == (1, b"1")
+
+
+def test_own_keys_are_deleted_and_locks_stay(store: Store) -> None:
+    with store.lock("job") as held:
+        store.put("a", b"1")
+        assert (store.list_own(), store.delete_prefix(""), store.list_own()) == (["a"], 1, [])
+        assert held.valid and "_locks/job" in store.list()

@@ -8,6 +8,7 @@ use leasehold::{
         Lock, Locks, Ttl, Wait,
         locks::{LockView, Participant},
     },
+    store_url::StoreUrl,
 };
 
 use super::{periodic_run, reader::held_for};
@@ -54,6 +55,7 @@ pub(super) async fn run(request: LockRequest, options: SuperviseArgs, url: &str)
     });
     let result = match signals.run_until_terminated(deadline.enforce(&store, start)).await {
         Ok(Some((held, run))) => {
+            note_first_lock(&store, url, &held).await;
             return supervise::run(HeldResource::Locks { locks, held, run }, &options, signals).await;
         }
         Ok(None) => Ok(0),
@@ -63,6 +65,21 @@ pub(super) async fn run(request: LockRequest, options: SuperviseArgs, url: &str)
     };
     close(&locks).await;
     result
+}
+
+/// Prints a note if these are the first locks in a bucket, where a mistyped prefix is a new store.
+async fn note_first_lock(store: &Store, url: &str, held: &[Lock]) {
+    let is_bucket = matches!(StoreUrl(url).scheme(), Some("s3" | "r2" | "gs" | "az"));
+    if !is_bucket || held.iter().any(|lock| lock.token().get() > 1) {
+        return;
+    }
+    // The names of the other records in this folder start with a dot.
+    let locks = store.list("_locks/").start_after("_locks/.~").limit(held.len() + 1).await;
+    if locks.is_ok_and(|locks| locks.len() <= held.len()) {
+        output::print_note(&format!(
+            "this is the first lock in {store}; other holders must use the same URL"
+        ));
+    }
 }
 
 async fn close(locks: &Locks) {
@@ -135,10 +152,10 @@ impl LockRequest {
     }
 }
 
-/// Returns the key and the time to live of each session of a holder that shows no recent renewal.
+/// Returns the key and the time to live of each holder and waiter that shows no recent renewal.
 async fn doubtful_sessions(locks: &Locks, views: &[LockView]) -> leasehold::Result<Vec<(String, Ttl)>> {
     let mut sessions = Vec::new();
-    for holder in views.iter().flat_map(|view| &view.holders) {
+    for holder in views.iter().flat_map(|view| view.holders.iter().chain(&view.queue)) {
         if let Some(session) = locks.session(holder).await?
             && session.last_renewal.is_none_or(|age| age > session.ttl.get())
         {

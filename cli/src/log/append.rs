@@ -64,7 +64,7 @@ pub(super) struct AppendArgs {
 
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq)]
 enum Format {
-    /// A message for each line, without the newline
+    /// A message for each line, without the newline. A carriage return before it stays
     Lines,
     /// A message for each line of JSON, as `read --json` prints it. Empty lines are skipped
     Json,

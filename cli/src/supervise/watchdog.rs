@@ -28,14 +28,17 @@ use signal_hook::{
 
 use super::{
     KILL_TIMEOUT, POLL_INTERVAL, SuperviseArgs, containment,
-    descendants::{adopt_orphans, reap_children, reap_children_except, signal_descendants},
+    descendants::{adopt_orphans, children, reap_children, reap_children_except, signal_descendants},
     fork::{BlockedSignals, try_wait},
-    this_program,
+    own_processes, this_program,
 };
 use crate::{
     exit::{CliError, EXIT_LOST},
     signals::{end_by, process_status, signals_to_receive},
 };
+
+/// The exit code of a Rust program after a panic.
+const PANIC_CODE: i32 = 101;
 
 /// Starts the supervisor, and waits for its end. Returns the exit code of the watchdog.
 ///
@@ -51,12 +54,17 @@ pub(crate) fn run_watchdog(options: &mut SuperviseArgs) -> Result<Option<u8>, Cl
     if options.contain {
         containment::check()?;
     }
+    let inherited = children();
     adopt_orphans();
     options.watchdog = Some(process::id());
     let cannot_supervise = |error| CliError::system("cannot supervise the command", error);
     let Some((supervisor, signals)) = start_supervisor().map_err(cannot_supervise)? else { return Ok(None) };
+    own_processes::inherit(inherited);
     let (status, received) = watch(supervisor, signals).map_err(cannot_supervise)?;
-    kill_descendants();
+    // Otherwise the supervisor has ended the job, and orphans come from the inherited children.
+    if status.code().is_none_or(|code| code == PANIC_CODE) {
+        kill_descendants();
+    }
     let code = match (status.code(), status.signal()) {
         (Some(code), _) => code as u8,
         (None, Some(signal)) if signal != Signal::KILL.as_raw() => 128 + signal as u8,

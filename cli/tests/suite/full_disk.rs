@@ -40,3 +40,17 @@ fn lock_is_renewed_and_acquired_on_full_disk() {
     run(&mut store(&["lock", "cleanup", "--", "true"])).expect(0);
     holder.close().expect(0);
 }
+
+#[test]
+fn tier_run_frees_a_full_hot_disk() {
+    let Some(disk) = Mounted::new("tmpfs", "size=4m") else { return };
+    let workspace = crate::workspace::Workspace::new(&format!(
+        "echo \"store = {{ hot = '{0}', cold = 'cold', min-idle = '0s' }}\" > stack.toml
+        for key in a b c d; do head -c 500000 /dev/zero | $LH put $key -; done
+        cat /dev/zero > {0}/.leasehold/filler || true",
+        disk.path().display()
+    ));
+    workspace.run("$LH put small value").expect_error(4, "no space");
+    assert_eq!(workspace.run("$LH tier run --json").expect(0).json()["moved"], 4);
+    workspace.run("$LH put small value").expect(0);
+}

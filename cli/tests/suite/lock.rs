@@ -579,3 +579,12 @@ fn stopped_command_ends_by_the_signal() {
     kill_process(Pid::from_child(&child), Signal::TERM).unwrap();
     assert_eq!(child.wait().unwrap().signal(), Some(Signal::TERM.as_raw()));
 }
+
+#[test]
+fn children_from_before_an_exec_outlive_the_lock() {
+    let workspace = crate::workspace::Workspace::new(
+        "echo \"store = 'data'\" > stack.toml; $LH init; mkfifo wake done
+        sh -c '(read line < wake; echo alive > done) > /dev/null 2>&1 & exec $LH lock job -- true'",
+    );
+    assert_eq!(workspace.run("timeout 20 sh -c 'echo > wake; cat done'").expect(0).stdout, "alive\n");
+}

@@ -105,3 +105,12 @@ fn repeated_import_downloads_only_changed_files() {
     fs::write(directory.path().join("30"), "new").unwrap();
     assert_eq!(import(), [1, 1, 39]);
 }
+
+#[test]
+fn only_the_first_lock_of_a_prefix_prints_a_note() {
+    let bucket = Bucket::start();
+    for (name, has_note) in [("a", true), ("a", false), ("b", false)] {
+        let stderr = run(&mut bucket.command(&["lock", name, "--", "true"])).expect(0).stderr;
+        assert_eq!(stderr.contains("first lock"), has_note, "{name}: {stderr}");
+    }
+}

@@ -338,8 +338,8 @@ async fn concurrent_put_if_absent_on_many_keys_has_one_winner_each(context: Case
         for key in created? {
             ensure!(
                 creator[key].is_none(),
-                "put with if_absent of key {key} succeeded for both writer {writer} and writer {:?}",
-                creator[key]
+                "put with if_absent of key {key} succeeded for both writer {writer} and writer {}",
+                creator[key].unwrap_or_default()
             );
             creator[key] = Some(writer);
         }

@@ -115,6 +115,25 @@ impl CallLog {
         ended.max_by_key(|logged| logged.call.end)
     }
 
+    /// Adds the puts of keys such as `a/b` to `calls` if the last of them is for `a`.
+    ///
+    /// A server that stores keys as files can confuse such keys.
+    pub(super) fn with_puts_below(&self, mut calls: Vec<Call>) -> Vec<Call> {
+        let Some(Call { key: Some(key), end, .. }) = calls.last().cloned() else { return calls };
+        let is_below = |other: &String| other.strip_prefix(&key).is_some_and(|rest| rest.starts_with('/'));
+        let puts = self.last_calls(|logged| {
+            matches!(logged.request, Request::Put(..))
+                && logged.call.end < end
+                && logged.call.key.as_ref().is_some_and(is_below)
+                && calls.iter().all(|call| call.start != logged.call.start)
+        });
+        if !puts.is_empty() {
+            calls.extend(puts);
+            calls.sort_by_key(|call| call.end);
+        }
+        calls
+    }
+
     /// Returns the last calls that `is_included` selects, in the order of their responses.
     pub(super) fn last_calls(&self, is_included: impl Fn(&LoggedCall) -> bool) -> Vec<Call> {
         let ended = self.iter().filter(|logged| logged.call.end.is_some() && is_included(logged));

@@ -156,7 +156,10 @@ impl RenewalTask {
         let (lease, token) = (&*self.name, self.token.get());
         match &result {
             Ok(_) => debug!(lease, token, "lease released"),
-            Err(error) => warn!(lease, token, %error, %reason, "lease lost"),
+            Err(error) => {
+                warn!(lease, token, %error, %reason, "lease lost");
+                leasehold_core::metric!(Counter, "leasehold_leases_lost_total").increment(1);
+            }
         }
         self.validity.end(reason);
         let late_request = || try_receive(&mut self.release).flatten().map(|request| request.reply);

@@ -1,9 +1,14 @@
 //! Batches: reading, writing and deleting many keys with one call.
 
+use futures_util::stream::TryStreamExt;
+
 use crate::{
-    BatchOptions, Error, ErrorKind, GetOptions, IntoBody, IntoKey, Object, Operation, Outcome, PutOptions,
-    Result, Store, Version,
+    BatchOptions, DeleteOptions, Entry, Error, ErrorKind, GetOptions, IntoBody, IntoKey, Object, Operation,
+    Outcome, PutOptions, Result, Store, Version,
 };
+
+/// The number of keys that S3 deletes with one request.
+const MAX_DELETED_KEYS: usize = 1_000;
 
 impl Store {
     /// Reads many values. Returns one result for each key, in the given order.
@@ -59,6 +64,31 @@ impl Store {
             _ => Err(mismatch()),
         };
         results.into_iter().map(|result| result.and_then(version)).collect()
+    }
+
+    /// Deletes all keys that start with `prefix`, except the records of Leasehold. Returns their
+    /// number.
+    ///
+    /// Locks, ids and logs below the prefix stay. A key that is written meanwhile can stay, too.
+    ///
+    /// # Errors
+    /// The first error of the list or of a delete. Some keys can be deleted then, so call it again.
+    ///
+    /// # Cost
+    /// A list, and one batch for each 1,000 keys.
+    pub async fn delete_prefix(&self, prefix: impl AsRef<str> + Send) -> Result<u64> {
+        let max_keys = MAX_DELETED_KEYS.min(self.capabilities().limits().max_batch_operations).max(1);
+        let (mut batches, mut deleted) =
+            (self.list(prefix).without_internal().stream().try_chunks(max_keys), 0);
+        while let Some(entries) = batches.try_next().await.map_err(|failed| failed.1)? {
+            let delete = |entry: Entry| Operation::Delete(entry.key, DeleteOptions::default());
+            for result in self.batch(entries.into_iter().map(delete).collect(), BatchOptions::default()).await
+            {
+                result?;
+                deleted += 1;
+            }
+        }
+        Ok(deleted)
     }
 
     /// Performs reads, writes and deletes. Returns one result for each operation, in the given

@@ -7,7 +7,9 @@ use futures_util::{
     stream::{self, BoxStream, StreamExt, TryStreamExt},
 };
 
-use crate::{Entry, IntoKey, Key, ListOptions, Prefix, Result, StorageAdapter, list_with_sizes};
+use crate::{
+    Entry, IntoKey, Key, ListOptions, Prefix, Result, StorageAdapter, list_with_sizes, safety::InternalFolder,
+};
 
 /// The number of skipped keys after which a new list request is cheaper than reading on.
 const MAX_SKIPPED_KEYS: usize = 256;
@@ -42,6 +44,7 @@ pub struct DelimitedList<'a> {
     pub(super) adapter: &'a Arc<dyn StorageAdapter>,
     pub(super) options: Result<ListOptions>,
     pub(super) exact_sizes: bool,
+    pub(super) hides_internal: bool,
     pub(super) limit: usize,
     pub(super) delimiter: char,
 }
@@ -82,7 +85,7 @@ impl DelimitedList<'_> {
 
     /// Returns the items one by one. The stream ends after an error.
     pub fn stream(self) -> BoxStream<'static, Result<ListItem>> {
-        let Self { adapter, options, exact_sizes, limit, delimiter } = self;
+        let Self { adapter, options, exact_sizes, hides_internal, limit, delimiter } = self;
         let options = match options {
             Ok(options) => options,
             Err(error) => return stream::once(async { Err(error.with_operation("list")) }).boxed(),
@@ -93,7 +96,8 @@ impl DelimitedList<'_> {
             Level { adapter: adapter.clone(), options, exact_sizes, delimiter, previous, entries: None };
         let items =
             stream::try_unfold(level, async |mut level| Ok(level.next().await?.map(|item| (item, level))));
-        items.take(limit).boxed()
+        let is_listed = move |item: &ListItem| !hides_internal || InternalFolder::of(item.name()).is_none();
+        items.try_filter(move |item| std::future::ready(is_listed(item))).take(limit).boxed()
     }
 }
 

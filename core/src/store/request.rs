@@ -4,7 +4,7 @@
 use std::{future::IntoFuture, sync::Arc};
 
 use futures_util::{
-    future::BoxFuture,
+    future::{BoxFuture, ready},
     stream::{self, BoxStream, StreamExt, TryStreamExt},
 };
 
@@ -12,7 +12,7 @@ use super::DelimitedList;
 use crate::{
     Attributes, Body, ByteRange, DeleteOptions, Entry, ErrorKind, GetOptions, GetResult, IntoKey, Key,
     ListOptions, Object, OmittedNames, Precondition, Prefix, PutOptions, Result, StorageAdapter, Version,
-    WriteError, list_with_sizes,
+    WriteError, list_with_sizes, safety::InternalFolder,
 };
 
 type Adapter<'a> = &'a dyn StorageAdapter;
@@ -252,12 +252,25 @@ pub struct List<'a> {
     adapter: &'a Arc<dyn StorageAdapter>,
     options: Result<ListOptions>,
     exact_sizes: bool,
+    hides_internal: bool,
     limit: usize,
 }
 
 impl<'a> List<'a> {
     pub(super) fn new(adapter: &'a Arc<dyn StorageAdapter>, prefix: Result<Prefix>) -> Self {
-        Self { adapter, options: prefix.map(ListOptions::prefix), exact_sizes: false, limit: usize::MAX }
+        Self {
+            adapter,
+            options: prefix.map(ListOptions::prefix),
+            exact_sizes: false,
+            hides_internal: false,
+            limit: usize::MAX,
+        }
+    }
+
+    /// Leaves out the records of Leasehold, such as `_locks/`, in all namespaces.
+    pub fn without_internal(mut self) -> Self {
+        self.hides_internal = true;
+        self
     }
 
     /// Returns the exact size of each value, on every store.
@@ -293,8 +306,8 @@ impl<'a> List<'a> {
     ///
     /// See [`DelimitedList`] for an example.
     pub fn delimiter(self, delimiter: char) -> DelimitedList<'a> {
-        let Self { adapter, options, exact_sizes, limit } = self;
-        DelimitedList { adapter, options, exact_sizes, limit, delimiter }
+        let Self { adapter, options, exact_sizes, hides_internal, limit } = self;
+        DelimitedList { adapter, options, exact_sizes, hides_internal, limit, delimiter }
     }
 
     /// Counts the names that the list leaves out because they are not valid keys.
@@ -310,11 +323,14 @@ impl<'a> List<'a> {
     /// Adapters read long lists in pages if the backend allows it, so that the use of memory is
     /// bounded.
     pub fn stream(self) -> BoxStream<'static, Result<Entry>> {
-        let entries = match self.options {
+        let mut entries = match self.options {
             Ok(options) if self.exact_sizes => list_with_sizes(self.adapter, options),
             Ok(options) => self.adapter.list(options),
             Err(error) => return stream::once(async { Err(error.with_operation("list")) }).boxed(),
         };
+        if self.hides_internal {
+            entries = entries.try_filter(|entry| ready(InternalFolder::of(&entry.key).is_none())).boxed();
+        }
         if self.limit == usize::MAX { entries } else { entries.take(self.limit).boxed() }
     }
 }

@@ -318,6 +318,13 @@ impl TieredStore {
         }
     }
 
+    /// Makes the reads through this handle not count as a use of their values.
+    ///
+    /// Call it in a job that reads all values, such as a backup. Otherwise they would stay hot.
+    pub fn ignore_reads(&self) {
+        self.tiers.reads.is_ignored.store(true, std::sync::atomic::Ordering::Relaxed);
+    }
+
     /// Returns the progress of the last run that was started, or its result.
     pub fn progress(&self) -> TieringStats {
         *self.log.last().stats.lock()

@@ -12,6 +12,7 @@ use tokio::{
         oneshot::{self, error::RecvError},
     },
 };
+use tracing::{Instrument, Span};
 
 use super::{
     overlay::Overlay,
@@ -22,8 +23,8 @@ use crate::shared_tasks::SharedTasks;
 /// The number of times that a completed batch yields, so that its callers can add to the next one.
 const MAX_YIELDS: usize = 64;
 
-/// Sends the result of a write to its caller.
-pub(super) type ResultSender = oneshot::Sender<Result<Outcome>>;
+/// Sends the result of a write to its caller, and has the span of that call.
+pub(super) type ResultSender = (oneshot::Sender<Result<Outcome>>, Span);
 
 pub(super) struct BatchDispatcher {
     state: Mutex<DispatcherState>,
@@ -129,7 +130,7 @@ impl BatchDispatcher {
             return Err(closed());
         }
         let now = self.environment.clock.monotonic();
-        on_number(state.queue.push(key.clone(), request, sender, now, hold));
+        on_number(state.queue.push(key.clone(), request, (sender, Span::current()), now, hold));
         self.dispatch(state);
         Ok(receiver)
     }
@@ -210,8 +211,11 @@ impl BatchDispatcher {
     /// Sends a batch and returns exactly one result per write, even if the store panics.
     async fn send(&self, writes: &[QueuedWrite<ResultSender>]) -> Vec<Result<Outcome>> {
         let operations = writes.iter().map(|write| write.request.operation(&write.key)).collect();
-        let sent =
-            AssertUnwindSafe(self.inner.batch(operations, BatchOptions::default())).catch_unwind().await;
+        // A span has one parent, so the batch belongs to the first of its callers.
+        let caller = writes.first().and_then(|write| write.waiters.first());
+        let span = caller.map_or_else(Span::none, |(_, span)| span.clone());
+        let batch = self.inner.batch(operations, BatchOptions::default()).instrument(span);
+        let sent = AssertUnwindSafe(batch).catch_unwind().await;
         let Ok(results) = sent else {
             let panicked = "the store below panicked; this is a bug";
             return writes.iter().map(|write| self.indeterminate(panicked, write)).collect();
@@ -396,7 +400,7 @@ fn notify(waiters: Vec<ResultSender>, result: Result<Outcome>) {
         Ok(_) => Ok(Outcome::Deleted),
         Err(error) => Err(error.clone()),
     };
-    let mut waiters = waiters.into_iter();
+    let mut waiters = waiters.into_iter().map(|(sender, _)| sender);
     let last = waiters.next_back();
     for waiter in waiters {
         // Sending fails if the caller dropped its future. It does not need the result.

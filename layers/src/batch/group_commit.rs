@@ -5,7 +5,7 @@ use std::{fmt, sync::Arc, time::Duration};
 use leasehold_core::{
     BatchOptions, Body, Capabilities, Capability, ChangeStream, DeleteOptions, Error, ErrorKind, Key,
     Operation, Outcome, PatternMap, PutOptions, Result, StorageAdapter, Version, WatchScope, async_trait,
-    forward_calls,
+    forward_calls, safety::InternalFolder,
 };
 
 use super::{dispatcher::BatchDispatcher, queue::WriteRequest};
@@ -43,9 +43,16 @@ impl GroupCommitAdapter {
         result.map_err(|error| error.replace_operation(operation))
     }
 
-    /// Returns `true` if writes to `key` bypass the queue.
-    fn is_written_through(&self, key: &Key) -> bool {
-        self.intervals.get(key).is_some_and(|interval| interval.is_zero())
+    /// Returns `true` if a write to `key` bypasses the queue. Fails if the layer is closed for it.
+    fn is_written_through(&self, operation: &'static str, key: &Key) -> Result<bool> {
+        // A renewal must not wait for bulk work, and a lock is released after that work has ended.
+        if InternalFolder::is_coordination(key) {
+            return Ok(true);
+        }
+        if !self.intervals.get(key).is_some_and(|interval| interval.is_zero()) {
+            return Ok(false);
+        }
+        self.dispatcher.check_open().map(|()| true).map_err(|error| error.with_context(operation, key))
     }
 }
 
@@ -64,8 +71,7 @@ impl StorageAdapter for GroupCommitAdapter {
     }
 
     async fn put(&self, key: &Key, body: Body, options: PutOptions) -> Result<Version> {
-        if self.is_written_through(key) {
-            self.dispatcher.check_open().map_err(|error| error.with_context("put", key))?;
+        if self.is_written_through("put", key)? {
             return self.inner().put(key, body, options).await;
         }
         let bytes = match body.try_into_bytes() {
@@ -84,8 +90,7 @@ impl StorageAdapter for GroupCommitAdapter {
     }
 
     async fn delete(&self, key: &Key, options: DeleteOptions) -> Result<()> {
-        if self.is_written_through(key) {
-            self.dispatcher.check_open().map_err(|error| error.with_context("delete", key))?;
+        if self.is_written_through("delete", key)? {
             return self.inner().delete(key, options).await;
         }
         match self.write("delete", key, WriteRequest::Delete(options)).await? {

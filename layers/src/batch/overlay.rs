@@ -116,6 +116,7 @@ impl Overlay {
                 state.failures += 1;
                 state.failure.get_or_insert_with(|| error.clone());
                 drop(state);
+                tracing::warn!(%key, %error, "a delayed write has failed after its call had returned");
                 // Reads returned the pending value until now. It was never stored, so this is a
                 // change.
                 self.watchers.notify(key);
@@ -186,6 +187,14 @@ impl Overlay {
                 let first = Error::new(error.kind(), message).retryable(false).with_source(error.clone());
                 Err(if error.is_indeterminate() { first.indeterminate() } else { first })
             }
+        }
+    }
+}
+
+impl Drop for Overlay {
+    fn drop(&mut self) {
+        for key in self.state.get_mut().pending.keys() {
+            tracing::warn!(%key, "a delayed write is lost; call close or flush before the runtime ends");
         }
     }
 }

@@ -630,3 +630,19 @@ async fn panic_in_error_callback_does_not_stop_batch() {
     test.batch.flush().await.unwrap_err();
     assert_eq!(text(&test.inner, "b").await.unwrap(), "v");
 }
+
+#[test]
+fn write_behind_logs_each_lost_write() {
+    let log = leasehold_testkit::CapturedLog::start(tracing::Level::WARN);
+    tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
+        let batch = Batch::write_behind().wait(Duration::from_secs(3600));
+        let faults = FaultInjection::new();
+        let store = Store::new(Memory::new()).layer(faults.clone()).layer(batch);
+        faults.next(OperationKind::Batch, Fault::LoseReply);
+        store.put("failed", "v").await.unwrap();
+        store.flush().await.unwrap_err();
+        store.put("unsent", "v").await.unwrap();
+    });
+    let text = log.text();
+    assert!(text.contains("key=failed") && text.contains("key=unsent"), "{text}");
+}

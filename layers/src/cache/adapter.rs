@@ -8,7 +8,7 @@ use std::{
 use leasehold_core::{
     BatchOptions, Body, ByteRange, Capabilities, Capability, ChangeStream, DeleteOptions, GetOptions,
     GetResult, Key, Metadata, Operation, Outcome, PutOptions, Result, StorageAdapter, Version, WatchScope,
-    async_trait, forward_calls,
+    async_trait, forward_calls, metric, metrics::Counter,
 };
 
 use super::{
@@ -21,11 +21,16 @@ use super::{
 };
 use crate::cached_read::CachedRead;
 
+/// The largest value that concurrent reads share although it is not cached in memory, in bytes.
+const MAX_SHARED_BYTES: u64 = 64 << 20;
+
 #[derive(Debug)]
 pub(super) struct CacheAdapter {
     mode: Mode,
     pub(super) in_flight: Arc<InFlight<Loaded>>,
     pub(super) loader: Arc<Loader>,
+    hits: Counter,
+    misses: Counter,
 }
 
 /// The result of looking up a key in the cache.
@@ -43,11 +48,14 @@ impl CacheAdapter {
         let loader = Loader {
             disk: DiskCache::new(&cache, inner.clone()),
             max_value_bytes: cache.max_value_bytes,
+            max_shared_bytes: MAX_SHARED_BYTES.min(cache.capacity / 2),
             has_unique_versions: inner.capabilities().supports(Capability::UniqueVersions),
             counters: cache.counters,
             inner,
         };
-        Self { mode: cache.mode, in_flight: InFlight::new(entries), loader: Arc::new(loader) }
+        let [hits, misses] =
+            ["hit", "miss"].map(|it| metric!(Counter, "leasehold_cache_reads_total", "result" => it));
+        Self { mode: cache.mode, in_flight: InFlight::new(entries), loader: Arc::new(loader), hits, misses }
     }
 
     fn inner(&self) -> &dyn StorageAdapter {
@@ -56,10 +64,12 @@ impl CacheAdapter {
 
     pub(super) fn record_hit(&self) {
         self.loader.counters.hits.fetch_add(1, Relaxed);
+        self.hits.increment(1);
     }
 
     pub(super) fn record_miss(&self) {
         self.loader.counters.misses.fetch_add(1, Relaxed);
+        self.misses.increment(1);
     }
 
     fn record(&self, is_hit: bool) {
@@ -138,7 +148,7 @@ impl fmt::Display for CacheAdapter {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for CacheAdapter {
-    forward_calls!([list, accepts_conditions, flush, process_registry] to self.inner());
+    forward_calls!([list, accepts_conditions, process_registry] to self.inner());
 
     fn capabilities(&self) -> Capabilities {
         match self.mode {
@@ -201,6 +211,13 @@ impl StorageAdapter for CacheAdapter {
             return self.get_many(operations, options).await;
         }
         self.inner().batch(operations, options).await
+    }
+
+    async fn flush(&self) -> Result<()> {
+        if let Some(disk) = &self.loader.disk {
+            disk.flush().await;
+        }
+        self.inner().flush().await
     }
 
     async fn watch(&self, scope: &WatchScope) -> Result<Option<ChangeStream>> {

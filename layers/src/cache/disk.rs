@@ -4,6 +4,7 @@
 //! that it already has. Their names contain a hash of the version, so a part never becomes invalid.
 
 mod admission;
+mod earlier_reads;
 mod part;
 mod part_index;
 mod part_store;
@@ -17,6 +18,7 @@ mod value_reader;
 use std::{
     collections::BTreeSet,
     fmt,
+    ops::Range,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -24,10 +26,13 @@ use std::{
     time::Duration,
 };
 
-use leasehold_core::{ByteRange, GetOptions, GetResult, Key, Metadata, Object, Result, StorageAdapter};
+use leasehold_core::{
+    ByteRange, ErrorKind, GetOptions, GetResult, Key, Metadata, Object, Result, StorageAdapter,
+};
 
 use self::{
     admission::{Admission, ReadStart},
+    earlier_reads::EarlierReads,
     part::{PART_BYTES, PartId, Partition, ValueId},
     part_index::PartIndex,
     part_store::PartStore,
@@ -78,6 +83,8 @@ pub(super) struct DiskCache {
     parts: Arc<PartStore>,
     writer: PartWriter,
     admission: Admission,
+    min_range_bytes: u64,
+    pending: PendingParts,
     counters: Arc<CacheCounters>,
 }
 
@@ -87,7 +94,7 @@ impl DiskCache {
         let DiskSettings { store, capacity, part_bytes, pending } = cache.disk.clone()?;
         let Cache { environment, counters, .. } = cache;
         let parts = Arc::new(PartStore {
-            disk: store,
+            disk: store.clone(),
             index: PartIndex::new(capacity, part_bytes),
             counters: counters.clone(),
             has_failed: AtomicBool::new(false),
@@ -96,9 +103,11 @@ impl DiskCache {
         let max_reads = (cache.capacity / 512).clamp(1 << 10, 1 << 20) as usize;
         Some(Arc::new(Self {
             partition: Partition::new(&*home, part_bytes, environment),
-            writer: PartWriter::new(parts.clone(), capacity, pending, environment.clock.clone()),
+            writer: PartWriter::new(parts.clone(), capacity, pending.clone(), environment.clock.clone()),
             parts,
-            admission: Admission::new(max_reads, environment.clock.clone()),
+            admission: Admission::new(max_reads, EarlierReads::new(store), environment.clock.clone()),
+            min_range_bytes: cache.min_range_bytes,
+            pending,
             counters: counters.clone(),
             home,
         }))
@@ -115,6 +124,7 @@ impl DiskCache {
         mut known: Option<KnownMetadata>,
         now: Duration,
     ) -> Result<Fetched> {
+        self.admission.earlier.load().await;
         for _ in 0..MAX_ATTEMPTS {
             match self.get_stored(key, &options, known.take(), now).await {
                 Ok(Some(fetched)) => return Ok(fetched),
@@ -124,6 +134,21 @@ impl DiskCache {
             }
         }
         self.get_from_home(key, options, now).await
+    }
+
+    /// Waits for the parts that are being written, and saves the reads for later processes.
+    pub(super) async fn flush(&self) {
+        self.pending.written().await;
+        match self.admission.earlier.save().await {
+            // A process may only have the right to read.
+            Err(error) if error.kind() != ErrorKind::PermissionDenied => self.parts.record_failure(&error),
+            _ => {}
+        }
+    }
+
+    /// Records a read of `range`. Returns `true` if its parts are to be written to the disk.
+    fn admits(&self, value: ValueId, start: ReadStart, range: &Range<u64>, size: u64) -> bool {
+        range.end - range.start >= self.min_range_bytes.min(size) && self.admission.record(value, start)
     }
 
     /// Reads the parts that are on the disk from there, and the others from the store.
@@ -166,7 +191,7 @@ impl DiskCache {
         }
         let range = options.range.resolve(metadata.size);
         let range = range.map_err(|error| error.with_context("get", key).with_store(&self.home))?;
-        let is_admitted = self.admission.record(value, start);
+        let is_admitted = self.admits(value, start, &range, metadata.size);
         let reader = ValueReader {
             cache: self.clone(),
             key: key.clone(),
@@ -195,7 +220,7 @@ impl DiskCache {
             other => return Ok(Fetched::from_home(other, now)),
         };
         let value = self.partition.value_id(key, &object.metadata);
-        if !self.admission.record(value, start) || !is_whole {
+        if !self.admits(value, start, &object.range, object.metadata.size) || !is_whole {
             return Ok(Fetched::from_home(GetResult::Found(object), now));
         }
         let Object { metadata, range, body, .. } = object;

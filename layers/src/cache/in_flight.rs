@@ -51,6 +51,8 @@ pub(super) struct SharedRequestState<T: Clone> {
     pub(super) epoch: u64,
     pub(super) created_at: Duration,
     pub(super) is_started: bool,
+    /// Whether a second read has joined it.
+    pub(super) is_joined: bool,
     /// Held weakly, so that the request is dropped with the last read that waits for it.
     pub(super) request: WeakShared<BoxFuture<'static, Result<T>>>,
 }

@@ -90,6 +90,13 @@ impl<T: Clone> ReadGuard<T> {
         }
     }
 
+    /// Returns `true` if several reads wait for the running request of the key.
+    pub(super) fn is_shared(&self) -> bool {
+        let partition = self.in_flight.partition(&self.key);
+        let request = partition.get(&self.key).and_then(|state| state.request.as_ref());
+        request.is_some_and(|request| request.is_started && request.is_joined)
+    }
+
     /// Returns metadata of the key that can be used without asking the store.
     pub(super) fn known_metadata(&self) -> Option<KnownMetadata> {
         self.in_flight.entries.known_metadata(&self.key).map(|known| (*known).clone())

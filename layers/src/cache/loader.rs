@@ -16,6 +16,7 @@ use crate::cached_read::CachedRead;
 #[derive(Debug)]
 pub(super) struct Loader {
     pub(super) max_value_bytes: u64,
+    pub(super) max_shared_bytes: u64,
     /// `true` if an unchanged version means that the attributes are unchanged too.
     pub(super) has_unique_versions: bool,
     pub(super) counters: Arc<CacheCounters>,
@@ -94,6 +95,10 @@ impl Loader {
             }
             GetResult::Found(object) => {
                 read.insert_metadata(&object.metadata, fetched.requested_at);
+                if !fetched.is_hit && object.metadata.size <= self.max_shared_bytes && read.is_shared() {
+                    let bytes = object.body.receive(self.max_shared_bytes).await?;
+                    return Ok(Loaded::Value(CachedRead::Value(object.metadata, bytes)));
+                }
                 Ok(Loaded::Uncached(Arc::new(Mutex::new(Some((object, fetched.is_hit))))))
             }
         }

@@ -35,13 +35,14 @@ impl<T: Clone + Send + Sync + 'static> InFlight<T> {
         let mut partition = self.partition(key);
         let state = partition.entry(key.clone()).or_default();
         // After a write, reads must not join a request that was created before it.
-        let current = state.request.as_ref().filter(|current| current.epoch == state.epoch);
+        let current = state.request.as_mut().filter(|current| current.epoch == state.epoch);
         let mut running = None;
         if let Some(current) = current
             && let Some(request) = current.request.upgrade()
         {
             let is_recent = |age| self.entries.now().saturating_sub(current.created_at) < age;
             if !current.is_started || matches!(rule, ShareRule::StartedWithin(age) if is_recent(age)) {
+                current.is_joined = true;
                 return request;
             }
             running = Some(request);
@@ -67,7 +68,14 @@ impl<T: Clone + Send + Sync + 'static> InFlight<T> {
         };
         let request = request.boxed().shared();
         let weak = request.downgrade().expect("the request has not been polled");
-        state.request = Some(SharedRequestState { id, epoch, created_at, is_started: false, request: weak });
+        state.request = Some(SharedRequestState {
+            id,
+            epoch,
+            created_at,
+            is_started: false,
+            is_joined: false,
+            request: weak,
+        });
         request
     }
 

@@ -85,3 +85,29 @@ async fn cancelled_call_releases_its_permit() {
     assert!(futures_util::FutureExt::now_or_never(store.put("k", "v").into_future()).is_none());
     store.put("k", "v").await.unwrap();
 }
+
+#[tokio::test]
+async fn call_that_is_not_polled_stops_no_other() {
+    let store = Store::new(Memory::new()).layer(Limit::new().per_second(50, 1));
+    store.put("k", "v").await.unwrap();
+    let mut idle = store.get("k").into_future();
+    _ = futures_util::FutureExt::now_or_never(&mut idle);
+    store.put("k", "v").await.unwrap();
+}
+
+#[tokio::test]
+async fn name_of_a_lock_does_not_escape_the_limits() {
+    let limited = |limit: Limit| Store::new(Memory::new()).layer(limit.max_wait(Duration::from_millis(1)));
+    let store = limited(Limit::new().per_second(1, 1));
+    store.put("_locks/a", "v").await.unwrap();
+    for key in ["_locks/a", "k"] {
+        assert_eq!(store.put(key, "v").await.unwrap_err().kind(), ErrorKind::Throttled);
+    }
+
+    let store = limited(Limit::new().max_concurrent(1));
+    let endless = || leasehold_core::Body::from_stream(stream::pending().boxed(), None);
+    let mut first = store.put("_locks/a", endless()).into_future();
+    assert!(futures_util::FutureExt::now_or_never(&mut first).is_none());
+    assert_eq!(store.put("_locks/b", endless()).await.unwrap_err().kind(), ErrorKind::Throttled);
+    store.put("_locks/b", "v").await.unwrap();
+}

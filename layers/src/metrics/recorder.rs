@@ -6,8 +6,10 @@ use std::{
     time::Duration,
 };
 
-use leasehold_core::{Clock, Environment, Error};
-use metrics::{Counter, Gauge, Histogram, SharedString, counter, gauge, histogram};
+use leasehold_core::{
+    Clock, Environment, Error, metric,
+    metrics::{Counter, Gauge, Histogram},
+};
 
 use super::{ERROR_KINDS, error_index};
 use crate::OperationKind;
@@ -20,7 +22,7 @@ const CANCELLED: usize = ERROR_KINDS + 2;
 
 /// The metrics of one store.
 pub(super) struct RecorderInstruments {
-    store: SharedString,
+    store: Arc<str>,
     clock: Arc<dyn Clock>,
     kinds: [CallInstruments; OperationKind::ALL.len()],
     pub(super) bytes_in: Counter,
@@ -37,16 +39,13 @@ struct CallInstruments {
 
 impl RecorderInstruments {
     pub(super) fn new(store: &str, environment: &Environment) -> Self {
-        let store = SharedString::from(store.to_owned());
-        let bytes = |direction: &'static str| {
-            let store = store.clone();
-            counter!("leasehold_bytes_total", "store" => store, "direction" => direction)
-        };
+        let store = Arc::<str>::from(store);
+        let bytes = |direction: &'static str| metric!(Counter, "leasehold_bytes_total", "store" => store.clone(), "direction" => direction);
         let instruments = |kind: OperationKind| CallInstruments {
-            duration: histogram!(
+            duration: metric!(Histogram,
                 "leasehold_call_duration_seconds", "store" => store.clone(), "operation" => kind.name()
             ),
-            in_flight: gauge!(
+            in_flight: metric!(Gauge,
                 "leasehold_calls_in_flight", "store" => store.clone(), "operation" => kind.name()
             ),
             outcomes: [const { OnceLock::new() }; OUTCOMES],
@@ -56,14 +55,14 @@ impl RecorderInstruments {
             kinds: OperationKind::ALL.map(instruments),
             bytes_in: bytes("in"),
             bytes_out: bytes("out"),
-            batch_entries: counter!("leasehold_batch_entries_total", "store" => store.clone()),
+            batch_entries: metric!(Counter, "leasehold_batch_entries_total", "store" => store.clone()),
             store,
         }
     }
 
     /// Records the start of a call.
     pub(super) fn start_call(self: &Arc<Self>, kind: OperationKind) -> RunningCall {
-        self.kinds[kind as usize].in_flight.increment(1);
+        self.kinds[kind as usize].in_flight.add(1);
         RunningCall {
             recorder: self.clone(),
             kind,
@@ -97,10 +96,10 @@ impl Drop for RunningCall {
     fn drop(&mut self) {
         let Self { recorder, kind, started, outcome, name } = self;
         let CallInstruments { duration, in_flight, outcomes } = &recorder.kinds[*kind as usize];
-        in_flight.decrement(1);
-        duration.record(recorder.clock.monotonic().saturating_sub(*started).as_secs_f64());
+        in_flight.add(-1);
+        duration.record(recorder.clock.monotonic().saturating_sub(*started));
         let register = || {
-            counter!(
+            metric!(Counter,
                 "leasehold_calls_total",
                 "store" => recorder.store.clone(), "operation" => kind.name(), "outcome" => *name
             )

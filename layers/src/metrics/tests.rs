@@ -2,6 +2,7 @@ use futures_util::{
     FutureExt,
     stream::{self, StreamExt},
 };
+use leasehold_core::metrics::v25;
 use leasehold_core::{Body, Bytes, ErrorKind, Store};
 use leasehold_memory::Memory;
 
@@ -93,5 +94,40 @@ fn recorder_receives_all_metrics() {
         ("leasehold_batch_entries_total ", 2),
     ] {
         assert_eq!(counted(name), expected, "{name}");
+    }
+}
+
+/// The names of the counters that were registered with the current version of `metrics`.
+#[derive(Default)]
+struct Names(parking_lot::Mutex<Vec<String>>);
+
+impl v25::Recorder for Names {
+    fn describe_counter(&self, _: v25::KeyName, _: Option<v25::Unit>, _: v25::SharedString) {}
+    fn describe_gauge(&self, _: v25::KeyName, _: Option<v25::Unit>, _: v25::SharedString) {}
+    fn describe_histogram(&self, _: v25::KeyName, _: Option<v25::Unit>, _: v25::SharedString) {}
+
+    fn register_counter(&self, key: &v25::Key, _: &v25::Metadata<'_>) -> v25::Counter {
+        self.0.lock().push(key.name().to_owned());
+        v25::Counter::noop()
+    }
+
+    fn register_gauge(&self, _: &v25::Key, _: &v25::Metadata<'_>) -> v25::Gauge {
+        v25::Gauge::noop()
+    }
+
+    fn register_histogram(&self, _: &v25::Key, _: &v25::Metadata<'_>) -> v25::Histogram {
+        v25::Histogram::noop()
+    }
+}
+
+#[test]
+fn current_recorder_receives_calls_and_hits() {
+    let names = Names::default();
+    v25::with_local_recorder(&names, || {
+        let store = Store::new(Memory::new()).layer(crate::Cache::revalidate(1 << 20));
+        store.layer(Metrics::with_recorder("orders")).get("k").into_future().now_or_never().unwrap().unwrap();
+    });
+    for name in ["leasehold_calls_total", "leasehold_cache_reads_total"] {
+        assert!(names.0.lock().iter().any(|it| it == name), "{name}");
     }
 }

@@ -99,7 +99,7 @@ impl SyncTimer {
     /// Reports that appended entries are on disk.
     pub(super) fn finish(self) {
         let time = SystemClock.monotonic().saturating_sub(self.key.0);
-        metrics::histogram!("leasehold_group_sync_duration_seconds").record(time);
+        leasehold_core::metric!(Histogram, "leasehold_group_sync_duration_seconds").record(time);
         if self.syncs.0.warnings.get().is_some_and(|(slow_sync, _)| time >= *slow_sync) {
             let milliseconds = time.as_millis() as u64;
             tracing::warn!(milliseconds, "the disk is slow and delays writes; check its load");

@@ -14,7 +14,7 @@ use std::{
 };
 
 use futures_util::{Stream, StreamExt, stream, task::AtomicWaker};
-use metrics::gauge;
+use leasehold_core::metric;
 use parking_lot::Mutex;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
@@ -100,14 +100,14 @@ struct Permit {
 
 impl Permit {
     fn new(permit: OwnedSemaphorePermit) -> Self {
-        gauge!("leasehold_connections").increment(1);
+        metric!(Gauge, "leasehold_connections").add(1);
         Self { _permit: permit }
     }
 }
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        gauge!("leasehold_connections").decrement(1);
+        metric!(Gauge, "leasehold_connections").add(-1);
     }
 }
 

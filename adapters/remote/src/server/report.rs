@@ -2,9 +2,11 @@
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
-use leasehold_core::{Clock, SystemClock};
+use leasehold_core::{
+    Clock, SystemClock, metric,
+    metrics::{Counter, Histogram},
+};
 use leasehold_grpc::{Answer, Request};
-use metrics::{Counter, Histogram, counter, histogram};
 use tokio_rustls::rustls;
 use tonic::{Code, Status};
 use tracing::{field::display, warn};
@@ -63,9 +65,9 @@ impl RequestMetrics {
     pub(super) fn register() -> Self {
         Self(OPERATIONS.map(|(_, name)| {
             let outcomes = OUTCOMES.map(
-                |outcome| counter!("leasehold_requests_total", "operation" => name, "outcome" => outcome),
+                |outcome| metric!(Counter, "leasehold_requests_total", "operation" => name, "outcome" => outcome),
             );
-            let duration = histogram!("leasehold_request_duration_seconds", "operation" => name);
+            let duration = metric!(Histogram, "leasehold_request_duration_seconds", "operation" => name);
             Arc::new(OperationMetrics { name, duration, outcomes })
         }))
     }
@@ -147,6 +149,6 @@ pub(super) fn handshake_failed(client: Option<SocketAddr>, error: &io::Error) {
 
 /// Reports a refused client. `reason` is `tls`, `credentials`, `permission` or `group`.
 pub(super) fn refused(client: Option<SocketAddr>, reason: &'static str, error: &str) {
-    counter!("leasehold_refusals_total", "reason" => reason).increment(1);
+    metric!(Counter, "leasehold_refusals_total", "reason" => reason).increment(1);
     warn!(client = client.map(display), reason, error, "a client was refused");
 }

@@ -101,7 +101,10 @@ class _Values:
         await run(self._values().delete(key))
 
     async def list(self, prefix: str = "") -> builtins.list[str]:
-        """Returns the keys that start with `prefix`, in byte order."""
+        """Returns the keys that start with `prefix`, in byte order.
+
+        They include the records of Leasehold. If you delete these, two processes can hold one lock.
+        """
         return await run(self._values().list(prefix))
 
     async def increment(self, key: str, delta: int = 1) -> int:
@@ -160,6 +163,14 @@ class Store(BaseStore[Lock], _Values):
     async def get_with_version(self, key: str) -> tuple[bytes, str] | None:
         """Reads a value and its version. Returns `None` if the key does not exist."""
         return await run(self._store.get_with_version(key))
+
+    async def list_own(self, prefix: str = "") -> builtins.list[str]:
+        """Works like `list`, but leaves out the records of Leasehold, such as those of locks."""
+        return await run(self._store.list_own(prefix))
+
+    async def delete_prefix(self, prefix: str) -> int:
+        """Deletes the keys that `list_own` returns for `prefix`, and returns their number."""
+        return await run(self._store.delete_prefix(prefix))
 
     async def read_unfenced(self, key: str) -> bytes | None:
         """Reads the value of a fenced store at `namespace/key`, without a lock."""

@@ -26,7 +26,6 @@ use crate::{
 /// The longest time for which a flush waits for replicas.
 pub(super) const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
-#[derive(Debug)]
 pub(crate) struct MirrorAdapter {
     pub(super) home: Arc<dyn StorageAdapter>,
     pub(super) copies: Arc<[CopyTask]>,
@@ -150,6 +149,13 @@ impl MirrorAdapter {
             Operation::Put(_, _, options) => self.attributes.check(&options.attributes),
             _ => Ok(()),
         }
+    }
+}
+
+impl fmt::Debug for MirrorAdapter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let copies: Vec<_> = self.copies.iter().map(|task| &task.copy.store).collect();
+        f.debug_struct("Mirror").field("home", &self.home).field("copies", &copies).finish_non_exhaustive()
     }
 }
 
@@ -296,8 +302,7 @@ impl StorageAdapter for MirrorAdapter {
         self.home.flush().await?;
         // The values are stored in the primary, so a failure is no error.
         let copied = self.copies.iter().map(async |task @ CopyTask { copy, .. }| {
-            task.let_catch_up().await;
-            let keys = stream::iter(copy.due.untried());
+            let keys = stream::iter(if task.catch_up().await { Vec::new() } else { copy.due.untried() });
             let keys = keys.map(async |(key, own_write)| {
                 let is_copied = copy.copy_key(&key, own_write).await.is_ok();
                 // The value can be visible while the write of the background task is in flight. A

@@ -3,17 +3,20 @@
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use futures_util::{
-    future::{join, select},
+    future::{Either, join, select},
     stream::{self, StreamExt},
 };
 use leasehold_core::Key;
 use parking_lot::Mutex;
-use tokio::{runtime::Handle, task::AbortHandle};
+use tokio::{
+    runtime::{Handle, Id},
+    task::AbortHandle,
+};
 
 use super::{copy::MirrorCopy, due_keys::PAUSES, options::MirrorOptions, own_write::OwnWrite};
 use crate::pass::MAX_CONCURRENT_KEYS;
 
-/// The time for which a flush leaves the due keys to the task, whose runtime may be blocked.
+/// The time for which a flush leaves the due keys to the task of another runtime, which may be idle.
 const HEAD_START: Duration = Duration::from_secs(1);
 
 /// A replica, and the task that keeps it up to date. The task ends when this is dropped.
@@ -24,7 +27,7 @@ pub(super) struct CopyTask {
 }
 
 #[derive(Debug)]
-struct AbortOnDrop(AbortHandle);
+struct AbortOnDrop(AbortHandle, Id);
 
 impl Drop for AbortOnDrop {
     fn drop(&mut self) {
@@ -37,19 +40,25 @@ impl CopyTask {
         Self { copy, task: Mutex::default() }
     }
 
-    /// Waits for at most [`HEAD_START`] until the task has tried the keys that are due.
+    /// Waits until the task has tried the keys that are due. Returns `false` if the caller must copy
+    /// them, because the task has ended or may not be running.
     ///
-    /// A caller that copied them at once would send each value twice.
-    pub(super) async fn let_catch_up(&self) {
+    /// A caller that copied them beside the task would send each value twice.
+    pub(super) async fn catch_up(&self) -> bool {
         let MirrorCopy { due, environment, .. } = &*self.copy;
+        let runtime = self.task.lock().as_ref().filter(|task| !task.0.is_finished()).map(|task| task.1);
+        let Some(runtime) = runtime else { return false };
+        due.end_pauses(environment.clock.monotonic());
         let tried = async {
             for (key, _) in due.untried() {
                 due.wait_until_tried(&key).await;
             }
         };
-        if self.task.lock().as_ref().is_some_and(|task| !task.0.is_finished()) {
-            select(pin!(tried), environment.clock.sleep(HEAD_START)).await;
+        if Handle::try_current().is_ok_and(|current| current.id() == runtime) {
+            tried.await;
+            return true;
         }
+        matches!(select(pin!(tried), environment.clock.sleep(HEAD_START)).await, Either::Left(_))
     }
 
     /// Copies `key` soon. Without a runtime, the next sync copies it.
@@ -61,7 +70,7 @@ impl CopyTask {
             && let Ok(runtime) = Handle::try_current()
         {
             let copying = join(copy_due_keys(self.copy.clone()), copy_forgotten_keys(self.copy.clone()));
-            *task = Some(AbortOnDrop(runtime.spawn(copying).abort_handle()));
+            *task = Some(AbortOnDrop(runtime.spawn(copying).abort_handle(), runtime.id()));
         }
     }
 }

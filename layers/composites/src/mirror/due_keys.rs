@@ -154,6 +154,16 @@ impl DueKeys {
         }
     }
 
+    /// Lets the keys start now that were written again during the pause after a failure.
+    pub(super) fn end_pauses(&self, now: Duration) {
+        let mut state = self.state.lock();
+        for ((start, number), key) in state.queue.split_off(&(now, 0)) {
+            let start = if state.keys[&key].is_tried { start } else { now };
+            state.queue.insert((start, number), key);
+        }
+        self.changed.notify_one();
+    }
+
     /// Returns the write of `key` by this process that the primary has just acknowledged, if there
     /// is one.
     pub(super) fn own_write(&self, key: &Key) -> Option<OwnWrite> {

@@ -22,8 +22,13 @@ use crate::reserved_attributes::ATTRIBUTE_BYTES;
 /// The number of requests that a list or a batch sends at the same time.
 const MAX_CONCURRENT_REQUESTS: usize = 16;
 
-#[derive(Debug)]
 pub(super) struct TieredAdapter(pub(super) Arc<Tiers>);
+
+impl fmt::Debug for TieredAdapter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Tiered").field("hot", &self.0.hot).field("cold", &self.0.cold).finish_non_exhaustive()
+    }
+}
 
 impl fmt::Display for TieredAdapter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -137,10 +142,11 @@ impl StorageAdapter for TieredAdapter {
     }
 
     async fn flush(&self) -> Result<()> {
-        if let Some(promotion) = &self.0.promotion {
-            promotion.flush().await;
-        }
-        let hot = self.0.hot.flush().await;
-        hot.and(self.0.cold.flush().await)
+        self.0.reads.store_new().await;
+        let cold = match &self.0.promotion {
+            Some(promotion) => promotion.flush().await,
+            None => self.0.cold.flush().await,
+        };
+        self.0.hot.flush().await.and(cold)
     }
 }

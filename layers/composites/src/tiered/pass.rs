@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use fastbloom::AtomicBloomFilter;
 use leasehold_core::{
-    Entry, ListOptions, Prefix, Result,
+    Entry, ListOptions, Prefix, Result, metric,
     safety::{GateOptions, InternalFolder, SNAPSHOT_HISTORY},
 };
 use parking_lot::Mutex;
@@ -81,7 +81,13 @@ impl<'a> Pass<'a> {
         if let Err(error) = &result {
             self.log.problems.lock().push(error.to_string());
         }
-        if self.options.is_dry_run { result } else { result.and(self.tiers.store_pass(self.log).await) }
+        if self.options.is_dry_run {
+            return result;
+        }
+        let outcome = if self.log.problems.lock().is_empty() { "ok" } else { "failed" };
+        metric!(Counter, "leasehold_tier_runs_total", "outcome" => outcome).increment(1);
+        metric!(Counter, "leasehold_tier_moved_bytes_total").increment(self.log.stats.lock().moved_bytes);
+        result.and(self.tiers.store_pass(self.log).await)
     }
 
     /// Moves values out of a hot store that has rejected a write because it is full.

@@ -16,6 +16,8 @@ use crate::pass::visit_all;
 
 /// The size of the cache in memory. It has no values, and remembers 65,536 reads.
 const MEMORY_BYTES: u64 = 32 << 20;
+/// The shortest range that promotes a part. A layer such as `Compress` reads short ones for `head`.
+const MIN_RANGE_BYTES: u64 = 256 << 10;
 /// The shortest time between two reads that add the counts of a process to the stored ones.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -77,6 +79,7 @@ impl Promotion {
         let cache = Cache::revalidate(MEMORY_BYTES)
             .max_value_bytes(0)
             .on_disk(promoted.parts.clone(), capacity)
+            .min_range_bytes(MIN_RANGE_BYTES)
             .with_environment(promoted.hot.environment().clone());
         let cached = cold.clone().layer(SizedNames.into_layer()).layer(cache.clone()).adapter().clone();
         Self { promoted, cache, cached, reported: Mutex::default() }
@@ -96,10 +99,10 @@ impl Promotion {
         result
     }
 
-    /// Stores the copies and the counts that are only in memory.
-    pub(super) async fn flush(&self) {
-        self.cache.wait_for_disk().await;
+    /// Stores the copies, reads and counts that are only in memory, and flushes the cold store.
+    pub(super) async fn flush(&self) -> Result<()> {
         self.report().await;
+        self.cached.flush().await
     }
 
     async fn report(&self) {

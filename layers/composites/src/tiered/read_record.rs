@@ -1,14 +1,16 @@
 //! Records which keys were read, so that values that are still read stay in the hot store.
 //!
-//! Each process has a Bloom filter for each day. A filter can contain a key that was not read. Its
-//! value then moves a few days later. Reads that were not stored because a process ended have the
-//! opposite effect: the next read of the value is slower. Neither affects what callers read.
+//! Each process has a Bloom filter for each day, which it stores once an hour. A flush stores only
+//! the hashes of the new keys, as a *short record*. A filter can contain a key that was not read.
+//! Its value then moves a few days later. Reads that were not stored because a process ended have
+//! the opposite effect: the next read of the value is slower. Neither affects what callers read.
 
 use std::{
-    fmt,
+    collections::BTreeMap,
+    fmt, mem,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, SystemTime},
 };
@@ -16,7 +18,7 @@ use std::{
 use fastbloom::AtomicBloomFilter;
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
-    Body, Bytes, DeleteOptions, Environment, GetOptions, Key, ListOptions, Prefix, PutOptions, Result,
+    Body, DeleteOptions, Environment, GetOptions, Key, ListOptions, Prefix, PutOptions, Result,
     StorageAdapter,
 };
 use parking_lot::Mutex;
@@ -30,6 +32,13 @@ const SEED: u128 = 1;
 const DAY_SECONDS: u64 = 24 * 60 * 60;
 /// The time between two writes of a filter.
 const STORE_SECONDS: u64 = 60 * 60;
+/// The start of a short record. Hashes of 8 bytes in little-endian order follow, so it never has
+/// the size of a filter. Releases before 0.1.2 ignore it, and delete it when its day has passed.
+const SHORT_FORMAT: &[u8] = b"reads/2";
+/// The largest number of hashes in a short record. With more, a flush stores the filter.
+const MAX_HASHES: usize = 16 << 10;
+/// The number of short records of a day from which a run replaces them with one filter.
+const MAX_SHORT_RECORDS: usize = 256;
 
 /// The keys that this process has read.
 pub(super) struct ReadRecord {
@@ -40,6 +49,8 @@ pub(super) struct ReadRecord {
     /// Distinguishes this process from others.
     id: String,
     today: Mutex<Option<Arc<Day>>>,
+    /// Set for a job, whose reads do not show that a value is in use.
+    pub(super) is_ignored: AtomicBool,
 }
 
 struct Day {
@@ -48,20 +59,31 @@ struct Day {
     filter: AtomicBloomFilter,
     /// The time of the next write, in seconds since 1970.
     next_store: AtomicU64,
+    /// The hashes of the keys that are new since the last write, up to one more than the limit.
+    unstored: Mutex<Vec<u64>>,
 }
 
 impl ReadRecord {
     /// Creates a record that is stored in `hot` under keys that start with `folder`.
     pub(super) fn new(hot: Arc<dyn StorageAdapter>, environment: Environment, folder: String) -> Self {
         let id = environment.random_id();
-        Self { hot, environment, folder, id, today: Mutex::new(None) }
+        Self { hot, environment, folder, id, today: Mutex::new(None), is_ignored: false.into() }
     }
 
     /// Adds `key` to the filter of this day. Stores the filter once an hour.
     pub(super) async fn add(&self, key: &Key) {
+        if self.is_ignored.load(Ordering::Relaxed) {
+            return;
+        }
         let now = self.seconds();
         let (today, previous) = self.today(now);
-        today.filter.insert(key.as_str());
+        let hash = today.filter.source_hash(key.as_str());
+        if !today.filter.insert_hash(hash) {
+            let mut unstored = today.unstored.lock();
+            if unstored.len() <= MAX_HASHES {
+                unstored.push(hash);
+            }
+        }
         let next = today.next_store.load(Ordering::Relaxed);
         let is_due = now >= next
             && today
@@ -70,8 +92,25 @@ impl ReadRecord {
                 .is_ok();
         for day in previous.into_iter().chain(is_due.then_some(today)) {
             // The caller has its value already. A lost filter only makes later reads slower.
-            _ = self.store(&day).await;
+            day.unstored.lock().clear();
+            _ = self.store_filter(day.number, &self.id, &day.filter).await;
         }
+    }
+
+    /// Stores the reads since the last write, if there are any. The process may only have the right
+    /// to read, so a failure is ignored.
+    pub(super) async fn store_new(&self) {
+        let Some(day) = self.today.lock().clone() else { return };
+        let hashes = mem::take(&mut *day.unstored.lock());
+        _ = match hashes.len() {
+            0 => return,
+            1..=MAX_HASHES => {
+                let hashes = hashes.into_iter().flat_map(u64::to_le_bytes);
+                let record = SHORT_FORMAT.iter().copied().chain(hashes).collect();
+                self.store(day.number, &self.environment.random_id(), record).await
+            }
+            _ => self.store_filter(day.number, &self.id, &day.filter).await,
+        };
     }
 
     /// Returns the filter of today. Also returns the previous one if the day has just begun.
@@ -81,27 +120,36 @@ impl ReadRecord {
             Some(day) if day.number == now / DAY_SECONDS => (day.clone(), None),
             _ => {
                 let next_store = AtomicU64::new(now + STORE_SECONDS);
-                let day = Arc::new(Day { number: now / DAY_SECONDS, filter: filter(Vec::new()), next_store });
+                let day = Arc::new(Day {
+                    number: now / DAY_SECONDS,
+                    filter: filter(Vec::new()),
+                    next_store,
+                    unstored: Mutex::default(),
+                });
                 let previous = current.replace(day.clone());
                 (day, previous)
             }
         }
     }
 
-    async fn store(&self, day: &Day) -> Result<()> {
-        let key = Key::new(format!("{}{}-{}", self.folder, day.number, self.id))?;
-        let bytes: Vec<u8> = day.filter.iter().flat_map(u64::to_le_bytes).collect();
+    async fn store_filter(&self, day: u64, id: &str, filter: &AtomicBloomFilter) -> Result<()> {
+        self.store(day, id, filter.iter().flat_map(u64::to_le_bytes).collect()).await
+    }
+
+    async fn store(&self, day: u64, id: &str, bytes: Vec<u8>) -> Result<()> {
+        let key = Key::new(format!("{}{day}-{id}", self.folder))?;
         self.hot.put(&key, Body::from(bytes), PutOptions::default()).await.map(drop)
     }
 
     /// Returns a filter with all keys that any process has read within `time`, in whole days.
-    /// Deletes older filters if `may_delete` is set.
+    /// Deletes older records, and merges many short ones, if `may_delete` is set.
     pub(super) async fn read_within(&self, time: Duration, may_delete: bool) -> Result<AtomicBloomFilter> {
         let now = self.seconds();
         let all = filter(Vec::new());
         if let Some(day) = &*self.today.lock() {
             all.union(&day.filter);
         }
+        let mut short = BTreeMap::new();
         let mut stored = self.hot.list(ListOptions::prefix(Prefix::new(self.folder.as_str())?));
         while let Some(entry) = stored.try_next().await? {
             let name = &entry.key[self.folder.len()..];
@@ -114,6 +162,22 @@ impl ReadRecord {
                 let bytes = object.bytes().await?;
                 if bytes.len() == FILTER_BITS / 8 {
                     all.union(&filter(words(&bytes)));
+                } else if let Some(hashes) = bytes.strip_prefix(SHORT_FORMAT) {
+                    let (keys, of_day) = short.entry(day).or_insert_with(|| (Vec::new(), filter(Vec::new())));
+                    keys.push(entry.key);
+                    words(hashes).into_iter().for_each(|hash| _ = of_day.insert_hash(hash));
+                }
+            }
+        }
+        for (day, (keys, of_day)) in short {
+            all.union(&of_day);
+            // The hot store can be full.
+            if may_delete
+                && keys.len() >= MAX_SHORT_RECORDS
+                && self.store_filter(day, &self.environment.random_id(), &of_day).await.is_ok()
+            {
+                for key in keys {
+                    self.hot.delete(&key, DeleteOptions::default()).await?;
                 }
             }
         }
@@ -132,7 +196,7 @@ fn filter(mut words: Vec<u64>) -> AtomicBloomFilter {
     AtomicBloomFilter::from_vec(words).seed(&SEED).hashes(HASHES)
 }
 
-fn words(bytes: &Bytes) -> Vec<u64> {
+fn words(bytes: &[u8]) -> Vec<u64> {
     bytes.as_chunks().0.iter().map(|word| u64::from_le_bytes(*word)).collect()
 }
 
@@ -148,6 +212,34 @@ mod tests {
     use leasehold_testkit::with_wall_time;
 
     use super::*;
+
+    #[tokio::test]
+    async fn short_processes_leave_small_records_that_a_run_merges() {
+        let hot: Arc<dyn StorageAdapter> = Arc::new(Memory::new());
+        let start =
+            || ReadRecord::new(hot.clone(), with_wall_time(|| SystemTime::UNIX_EPOCH), "r/".to_owned());
+        let stored = async || hot.list(ListOptions::default()).try_collect::<Vec<_>>().await.unwrap();
+        for key in 0..MAX_SHORT_RECORDS {
+            let process = start();
+            process.add(&Key::new(key.to_string()).unwrap()).await;
+            process.store_new().await;
+            process.store_new().await;
+        }
+        assert_eq!(Vec::from_iter(stored().await.iter().map(|it| it.metadata.size)), [15; MAX_SHORT_RECORDS]);
+        for _ in 0..2 {
+            let recent = start().read_within(Duration::ZERO, true).await.unwrap();
+            assert!(recent.contains("0") && recent.contains("255") && !recent.contains("256"));
+            assert_eq!(stored().await.len(), 1);
+        }
+    }
+
+    #[tokio::test]
+    async fn short_record_matches_the_sample() {
+        let hot: Arc<dyn StorageAdapter> = Arc::new(Memory::new());
+        let record = ReadRecord::new(hot.clone(), with_wall_time(|| SystemTime::UNIX_EPOCH), "r/".to_owned());
+        record.store(0, "7f", b"reads/2\x20\x61\x3b\x4d\xcd\xb4\x4c\x53".to_vec()).await.unwrap();
+        assert!(record.read_within(Duration::ZERO, false).await.unwrap().contains("a"));
+    }
 
     #[tokio::test]
     async fn reads_of_all_processes_count_for_their_days() {

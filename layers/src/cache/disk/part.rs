@@ -10,7 +10,7 @@ pub(super) const PART_BYTES: u64 = 4 << 20;
 
 /// Identifies a key of a store. All parts of the key have names with the same prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct KeyId(u64);
+pub(super) struct KeyId(pub(super) u64);
 
 /// Identifies one version of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -149,7 +149,7 @@ impl PartStore {
         true
     }
 
-    fn record_failure(&self, error: &Error) {
+    pub(super) fn record_failure(&self, error: &Error) {
         self.counters.disk_errors.fetch_add(1, Relaxed);
         if !self.has_failed.swap(true, Relaxed) {
             tracing::warn!(%error, "the disk of the cache failed; reads continue without it");

@@ -502,3 +502,41 @@ async fn random_reads_through_two_processes_are_current() {
     let stats = processes[0].cache.stats();
     assert!(stats.disk_reads > 100 && stats.disk_evictions > 0 && stats.disk_errors > 0, "{stats:?}");
 }
+
+#[tokio::test]
+async fn separate_processes_fill_the_disk() {
+    let setup = DiskSetup::new();
+    setup.home.put("k", vec![7; 2_500]).await.unwrap();
+    for (parts, hits) in [(0, 0), (3, 0), (0, 1)] {
+        let process = setup.open(Cache::revalidate(MEMORY_BYTES));
+        process.read("k").await.unwrap();
+        process.store.flush().await.unwrap();
+        assert_eq!((process.cache.stats().disk_writes, process.cache.stats().hits), (parts, hits));
+    }
+}
+
+#[tokio::test]
+async fn short_range_saves_no_part_below_the_minimum() {
+    let setup = DiskSetup::new();
+    setup.home.put("k", vec![7; 2_500]).await.unwrap();
+    let process = setup.open(Cache::revalidate(MEMORY_BYTES).min_range_bytes(500));
+    for _ in 0..3 {
+        process.store.get("k").range(0..100).await.unwrap().unwrap().bytes().await.unwrap();
+    }
+    assert_eq!(setup.metrics.snapshot().bytes_out, 300);
+}
+
+#[tokio::test]
+async fn concurrent_readers_share_a_value_that_is_too_large_for_the_memory() {
+    let setup = DiskSetup::new();
+    setup.home.put("k", vec![7; 10_000]).await.unwrap();
+    let process = setup.open(Cache::bounded_staleness(MEMORY_BYTES, AGE));
+    let gate = setup.faults.hold(OperationKind::Get);
+    let open = async {
+        gate.arrived().await;
+        gate.open();
+    };
+    let (values, ()) = tokio::join!(futures_util::future::join_all((0..30).map(|_| process.read("k"))), open);
+    assert!(values.iter().all(|value| value.as_ref().is_some_and(|value| value.len() == 10_000)));
+    assert_eq!(setup.metrics.snapshot().bytes_out, 10_000);
+}

@@ -74,7 +74,8 @@ async fn damaged_copy_is_read_from_the_cold_store() {
     let tiered = open(&hot, &cold).await;
     promote(&tiered, "report", "42 orders").await;
     let parts = hot.list("_leasehold/promoted/").await.unwrap();
-    assert_eq!(parts.len(), 1);
+    // The other key has the recent reads.
+    assert_eq!(parts.len(), 2);
     hot.put(&parts[0].key, "99 orders").await.unwrap();
     assert_eq!(text(tiered.store(), "report").await.unwrap(), "42 orders");
 }
