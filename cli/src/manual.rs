@@ -77,18 +77,22 @@ r2://ACCOUNT/BUCKET/PREFIX: a bucket on Cloudflare R2
   endpoint=URL               use a simulator
   edge=URL                   read through the Worker at this URL
   throttling_backoff=TIME    the first delay after a refusal [default: 1s]
-  timeout, retry_time and part_bytes as for S3
+  timeout=TIME               as for S3
+  retry_time=TIME            as for S3
+  part_bytes=SIZE            as for S3
 
 gs://BUCKET/PREFIX: a bucket on Google Cloud Storage (build with the feature gcs)
   endpoint=URL               use an emulator
   anonymous=true             send no credentials
-  timeout and retry_time as for S3 [default: 30s and 1m]
+  timeout=TIME               as for S3 [default: 30s]
+  retry_time=TIME            as for S3
 
 az://CONTAINER/PREFIX: a container on Azure Blob Storage (build with the feature azure)
   account=NAME               the account [default: AZURE_STORAGE_ACCOUNT_NAME]
   endpoint=URL               use an emulator
   anonymous=true             send no credentials
-  timeout and retry_time as for S3 [default: 30s and 1m]
+  timeout=TIME               as for S3 [default: 30s]
+  retry_time=TIME            as for S3
 
 mem: a store in memory, which disappears with the process
 

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::{BoxFuture, join};
+use futures_util::future::{BoxFuture, TryFutureExt, join};
 use leasehold_core::{
     Capability, Error, ErrorKind, Json, Precondition, PutOptions, Result, Store, Version, safety::Encoding,
 };
@@ -71,6 +71,8 @@ pub(crate) struct StoreCheck(Arc<CheckState>);
 #[derive(Debug, Default)]
 struct CheckState {
     has_passed: AtomicBool,
+    /// The store had no saved result.
+    is_first: AtomicBool,
     /// Set from [`StoreCheck::read_result`] until the test starts.
     remaining: Mutex<Option<RemainingTest>>,
 }
@@ -99,6 +101,10 @@ impl StoreCheck {
         self.0.has_passed.load(Ordering::Relaxed)
     }
 
+    pub(crate) fn is_first(&self) -> bool {
+        self.0.is_first.load(Ordering::Relaxed)
+    }
+
     /// Sends the reads of the check ahead of [`for_writes`](Self::for_writes).
     pub(crate) async fn read_result(&self, store: &Store) -> Result<()> {
         if self.0.remaining.lock().is_none() {
@@ -118,7 +124,7 @@ impl StoreCheck {
         // Concurrent callers do not wait for each other, because a runtime can be idle.
         if !self.has_passed() {
             let remaining = self.0.remaining.lock().take();
-            check(store, remaining).await?;
+            self.0.is_first.fetch_or(check(store, remaining).await?, Ordering::Relaxed);
             self.0.has_passed.store(true, Ordering::Relaxed);
         }
         Ok(())
@@ -137,10 +143,11 @@ impl StoreCheck {
 /// versions are unique. Otherwise about 25 small reads and writes, at each start if the saved
 /// result was written through another layer, such as `Encrypt`.
 pub(crate) fn check_store(store: &Store) -> BoxFuture<'_, Result<()>> {
-    check(store, None)
+    Box::pin(check(store, None).map_ok(drop))
 }
 
-fn check(store: &Store, mut remaining: Option<RemainingTest>) -> BoxFuture<'_, Result<()>> {
+/// Returns `true` if the store had no saved result.
+fn check(store: &Store, mut remaining: Option<RemainingTest>) -> BoxFuture<'_, Result<bool>> {
     // Boxed, so that callers neither store nor compile this large future.
     Box::pin(async move {
         check_capabilities(store)?;
@@ -200,13 +207,15 @@ async fn read_remaining_test(store: &Store) -> Result<RemainingTest> {
 }
 
 /// Tests the store and saves the result, unless a result for this place is saved already.
-async fn test_once(store: &Store, remaining: Option<RemainingTest>) -> Result<()> {
+///
+/// Returns `true` if the store had no saved result.
+async fn test_once(store: &Store, remaining: Option<RemainingTest>) -> Result<bool> {
     let remaining = match remaining {
         Some(remaining) => remaining,
         None => read_remaining_test(store).await?,
     };
     let (place, passed) = match remaining {
-        RemainingTest::OneWrite(replaced) => return test_one_write(store, replaced).await,
+        RemainingTest::OneWrite(replaced) => return test_one_write(store, replaced).await.map(|()| false),
         RemainingTest::Whole { place, passed } => (place, passed),
     };
     races::test_store(store).await?;
@@ -216,13 +225,14 @@ async fn test_once(store: &Store, remaining: Option<RemainingTest>) -> Result<()
         if !Encoding::of(store).changes_records() {
             tracing::warn!(%store, "programs with other layers use this store, and cannot read the locks of this one");
         }
-        return Ok(());
+        return Ok(false);
     };
+    let is_first = passed.is_empty();
     match save_result(store, place, passed).await {
         // Some services accept one write per second and key. If many processes start at once, not
         // all of them can save the result in time. The store has passed nevertheless.
-        Err(error) if matches!(error.kind(), ErrorKind::Throttled | ErrorKind::Timeout) => Ok(()),
-        saved => saved,
+        Err(error) if matches!(error.kind(), ErrorKind::Throttled | ErrorKind::Timeout) => Ok(is_first),
+        saved => saved.map(|()| is_first),
     }
 }
 

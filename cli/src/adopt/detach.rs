@@ -139,12 +139,6 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
         if Identity::is_clone(&whole).await.unwrap_or(false) {
             Identity::detach(&whole).await?;
         }
-        // A store that has migrated by its URL also has an origin below its layers.
-        if let Ok(below) = open(&rest.below_all_layers()).await
-            && Identity::is_clone(&below).await.unwrap_or(false)
-        {
-            Identity::adopt(&below).await?;
-        }
         match is_clone {
             true => Box::pin(mark_as_restored(&whole)).await?,
             false => Box::pin(adopt_all_blocks(&whole)).await?,

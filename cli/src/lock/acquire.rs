@@ -55,7 +55,13 @@ pub(super) async fn run(request: LockRequest, options: SuperviseArgs, url: &str)
     });
     let result = match signals.run_until_terminated(deadline.enforce(&store, start)).await {
         Ok(Some((held, run))) => {
-            note_first_lock(&store, url, &held).await;
+            // In a bucket, a mistyped prefix is a new store.
+            if locks.is_first_in_store() && matches!(StoreUrl(url).scheme(), Some("s3" | "r2" | "gs" | "az"))
+            {
+                output::print_note(&format!(
+                    "this is the first lock in {store}; other holders must use the same URL"
+                ));
+            }
             return supervise::run(HeldResource::Locks { locks, held, run }, &options, signals).await;
         }
         Ok(None) => Ok(0),
@@ -65,21 +71,6 @@ pub(super) async fn run(request: LockRequest, options: SuperviseArgs, url: &str)
     };
     close(&locks).await;
     result
-}
-
-/// Prints a note if these are the first locks in a bucket, where a mistyped prefix is a new store.
-async fn note_first_lock(store: &Store, url: &str, held: &[Lock]) {
-    let is_bucket = matches!(StoreUrl(url).scheme(), Some("s3" | "r2" | "gs" | "az"));
-    if !is_bucket || held.iter().any(|lock| lock.token().get() > 1) {
-        return;
-    }
-    // The names of the other records in this folder start with a dot.
-    let locks = store.list("_locks/").start_after("_locks/.~").limit(held.len() + 1).await;
-    if locks.is_ok_and(|locks| locks.len() <= held.len()) {
-        output::print_note(&format!(
-            "this is the first lock in {store}; other holders must use the same URL"
-        ));
-    }
 }
 
 async fn close(locks: &Locks) {

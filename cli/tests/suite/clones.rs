@@ -75,7 +75,7 @@ fn commands_that_remove_need_adopt_first() {
         ("{ hot = 'data', cold = 'cold' }", "tier move new.toml --from clone"),
     ] {
         let workspace = cloned(store);
-        let routed = r#"stack routed.toml "[{ keys = 'a', url = 'new' }, { url = 'clone' }]""#;
+        let routed = r#"echo "store = [{ keys = 'a', url = 'new' }, { url = 'clone' }]" > routed.toml"#;
         let command = format!("{routed}; sed s/data/new/ stack.toml > new.toml; $LH {command}");
         workspace.run(&command).expect_error(2, "leasehold adopt --skip-ids 0");
         workspace.run(&format!("$LH adopt clone.toml --skip-ids 0; {command}")).expect(0);

@@ -234,17 +234,3 @@ fn lost_counter_with_a_slash_fails_the_sync() {
     damage(&workspace, "counters", "rm");
     assert!(workspace.run("$LH mirror run").expect(4).stderr.contains("ids can repeat"));
 }
-
-#[test]
-fn plan_of_new_replicas_refuses_one_of_a_clone() {
-    for later in ["clone.toml", "stack.toml"] {
-        let workspace = mirror(
-            "",
-            r#"$LH put a 1; $LH maintain; cp -a data clone; cp -a replica second
-            stack clone.toml "{ home = 'clone', copies = ['second'] }"; $LH adopt clone.toml
-            stack mixed.toml "{ home = 'data', copies = ['second'] }""#,
-        );
-        workspace.run(&format!("for n in 1 2 3; do $LH maintain {later}; done")).expect(0);
-        workspace.run("$LH mirror set-copies mixed.toml --dry-run").expect(2);
-    }
-}

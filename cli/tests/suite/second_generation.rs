@@ -40,14 +40,10 @@ fn encrypted_store_that_migrated_by_url_has_clones() {
         $LH adopt new.toml --force; $LH maintain new.toml; $LH --store new.toml log delete jobs
         cp -a new clone"#,
     );
-    assert!(workspace.run("$LH adopt clone.toml -n").expect(0).stdout.contains("make the clone"));
-    assert!(
-        !workspace
-            .run("$LH detach clone.toml; $LH adopt clone.toml -n")
-            .expect(0)
-            .stdout
-            .contains("make the clone")
-    );
+    let create = "$LH --store clone.toml snapshot create backup --json";
+    assert_eq!(workspace.run(create).expect(0).json()["is_of_a_copy"], true);
+    workspace.run("$LH detach clone.toml").expect(0);
+    assert_eq!(workspace.run(create).expect(0).json()["is_of_a_copy"], false);
 }
 
 #[test]

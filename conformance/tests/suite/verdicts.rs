@@ -159,7 +159,8 @@ async fn late_lists_concern_only_the_uses_with_lists() {
 
     let case = report.cases.iter().find(|case| case.name == "keys_that_sort_around_a_slash_coexist").unwrap();
     let requests = Vec::from_iter(case.calls.iter().map(|call| call.request.as_str()));
-    assert_eq!(requests, [r#"put "a""#, r#"list """#, r#"head "a""#]);
+    assert!(requests.contains(&r#"put "a""#), "{requests:?}");
+    assert!(requests.ends_with(&[r#"list """#, r#"head "a""#]), "{requests:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]

@@ -135,6 +135,13 @@ impl Locks {
         self.inner.leases.node()
     }
 
+    /// Returns `true` if this client has found that nothing had coordinated through the store yet.
+    ///
+    /// In a bucket, the prefix may then be mistyped. A deferred client knows it after a lock.
+    pub fn is_first_in_store(&self) -> bool {
+        self.inner.leases.check().is_first()
+    }
+
     /// Requests an exclusive lock. `.await` waits until the lock is free and returns it.
     ///
     /// While it is held, no other request for this lock succeeds. `name` is a key of up to 128

@@ -49,7 +49,7 @@ fn backup_from_before_an_adoption_is_accepted_on_request() {
         machine.shell("cp -a one backup");
         machine.succeed("prod", &["adopt"]);
         machine.shell("rm -r one && mv backup one");
-        machine.run("maintain prod.toml").expect_error(4, "old copy");
+        assert!(machine.run("maintain prod.toml").expect(4).stderr.contains("old copy"));
         machine.succeed("prod", &["adopt --accept-older", "maintain", "check --read"]);
         assert_eq!(machine.get("prod.toml", "k/1"), "1");
     }

@@ -205,6 +205,8 @@ impl Operator {
                 self.expect_success(&format!("maintain {staging}"));
                 self.run_backup_job(&staging);
                 self.expect_success("adopt production.toml --accept-older");
+                // `prune` keeps only the last snapshot from before the latest change of the name.
+                self.take(Step::BackUp);
             }
             Step::DetachOriginal => _ = self.world.run_tested("detach production.toml"),
             Step::RotateKey => {
