@@ -86,7 +86,7 @@ pub(crate) async fn run_detach(arguments: DetachArgs, url: Option<String>) -> Re
     };
     // A route of SQLite files cannot recognise a clone as a whole, but each file can.
     let is_clone = Box::pin(stack.has_copy()).await.unwrap_or(true);
-    if !arguments.force && !(detached.divides_keys() && Box::pin(detached.has_copy()).await?) {
+    if !(arguments.force || detached.divides_keys() && Box::pin(detached.has_copy()).await?) {
         refuse_original(&store).await?;
     }
     let skip_ids = arguments.skip_ids.if_needed(is_clone);

@@ -58,8 +58,13 @@ pub(crate) async fn histories(store: &Store, snapshots: Vec<Snapshot>) -> Result
 /// Returns `true` if `snapshot` is of the same store as the `newer` ones.
 async fn precedes(store: &Store, snapshot: &Snapshot, newer: &[Snapshot]) -> Result<bool> {
     if let Some(id) = snapshot.source_id() {
-        let is_same = |newer: &Snapshot| newer.source_id() == Some(id) && !newer.is_undone();
-        return Ok(!snapshot.is_undone() && newer.iter().any(is_same));
+        if newer.iter().any(|newer| newer.source_id() == Some(id) && !newer.is_undone()) {
+            return Ok(!snapshot.is_undone());
+        }
+        // A read-only clone gives its snapshots no identity, but it did in 0.1.1.
+        if !snapshot.is_of_a_copy() || newer[0].source_id().is_some() {
+            return Ok(false);
+        }
     }
     if newer.iter().any(|newer| newer.is_apart_from(snapshot)) {
         return Ok(false);

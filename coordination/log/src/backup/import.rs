@@ -81,7 +81,10 @@ impl Import {
             Some(old) if is_same && old.state == State::Restoring => old.clone(),
             Some(old) if is_same && matches!(old.state, State::Open | State::Resizing(_)) => {
                 return match checksum(store, folder, true).await {
-                    Ok(current) if old.restored_checksum == Some(current) => Ok(ImportStart::Restored),
+                    // Preview 3 has recorded no checksum.
+                    Ok(current) if old.restored_checksum.is_none_or(|it| it == current) => {
+                        Ok(ImportStart::Restored)
+                    }
                     Err(error) if error.kind() != ErrorKind::Corrupt => Err(error),
                     _ => Ok(ImportStart::Exists),
                 };
