@@ -95,10 +95,10 @@ impl ExportArgs {
                 Ok(false) => Ok(Transferred::skipped(key, reason)),
                 Err(error) => Transferred::skipped_by(&key, error),
             },
-            (key, Ok(file)) => self
-                .copy(&store, &key, &file, &encoded)
-                .await
-                .or_else(|error| Transferred::skipped_by(&key, error)),
+            (key, Ok(file)) => {
+                let copy = async || self.copy(&store, &key, &file, &encoded).await;
+                Transferred::with_retries(&key, copy(), &copy).await
+            }
         });
         let mut totals = self.transfer.copy_all(copies).await?;
         // Unlike a snapshot, an export must also work after the loss of other underlying stores.

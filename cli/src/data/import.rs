@@ -128,10 +128,11 @@ impl ImportArgs {
                 ));
                 Ok(Transferred::Ignored)
             }
-            Ok(key) => self
-                .copy(store, &key, path, listed)
-                .await
-                .or_else(|error| Transferred::skipped_by(&key, error)),
+            Ok(key) => {
+                // A put whose outcome is unknown may have been applied, so the key is read first.
+                let again = async || self.copy(store, &key, path, Listed::Unknown).await;
+                Transferred::with_retries(&key, self.copy(store, &key, path, listed), again).await
+            }
             Err(reason) => Ok(Transferred::skipped(path, reason)),
         }
     }

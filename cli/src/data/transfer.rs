@@ -7,12 +7,14 @@ use std::{
     fmt::Display,
     io, iter,
     path::{Path, PathBuf},
+    sync::Once,
+    time::Duration,
 };
 
 use clap::Args;
 use futures_util::{Stream, StreamExt, TryStreamExt};
 use indicatif::HumanBytes;
-use leasehold::{Error, ErrorKind, Object, Stack};
+use leasehold::{Error, ErrorKind, Object, Stack, coordination::Wait};
 use serde_json::json;
 use tokio::{fs::File, io::AsyncReadExt};
 
@@ -20,6 +22,7 @@ use self::exclude::Exclude;
 pub(super) use self::exclude::HELP as EXCLUDE_HELP;
 use crate::{
     exit::{CliError, EXIT_NEGATIVE},
+    outage::Deadline,
     output,
     progress::Progress,
     signals::Signals,
@@ -28,6 +31,10 @@ use crate::{
 
 /// The number of files that are copied at the same time.
 const MAX_CONCURRENT_FILES: usize = 64;
+/// The time for which a file is tried again during an outage.
+const RETRY_TIME: Duration = Duration::from_secs(60);
+
+static OUTAGE_NOTE: Once = Once::new();
 
 #[derive(Args, Debug)]
 pub(super) struct TransferArgs {
@@ -70,6 +77,23 @@ pub(super) enum Transferred {
 impl Transferred {
     pub(super) fn skipped(name: impl std::fmt::Debug, reason: impl Display) -> Self {
         Self::Skipped(format!("skipped {name:?}: {reason}"))
+    }
+
+    /// Runs `first`. If an outage ends it, runs `again` until the store returns.
+    pub(super) async fn with_retries(
+        name: &str,
+        first: impl Future<Output = leasehold::Result<Self>>,
+        again: impl AsyncFn() -> leasehold::Result<Self>,
+    ) -> Result<Self, CliError> {
+        let skip = |error| Self::skipped_by(name, error);
+        match first.await {
+            Err(error) if error.is_outage() => {
+                OUTAGE_NOTE.call_once(|| output::print_note(&format!("trying again for a minute: {error}")));
+                let deadline = Deadline::after(Wait::For(RETRY_TIME));
+                Box::pin(deadline.retry(async || again().await.or_else(skip))).await
+            }
+            result => result.or_else(skip),
+        }
     }
 
     /// Skips a name because of an error that concerns only it, and returns all other errors.

@@ -4,7 +4,7 @@ use std::{fs, process::Command};
 
 use futures_util::{StreamExt, TryStreamExt};
 use leasehold::{BoxStream, Entry, ListOptions, Middleware, StorageAdapter, Store, Version, memory::Memory};
-use leasehold_fault_proxy::{Fault, FaultProxy, RequestMatcher};
+use leasehold_fault_proxy::{ErrorResponse, Fault, FaultProxy, RequestMatcher};
 use leasehold_s3_server::{S3Server, ServerHandle};
 use leasehold_testkit::wait_for;
 use md5::{Digest, Md5};
@@ -106,6 +106,25 @@ fn repeated_import_downloads_only_changed_files() {
     assert_eq!(import(), [40, 0, 0]);
     fs::write(directory.path().join("30"), "new").unwrap();
     assert_eq!(import(), [1, 1, 39]);
+}
+
+#[test]
+fn import_and_export_outlast_an_outage() {
+    let (bucket, directory) = (Bucket::start(), tempfile::tempdir().unwrap());
+    let [source, target] = ["source", "target"].map(|name| directory.path().join(name));
+    fs::create_dir(&source).unwrap();
+    fs::write(source.join("key"), "value").unwrap();
+    for (command, path, method) in [("import", &source, "PUT"), ("export", &target, "GET")] {
+        bucket.proxy.clear_requests();
+        let requests = || RequestMatcher::method(method).path_contains("/key");
+        bucket.proxy.always(requests(), Fault::Reject(ErrorResponse::unavailable()));
+        let transfer = Running::start(bucket.command(&[command, path.to_str().unwrap(), "--replace"]));
+        // One call sends at most five requests.
+        wait_for("a second call", || (bucket.proxy.count_of(&requests()) > 5).then_some(()));
+        bucket.proxy.clear_faults();
+        transfer.wait().expect(0);
+    }
+    assert_eq!(fs::read_to_string(target.join("key")).unwrap(), "value");
 }
 
 #[test]
