@@ -1,5 +1,7 @@
 //! Locks, tenants and metrics in a service that does bulk work.
 
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
+
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt};
