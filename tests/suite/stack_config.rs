@@ -246,7 +246,6 @@ async fn open_invalid_settings_fails_with_line_and_reason() {
             "at least \"64MiB\"",
         ),
         ("cache = { mode = \"revalidate\", capacity = \"1MiB\", disk = \"s3://b\" }", "path of a directory"),
-        ("cache = { mode = \"revalidate\", capacity = \"1MiB\", disk = \"/no/such/path\" }", "/no/such/path"),
         (
             "batch = { mode = \"group-commit\", max-pending-entries = 1, max-pending-bytes = \"1\" }",
             "require mode",
@@ -261,6 +260,19 @@ async fn open_invalid_settings_fails_with_line_and_reason() {
         let text = format!("store = \"mem:\"\n\n[[layer]]\n{layer}");
         let message = Stack::parse(&text).unwrap().open().await.unwrap_err().to_string();
         assert!(message.starts_with("line 3: ") && message.contains(reason), "{layer} gives {message}");
+    }
+}
+
+#[tokio::test]
+async fn cache_with_an_unusable_directory_reads_from_the_store() {
+    let damaged = tempfile::tempdir().unwrap();
+    std::fs::write(damaged.path().join("format"), "").unwrap();
+    for disk in [damaged.path(), "/no/such/path".as_ref()] {
+        let cache = format!("cache = {{ mode = 'revalidate', capacity = '1MiB', disk = {disk:?} }}");
+        let stack = Stack::parse(&format!("store = 'mem:'\n[[layer]]\n{cache}")).unwrap();
+        let store = stack.open().await.unwrap().store;
+        store.put("key", "value").await.unwrap();
+        assert_eq!(store.get("key").await.unwrap().unwrap().bytes().await.unwrap(), "value");
     }
 }
 

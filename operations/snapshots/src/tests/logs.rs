@@ -59,6 +59,20 @@ async fn existing_log_is_not_replaced() {
 }
 
 #[tokio::test]
+async fn log_that_preview_3_has_restored_counts_as_equal() {
+    let [source, backup, destination] = stores();
+    append(&source, 0..3).await;
+    let snapshot = repository(&backup).create(&source).await.unwrap();
+    repository(&backup).restore(&snapshot, &destination).await.unwrap();
+    let key = "_cluster/logs/jobs/settings";
+    let mut settings: serde_json::Map<_, _> = destination.get_json(key).await.unwrap().unwrap();
+    settings.remove("restored_checksum").unwrap();
+    destination.put(key, serde_json::to_vec(&settings).unwrap()).await.unwrap();
+    let stats = repository(&backup).restore(&snapshot, &destination).await.unwrap();
+    assert_eq!((stats.unchanged, stats.existing_logs.count()), (1, 0));
+}
+
+#[tokio::test]
 async fn log_with_a_gap_makes_the_snapshot_incomplete() {
     for lost in ["root", "segments/", "slots/"] {
         let [source, backup, _] = stores();

@@ -11,7 +11,11 @@ use leasehold_layers::{Codec, Compress, ReadOnly, Verify};
 use leasehold_testkit::with_wall_time;
 
 use super::{copy, repository, restored, stores, values};
-use crate::{SnapshotRepository, catalog::CATALOG, origin::SOURCE};
+use crate::{
+    SnapshotRepository,
+    catalog::{CATALOG, Catalog},
+    origin::SOURCE,
+};
 
 async fn create(repository: &SnapshotRepository, source: &Store) -> crate::Snapshot {
     repository.create(source).default_name("db").await.unwrap()
@@ -92,6 +96,25 @@ async fn original_and_clone_in_use_are_pruned_separately() {
     assert_eq!(repository.pruning().only_of(&clone).keep(1).await.unwrap().deleted.len(), 2);
     assert_eq!(repository.pruning().keep(1).await.unwrap().deleted.len(), 2);
     assert_eq!(repository.list().await.unwrap(), [of_original, of_clone]);
+}
+
+#[tokio::test]
+async fn read_only_clone_continues_its_snapshots_of_0_1_1() {
+    let [source, target, _] = stores();
+    source.put("key", "1").await.unwrap();
+    let (read_only, repository) = (source.layer(ReadOnly), repository(&target));
+    for _ in 0..2 {
+        create(&repository, &read_only).await;
+    }
+    let as_clones = |catalog: &mut Catalog| {
+        for (snapshot, id) in catalog.snapshots.iter_mut().zip([Some("1-copy"), None]) {
+            let origin = snapshot.origin.as_mut().unwrap();
+            (origin.id, origin.is_copy) = (id.map(str::to_owned), true);
+        }
+        Ok(true)
+    };
+    Catalog::change(&target, as_clones).await.unwrap();
+    assert_eq!(repository.pruning().keep(1).await.unwrap().deleted.len(), 1);
 }
 
 #[tokio::test]
