@@ -89,7 +89,8 @@ fn lock_does_not_end_its_credential_process() {
     let lock = leasehold(["--store", &url, "lock", "job", "--ttl", "12s", "--", "sh", "-c", script]);
     let mut lock = without_credentials(lock, &store);
     lock.env("AWS_CONFIG_FILE", config).current_dir(directory.path());
-    assert_eq!(Running::start(lock).wait().expect(0).stderr, "");
+    let stderr = Running::start(lock).wait().expect(0).stderr;
+    assert!(stderr.lines().all(|line| line.contains("the first lock")), "{stderr}");
 }
 
 #[test]

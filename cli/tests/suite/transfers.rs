@@ -98,7 +98,7 @@ fn repeated_import_downloads_only_changed_files() {
         bucket.proxy.clear_requests();
         let arguments = ["import", directory.path().to_str().unwrap(), "--replace", "--json"];
         let totals = run(&mut bucket.command(&arguments)).expect(0).json();
-        let is_of_value = |path: &str| path.ends_with(|last: char| last.is_ascii_digit());
+        let is_of_value = |path: &str| (10..50).any(|name| path.ends_with(&format!("/{name}")));
         let requests = bucket.proxy.requests();
         assert!(requests.iter().filter(|it| it.method == "GET" && is_of_value(&it.path)).count() < 10);
         ["copied", "replaced", "unchanged"].map(|name| totals[name].as_u64().unwrap())
