@@ -8,7 +8,7 @@ use futures_util::stream::{self, StreamExt};
 use leasehold::{
     Body, Store,
     coordination::{Locks, Node, Ttl},
-    layers::{Batch, Cache, Compress, Geo, Tiered},
+    layers::{Batch, Cache, Compress, FaultInjection, Geo, Metrics, Mirror, OperationKind, Tiered},
     memory::Memory,
 };
 
@@ -26,7 +26,7 @@ async fn connect(store: &Store, node: &str) -> Locks {
 async fn lock_works_beside_a_load_that_saturates_all_limits() {
     use leasehold::{
         fs::Fs,
-        layers::{Limit, Metrics, OperationKind},
+        layers::Limit,
         remote::{Remote, StoreServer},
         s3::S3,
     };
@@ -92,6 +92,23 @@ async fn deleted_tenant_keeps_its_locks() {
     assert_eq!(store.delete_prefix("acme/").await.unwrap(), 2_500);
     assert_eq!(store.list("").without_internal().await.unwrap().len(), 1);
     assert_eq!(connect(&tenant, "second").await.observe("job").await.unwrap().unwrap().holders.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn tier_run_uploads_each_value_once_to_a_slow_replica() {
+    const VALUES: u64 = 60;
+    const VALUE_BYTES: u64 = 100_000;
+    let uploads = Metrics::new();
+    let slow = FaultInjection::seeded(1).with_environment(leasehold_testkit::paused_environment());
+    let slow = slow.delay(1.0, Duration::from_secs(2)).only([OperationKind::Put]);
+    let cold = Mirror::new(memory()).copy(memory().layer(slow).layer(uploads.clone())).open().await.unwrap();
+    let tiered = Tiered::new(memory(), cold.store().clone()).min_idle(Duration::ZERO).min_bytes(1);
+    let tiered = tiered.open().await.unwrap();
+    for key in 0..VALUES {
+        tiered.store().put(key.to_string(), vec![key as u8; VALUE_BYTES as usize]).await.unwrap();
+    }
+    assert_eq!(tiered.run().await.unwrap().moved, VALUES);
+    assert_eq!(uploads.snapshot().bytes_in / VALUE_BYTES, VALUES);
 }
 
 #[tokio::test]
