@@ -32,7 +32,7 @@ use self::{
     settings::LayerSettings,
     source::{Source, SourceSettings},
 };
-use crate::url::IfMissing;
+use crate::url::{IfMissing, Variables};
 
 pub use self::{
     job::Job,
@@ -156,6 +156,7 @@ pub struct Stack {
     layers: Vec<(usize, LayerSettings)>,
     /// The layer for each store, if the stack may only read.
     no_writes: Option<NoWrites>,
+    pub(crate) variables: Variables,
 }
 
 /// An opened [`Stack`].
@@ -263,7 +264,7 @@ impl Stack {
         if Self::is_stack_file(&url) {
             Self::load_at(url.as_ref(), place.depth)
         } else {
-            Ok(Self { file: None, source: Source::Url(url), layers: Vec::new(), no_writes: None })
+            Ok(Self::new(Source::Url(url), Vec::new()))
         }
     }
 
@@ -356,7 +357,11 @@ impl Stack {
             layer.resolve_paths(place);
         }
         order::check_order(&layers, &source.members())?;
-        Ok(Self { file: None, source, layers, no_writes: None })
+        Ok(Self::new(source, layers))
+    }
+
+    fn new(source: Source, layers: Vec<(usize, LayerSettings)>) -> Self {
+        Self { file: None, source, layers, no_writes: None, variables: Variables::default() }
     }
 
     /// Opens the store and adds the layers. Creates the store if it does not exist, as

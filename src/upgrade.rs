@@ -166,7 +166,7 @@ impl Upgrade {
             }
             return Ok(UpgradeReport { old_directory, ..report });
         }
-        let store = crate::url::open_url(url, IfMissing::Fail).await?;
+        let store = crate::url::open_url(url, IfMissing::Fail, &stack.variables).await?;
         conversion(store, encrypt).run(&stack.key_prefix(), holders).await
     }
 }

@@ -22,6 +22,8 @@ mod role;
 #[cfg(any(feature = "etcd", feature = "remote"))]
 mod servers;
 
+use std::{collections::BTreeMap, fmt};
+
 use leasehold_core::{Error, Result, Store, store_url::StoreUrl};
 use leasehold_memory::Memory;
 
@@ -184,6 +186,17 @@ pub(crate) enum IfMissing {
     Create,
 }
 
+/// The environment variables that a program has replaced. `None` hides a variable.
+#[derive(Clone, Default)]
+pub(crate) struct Variables(pub(crate) BTreeMap<String, Option<String>>);
+
+impl fmt::Debug for Variables {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // The values can be secrets.
+        f.debug_list().entries(self.0.keys()).finish()
+    }
+}
+
 #[cfg(feature = "stack")]
 async fn open_with(url: &str, if_missing: IfMissing) -> Result<Store> {
     Ok(crate::Stack::from_url(url)?.open_with(if_missing).await?.store)
@@ -197,11 +210,15 @@ async fn open_with(url: &str, if_missing: IfMissing) -> Result<Store> {
             "this build cannot read stack files; build leasehold with the feature \"stack\"",
         ));
     }
-    Ok(RoleChecks::new(false).add_to(open_url(url, if_missing).await?))
+    Ok(RoleChecks::new(false).add_to(open_url(url, if_missing, &Variables::default()).await?))
 }
 
 /// Opens a store without layers.
-pub(crate) async fn open_url(url: &str, if_missing: IfMissing) -> Result<Store> {
+#[cfg_attr(
+    not(any(feature = "s3", feature = "r2", feature = "postgres")),
+    expect(unused_variables, reason = "only these adapters accept variables")
+)]
+pub(crate) async fn open_url(url: &str, if_missing: IfMissing, variables: &Variables) -> Result<Store> {
     let url = StoreUrl(url);
     let scheme = url.scheme().unwrap_or("fs");
     match scheme {
@@ -213,11 +230,11 @@ pub(crate) async fn open_url(url: &str, if_missing: IfMissing) -> Result<Store> 
         #[cfg(feature = "etcd")]
         "etcd" => etcd::open(url, if_missing).await,
         #[cfg(feature = "postgres")]
-        "postgres" | "postgresql" => open_table(url, if_missing).await,
+        "postgres" | "postgresql" => open_table(url, if_missing, variables).await,
         #[cfg(feature = "s3")]
-        "s3" => bucket::s3(url, if_missing).await,
+        "s3" => bucket::s3(url, if_missing, variables).await,
         #[cfg(feature = "r2")]
-        "r2" => bucket::r2(url).await,
+        "r2" => bucket::r2(url, variables).await,
         #[cfg(feature = "gcs")]
         "gs" => bucket::gs(url).await,
         #[cfg(feature = "azure")]
@@ -312,7 +329,7 @@ async fn open_database(url: StoreUrl<'_>, if_missing: IfMissing) -> Result<Store
 }
 
 #[cfg(feature = "postgres")]
-async fn open_table(url: StoreUrl<'_>, if_missing: IfMissing) -> Result<Store> {
+async fn open_table(url: StoreUrl<'_>, if_missing: IfMissing, variables: &Variables) -> Result<Store> {
     let has_password = url.credentials().is_some_and(|credentials| credentials.contains(':'));
     if has_password || ["?password=", "&password="].iter().any(|name| url.0.contains(name)) {
         // The message does not repeat the URL, because it contains a secret.
@@ -320,7 +337,11 @@ async fn open_table(url: StoreUrl<'_>, if_missing: IfMissing) -> Result<Store> {
             "a URL must not contain credentials; put the password into PGPASSWORD or ~/.pgpass",
         ));
     }
-    Ok(Store::new(leasehold_postgres::Postgres::open(url.0).create(if_missing != IfMissing::Fail).await?))
+    let mut builder = leasehold_postgres::Postgres::open(url.0).create(if_missing != IfMissing::Fail);
+    for (name, value) in &variables.0 {
+        builder = builder.variable(name, value.clone());
+    }
+    Ok(Store::new(builder.await?))
 }
 
 /// The parameters of stores in files.

@@ -1,4 +1,4 @@
-//! Variants of a stack for programs that check or maintain its stores.
+//! Variants of a stack, mostly for programs that check or maintain its stores.
 
 use leasehold_core::{
     Body, DeleteOptions, Error, ErrorKind, Key, Middleware, Operation, Outcome, PutOptions, Result,
@@ -8,6 +8,16 @@ use leasehold_core::{
 use super::{Stack, settings::LayerSettings, source::Source};
 
 impl Stack {
+    /// Replaces an environment variable for the stores of this stack on S3, R2 and PostgreSQL.
+    ///
+    /// Use it to pass credentials, such as `AWS_SECRET_ACCESS_KEY` or `PGPASSWORD`, without changing
+    /// the environment of the process. `None` hides the variable.
+    #[must_use]
+    pub fn with_variable(mut self, name: &str, value: Option<&str>) -> Self {
+        self.change_all(&|stack| _ = stack.variables.0.insert(name.to_owned(), value.map(str::to_owned)));
+        self
+    }
+
     /// Removes the layers `cache` and the setting `failover-reads`, also from all underlying
     /// stores.
     ///

@@ -148,7 +148,8 @@ async fn combine_members(
     let parts = parts(&stack.source, &members);
     let opened = match &stack.source {
         Source::Url(url) => {
-            OpenStack::single(stack.restrict(divert_records(crate::url::open_url(url, if_missing).await?)))
+            let store = crate::url::open_url(url, if_missing, &stack.variables).await?;
+            OpenStack::single(stack.restrict(divert_records(store)))
         }
         Source::Route(entries) => {
             let mut route = Route::new(stores.last().expect("a list has at least two stores").clone());

@@ -44,7 +44,11 @@ fn part_bytes(parameters: &mut Parameters) -> Result<Option<u64>> {
 }
 
 #[cfg(feature = "s3")]
-pub(super) async fn s3(url: StoreUrl<'_>, if_missing: super::IfMissing) -> Result<Store> {
+pub(super) async fn s3(
+    url: StoreUrl<'_>,
+    if_missing: super::IfMissing,
+    variables: &super::Variables,
+) -> Result<Store> {
     use super::{IfMissing, parameters::CREATE};
 
     const PARAMETERS: &[&str] = &[
@@ -74,6 +78,9 @@ pub(super) async fn s3(url: StoreUrl<'_>, if_missing: super::IfMissing) -> Resul
     }
     let mut parameters = Parameters::parse("a bucket on S3", PARAMETERS, url)?;
     let mut builder = leasehold_s3::S3::bucket(bucket);
+    for (name, value) in &variables.0 {
+        builder = builder.variable(name, value.clone());
+    }
     if let Some(endpoint) = parameters.text("endpoint") {
         builder = builder.endpoint(endpoint);
     }
@@ -131,7 +138,7 @@ pub(super) async fn s3(url: StoreUrl<'_>, if_missing: super::IfMissing) -> Resul
 }
 
 #[cfg(feature = "r2")]
-pub(super) async fn r2(url: StoreUrl<'_>) -> Result<Store> {
+pub(super) async fn r2(url: StoreUrl<'_>, variables: &super::Variables) -> Result<Store> {
     const TOKEN: &str = "LEASEHOLD_R2_EDGE_TOKEN";
     let path = bucket_path(url, S3_CREDENTIALS)?;
     let mut segments = path.splitn(3, '/');
@@ -154,6 +161,9 @@ pub(super) async fn r2(url: StoreUrl<'_>) -> Result<Store> {
         Some(_) => return Err(Error::invalid_input("jurisdiction must be us, eu or fedramp")),
     };
     let mut builder = leasehold_r2::R2::bucket(account, bucket).jurisdiction(jurisdiction);
+    for (name, value) in &variables.0 {
+        builder = builder.variable(name, value.clone());
+    }
     if let Some(endpoint) = parameters.text("endpoint") {
         builder = builder.endpoint(endpoint);
     }

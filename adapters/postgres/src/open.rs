@@ -1,6 +1,6 @@
 //! Opening a table as a store.
 
-use std::{env, fmt, future::IntoFuture, sync::Arc};
+use std::{collections::HashMap, env, fmt, future::IntoFuture, sync::Arc};
 
 use leasehold_core::{BoxFuture, Capabilities, Capability, Environment, Error, ErrorKind, Limits, Result};
 
@@ -29,6 +29,7 @@ pub struct PostgresBuilder {
     url: String,
     create: bool,
     limits: Limits,
+    variables: HashMap<String, Option<String>>,
     environment: Environment,
 }
 
@@ -55,6 +56,7 @@ impl Postgres {
             url: url.into(),
             create: true,
             limits: Limits { max_value_bytes: 64 << 20, ..Limits::default() },
+            variables: HashMap::new(),
             environment: Environment::default(),
         }
     }
@@ -75,6 +77,14 @@ impl PostgresBuilder {
     /// accepts values of up to 999 MB. A value is in memory while it is read or written.
     pub fn max_value_bytes(mut self, bytes: u64) -> Self {
         self.limits.max_value_bytes = bytes.min(POSTGRES_MAX_VALUE_BYTES);
+        self
+    }
+
+    /// Replaces an environment variable, such as `PGPASSWORD`, only for this store.
+    ///
+    /// `None` hides the variable.
+    pub fn variable(mut self, name: impl Into<String>, value: Option<String>) -> Self {
+        self.variables.insert(name.into(), value);
         self
     }
 
@@ -180,7 +190,10 @@ struct Settings {
 
 impl Settings {
     fn parse(builder: &PostgresBuilder) -> Result<Self> {
-        let variable = |name: &str| env::var_os(name).map(|value| value.to_string_lossy().into_owned());
+        let variable = |name: &str| match builder.variables.get(name) {
+            Some(replaced) => replaced.clone(),
+            None => env::var_os(name).map(|value| value.to_string_lossy().into_owned()),
+        };
         let mut parameters = Parameters::parse(&builder.url, variable)?;
         parameters.set_default_user(|| whoami::username().ok(), variable("USER"))?;
         let table = TableName::new(parameters.take("table").as_deref().unwrap_or("leasehold"))?;

@@ -158,6 +158,12 @@ impl R2Builder {
         self
     }
 
+    /// Replaces an environment variable, only for this bucket. See [`S3Builder::variable`].
+    pub fn variable(mut self, name: impl Into<String>, value: Option<String>) -> Self {
+        self.s3 = self.s3.variable(name, value);
+        self
+    }
+
     /// Sets the clock and the random number generator, for tests.
     pub fn environment(mut self, environment: Environment) -> Self {
         self.environment = environment;

@@ -9,7 +9,9 @@ use leasehold_core::{
     transfer::{Link, MAX_PARTS},
 };
 
-use crate::{endpoint::AddressingStyle, new_values::NewValues, retry::RetryConfig, store::S3};
+use crate::{
+    endpoint::AddressingStyle, new_values::NewValues, retry::RetryConfig, store::S3, variables::Variables,
+};
 
 /// The longest time limit. Adding much more to the current time could overflow.
 const MAX_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
@@ -74,6 +76,7 @@ pub struct S3Builder {
     pub(crate) conditional_delete: Option<bool>,
     pub(crate) conditional_multipart: Option<bool>,
     pub(crate) create: bool,
+    pub(crate) variables: Variables,
     pub(crate) environment: Environment,
 }
 
@@ -132,6 +135,7 @@ impl S3 {
             conditional_delete: None,
             conditional_multipart: None,
             create: false,
+            variables: Variables::default(),
             environment: Environment::default(),
         }
     }
@@ -345,6 +349,14 @@ impl S3Builder {
     /// Sets whether a missing bucket is created. The default is `false`.
     pub fn create(mut self, create: bool) -> Self {
         self.create = create;
+        self
+    }
+
+    /// Replaces an environment variable, such as `AWS_SESSION_TOKEN`, only for this bucket.
+    ///
+    /// `None` hides the variable. Those for proxies and certificates cannot be replaced.
+    pub fn variable(mut self, name: impl Into<String>, value: Option<String>) -> Self {
+        self.variables.replace(name.into(), value);
         self
     }
 

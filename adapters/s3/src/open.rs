@@ -19,7 +19,6 @@ use crate::{
     endpoint::{AddressingStyle, Endpoint},
     http::{HttpClient, Network},
     store::{S3, Settings},
-    variables::Variables,
 };
 
 /// The smallest part that S3 accepts, except for the last one.
@@ -30,7 +29,7 @@ impl S3Builder {
     pub(crate) async fn open(self) -> Result<S3> {
         self.check_limits()?;
         let new_value_headers = self.new_values.headers()?;
-        let profile = ActiveProfile::load(Variables::default(), self.profile.clone());
+        let profile = ActiveProfile::load(self.variables.clone(), self.profile.clone());
         let uses_chain = matches!(self.credential_source, CredentialSource::DefaultChain);
         if uses_chain || self.region.is_none() || self.endpoint.is_none() {
             profile.check()?;
@@ -51,7 +50,7 @@ impl S3Builder {
             }
             CredentialSource::DefaultChain => {
                 let chain = CredentialChain::new(
-                    Variables::default(),
+                    self.variables,
                     self.profile,
                     region.clone(),
                     network.clone(),
