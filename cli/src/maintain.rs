@@ -3,6 +3,7 @@
 mod lease;
 mod logs;
 mod printer;
+mod sessions;
 
 use std::time::Duration;
 
@@ -30,6 +31,7 @@ use crate::{
 #[command(after_help = "\
 Run it once an hour, on one host or on all. It does what the store needs:
 
+  locks       removes the sessions of processes that have ended
   log         compacts each log, and applies its retention
   blocks      writes the missing copies in the block stores of a log
   workers     removes the records of long dead workers of a log

@@ -1,6 +1,6 @@
 //! The parts of `maintain` for the logs in all namespaces: compaction, blocks and dead workers.
 
-use std::cell::Cell;
+use std::{cell::Cell, collections::BTreeSet};
 
 use futures_util::TryStreamExt;
 use leasehold::{
@@ -11,7 +11,7 @@ use leasehold::{
 };
 use serde_json::json;
 
-use super::Printer;
+use super::{Printer, sessions};
 use crate::{
     contested::Contested,
     exit::CliError,
@@ -32,10 +32,12 @@ pub(super) async fn run(
 ) -> Result<(), CliError> {
     let store = &opened.store;
     let (mut found, mut inner, keys) = (FoundLogs::default(), Vec::new(), Cell::new(0));
+    let mut with_sessions = BTreeSet::new();
     let list = async {
         let mut entries = store.list("").stream();
         while let Some(entry) = entries.try_next().await? {
             found.add(&entry.key);
+            with_sessions.extend(sessions::namespace_of(&entry.key).map(str::to_owned));
             if let Some(prefix) = Membership::namespace_of(&entry.key) {
                 // The layers of that store can make its record unreadable.
                 let member = Membership::read(&store.namespace(prefix)?).await;
@@ -50,7 +52,10 @@ pub(super) async fn run(
         printer.part("list", None, Err(error))?;
     }
     // A write would bypass the combined store of such a prefix, which has its own timer.
-    found.retain(|namespace| !inner.iter().any(|prefix| namespace.starts_with(prefix)));
+    let is_own = |namespace: &str| !inner.iter().any(|prefix| namespace.starts_with(prefix));
+    found.retain(is_own);
+    with_sessions.retain(|namespace| is_own(namespace));
+    Box::pin(sessions::run(store, &with_sessions, is_dry_run, printer)).await?;
     let opener = if is_dry_run { log::opener_without_writes() } else { log::opener() };
     for (name, opened) in found.open(store, &opener).await {
         let log = match opened {

@@ -273,6 +273,29 @@ impl Locks {
         session::view(&self.inner.leases, &holder.session).await
     }
 
+    /// Lists the IDs of the sessions whose processes have ended without closing them.
+    ///
+    /// Such a record blocks nothing, but stays until [`remove_session`](Self::remove_session) or a
+    /// request for one of its locks removes it. Returns none if the store knows neither the age of
+    /// a record nor the state of a process.
+    ///
+    /// # Errors
+    /// Any error of the store.
+    ///
+    /// # Cost
+    /// One list, and one read for each session.
+    pub async fn abandoned_sessions(&self) -> Result<Vec<String>> {
+        session::abandoned(&self.inner.leases).await
+    }
+
+    /// Removes the session `id` if it has expired, and returns whether it had.
+    ///
+    /// # Errors
+    /// Any error of the store.
+    pub async fn remove_session(&self, id: &str) -> Result<bool> {
+        session::remove_if_expired(&self.inner.leases, id, self.inner.ttl).await
+    }
+
     /// Takes a lock away from its holders, so that the next request can acquire it. Returns the
     /// state of the lock before, or `None` if it was never requested.
     ///

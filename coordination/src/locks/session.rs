@@ -8,14 +8,14 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::BoxFuture;
+use futures_util::{TryStreamExt, future::BoxFuture};
 use leasehold_core::{Capability, ErrorKind, Key, ProcessStatus, Result, Store};
 use parking_lot::Mutex;
 
 use super::view::SessionView;
 use crate::{
     Lease, Leases, Ttl,
-    call::{may_recover, remove},
+    call::{listed, may_recover, remove},
     lease::{CountDeletion, validity::Validity},
 };
 
@@ -156,6 +156,24 @@ pub(super) async fn view(leases: &Leases, id: &str) -> Result<Option<SessionView
     let Some((record, last_renewal)) = leases.record_internal(&name(id)).await? else { return Ok(None) };
     let process = process_status(leases, record.process.as_deref()).await;
     Ok(Some(SessionView { ttl: record.ttl, last_renewal, process }))
+}
+
+/// Returns the IDs of the sessions that seem to have expired.
+pub(super) async fn abandoned(leases: &Leases) -> Result<Vec<String>> {
+    let prefix = format!("{}/{}", crate::lease::PREFIX, name(""));
+    let (mut entries, mut ids) = (listed(leases.store(), &prefix), Vec::new());
+    while let Some(entry) = entries.try_next().await? {
+        let id = &entry.key.as_str()[prefix.len()..];
+        if view(leases, id).await?.is_some_and(|session| session.seems_expired()) {
+            ids.push(id.to_owned());
+        }
+    }
+    Ok(ids)
+}
+
+pub(super) async fn remove_if_expired(leases: &Leases, id: &str, ttl: Ttl) -> Result<bool> {
+    let Some(ExpiredSession(lease)) = fence(leases, id, ttl).await? else { return Ok(false) };
+    delete_session(lease, leases.store().clone(), false).await.map(|()| true)
 }
 
 async fn process_status(leases: &Leases, id: Option<&str>) -> ProcessStatus {

@@ -58,6 +58,14 @@ pub struct SessionView {
     pub process: ProcessStatus,
 }
 
+impl SessionView {
+    /// Returns `true` if the process has ended, or has not renewed the session in time.
+    pub fn seems_expired(&self) -> bool {
+        self.process == ProcessStatus::Ended
+            || self.last_renewal.is_some_and(|age| age > self.ttl.takeover_delay())
+    }
+}
+
 impl LockView {
     pub(super) fn new(name: &str, state: &LockState) -> Self {
         let waiting = |claim: &Claim| Participant {
