@@ -32,7 +32,7 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 20
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - run: apt-get update && apt-get install --yes python3-venv
@@ -46,6 +46,11 @@ jobs:
       - uses: actions/checkout@v5
       - run: rustup toolchain install --profile minimal "$RUSTUP_TOOLCHAIN"
       - run: cargo test --workspace --locked
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          init-shell: none
+      - run: rustup component add clippy rustfmt
+      - run: scripts/test-python
 
   release:
     if: github.ref_type == 'tag' || github.event_name == 'workflow_dispatch'
@@ -68,7 +73,7 @@ jobs:
         run: |
           docker build --file scripts/packaging/Containerfile --tag leasehold target/dist
           docker run --rm --init leasehold demo --input /usr/share/doc
-      - uses: actions/upload-artifact@v5
+      - uses: actions/upload-artifact@v6
         with:
           name: leasehold-${{ runner.os }}-${{ runner.arch }}
           path: target/dist
