@@ -1,43 +1,57 @@
-//! A store that one process has opened, with its sessions.
+//! A store that one process has opened.
 
-use std::{collections::HashMap, mem, sync::Arc};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
-use futures_util::future::{join, join_all};
+use futures_util::future::join;
 use leasehold::{
     Capability, Error, Result, Stack, Store,
     coordination::{Elections, Locks, Node, Ttl},
+    store_url::StoreUrl,
 };
-use tokio::sync::{Mutex, OnceCell, watch};
+use tokio::sync::{OnceCell, watch};
 
-use crate::process::Process;
+use crate::{process::Process, sessions::Sessions};
 
-/// Bounds the threads and renewals of a program that computes a new TTL for each lock.
-const MAX_IDLE_SESSIONS: usize = 8;
-
-/// One session for each TTL. Each request and each held lock has a reference to its session.
-type Sessions = Arc<Mutex<HashMap<Ttl, Arc<Locks>>>>;
+const SCHEMES: [&str; 6] = ["fs", "mem", "postgres", "postgresql", "r2", "s3"];
+/// The time between two searches for idle sessions.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A store that opens at its first use. It closes when it is dropped or the interpreter exits.
 pub struct Connection {
     process: &'static Process,
     url: String,
     node: Node,
+    /// The environment variables that are replaced for this store.
+    variables: HashMap<String, Option<String>>,
     store: OnceCell<Store>,
     elections: OnceCell<Elections>,
-    sessions: Sessions,
+    sessions: Arc<Sessions>,
     dropped: watch::Sender<()>,
 }
 
 impl Connection {
-    pub fn new(process: &'static Process, url: String, node: Node) -> Self {
+    pub fn new(
+        process: &'static Process,
+        url: String,
+        node: Node,
+        variables: HashMap<String, Option<String>>,
+    ) -> Self {
         let (store, elections, sessions, dropped) = Default::default();
-        Self { process, url, node, store, elections, sessions, dropped }
+        Self { process, url, node, variables, store, elections, sessions, dropped }
     }
 
     /// Opens the store in the first process. `url` is the caller's spelling, which is checked for
     /// typing mistakes.
     pub async fn open(&self, url: &str, create: bool) -> Result<()> {
         let stack = Stack::from_url(url)?;
+        // The errors of the library advise Cargo features, and stores that the wheel lacks.
+        let mut schemes = stack.stores().into_iter().filter_map(|url| StoreUrl(url).scheme());
+        if let Some(scheme) = schemes.find(|scheme| !SCHEMES.contains(scheme)) {
+            return Err(Error::invalid_input(format!(
+                "\"{scheme}:\" is not a known kind of store in Python; use a path, \"s3://BUCKET\", \
+                 \"r2://ACCOUNT/BUCKET\", \"postgres://HOST/DATABASE\" or \"mem:\""
+            )));
+        }
         self.store.get_or_try_init(|| self.open_stack(stack, create)).await.map(drop)
     }
 
@@ -55,16 +69,11 @@ impl Connection {
     }
 
     pub async fn locks(&self, ttl: Ttl) -> Result<Arc<Locks>> {
-        let store = self.store().await?;
-        if let Some(locks) = self.sessions.lock().await.get(&ttl) {
-            return Ok(locks.clone());
+        if let Some(locks) = self.sessions.get(ttl) {
+            return Ok(locks);
         }
-        let locks = Locks::connect(store.clone(), self.node.clone()).ttl(ttl).deferred().await?;
-        let mut sessions = self.sessions.lock().await;
-        if sessions.len() >= MAX_IDLE_SESSIONS {
-            sessions.retain(|_, locks| Arc::strong_count(locks) > 1);
-        }
-        Ok(sessions.entry(ttl).or_insert(Arc::new(locks)).clone())
+        let connect = Locks::connect(self.store().await?.clone(), self.node.clone());
+        Ok(self.sessions.insert(ttl, connect.ttl(ttl).deferred().await?))
     }
 
     pub async fn elections(&self) -> Result<&Elections> {
@@ -74,37 +83,47 @@ impl Connection {
             .await
     }
 
-    async fn open_stack(&self, stack: Stack, create: bool) -> Result<Store> {
+    /// Closes the unused sessions, and flushes pending writes.
+    pub async fn close(&self) -> Result<()> {
+        close(&self.sessions, self.store.get().filter(|_| self.has_layers())).await
+    }
+
+    /// Only layers have writes in the background.
+    fn has_layers(&self) -> bool {
+        Stack::is_stack_file(&self.url)
+    }
+
+    async fn open_stack(&self, mut stack: Stack, create: bool) -> Result<Store> {
+        for (name, value) in &self.variables {
+            stack = stack.with_variable(name, value.as_deref());
+        }
         let store = if create { stack.open().await? } else { stack.open_existing().await? }.store;
-        // Only layers have writes in the background.
-        let layered = Stack::is_stack_file(&self.url).then(|| store.clone());
+        let layered = self.has_layers().then(|| store.clone());
         let (mut dropped, mut exit) = (self.dropped.subscribe(), self.process.exit.subscribe());
         let sessions = self.sessions.clone();
         tokio::spawn(async move {
-            tokio::select! {
-                _ = dropped.changed() => {}
-                _ = exit.changed() => {}
+            loop {
+                tokio::select! {
+                    _ = dropped.changed() => break,
+                    _ = exit.changed() => break,
+                    () = tokio::time::sleep(IDLE_CHECK_INTERVAL) => drop(sessions.close_idle().await),
+                }
             }
-            join(close_idle(sessions), flush(layered)).await;
+            if let Err(error) = close(&sessions, layered.as_ref()).await {
+                eprintln!("pyleasehold: the last writes may not be stored: {error}");
+            }
         });
         Ok(store)
     }
 }
 
-/// Closes the sessions that are not in use. A daemon thread can still work under a lock.
-async fn close_idle(sessions: Sessions) {
-    let sessions = mem::take(&mut *sessions.lock().await);
-    let idle: Vec<_> = sessions.into_values().filter_map(Arc::into_inner).collect();
+async fn close(sessions: &Sessions, layered: Option<&Store>) -> Result<()> {
+    let flush = async {
+        let Some(store) = layered else { return Ok(()) };
+        // A durable store has stored all acknowledged writes. Only its replicas can be behind.
+        let is_durable = store.capabilities().supports(Capability::Durable);
+        store.flush().await.or_else(|error| if is_durable { Ok(()) } else { Err(error) })
+    };
     // A session that cannot be closed expires.
-    join_all(idle.iter().map(Locks::close)).await;
-}
-
-async fn flush(store: Option<Store>) {
-    // A durable store has stored all acknowledged writes. Only its replicas can be behind.
-    if let Some(store) = store
-        && let Err(error) = store.flush().await
-        && !store.capabilities().supports(Capability::Durable)
-    {
-        eprintln!("pyleasehold: the last writes may not be stored: {error}");
-    }
+    join(sessions.close_unused(), flush).await.1
 }

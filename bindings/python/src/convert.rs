@@ -7,13 +7,14 @@ use pyo3::{
     exceptions::PyTypeError,
     import_exception,
     prelude::*,
-    types::{PyBool, PyByteArray, PyBytes},
+    types::{PyBool, PyByteArray, PyBytes, PyMemoryView},
 };
 
 import_exception!(pyleasehold.errors, Conflict);
 import_exception!(pyleasehold.errors, Error);
 import_exception!(pyleasehold.errors, Fenced);
 import_exception!(pyleasehold.errors, InvalidInput);
+import_exception!(pyleasehold.errors, PermissionDenied);
 import_exception!(pyleasehold.errors, Unavailable);
 import_exception!(pyleasehold.errors, UnknownOutcome);
 
@@ -25,6 +26,7 @@ pub fn exception(error: leasehold::Error) -> PyErr {
         ErrorKind::Conflict => Conflict::new_err(message),
         ErrorKind::Fenced => Fenced::new_err(message),
         ErrorKind::InvalidInput => InvalidInput::new_err(message),
+        ErrorKind::PermissionDenied => PermissionDenied::new_err(message),
         ErrorKind::Throttled | ErrorKind::Timeout | ErrorKind::Unavailable => Unavailable::new_err(message),
         _ => Error::new_err(message),
     }
@@ -35,7 +37,7 @@ pub fn panicked() -> leasehold::Error {
     leasehold::Error::new(ErrorKind::Unexpected, "the call panicked; this is a bug").indeterminate()
 }
 
-/// A copy of a `bytes` or a `bytearray`.
+/// A copy of a `bytes`, a `bytearray` or a `memoryview`.
 pub struct Value(pub Bytes);
 
 impl FromPyObject<'_, '_> for Value {
@@ -46,6 +48,8 @@ impl FromPyObject<'_, '_> for Value {
             Ok(Self(Bytes::copy_from_slice(bytes.as_bytes())))
         } else if let Ok(array) = object.cast::<PyByteArray>() {
             Ok(Self(array.to_vec().into()))
+        } else if object.is_instance_of::<PyMemoryView>() {
+            object.call_method0("tobytes")?.extract()
         } else {
             Err(PyTypeError::new_err(format!("a value must be bytes, not {}", object.get_type().name()?)))
         }

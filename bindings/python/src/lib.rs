@@ -8,8 +8,10 @@ mod attempts;
 mod call;
 mod connection;
 mod convert;
+mod deadline;
 mod held;
 mod process;
+mod sessions;
 mod store;
 mod values;
 
@@ -24,4 +26,7 @@ mod _native {
         store::Store,
         values::Values,
     };
+
+    #[pymodule_export]
+    const VERSION: &str = env!("CARGO_PKG_VERSION");
 }

@@ -1,6 +1,6 @@
 //! The operations that only a plain store has: versions, locks and elections.
 
-use std::sync::Arc;
+use std::{collections::HashMap, sync::Arc};
 
 use futures_util::TryStreamExt;
 use leasehold::{
@@ -13,6 +13,7 @@ use crate::{
     call::Call,
     connection::Connection,
     convert::{InvalidInput, Value, duration, exception, wait},
+    deadline::within,
     held::{Guard, Held},
     process::{Owned, Process},
     values::Values,
@@ -25,9 +26,14 @@ pub struct Store(Owned<Arc<Connection>>);
 #[pymethods]
 impl Store {
     #[new]
-    fn new(py: Python<'_>, url: String, node: &str) -> PyResult<Self> {
+    fn new(
+        py: Python<'_>,
+        url: String,
+        node: &str,
+        variables: HashMap<String, Option<String>>,
+    ) -> PyResult<Self> {
         let (process, node) = (Process::current(py)?, Node::new(node).map_err(exception)?);
-        Ok(Self(process.own(Arc::new(Connection::new(process, url, node)))))
+        Ok(Self(process.own(Arc::new(Connection::new(process, url, node, variables)))))
     }
 
     fn is_inherited(&self) -> bool {
@@ -36,6 +42,10 @@ impl Store {
 
     fn open(&self, url: String, create: bool) -> PyResult<Call> {
         self.call(|connection| async move { connection.open(&url, create).await })
+    }
+
+    fn close(&self) -> PyResult<Call> {
+        self.call(|connection| async move { connection.close().await })
     }
 
     fn values(&self) -> PyResult<Values> {
@@ -96,14 +106,35 @@ impl Store {
         let permits = permits.map(u32::try_from).transpose();
         let permits = permits.map_err(|_| InvalidInput::new_err("a semaphore has 1 to 1000 permits"))?;
         self.call(|connection| async move {
-            let session = connection.locks(ttl).await?;
-            let request = match permits {
-                Some(permits) => session.semaphore(name, permits),
-                None if shared => session.shared(name),
-                None => session.exclusive(name),
+            let (connection, name) = (&connection, &name);
+            let attempt = |wait| async move {
+                let session = connection.locks(ttl).await?;
+                let request = match permits {
+                    Some(permits) => session.semaphore(name, permits),
+                    None if shared => session.shared(name),
+                    None => session.exclusive(name),
+                };
+                Ok(request.wait(wait).await?.map(|lock| Guard::Lock { lock, _session: session }))
             };
-            let Some(lock) = request.wait(wait).await? else { return Ok(None) };
-            Held::new(process, connection, Guard::Lock { lock, _session: session }).await.map(Some)
+            let Some(guard) = within(wait, connection, attempt).await? else { return Ok(None) };
+            Held::new(process, connection.clone(), guard).await.map(Some)
+        })
+    }
+
+    /// Returns the node and the token of each holder of a lock, except those that seem to be dead.
+    fn holders(&self, name: String, is_election: bool) -> PyResult<Call> {
+        self.call(|connection| async move {
+            if is_election {
+                let view = connection.elections().await?.observe(name).await?.filter(|view| view.is_led());
+                return Ok(Vec::from_iter(view.map(|view| (view.node.name().to_owned(), view.term.get()))));
+            }
+            let (locks, mut holders) = (connection.locks(Ttl::default()).await?, Vec::new());
+            for holder in locks.observe(name).await?.into_iter().flat_map(|view| view.holders) {
+                if locks.session(&holder).await?.is_some_and(|session| !session.seems_expired()) {
+                    holders.extend(holder.token.map(|token| (holder.node, token.get())));
+                }
+            }
+            Ok(holders)
         })
     }
 
@@ -117,12 +148,17 @@ impl Store {
     ) -> PyResult<Call> {
         let (process, ttl, wait) = (self.0.process, parse_ttl(ttl)?, wait(timeout)?);
         self.call(|connection| async move {
-            let campaign = connection.elections().await?.campaign(name).ttl(ttl);
-            let Some(leadership) = campaign.wait(wait).await? else { return Ok(None) };
-            if let Some(value) = proclaim {
-                leadership.proclaim(value.0).await?;
-            }
-            Held::new(process, connection, Guard::Leadership(leadership)).await.map(Some)
+            let (connection, name, proclaim) = (&connection, &name, &proclaim);
+            let attempt = |wait| async move {
+                let campaign = connection.elections().await?.campaign(name).ttl(ttl);
+                let Some(leadership) = campaign.wait(wait).await? else { return Ok(None) };
+                if let Some(value) = proclaim {
+                    leadership.proclaim(value.0.clone()).await?;
+                }
+                Ok(Some(Guard::Leadership(leadership)))
+            };
+            let Some(guard) = within(wait, connection, attempt).await? else { return Ok(None) };
+            Held::new(process, connection.clone(), guard).await.map(Some)
         })
     }
 

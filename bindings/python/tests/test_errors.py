@@ -4,6 +4,7 @@ import asyncio
 import pickle
 import threading
 import traceback
+import warnings
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
@@ -19,6 +20,8 @@ from support import SECRET
         ("open(None)", TypeError, "str"),
         ("open('')", InvalidInput, "path"),
         ("open('ftp:x')", InvalidInput, "not a known kind"),
+        ("open('sqlite:x')", InvalidInput, "not a known kind of store in Python"),
+        ("open('mem:', access_key_id='a')", InvalidInput, "incomplete"),
         ("open('missing.toml')", InvalidInput, "cannot be read"),
         ("open('mem:', node='a/b')", InvalidInput, "not a node"),
         ("store.get(1)", TypeError, "key"),
@@ -119,3 +122,14 @@ def test_write_without_response_has_unknown_outcome() -> None:
         with pytest.raises(Unavailable):
             store.get("key")
         server.shutdown()
+
+
+def test_if_match_none_warns_unless_the_key_must_be_absent() -> None:
+    store = pyleasehold.open("mem:")
+    with warnings.catch_warnings(action="error"):
+        store.put("key", memoryview(b"first")[1:], if_absent=True, if_match=None)
+        assert store.get("key") == b"irst"
+        store.put("key", b"second")
+    with pytest.warns(UserWarning, match="without a condition") as recorded:
+        store.put("key", b"third", if_match=None)
+    assert (recorded[0].filename, store.get("key")) == (__file__, b"third")

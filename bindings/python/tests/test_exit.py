@@ -58,7 +58,7 @@ def test_exit_during_an_outage_ends() -> None:
 
 
 def work_in_daemon_threads(url: str) -> None:
-    store, started = pyleasehold.open(url), threading.Barrier(3)
+    store, started = pyleasehold.open(url), threading.Barrier(5)
 
     def work() -> None:
         with store.lock("job", ttl=LONG_TTL):
@@ -66,13 +66,25 @@ def work_in_daemon_threads(url: str) -> None:
             while True:
                 store.update("key", lambda _: b"")
 
+    def poll() -> None:
+        memory = pyleasehold.open("mem:")
+        started.wait()
+        while True:
+            memory.get("key")
+
+    def lead() -> None:
+        with pyleasehold.open("mem:").election("job") as held:
+            started.wait()
+            held.wait_ended()
+
     async def read() -> None:
         memory = await aio.open("mem:")
         started.wait()
         while True:
             await memory.get("key")
 
-    threading.Thread(target=work, daemon=True).start()
+    for function in work, poll, lead:
+        threading.Thread(target=function, daemon=True).start()
     threading.Thread(target=asyncio.run, args=[read()], daemon=True).start()
     started.wait()
 

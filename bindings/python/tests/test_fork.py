@@ -4,8 +4,12 @@ import asyncio
 import contextlib
 import fcntl
 import gc
+import json
 import multiprocessing
 import os
+import signal
+import socket
+import subprocess
 import sys
 import threading
 import uuid
@@ -16,7 +20,7 @@ import pytest
 
 import pyleasehold
 from pyleasehold import Fenced, Store, Timeout, aio
-from support import LONG_TTL, is_free, python, run_python
+from support import LONG_TTL, command, is_free, python, run_python, wait_until
 
 
 def fork_under_a_lock(url: str) -> None:
@@ -125,3 +129,61 @@ def run_worker(url: str, method: str) -> None:
 def test_worker_closes_its_session_at_exit(url: str, store: Store, method: str) -> None:
     run_python(run_worker, url, method)
     assert store.list("_locks/.sessions/") == []
+
+
+def become_a_daemon(url: str) -> None:
+    store = pyleasehold.open(url)
+    with store.lock("job"):
+        store.put("key", b"parent")
+    if os.fork():
+        assert os.wait()[1] == 0
+        return
+    os.closerange(3, 1024)
+    # These sockets receive the numbers of the closed descriptors.
+    pairs = [socket.socketpair() for _ in range(100)]
+    for left, right in pairs:
+        left.send(b"left")
+        right.send(b"right")
+    for opened in store, pyleasehold.open(url):
+        with opened.lock("job"):
+            opened.put("key", b"daemon")
+    assert asyncio.run(asyncio.run(aio.open(url)).get("key")) == b"daemon"
+    del opened, store
+    gc.collect()
+    for left, right in pairs:
+        assert (left.recv(99, socket.MSG_DONTWAIT), right.recv(99, socket.MSG_DONTWAIT)) == (
+            b"right",
+            b"left",
+        )
+
+
+def test_daemon_works_and_keeps_its_descriptors(url: str) -> None:
+    run_python(become_a_daemon, url)
+
+
+def use_a_credential_process(endpoint: str, folder: str) -> None:
+    key = {"Version": 1, "AccessKeyId": os.environ.pop("AWS_ACCESS_KEY_ID")}
+    key["SecretAccessKey"] = os.environ.pop("AWS_SECRET_ACCESS_KEY")
+    Path(folder, "config").write_text(f"[default]\ncredential_process = echo '{json.dumps(key)}'\n")
+    os.environ["AWS_CONFIG_FILE"] = f"{folder}/config"
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)
+    assert pyleasehold.open(f"s3://bucket?endpoint={endpoint}").get("missing") is None
+
+
+def test_credential_process_works_without_sigchld(endpoint: str, tmp_path: Path) -> None:
+    run_python(use_a_credential_process, endpoint, str(tmp_path))
+
+
+def exit_without_closing(url: str) -> None:
+    with pyleasehold.open(url).lock("job", ttl=1):
+        os._exit(0)
+
+
+def test_maintain_removes_the_session_of_an_ended_process(url: str, store: Store) -> None:
+    run_python(exit_without_closing, url)
+    with store.lock("other", ttl=LONG_TTL) as held:
+        wait_until(lambda: not store.lock("job").locked())
+        assert len(store.list("_locks/.sessions/")) == 2
+        subprocess.run(command(url, "maintain"), check=True)
+        assert len(store.list("_locks/.sessions/")) == 1
+    assert held.wait_ended() == "it was released"

@@ -3,12 +3,13 @@
 import os
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 
 import pyleasehold
-from pyleasehold import Conflict, Fenced, Store, Timeout, UnknownOutcome
-from support import LONG_TTL, Program, command, is_free, wait_until
+from pyleasehold import Conflict, Fenced, InvalidInput, Store, Timeout, UnknownOutcome
+from support import LONG_TTL, Program, command, is_free, stack_file, wait_until
 
 
 def break_lock(url: str) -> None:
@@ -123,3 +124,38 @@ def test_python_rust_and_the_command_exclude_each_other(url: str, store: Store) 
             assert (is_free(lock), rust.ask("try")) == (False, "false")
             holder.communicate()
         assert is_free(lock)
+
+
+def test_holders_of_all_processes_are_visible(url: str, store: Store) -> None:
+    other = pyleasehold.open(url, node="other")
+    for kind, name, arguments in ("lock", "a", []), ("election", "b", []), ("semaphore", "c", [1]):
+        lock = getattr(store, kind)(name, *arguments)
+        with getattr(other, kind)(name, *arguments) as held:
+            assert (lock.locked(), lock.holders()) == (True, [("other", held.token)])
+        assert (lock.locked(), lock.holders()) == (False, [])
+    with other.semaphore("d", 2):
+        assert not store.semaphore("d", 2).locked()
+
+
+def test_idle_store_closes_its_session(store: Store) -> None:
+    with store.lock("held", ttl=2) as held:
+        with store.lock("job", ttl=1):
+            assert len(store.list("_locks/.sessions/")) == 2
+        wait_until(lambda: len(store.list("_locks/.sessions/")) == 1)
+        assert held.valid and is_free(store.lock("job", ttl=1))
+
+
+def test_close_flushes_and_spares_held_locks(url: str, store: Store, tmp_path: Path) -> None:
+    closed = pyleasehold.open(stack_file(tmp_path, url, 'batch = { mode = "write-behind", wait = "1m" }'))
+    closed.put("key", b"value")
+    closed.close()
+    assert store.get("key") == b"value"
+    with pytest.raises(InvalidInput, match="closed"):
+        closed.get("key")
+    closed = pyleasehold.open(url)
+    assert is_free(closed.lock("job"))
+    with closed.lock("job", ttl=LONG_TTL) as held:
+        closed.close()
+        closed.close()
+        assert held.valid and len(store.list("_locks/.sessions/")) == 1
+    wait_until(lambda: not store.list("_locks/.sessions/"))

@@ -3,6 +3,7 @@
 Each release has a file `released/RELEASE.txt`, which `scripts/record-release` writes.
 """
 
+import importlib.metadata
 import inspect
 import os
 from collections.abc import Callable, Iterator
@@ -32,6 +33,10 @@ def test_released_names_and_arguments_are_accepted() -> None:
         removed = {line for line in released - current if not line.endswith(REQUIRED)}
         added = {line for line in current - released if line.partition(":")[0] in names}
         assert not removed | {line for line in added if line.endswith(REQUIRED)}, listing
+
+
+def test_version_is_that_of_the_wheel() -> None:
+    assert pyleasehold.__version__ == importlib.metadata.version("pyleasehold")
 
 
 def describe_package() -> Iterator[str]:
@@ -77,6 +82,6 @@ def describe_function(path: str, function: Callable[..., object]) -> Iterator[st
             yield f"{start} is at position {position}"
         if argument.kind != argument.POSITIONAL_ONLY:
             yield f"{start} is a keyword"
-        yield start + (
-            REQUIRED if argument.default is argument.empty else f" defaults to {argument.default!r}"
-        )
+        # `put` treats an omitted `if_match` as `None`, but warns only about the latter.
+        default = None if argument.name == "if_match" and argument.default is ... else argument.default
+        yield start + (REQUIRED if default is argument.empty else f" defaults to {default!r}")

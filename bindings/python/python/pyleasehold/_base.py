@@ -1,18 +1,27 @@
 """The parts of the API that do not wait, and so are the same with and without asyncio."""
 
+import math
 import operator
 import os
-import re
-import threading
+import warnings
 from collections.abc import Callable
-from types import EllipsisType
-from typing import Generic, NamedTuple, NoReturn, Self, TypeVar
+from types import EllipsisType, FrameType
+from typing import Any, Generic, NamedTuple, NoReturn, Self, TypeVar
 
-from . import _native, _process
-from .errors import Error, Timeout
+from . import _native, _process, _settings
+from ._holds import Hold, Holds, Index
+from .errors import Error, InvalidInput, Timeout
 
 Request = Callable[[float | None], _native.Call[_native.Held | None]]
+Value = bytes | bytearray | memoryview
 L = TypeVar("L", bound="BaseLock")
+
+
+class Holder(NamedTuple):
+    """A holder of a lock, with its fencing token."""
+
+    node: str
+    token: int
 
 
 class Leader(NamedTuple):
@@ -26,9 +35,12 @@ class Leader(NamedTuple):
 class BaseStore(Generic[L]):
     _lock_type: type[L]
 
-    def __init__(self, url: str, node: str | None) -> None:
-        self._url, self._node = url, node
+    def __init__(self, url: str, node: str | None, variables: _settings.Variables | None = None) -> None:
+        self._url, self._node, self._variables = url, node, variables or {}
+        self._server = _settings.server_variables()
         self._opened: _native.Store | None = None
+        self._is_closed = False
+        self._holds: Index = {}
 
     def lock(self, name: str, *, timeout: float | None = None, ttl: float = 10, shared: bool = False) -> L:
         """Returns a lock, which is not acquired yet.
@@ -37,57 +49,97 @@ class BaseStore(Generic[L]):
         number of seconds for which the lock outlasts a dead holder. Shared locks exclude only
         exclusive ones.
         """
-        return self._lock_type(name, timeout, lambda wait: self._store.lock(name, shared, None, ttl, wait))
+        return self._lock_type(
+            self,
+            "lock",
+            name,
+            math.inf if shared else 1,
+            timeout,
+            lambda wait: self._store.lock(name, shared, None, ttl, wait),
+        )
 
     def semaphore(self, name: str, permits: int, *, timeout: float | None = None, ttl: float = 10) -> L:
         """Returns a `lock` that has up to `permits` holders. All must pass the same number."""
         permits = operator.index(permits)
-        return self._lock_type(name, timeout, lambda wait: self._store.lock(name, False, permits, ttl, wait))
+        return self._lock_type(
+            self,
+            "semaphore",
+            name,
+            permits,
+            timeout,
+            lambda wait: self._store.lock(name, False, permits, ttl, wait),
+        )
 
     def election(
         self, name: str, *, proclaim: bytes | None = None, timeout: float | None = None, ttl: float = 10
     ) -> L:
         """Returns a `lock` whose holder is the leader. `leader` shows `proclaim` to other nodes."""
-        return self._lock_type(name, timeout, lambda wait: self._store.campaign(name, proclaim, ttl, wait))
+        return self._lock_type(
+            self, "election", name, 1, timeout, lambda wait: self._store.campaign(name, proclaim, ttl, wait)
+        )
 
-    def __reduce__(self) -> tuple[type[Self], tuple[str, str | None]]:
+    def __reduce__(self) -> tuple[type[Self], tuple[object, ...]]:
         if self._url == "mem:":
             raise TypeError("a store in memory cannot be pickled; use a directory")
-        # The library has opened this URL, and it refuses URLs that contain credentials.
-        return type(self), (self._url, self._node)
+        # Version 0.1.1 accepts two arguments.
+        return type(self), (self._url, self._node, *filter(None, [self._variables]))
 
     def __repr__(self) -> str:
+        # The library has opened this URL, and it refuses URLs that contain credentials.
         return f"<Store {self._url!r}>"
 
     @classmethod
     def _open(
-        cls, url: str | os.PathLike[str], node: str | None, create: bool
+        cls, url: str | os.PathLike[str], node: str | None, create: bool, variables: _settings.Variables
     ) -> tuple[Self, _native.Call[object]]:
-        url = os.fsdecode(url)
-        store = cls(_absolute(url), node)
+        url = _settings.expand_home(os.fsdecode(url))
+        store = cls(_settings.absolute(url), node, variables)
         return store, store._store.open(url, create)
 
     @property
     def _store(self) -> _native.Store:
         if self._opened is None or self._opened.is_inherited():
+            if self._is_closed:
+                raise InvalidInput("the store is closed; open it again")
             _process.register_exit()
-            self._opened = _native.Store(self._url, _default_node() if self._node is None else self._node)
+            node = _settings.default_node() if self._node is None else self._node
+            self._opened = _native.Store(self._url, node, self._server | self._variables)
         return self._opened
+
+    def _close(self) -> _native.Call[object] | None:
+        self._is_closed = True
+        opened, self._opened = self._opened, None
+        return None if opened is None or opened.is_inherited() else opened.close()
+
+    def _put(
+        self, key: str, value: Value, if_absent: bool, if_match: str | EllipsisType | None
+    ) -> _native.Call[str]:
+        if if_match is None and not if_absent:
+            advice = "for a key that must not exist yet, also pass if_absent=version is None"
+            warnings.warn(f"if_match=None writes without a condition; {advice}", stacklevel=3)
+        return self._store.put(key, value, if_absent, None if if_match is ... else if_match)
 
     def _values(self) -> _native.Values:
         return self._store.values()
 
 
 class BaseLock:
-    def __init__(self, name: str, timeout: float | None, request: Request) -> None:
-        self._name, self._timeout, self._request = name, timeout, request
-        # Each acquisition with its thread or task. There can be several even for an exclusive lock,
-        # if an earlier holder has lost it. That holder must not release the lock of its successor.
-        self._owners: dict[_native.Held, object] = {}
+    def __init__(
+        self,
+        store: "BaseStore[Any]",
+        kind: str,
+        name: str,
+        capacity: float,
+        timeout: float | None,
+        request: Request,
+    ) -> None:
+        self._store, self._kind, self._name = store, kind, name
+        self._timeout, self._request = timeout, request
+        self._holds = Holds(store._holds, kind, name, capacity)
 
     def owned(self) -> bool:
-        """Returns whether an acquisition through this object is valid at this moment."""
-        return any(held.is_valid() for held in self._owners.copy())
+        """Returns whether the calling thread or task holds the lock through this object."""
+        return self._holds.is_owned_by(self._caller())
 
     def __reduce__(self) -> NoReturn:
         raise TypeError("a lock cannot be pickled; pass its store and its name")
@@ -95,29 +147,31 @@ class BaseLock:
     def __repr__(self) -> str:
         return f"<Lock {self._name!r}>"
 
+    @staticmethod
+    def _caller() -> object:
+        raise NotImplementedError
+
     def _start(
-        self, timeout: float | EllipsisType | None, blocking: bool
+        self, timeout: float | EllipsisType | None, blocking: bool, caller: object, frame: FrameType | None
     ) -> _native.Call[_native.Held | None]:
-        if not blocking:
-            return self._request(0)
-        return self._request(self._timeout if timeout is ... else timeout)
+        limit = (self._timeout if timeout is ... else timeout) if blocking else 0
+        if limit is None and self._holds.block_their_caller(caller, frame):
+            raise RuntimeError(
+                f"this thread or task holds {self._name!r}, and would wait for itself; release it first, "
+                "or pass a timeout if another one releases it"
+            )
+        return self._request(limit)
 
-    def _acquired(self, held: _native.Held | None, owner: object) -> _native.Held:
-        if held is None:
-            raise Timeout(f"{self._name!r} has another holder; retry, or use a longer timeout")
-        _process.holders[held] = threading.current_thread()
-        self._owners[held] = owner
-        return held
+    def _timed_out(self, caller: object, frame: FrameType | None) -> Timeout:
+        if self._holds.block_their_caller(caller, frame):
+            return Timeout(f"this thread or task holds {self._name!r} already; release it first")
+        return Timeout(f"{self._name!r} has another holder; retry, or use a longer timeout")
 
-    def _release(self, caller: object) -> _native.Call[object] | None:
-        owners = self._owners.copy()
-        own = [held for held, owner in owners.items() if owner is caller]
-        if not own and len(owners) != 1:
-            raise RuntimeError(f"this thread or task has not acquired {self._name!r}")
-        held = (own or list(owners))[-1]
-        self._owners.pop(held, None)
-        _process.holders.pop(held, None)
-        return held.release()
+    def _read_holders(self) -> _native.Call[list[tuple[str, int]]]:
+        return self._store._store.holders(self._name, self._kind == "election")
+
+    def _is_locked(self, holders: list[Holder]) -> bool:
+        return len(holders) >= (self._holds.capacity if self._kind == "semaphore" else 1)
 
     @staticmethod
     def _report(failure: Error, raised: BaseException | None) -> None:
@@ -128,8 +182,8 @@ class BaseLock:
 
 
 class BaseHeld:
-    def __init__(self, held: _native.Held) -> None:
-        self._held = held
+    def __init__(self, hold: Hold) -> None:
+        self._hold, self._held = hold, hold.native
 
     @property
     def token(self) -> int:
@@ -149,22 +203,10 @@ class BaseTransaction:
     def __init__(self, transaction: _native.Transaction) -> None:
         self._transaction = transaction
 
-    def put(self, key: str, value: bytes | bytearray) -> None:
+    def put(self, key: str, value: Value) -> None:
         """Writes a value at the commit."""
         self._transaction.put(key, value)
 
     def delete(self, key: str) -> None:
         """Deletes a value at the commit. The key does not have to exist."""
         self._transaction.delete(key)
-
-
-def _absolute(url: str) -> str:
-    """Returns a URL that means the same store in a process with another working directory."""
-    scheme = match[0] if (match := re.match(r"[A-Za-z][A-Za-z0-9+.-]*:", url)) else ""
-    path = url.removeprefix(scheme)
-    is_relative = scheme in ("", "fs:") and not os.path.isabs(path)
-    return scheme + os.path.join(os.getcwd(), path) if is_relative else url
-
-
-def _default_node() -> str:
-    return f"{re.sub(r'[^A-Za-z0-9._-]', '', os.uname().nodename)[:48]}-{os.getpid()}"

@@ -3,58 +3,116 @@
 from __future__ import annotations
 
 import builtins
+import functools
+import inspect
 import os
-import threading
 from collections.abc import Callable, Coroutine
-from types import EllipsisType
-from typing import TypeVar
+from types import EllipsisType, FrameType
+from typing import ParamSpec, TypeVar
 
-from . import _native
-from ._base import BaseHeld, BaseLock, BaseStore, BaseTransaction, Leader
+from . import _native, _settings
+from ._base import BaseHeld, BaseLock, BaseStore, BaseTransaction, Holder, Leader, Value
+from ._gevent import current_caller, wait
+from ._holds import frame_of_user
 from .errors import Error
 
+P = ParamSpec("P")
 T = TypeVar("T")
 
 
-def open(url: str | os.PathLike[str], *, node: str | None = None, create: bool = True) -> Store:
+def open(
+    url: str | os.PathLike[str],
+    *,
+    node: str | None = None,
+    create: bool = True,
+    endpoint: str | None = None,
+    region: str | None = None,
+    access_key_id: str | None = None,
+    secret_access_key: str | None = None,
+    session_token: str | None = None,
+    password: str | None = None,
+) -> Store:
     """Opens a directory, a stack file, or a URL such as `s3://bucket/prefix`.
 
     `node` is the name that others see for this process; the default is the host name with the
     process ID. With `create=False`, a missing directory is an error. A bucket is never created.
+
+    The other arguments replace environment variables: `password` that of PostgreSQL, and the rest
+    those of AWS. Parameters of the URL take precedence.
     """
-    store, call = Store._open(url, node, create)
-    call.wait()
+    variables = _settings.variables(
+        endpoint, region, access_key_id, secret_access_key, session_token, password
+    )
+    store, call = Store._open(url, node, create, variables)
+    wait(call)
     return store
 
 
 class Lock(BaseLock):
-    """A lock, a semaphore or an election. It is a context manager, and is not reentrant."""
+    """A lock, a semaphore or an election. It is a context manager and a decorator, and not reentrant."""
+
+    _caller = staticmethod(current_caller)
 
     def acquire(self, timeout: float | EllipsisType | None = ..., *, blocking: bool = True) -> Held:
         """Waits until the lock is acquired, or raises `Timeout`.
 
         `timeout` replaces that of the lock, and `blocking=False` means `timeout=0`. If the wait is
-        interrupted or cancelled, nothing is held.
+        interrupted or cancelled, nothing is held. Raises `RuntimeError` if the caller would wait
+        for itself without a timeout.
         """
-        return Held(self._acquired(self._start(timeout, blocking).wait(), threading.current_thread()))
+        return self._acquire(timeout, blocking, frame_of_user(), False)
 
     def release(self) -> None:
-        """Releases the caller's last acquisition, or else the only one of this object.
+        """Releases the caller's last acquisition, as `Held.release` does.
 
-        Raises `Fenced` if another process has taken the lock away. After any other error, the lock
-        is released in the background, or expires.
+        A caller without one releases the only acquisition of this object, unless its own last
+        `acquire` has failed. Raises `RuntimeError` if nothing is released.
         """
-        if call := self._release(threading.current_thread()):
-            call.wait()
+        if call := self._holds.of_caller(current_caller()).release():
+            wait(call)
+
+    def holders(self) -> builtins.list[Holder]:
+        """Returns the holders in all processes. They can change at any moment."""
+        return [Holder(*holder) for holder in wait(self._read_holders())]
+
+    def locked(self) -> bool:
+        """Returns whether any process holds the lock, or all permits of a semaphore are held."""
+        return self._is_locked(self.holders())
+
+    def __call__(self, function: Callable[P, T]) -> Callable[P, T]:
+        """Returns a function that holds the lock during each call of `function`."""
+        tests = inspect.iscoroutinefunction, inspect.isgeneratorfunction, inspect.isasyncgenfunction
+        if any(test(function) for test in tests):
+            raise TypeError("a coroutine or a generator would run after the release; use `with` in it")
+
+        @functools.wraps(function)
+        def locked(*arguments: P.args, **keywords: P.kwargs) -> T:
+            with self:
+                return function(*arguments, **keywords)
+
+        return locked
 
     def __enter__(self) -> Held:
-        return self.acquire()
+        return self._acquire(..., True, frame_of_user(), True)
 
     def __exit__(self, kind: object, raised: BaseException | None, traceback: object) -> None:
         try:
-            self.release()
+            if call := self._holds.end_block(current_caller(), frame_of_user()).release():
+                wait(call)
         except Error as failure:
             self._report(failure, raised)
+
+    def _acquire(
+        self, timeout: float | EllipsisType | None, blocking: bool, frame: FrameType, in_block: bool
+    ) -> Held:
+        caller = current_caller()
+        try:
+            if held := wait(self._start(timeout, blocking, caller, frame)):
+                return Held(self._holds.add(held, caller, frame, in_block))
+            raise self._timed_out(caller, frame)
+        except BaseException:
+            self._holds.add_failure(caller)
+            raise
 
 
 class Held(BaseHeld):
@@ -67,33 +125,42 @@ class Held(BaseHeld):
         """
         return FencedStore(self._held.fenced(namespace))
 
+    def release(self) -> None:
+        """Releases this acquisition, in any thread or task. A second call has no effect.
+
+        Raises `Fenced` if another process has taken the lock away. After any other error, the lock
+        is released in the background, or expires.
+        """
+        if call := self._hold.release():
+            wait(call)
+
     def wait_ended(self, timeout: float | None = None) -> str | None:
         """Waits until the lock is lost or released, and returns the reason.
 
         Returns `None` if it is still held after `timeout` seconds.
         """
-        return self._held.ended(timeout).wait()
+        return wait(self._held.ended(timeout))
 
 
 class _Values:
     def get(self, key: str) -> bytes | None:
         """Reads a value. Returns `None` if the key does not exist."""
-        return self._values().get(key).wait()
+        return wait(self._values().get(key))
 
     def delete(self, key: str) -> None:
         """Deletes a value. The key does not have to exist."""
-        self._values().delete(key).wait()
+        wait(self._values().delete(key))
 
     def list(self, prefix: str = "") -> builtins.list[str]:
         """Returns the keys that start with `prefix`, in byte order.
 
         They include the records of Leasehold. If you delete these, two processes can hold one lock.
         """
-        return self._values().list(prefix).wait()
+        return wait(self._values().list(prefix))
 
     def increment(self, key: str, delta: int = 1) -> int:
         """Adds `delta` to a 64-bit counter, and returns the sum. A missing key counts as 0."""
-        return self._values().increment(key, delta).wait()
+        return wait(self._values().increment(key, delta))
 
     def update(self, key: str, change: Callable[[bytes | None], bytes | None]) -> bytes | None:
         """Replaces a value with `change(value)`, and returns the value that is stored then.
@@ -103,7 +170,7 @@ class _Values:
         """
         attempts = self._values().update(key)
         old = new = None
-        while attempt := attempts.next(True, new).wait():
+        while attempt := wait(attempts.next(True, new)):
             (old,) = attempt
             new = change(old)
         return old if new is None else new
@@ -116,7 +183,7 @@ class _Values:
         """
         attempts = self._values().transaction()
         raised = None
-        while attempt := attempts.next(raised is None, None).wait():
+        while attempt := wait(attempts.next(raised is None, None)):
             try:
                 result, raised = body(Transaction(*attempt)), None
                 if isinstance(result, Coroutine):
@@ -139,34 +206,43 @@ class Store(BaseStore[Lock], _Values):
     _lock_type = Lock
 
     def put(
-        self, key: str, value: bytes | bytearray, *, if_absent: bool = False, if_match: str | None = None
+        self, key: str, value: Value, *, if_absent: bool = False, if_match: str | EllipsisType | None = ...
     ) -> str:
         """Writes a value, and returns its version.
 
         Raises `Conflict` if the key exists despite `if_absent`, or its version is not `if_match`.
+        `if_match=None` is no condition, and gives a warning unless `if_absent` is true.
         """
-        return self._store.put(key, value, if_absent, if_match).wait()
+        return wait(self._put(key, value, if_absent, if_match))
 
     def get_with_version(self, key: str) -> tuple[bytes, str] | None:
         """Reads a value and its version. Returns `None` if the key does not exist."""
-        return self._store.get_with_version(key).wait()
+        return wait(self._store.get_with_version(key))
 
     def list_own(self, prefix: str = "") -> builtins.list[str]:
         """Works like `list`, but leaves out the records of Leasehold, such as those of locks."""
-        return self._store.list_own(prefix).wait()
+        return wait(self._store.list_own(prefix))
 
     def delete_prefix(self, prefix: str) -> int:
         """Deletes the keys that `list_own` returns for `prefix`, and returns their number."""
-        return self._store.delete_prefix(prefix).wait()
+        return wait(self._store.delete_prefix(prefix))
 
     def read_unfenced(self, key: str) -> bytes | None:
         """Reads the value of a fenced store at `namespace/key`, without a lock."""
-        return self._store.read_unfenced(key).wait()
+        return wait(self._store.read_unfenced(key))
 
     def leader(self, name: str) -> Leader | None:
         """Returns the leader of an election, or `None`. A dead leader stays until it is replaced."""
-        leader = self._store.leader(name).wait()
+        leader = wait(self._store.leader(name))
         return Leader(*leader) if leader else None
+
+    def close(self) -> None:
+        """Flushes pending writes, and closes the connections. Later calls raise `InvalidInput`.
+
+        A lock that is held stays valid until it is released.
+        """
+        if call := self._close():
+            wait(call)
 
 
 class FencedStore(_Values):
@@ -175,9 +251,9 @@ class FencedStore(_Values):
     def __init__(self, fenced: _native.Values) -> None:
         self._fenced = fenced
 
-    def put(self, key: str, value: bytes | bytearray, *, if_absent: bool = False) -> None:
+    def put(self, key: str, value: Value, *, if_absent: bool = False) -> None:
         """Writes a value. Raises `Conflict` if the key exists despite `if_absent`."""
-        self._fenced.put(key, value, if_absent).wait()
+        wait(self._fenced.put(key, value, if_absent))
 
     def _values(self) -> _native.Values:
         return self._fenced
@@ -188,4 +264,4 @@ class Transaction(BaseTransaction):
 
     def get(self, key: str) -> bytes | None:
         """Reads a value, or the one that this attempt has written. Returns `None` if there is none."""
-        return self._transaction.get(key).wait()
+        return wait(self._transaction.get(key))

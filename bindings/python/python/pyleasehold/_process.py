@@ -39,8 +39,8 @@ def _close() -> None:
     if not _is_registered:
         return
     # Another thread that is still running may work under its lock until the process has ended.
-    this = threading.current_thread()
-    idle = [held for held, thread in holders.copy().items() if thread is this or not thread.is_alive()]
+    others = set(threading.enumerate()) - {threading.current_thread()}
+    idle = [held for held, thread in holders.copy().items() if thread not in others]
     releases = [call for held in idle if (call := held.release())]
     if not _native.close_stores(releases, _MAX_EXIT_TIME).wait():
         print("pyleasehold: a store did not close in time; its locks will expire", file=sys.stderr)

@@ -4,34 +4,56 @@ from __future__ import annotations
 
 import asyncio
 import builtins
+import functools
+import inspect
 import os
+import threading
 from collections.abc import Awaitable, Callable, Coroutine
-from types import EllipsisType
-from typing import Any, TypeVar
+from types import EllipsisType, FrameType
+from typing import Any, ParamSpec, TypeVar
 
-from . import _native
-from ._base import BaseHeld, BaseLock, BaseStore, BaseTransaction, Leader
+from . import _native, _settings
+from ._base import BaseHeld, BaseLock, BaseStore, BaseTransaction, Holder, Leader, Value
 from ._event_loop import run
+from ._holds import frame_of_user
 from .errors import Error
 
 __all__ = ["FencedStore", "Held", "Lock", "Store", "Transaction", "open"]
 
+P = ParamSpec("P")
 T = TypeVar("T")
 
 
-async def open(url: str | os.PathLike[str], *, node: str | None = None, create: bool = True) -> Store:
+async def open(
+    url: str | os.PathLike[str],
+    *,
+    node: str | None = None,
+    create: bool = True,
+    endpoint: str | None = None,
+    region: str | None = None,
+    access_key_id: str | None = None,
+    secret_access_key: str | None = None,
+    session_token: str | None = None,
+    password: str | None = None,
+) -> Store:
     """Opens a directory, a stack file, or a URL such as `s3://bucket/prefix`.
 
     `node` is the name that others see for this process; the default is the host name with the
     process ID. With `create=False`, a missing directory is an error. A bucket is never created.
+
+    The other arguments replace environment variables: `password` that of PostgreSQL, and the rest
+    those of AWS. Parameters of the URL take precedence.
     """
-    store, call = Store._open(url, node, create)
+    variables = _settings.variables(
+        endpoint, region, access_key_id, secret_access_key, session_token, password
+    )
+    store, call = Store._open(url, node, create, variables)
     await run(call)
     return store
 
 
 class Lock(BaseLock):
-    """A lock, a semaphore or an election. It is a context manager, and is not reentrant."""
+    """A lock, a semaphore or an election. It is a context manager and a decorator, and not reentrant."""
 
     def acquire(
         self, timeout: float | EllipsisType | None = ..., *, blocking: bool = True
@@ -39,38 +61,75 @@ class Lock(BaseLock):
         """Waits until the lock is acquired, or raises `Timeout`.
 
         `timeout` replaces that of the lock, and `blocking=False` means `timeout=0`. If the wait is
-        interrupted or cancelled, nothing is held.
+        interrupted or cancelled, nothing is held. Raises `RuntimeError` if the caller would wait
+        for itself without a timeout.
         """
         # The owner is the calling task, also if `wait_for` or `shield` runs the coroutine in another.
-        owner = _current_task()
-
-        async def acquire() -> Held:
-            return Held(self._acquired(await run(self._start(timeout, blocking)), owner))
-
-        return acquire()
+        return self._acquire(timeout, blocking, self._caller(), None)
 
     def release(self) -> Coroutine[Any, Any, None]:
-        """Releases the caller's last acquisition, or else the only one of this object.
+        """Releases the caller's last acquisition, as `Held.release` does.
 
-        Raises `Fenced` if another process has taken the lock away. After any other error, the lock
-        is released in the background, or expires.
+        A caller without one releases the only acquisition of this object, unless its own last
+        `acquire` has failed. Raises `RuntimeError` if nothing is released.
         """
-        owner = _current_task()
+        caller = self._caller()
 
         async def release() -> None:
-            if call := self._release(owner):
+            if call := self._holds.of_caller(caller).release():
                 await run(call)
 
         return release()
 
+    async def holders(self) -> builtins.list[Holder]:
+        """Returns the holders in all processes. They can change at any moment."""
+        return [Holder(*holder) for holder in await run(self._read_holders())]
+
+    async def locked(self) -> bool:
+        """Returns whether any process holds the lock, or all permits of a semaphore are held."""
+        return self._is_locked(await self.holders())
+
+    def __call__(self, function: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
+        """Returns a function that holds the lock during each call of `function`."""
+        if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+            raise TypeError("a generator would run after the release; use `async with` in it")
+
+        @functools.wraps(function)
+        async def locked(*arguments: P.args, **keywords: P.kwargs) -> T:
+            async with self:
+                return await function(*arguments, **keywords)
+
+        return locked
+
     async def __aenter__(self) -> Held:
-        return await self.acquire()
+        return await self._acquire(..., True, self._caller(), frame_of_user())
 
     async def __aexit__(self, kind: object, raised: BaseException | None, traceback: object) -> None:
         try:
-            await self.release()
+            if call := self._holds.end_block(self._caller(), frame_of_user()).release():
+                await run(call)
         except Error as failure:
             self._report(failure, raised)
+
+    @staticmethod
+    def _caller() -> object:
+        try:
+            return asyncio.current_task() or threading.current_thread()
+        except RuntimeError:
+            # No loop runs yet in `asyncio.run(lock.acquire())`.
+            return threading.current_thread()
+
+    async def _acquire(
+        self, timeout: float | EllipsisType | None, blocking: bool, caller: object, block: FrameType | None
+    ) -> Held:
+        try:
+            # If another task waits for the caller, the caller can still release its own hold.
+            if held := await run(self._start(timeout, blocking, self._caller(), None)):
+                return Held(self._holds.add(held, caller, block, block is not None))
+            raise self._timed_out(caller, None)
+        except BaseException:
+            self._holds.add_failure(caller)
+            raise
 
 
 class Held(BaseHeld):
@@ -82,6 +141,15 @@ class Held(BaseHeld):
         Raises `InvalidInput` for a shared lock or a semaphore, whose holders would fence each other.
         """
         return FencedStore(self._held.fenced(namespace))
+
+    async def release(self) -> None:
+        """Releases this acquisition, in any thread or task. A second call has no effect.
+
+        Raises `Fenced` if another process has taken the lock away. After any other error, the lock
+        is released in the background, or expires.
+        """
+        if call := self._hold.release():
+            await run(call)
 
     async def wait_ended(self, timeout: float | None = None) -> str | None:
         """Waits until the lock is lost or released, and returns the reason.
@@ -152,13 +220,14 @@ class Store(BaseStore[Lock], _Values):
     _lock_type = Lock
 
     async def put(
-        self, key: str, value: bytes | bytearray, *, if_absent: bool = False, if_match: str | None = None
+        self, key: str, value: Value, *, if_absent: bool = False, if_match: str | EllipsisType | None = ...
     ) -> str:
         """Writes a value, and returns its version.
 
         Raises `Conflict` if the key exists despite `if_absent`, or its version is not `if_match`.
+        `if_match=None` is no condition, and gives a warning unless `if_absent` is true.
         """
-        return await run(self._store.put(key, value, if_absent, if_match))
+        return await run(self._put(key, value, if_absent, if_match))
 
     async def get_with_version(self, key: str) -> tuple[bytes, str] | None:
         """Reads a value and its version. Returns `None` if the key does not exist."""
@@ -181,6 +250,14 @@ class Store(BaseStore[Lock], _Values):
         leader = await run(self._store.leader(name))
         return Leader(*leader) if leader else None
 
+    async def close(self) -> None:
+        """Flushes pending writes, and closes the connections. Later calls raise `InvalidInput`.
+
+        A lock that is held stays valid until it is released.
+        """
+        if call := self._close():
+            await run(call)
+
 
 class FencedStore(_Values):
     """A store whose calls raise `Fenced` once the lock has ended or a newer holder has used the key."""
@@ -188,7 +265,7 @@ class FencedStore(_Values):
     def __init__(self, fenced: _native.Values) -> None:
         self._fenced = fenced
 
-    async def put(self, key: str, value: bytes | bytearray, *, if_absent: bool = False) -> None:
+    async def put(self, key: str, value: Value, *, if_absent: bool = False) -> None:
         """Writes a value. Raises `Conflict` if the key exists despite `if_absent`."""
         await run(self._fenced.put(key, value, if_absent))
 
@@ -202,11 +279,3 @@ class Transaction(BaseTransaction):
     async def get(self, key: str) -> bytes | None:
         """Reads a value, or the one that this attempt has written. Returns `None` if there is none."""
         return await run(self._transaction.get(key))
-
-
-def _current_task() -> object:
-    try:
-        return asyncio.current_task()
-    except RuntimeError:
-        # No loop runs yet in `asyncio.run(lock.acquire())`.
-        return None

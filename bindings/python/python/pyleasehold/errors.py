@@ -2,7 +2,7 @@
 
 
 class Error(Exception):
-    """The base class. It is raised itself for other causes, such as a denied permission."""
+    """The base class. It is raised itself for other causes, such as a damaged record."""
 
 
 class Conflict(Error):
@@ -23,6 +23,10 @@ class UnknownOutcome(Error):
 
 class Unavailable(Error):
     """The store cannot be reached, is overloaded or did not respond. Retry later."""
+
+
+class PermissionDenied(Error, PermissionError):
+    """The store has rejected the credentials, or they lack a permission."""
 
 
 class InvalidInput(Error, ValueError):
