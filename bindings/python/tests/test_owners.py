@@ -79,7 +79,29 @@ def through_a_stack(lock: Lock) -> Iterator[Held]:
         yield stack.enter_context(lock)
 
 
-@pytest.mark.parametrize("dependency", [directly, through_a_stack])
+def by_hand(lock: Lock) -> Iterator[Held]:
+    yield lock.acquire()
+    if lock.owned():
+        lock.release()
+
+
+@pytest.mark.parametrize("dependency", [directly, through_a_stack, by_hand])
+def test_failed_job_of_a_pool_spares_a_suspended_one(
+    store: Store, dependency: Callable[[Lock], Iterator[Held]]
+) -> None:
+    lock = store.lock("job")
+    block = dependency(lock)
+    with ThreadPoolExecutor(1) as pool:
+        held = pool.submit(lambda: next(block)).result()
+        assert isinstance(pool.submit(lock.acquire, 0).exception(), Timeout)
+        assert not pool.submit(lock.owned).result()
+        assert isinstance(pool.submit(lock.release).exception(), RuntimeError)
+        assert held.valid
+        pool.submit(lambda: list(block)).result()
+    assert not held.valid
+
+
+@pytest.mark.parametrize("dependency", [directly, through_a_stack, by_hand])
 def test_block_frees_its_own_hold_in_any_thread(
     store: Store, dependency: Callable[[Lock], Iterator[Held]]
 ) -> None:

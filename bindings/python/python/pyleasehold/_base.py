@@ -9,7 +9,7 @@ from types import EllipsisType, FrameType
 from typing import Any, Generic, NamedTuple, NoReturn, Self, TypeVar
 
 from . import _native, _process, _settings
-from ._holds import Hold, Holds, Index
+from ._holds import Hold, Holds, Index, frame_of_user
 from .errors import Error, InvalidInput, Timeout
 
 Request = Callable[[float | None], _native.Call[_native.Held | None]]
@@ -139,7 +139,7 @@ class BaseLock:
 
     def owned(self) -> bool:
         """Returns whether the calling thread or task holds the lock through this object."""
-        return self._holds.is_owned_by(self._caller())
+        return any(hold.native.is_valid() for hold in self._holds.owned_by(self._caller(), frame_of_user()))
 
     def __reduce__(self) -> NoReturn:
         raise TypeError("a lock cannot be pickled; pass its store and its name")

@@ -68,7 +68,7 @@ class Lock(BaseLock):
         A caller without one releases the only acquisition of this object, unless its own last
         `acquire` has failed. Raises `RuntimeError` if nothing is released.
         """
-        if call := self._holds.of_caller(current_caller()).release():
+        if call := self._holds.of_caller(current_caller(), frame_of_user()).release():
             wait(call)
 
     def holders(self) -> builtins.list[Holder]:

@@ -1,5 +1,6 @@
 """Records to which caller, and to which `with` block, each acquisition of a lock belongs."""
 
+import inspect
 import sys
 import threading
 import weakref
@@ -7,6 +8,8 @@ from dataclasses import dataclass
 from types import FrameType
 
 from . import _native, _process
+
+_GENERATOR = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
 
 
 @dataclass(eq=False, slots=True)
@@ -16,7 +19,7 @@ class Hold:
     native: _native.Held
     holds: "Holds"
     caller: object
-    # The function that has acquired it. A task needs it only for a `with` block.
+    # The function that has acquired it, until the hold is forgotten.
     frame: FrameType | None
     # Whether a `with` block has acquired it, and has not ended yet.
     in_block: bool
@@ -83,8 +86,14 @@ class Holds:
         if not self._index.get(self._key):
             self._index.pop(self._key, None)
 
-    def is_owned_by(self, caller: object) -> bool:
-        return any(hold.caller is caller and hold.native.is_valid() for hold in self._list.copy())
+    def owned_by(self, caller: object, frame: FrameType) -> list[Hold]:
+        """Returns the holds of `caller`, which runs `frame`. The last one is the first to release."""
+        holds = [hold for hold in self._list.copy() if not hold.is_released]
+        # A generator can continue in another thread or task.
+        if frame.f_code.co_flags & _GENERATOR and (own := [hold for hold in holds if hold.frame is frame]):
+            return own
+        has_failed = caller in (self._failed or ())
+        return [hold for hold in holds if hold.caller is caller and (not has_failed or hold.is_below(frame))]
 
     def block_their_caller(self, caller: object, frame: FrameType | None) -> bool:
         """Returns whether `caller` would wait for itself, also through another `Lock` of the store."""
@@ -99,11 +108,11 @@ class Holds:
         ]
         return len(own) >= self.capacity or 1 in own
 
-    def of_caller(self, caller: object) -> Hold:
+    def of_caller(self, caller: object, frame: FrameType) -> Hold:
         """Returns the last hold of `caller`, or else the only one, which was handed over."""
-        holds = [hold for hold in self._list.copy() if not hold.is_released]
-        if own := [hold for hold in holds if hold.caller is caller]:
+        if own := self.owned_by(caller, frame):
             return own[-1]
+        holds = [hold for hold in self._list.copy() if not hold.is_released]
         if len(holds) != 1 or caller in (self._failed or ()):
             raise RuntimeError(f"this thread or task has not acquired {self._key[1]!r}")
         return holds[0]
@@ -113,7 +122,7 @@ class Holds:
         holds = self._list.copy()
         own = [hold for hold in holds if hold.in_block and hold.frame is frame]
         # A class that wraps the lock enters and leaves it in two methods.
-        own = own or [hold for hold in holds if hold.caller is caller] or [self.of_caller(caller)]
+        own = own or [hold for hold in holds if hold.caller is caller] or [self.of_caller(caller, frame)]
         block = own[-1]
         block.in_block = False
         if not block.is_released:

@@ -65,7 +65,7 @@ class Lock(BaseLock):
         for itself without a timeout.
         """
         # The owner is the calling task, also if `wait_for` or `shield` runs the coroutine in another.
-        return self._acquire(timeout, blocking, self._caller(), None)
+        return self._acquire(timeout, blocking, self._caller(), frame_of_user(), False)
 
     def release(self) -> Coroutine[Any, Any, None]:
         """Releases the caller's last acquisition, as `Held.release` does.
@@ -73,10 +73,10 @@ class Lock(BaseLock):
         A caller without one releases the only acquisition of this object, unless its own last
         `acquire` has failed. Raises `RuntimeError` if nothing is released.
         """
-        caller = self._caller()
+        caller, frame = self._caller(), frame_of_user()
 
         async def release() -> None:
-            if call := self._holds.of_caller(caller).release():
+            if call := self._holds.of_caller(caller, frame).release():
                 await run(call)
 
         return release()
@@ -102,7 +102,7 @@ class Lock(BaseLock):
         return locked
 
     async def __aenter__(self) -> Held:
-        return await self._acquire(..., True, self._caller(), frame_of_user())
+        return await self._acquire(..., True, self._caller(), frame_of_user(), True)
 
     async def __aexit__(self, kind: object, raised: BaseException | None, traceback: object) -> None:
         try:
@@ -120,12 +120,17 @@ class Lock(BaseLock):
             return threading.current_thread()
 
     async def _acquire(
-        self, timeout: float | EllipsisType | None, blocking: bool, caller: object, block: FrameType | None
+        self,
+        timeout: float | EllipsisType | None,
+        blocking: bool,
+        caller: object,
+        frame: FrameType,
+        in_block: bool,
     ) -> Held:
         try:
             # If another task waits for the caller, the caller can still release its own hold.
             if held := await run(self._start(timeout, blocking, self._caller(), None)):
-                return Held(self._holds.add(held, caller, block, block is not None))
+                return Held(self._holds.add(held, caller, frame, in_block))
             raise self._timed_out(caller, None)
         except BaseException:
             self._holds.add_failure(caller)
