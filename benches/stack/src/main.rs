@@ -36,7 +36,7 @@ use opendal::{
 const KEYS: usize = 4_000;
 const VALUE_BYTES: usize = 128 << 10;
 const MEMORY_BYTES: u64 = 64 << 20;
-/// Leasehold uses one half for the cache. The other one has room for the values that are written.
+/// Leasehold uses one half for promoted values, and the other one for those that are written.
 const DISK_BYTES: u64 = 256 << 20;
 const LATENCY: Duration = Duration::from_millis(20);
 
@@ -106,15 +106,12 @@ async fn leasehold(url: &str, directory: &Path) -> Store {
     let cold = S3::bucket("own").region("us-east-1").endpoint(url).access_key("id", "secret").await.unwrap();
     let hot = Fs::open(directory.join("hot")).await.unwrap();
     let tiered = Tiered::new(Store::new(hot), Store::new(cold)).min_idle(Duration::ZERO).min_bytes(1 << 10);
-    let tiered = tiered.open().await.unwrap();
+    let tiered = tiered.promote(DISK_BYTES / 2).open().await.unwrap();
     let store = tiered.store().clone().layer(Compress::new(Codec::Zstd));
     let puts = store.put_many((0..KEYS).map(|key| (key.to_string(), &*VALUE))).await;
     assert!(puts.iter().all(Result::is_ok));
     assert_eq!(tiered.run().await.unwrap().moved, KEYS as u64);
-    let disk = Store::new(Fs::open(directory.join("cache")).durable(false).await.unwrap());
-    store.layer(
-        Cache::bounded_staleness(MEMORY_BYTES, Duration::from_secs(3600)).on_disk(disk, DISK_BYTES / 2),
-    )
+    store.layer(Cache::bounded_staleness(MEMORY_BYTES, Duration::from_secs(3600)))
 }
 
 /// Returns the operator, with all values in the bucket and an empty cache.
