@@ -4,8 +4,8 @@ use std::{fmt, sync::Arc};
 
 use leasehold_core::{
     BatchOptions, Body, BoxStream, DeleteOptions, Entry, Error, GetOptions, GetResult, Key, ListOptions,
-    Metadata, Operation, Outcome, PutOptions, Result, StorageAdapter, Version, async_trait, forward_calls,
-    safety::InternalFolder,
+    Metadata, Operation, Outcome, Precondition, PutOptions, Result, StorageAdapter, Version, async_trait,
+    forward_calls, safety::InternalFolder,
 };
 
 use crate::OperationKind;
@@ -21,8 +21,23 @@ pub(crate) struct Call<'a> {
     pub(crate) key: Option<&'a Key>,
     /// The number of operations in a batch, or 1 for other calls.
     pub(crate) entries: usize,
-    /// Whether it is a small call for a record of locks or clusters, such as a renewal.
-    pub(crate) is_coordination: bool,
+    pub(crate) priority: Priority,
+}
+
+/// How urgent a call is. A [`Limit`](crate::Limit) has a queue for each priority.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Priority {
+    Normal,
+    /// A small call for a record of locks or clusters, such as the read of a waiter.
+    Record,
+    /// The replacement of such a record, such as a release or the renewal of a lease.
+    Update,
+    /// The renewal of a session, on which all locks of a process depend.
+    Session,
+}
+
+impl Priority {
+    pub(crate) const COUNT: usize = 4;
 }
 
 /// The result of a call: a single result, or one for each entry of a batch.
@@ -81,7 +96,8 @@ impl<I> fmt::Display for Intercepted<I> {
 }
 
 fn call_on(kind: OperationKind, key: &Key) -> Call<'_> {
-    Call { kind, key: Some(key), entries: 1, is_coordination: InternalFolder::is_coordination(key) }
+    let priority = if InternalFolder::is_coordination(key) { Priority::Record } else { Priority::Normal };
+    Call { kind, key: Some(key), entries: 1, priority }
 }
 
 #[async_trait]
@@ -99,7 +115,14 @@ impl<I: Interceptor> StorageAdapter for Intercepted<I> {
 
     async fn put(&self, key: &Key, body: Body, options: PutOptions) -> Result<Version> {
         let mut call = call_on(OperationKind::Put, key);
-        call.is_coordination &= body.as_bytes().is_some_and(|bytes| bytes.len() <= MAX_RECORD_BYTES);
+        if body.as_bytes().is_none_or(|bytes| bytes.len() > MAX_RECORD_BYTES) {
+            call.priority = Priority::Normal;
+        } else if call.priority == Priority::Record
+            && matches!(options.precondition, Precondition::Matches(_))
+        {
+            call.priority =
+                if key.contains("_locks/.sessions/") { Priority::Session } else { Priority::Update };
+        }
         self.interceptor.call(call, self.inner.put(key, body, options)).await
     }
 
@@ -116,8 +139,12 @@ impl<I: Interceptor> StorageAdapter for Intercepted<I> {
     }
 
     async fn batch(&self, operations: Vec<Operation>, options: BatchOptions) -> Vec<Result<Outcome>> {
-        let call =
-            Call { kind: OperationKind::Batch, key: None, entries: operations.len(), is_coordination: false };
+        let call = Call {
+            kind: OperationKind::Batch,
+            key: None,
+            entries: operations.len(),
+            priority: Priority::Normal,
+        };
         self.interceptor.call(call, self.inner.batch(operations, options)).await
     }
 }

@@ -3,7 +3,7 @@
 #[cfg(test)]
 mod tests;
 
-use std::{fmt, pin::pin, sync::Arc, time::Duration};
+use std::{array, fmt, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::{
     future::{Either, select},
@@ -13,9 +13,9 @@ use leasehold_core::{BoxStream, Entry, Environment, Error, ErrorKind, Layer, Res
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::intercept::{Call, Intercepted, Interceptor, Reply};
+use crate::intercept::{Call, Intercepted, Interceptor, Priority, Reply};
 
-/// The number of calls for records of coordination that can run while all permits are taken.
+/// The number of calls of each higher priority that can run while all permits are taken.
 const COORDINATION_PERMITS: usize = 2;
 
 /// Limits the number of concurrent calls, the number of calls per second, or both.
@@ -33,8 +33,9 @@ const COORDINATION_PERMITS: usize = 2;
 ///   depend on another call with the same limit, because both could wait for each other.
 /// - The body of a get does not count while it is read.
 /// - A small call for a record of a lock or a cluster waits only behind others of its kind, so that
-///   bulk work cannot make a lease expire. It counts for the rate, which delays later calls. Two
-///   such calls can run in addition to the largest number of concurrent calls.
+///   no load makes a lock expire. There are three kinds: renewals of sessions, other replacements
+///   of a record, and the rest. Such a call counts for the rate, which delays less urgent ones. Two
+///   of each kind can run in addition to the largest number of concurrent calls.
 ///
 /// The handle is cheap to clone. Stores that share a handle share its limits.
 ///
@@ -71,7 +72,8 @@ pub struct Limit(Arc<LimitState>);
 #[derive(Clone)]
 struct LimitState {
     permits: Option<Arc<Semaphore>>,
-    coordination_permits: Arc<Semaphore>,
+    /// The further permits of each priority above the normal one.
+    coordination_permits: [Arc<Semaphore>; Priority::COUNT - 1],
     max_concurrent: usize,
     rate: Option<Arc<RateLimiter>>,
     max_wait: Duration,
@@ -85,23 +87,23 @@ struct RateLimiter {
     interval: Duration,
     /// The largest age of a start time. It allows a burst after a pause.
     burst: Duration,
-    /// The start time of the next call, and of the next one for a record of coordination.
-    next: Mutex<[Duration; 2]>,
+    /// The start time of the next call of each priority.
+    next: Mutex<[Duration; Priority::COUNT]>,
 }
 
 /// A start time that a call waits for. Dropping it returns its share of the rate.
 struct Reservation<'a> {
     rate: &'a RateLimiter,
     start: Duration,
-    /// The time by which it has delayed each of the two queues.
-    delays: [Duration; 2],
+    /// The time by which it has delayed each queue.
+    delays: [Duration; Priority::COUNT],
 }
 
 impl Drop for Reservation<'_> {
     fn drop(&mut self) {
-        if self.delays != [Duration::ZERO; 2] {
+        if self.delays.iter().any(|delay| !delay.is_zero()) {
             let mut next = self.rate.next.lock();
-            *next = [0, 1].map(|queue| next[queue].saturating_sub(self.delays[queue]));
+            *next = array::from_fn(|queue| next[queue].saturating_sub(self.delays[queue]));
         }
     }
 }
@@ -114,10 +116,10 @@ impl RateLimiter {
         (start, start.saturating_add(self.interval.saturating_mul(calls)))
     }
 
-    /// Takes the next start time. A call for coordination takes one in both queues, and uses its own.
-    fn reserve(&self, now: Duration, calls: usize, is_coordination: bool) -> Reservation<'_> {
-        let mut reservation = Reservation { rate: self, start: now, delays: [Duration::ZERO; 2] };
-        for (queue, next) in self.next.lock().iter_mut().enumerate().take(1 + usize::from(is_coordination)) {
+    /// Takes the next start time in the queue of `priority`, and delays the less urgent queues.
+    fn reserve(&self, now: Duration, calls: usize, priority: Priority) -> Reservation<'_> {
+        let mut reservation = Reservation { rate: self, start: now, delays: Default::default() };
+        for (queue, next) in self.next.lock().iter_mut().enumerate().take(1 + priority as usize) {
             (reservation.start, *next) = self.schedule(*next, now, calls);
             reservation.delays[queue] = next.saturating_sub(reservation.start);
         }
@@ -136,7 +138,7 @@ impl Limit {
     pub fn new() -> Self {
         Self(Arc::new(LimitState {
             permits: None,
-            coordination_permits: Arc::new(Semaphore::new(COORDINATION_PERMITS)),
+            coordination_permits: array::from_fn(|_| Arc::new(Semaphore::new(COORDINATION_PERMITS))),
             max_concurrent: 0,
             rate: None,
             max_wait: Duration::from_secs(30),
@@ -184,28 +186,28 @@ impl Limit {
     }
 
     /// Waits for a start time, unless `calls` is 0, and for a permit.
-    async fn acquire(&self, calls: usize, is_coordination: bool) -> Result<Option<OwnedSemaphorePermit>> {
+    async fn acquire(&self, calls: usize, priority: Priority) -> Result<Option<OwnedSemaphorePermit>> {
         let LimitState { permits, coordination_permits, rate, max_wait, environment, .. } = &*self.0;
         let clock = &environment.clock;
         let deadline = clock.monotonic().saturating_add(*max_wait);
         if let Some(rate) = rate.as_ref().filter(|_| calls > 0) {
             let now = clock.monotonic();
-            let mut reservation = rate.reserve(now, calls, is_coordination);
+            let mut reservation = rate.reserve(now, calls, priority);
             if reservation.start > deadline.max(now) {
                 return Err(self.throttled());
             }
             if reservation.start > now {
                 clock.sleep(reservation.start.saturating_sub(now)).await;
             }
-            reservation.delays = [Duration::ZERO; 2];
+            reservation.delays.fill(Duration::ZERO);
         }
         let Some(permits) = permits else { return Ok(None) };
         if let Ok(permit) = permits.clone().try_acquire_owned() {
             return Ok(Some(permit));
         }
         let permit = pin!(permits.clone().acquire_owned());
-        let permit = if is_coordination {
-            let own = pin!(coordination_permits.clone().acquire_owned());
+        let permit = if let Some(index) = (priority as usize).checked_sub(1) {
+            let own = pin!(coordination_permits[index].clone().acquire_owned());
             self.wait_until(deadline, select(own, permit)).await?.factor_first().0
         } else {
             self.wait_until(deadline, permit).await?
@@ -233,7 +235,7 @@ impl Limit {
 
 impl Interceptor for Limit {
     async fn call<R: Reply>(&self, call: Call<'_>, run: impl Future<Output = R> + Send) -> R {
-        match self.acquire(call.entries.max(1), call.is_coordination).await {
+        match self.acquire(call.entries.max(1), call.priority).await {
             Ok(_permit) => run.await,
             Err(error) => {
                 let error = call.key.map_or_else(
@@ -248,7 +250,8 @@ impl Interceptor for Limit {
     fn list(&self, entries: BoxStream<'static, Result<Entry>>) -> BoxStream<'static, Result<Entry>> {
         let state = (entries, self.clone(), 1);
         stream::try_unfold(state, |(mut entries, limit, calls)| async move {
-            let permit = limit.acquire(calls, false).await.map_err(|error| error.with_operation("list"))?;
+            let permit =
+                limit.acquire(calls, Priority::Normal).await.map_err(|error| error.with_operation("list"))?;
             let entry = entries.next().await.transpose()?;
             drop(permit);
             Ok(entry.map(|entry| (entry, (entries, limit, 0))))

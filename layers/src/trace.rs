@@ -9,7 +9,7 @@ use futures_util::stream::{self, StreamExt};
 use leasehold_core::{BoxStream, Entry, Error, Layer, Result, StorageAdapter};
 use tracing::{Instrument, Span, debug_span, field::Empty};
 
-use crate::intercept::{Call, Intercepted, Interceptor, Reply};
+use crate::intercept::{Call, Intercepted, Interceptor, Priority, Reply};
 
 /// Creates a [`tracing`] span for every call.
 ///
@@ -126,7 +126,7 @@ impl Interceptor for TraceInterceptor {
             kind: crate::OperationKind::List,
             key: None,
             entries: 1,
-            is_coordination: false,
+            priority: Priority::Normal,
         });
         if span.is_disabled() {
             return entries;

@@ -327,7 +327,8 @@ impl Locks {
     /// later request for a lock opens a new session.
     ///
     /// # Errors
-    /// Any error of the store. The locks are then free after the time to live.
+    /// - [`Fenced`](leasehold_core::ErrorKind::Fenced) if the session had ended before.
+    /// - Any error of the store. The locks are then free after the time to live.
     ///
     /// # Cancel safety
     /// If the future is dropped, the session may still be open. Call the method again.

@@ -126,7 +126,8 @@ impl Lock {
     /// session ends.
     ///
     /// # Errors
-    /// - [`Fenced`](leasehold_core::ErrorKind::Fenced) if the lock had already ended.
+    /// - [`Fenced`](leasehold_core::ErrorKind::Fenced) if another process has taken the lock away.
+    ///   If the lock has only expired, and has had no other holder, the release succeeds.
     /// - Any error of the store. The lock is then free after the session's time to live.
     ///
     /// # Cancel safety

@@ -111,3 +111,17 @@ async fn name_of_a_lock_does_not_escape_the_limits() {
     assert_eq!(store.put("_locks/b", endless()).await.unwrap_err().kind(), ErrorKind::Throttled);
     store.put("_locks/b", "v").await.unwrap();
 }
+
+#[tokio::test]
+async fn renewals_do_not_wait_behind_requests_for_locks() {
+    let inner = Store::new(Memory::new());
+    let limit = Limit::new().per_second(1, 1).max_wait(Duration::from_millis(1));
+    let store = inner.clone().layer(limit);
+    store.head("_locks/job").await.unwrap();
+    assert_eq!(store.head("_locks/job").await.unwrap_err().kind(), ErrorKind::Throttled);
+    for key in ["_locks/lease", "_locks/.sessions/id"] {
+        let version = inner.put(key, "first").await.unwrap();
+        let version = store.put(key, "second").if_match(version).await.unwrap();
+        assert_eq!(store.put(key, "third").if_match(version).await.unwrap_err().kind(), ErrorKind::Throttled);
+    }
+}
