@@ -184,6 +184,6 @@ def test_maintain_removes_the_session_of_an_ended_process(url: str, store: Store
     with store.lock("other", ttl=LONG_TTL) as held:
         wait_until(lambda: not store.lock("job").locked())
         assert len(store.list("_locks/.sessions/")) == 2
-        subprocess.run(command(url, "maintain"), check=True)
+        wait_until(lambda: b"removed 1 session" in subprocess.check_output(command(url, "maintain")))
         assert len(store.list("_locks/.sessions/")) == 1
     assert held.wait_ended() == "it was released"

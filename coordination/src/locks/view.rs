@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use leasehold_core::ProcessStatus;
 
 use super::state::{Claim, Holder, LockState};
-use crate::{Token, Ttl};
+use crate::{Token, Ttl, age::MAX_AGE_ERROR};
 
 /// The state of a lock at the time of one read, returned by
 /// [`Locks::observe`](crate::Locks::observe).
@@ -62,7 +62,7 @@ impl SessionView {
     /// Returns `true` if the process has ended, or has not renewed the session in time.
     pub fn seems_expired(&self) -> bool {
         self.process == ProcessStatus::Ended
-            || self.last_renewal.is_some_and(|age| age > self.ttl.takeover_delay())
+            || self.last_renewal.is_some_and(|age| age > self.ttl.takeover_delay() + MAX_AGE_ERROR)
     }
 }
 
