@@ -94,13 +94,12 @@ async fn deleted_tenant_keeps_its_locks() {
     assert_eq!(connect(&tenant, "second").await.observe("job").await.unwrap().unwrap().holders.len(), 1);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test]
 async fn tier_run_uploads_each_value_once_to_a_slow_replica() {
     const VALUES: u64 = 60;
     const VALUE_BYTES: u64 = 100_000;
     let uploads = Metrics::new();
-    let slow = FaultInjection::seeded(1).with_environment(leasehold_testkit::paused_environment());
-    let slow = slow.delay(1.0, Duration::from_secs(2)).only([OperationKind::Put]);
+    let slow = FaultInjection::seeded(1).delay(1.0, Duration::from_millis(100)).only([OperationKind::Put]);
     let cold = Mirror::new(memory()).copy(memory().layer(slow).layer(uploads.clone())).open().await.unwrap();
     let tiered = Tiered::new(memory(), cold.store().clone()).min_idle(Duration::ZERO).min_bytes(1);
     let tiered = tiered.open().await.unwrap();
