@@ -12,7 +12,7 @@ use tokio::runtime::Runtime;
 
 use crate::support::{Running, leasehold, run};
 
-/// Lists the MD5 of each value as its version, like S3.
+/// Lists the ETag that S3 has for an upload in one part. Our server allows no tag without a hyphen.
 struct Md5InLists(Store);
 
 impl Middleware for Md5InLists {
@@ -26,8 +26,8 @@ impl Middleware for Md5InLists {
             let store = store.clone();
             async move {
                 let digest = Md5::digest(store.get(&entry.key).await?.unwrap().bytes().await?);
-                let digest = u128::from_be_bytes(digest.into());
-                entry.metadata.version = Version::new(format!("{digest:032x}"));
+                let digest = u128::from_be_bytes(Md5::digest(digest).into());
+                entry.metadata.version = Version::new(format!("{digest:032x}-1"));
                 Ok(entry)
             }
         };
