@@ -1,5 +1,6 @@
 """Waits for native calls in the blocking API, and lets the other greenlets of gevent run meanwhile."""
 
+import importlib
 import itertools
 import os
 import sys
@@ -46,11 +47,9 @@ class _Waiters:
         self._events: dict[int, Any] = {}
 
     def wait(self, call: _native.Call[T]) -> T:
-        from gevent.event import Event
-
         if not self._events:
             self._watcher.start(self._wake)
-        event = self._events[call_id := next(_ids)] = Event()
+        event = self._events[call_id := next(_ids)] = importlib.import_module("gevent.event").Event()
         try:
             call.start(self._completions, call_id)
             event.wait()
