@@ -51,8 +51,6 @@ def open(
 class Lock(BaseLock):
     """A lock, a semaphore or an election. It is a context manager and a decorator, and not reentrant."""
 
-    _caller = staticmethod(current_caller)
-
     def acquire(self, timeout: float | EllipsisType | None = ..., *, blocking: bool = True) -> Held:
         """Waits until the lock is acquired, or raises `Timeout`.
 
@@ -101,6 +99,10 @@ class Lock(BaseLock):
                 wait(call)
         except Error as failure:
             self._report(failure, raised)
+
+    @staticmethod
+    def _caller() -> object:
+        return current_caller()
 
     def _acquire(
         self, timeout: float | EllipsisType | None, blocking: bool, frame: FrameType, in_block: bool
