@@ -90,7 +90,9 @@ impl<S> PoorNetwork<S> {
             };
             let ((), (received, error)) = tokio::join!(repair, read);
             assert!(old.starts_with(&received));
-            assert_eq!((error.kind(), error.key()), (ErrorKind::Unavailable, Some("k")));
+            // The error of a body has the key with its namespace.
+            let name = error.key().and_then(|key| key.rsplit('/').next());
+            assert_eq!((error.kind(), name), (ErrorKind::Unavailable, Some("k")));
             assert!(error.message().contains("changed"), "{error}");
         }
     }
