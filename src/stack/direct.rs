@@ -10,8 +10,8 @@ use super::{Stack, settings::LayerSettings, source::Source};
 impl Stack {
     /// Replaces an environment variable for the stores of this stack on S3, R2 and PostgreSQL.
     ///
-    /// Use it to pass credentials, such as `AWS_SECRET_ACCESS_KEY` or `PGPASSWORD`, without changing
-    /// the environment of the process. `None` hides the variable.
+    /// Use it to pass credentials, such as `AWS_SECRET_ACCESS_KEY` or `PGPASSWORD`, without
+    /// changing the environment of the process. `None` hides the variable.
     #[must_use]
     pub fn with_variable(mut self, name: &str, value: Option<&str>) -> Self {
         self.change_all(&|stack| _ = stack.variables.0.insert(name.to_owned(), value.map(str::to_owned)));
