@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use leasehold_core::{Error, ErrorKind, Key, Random, Result, SystemRandom};
+use leasehold_core::{Error, Key, Random, Result, SystemRandom};
 
 /// The maximum length in bytes of the name of a node, a lease or a lock.
 pub(crate) const MAX_NAME_BYTES: usize = 128;
@@ -25,7 +25,7 @@ impl Node {
     /// characters, and is not `.` or `..`.
     ///
     /// # Errors
-    /// [`InvalidInput`](ErrorKind::InvalidInput) with the violated rule.
+    /// [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) with the violated rule.
     pub fn new(name: impl AsRef<str>) -> Result<Self> {
         Self::with_random(name, &SystemRandom)
     }
@@ -83,12 +83,7 @@ pub(crate) fn check_name(what: &str, name: &str) -> Result<Key> {
             name.len()
         )));
     }
-    Key::from_name(name).map_err(|error| {
-        Error::new(
-            ErrorKind::InvalidInput,
-            error.message().replacen("is not a name", &format!("is not {what}"), 1),
-        )
-    })
+    Key::from_name_of(what, name)
 }
 
 #[cfg(test)]
@@ -107,7 +102,7 @@ mod tests {
     fn node_invalid_name_is_rejected() {
         for name in ["", "a/b", "..", "a\n", "/", &"n".repeat(129)] {
             let error = Node::new(name).unwrap_err();
-            assert_eq!(error.kind(), ErrorKind::InvalidInput, "{name:?}");
+            assert_eq!(error.kind(), leasehold_core::ErrorKind::InvalidInput, "{name:?}");
             assert!(error.message().contains("a node"), "{error}");
         }
         assert!(Node::new("n".repeat(128)).is_ok());

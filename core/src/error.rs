@@ -300,6 +300,13 @@ impl Error {
     pub fn message(&self) -> &str {
         &self.0.message
     }
+
+    /// Returns the [message](Error::message) without the next step that follows its semicolon.
+    ///
+    /// Use it to quote the error in a message that has a next step of its own.
+    pub fn fact(&self) -> &str {
+        self.message().split("; ").next().unwrap_or_default()
+    }
 }
 
 impl fmt::Display for Error {

@@ -66,17 +66,22 @@ impl Key {
     /// # Errors
     /// As [`new`](Self::new).
     pub fn from_name(text: impl AsRef<str>) -> Result<Self> {
-        let text = text.as_ref();
+        Self::from_name_of("a name", text.as_ref())
+    }
+
+    /// Works like [`from_name`](Self::from_name). The error says that `text` is not `what`.
+    #[doc(hidden)]
+    pub fn from_name_of(what: &str, text: &str) -> Result<Self> {
         let key = Self(InlineStr::new(text));
         let rule = violated_rule(text, MAX_KEY_BYTES).or((!key.has_regular_segments())
             .then_some("it must not begin or end with a slash, or contain \"//\", \"/./\" or \"/../\""));
-        rule.map_or(Ok(key), |rule| Err(not_valid(text, "is not a name", rule)))
+        rule.map_or(Ok(key), |rule| Err(not_valid(text, what, rule)))
     }
 
     fn parse(text: &str, max_bytes: usize) -> Result<Self> {
         match violated_rule(text, max_bytes) {
             None => Ok(Self(InlineStr::new(text))),
-            Some(rule) => Err(not_valid(text, "is not a key", rule)),
+            Some(rule) => Err(not_valid(text, "a key", rule)),
         }
     }
 
@@ -105,9 +110,9 @@ impl Key {
     }
 }
 
-fn not_valid(text: &str, problem: &str, rule: &str) -> Error {
+fn not_valid(text: &str, what: &str, rule: &str) -> Error {
     let start: String = text.chars().take(64).collect();
-    Error::invalid_input(format!("{start:?} {problem}: {rule}"))
+    Error::invalid_input(format!("{start:?} is not {what}: {rule}"))
 }
 
 /// Returns the rule for keys that `text` violates.
@@ -226,7 +231,7 @@ impl Prefix {
     pub fn new(text: impl AsRef<str> + Into<Arc<str>>) -> Result<Self> {
         let prefix = text.as_ref();
         match violated_rule(prefix, MAX_STORED_KEY_BYTES) {
-            Some(rule) if !prefix.is_empty() => Err(not_valid(prefix, "is not the start of any key", rule)),
+            Some(rule) if !prefix.is_empty() => Err(not_valid(prefix, "the start of any key", rule)),
             _ => Ok(Self(text.into())),
         }
     }

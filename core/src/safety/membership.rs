@@ -1,11 +1,11 @@
 //! The record `_leasehold/composite`, which has the role of a store in a combined store.
 
-use std::{fmt, iter};
+use std::fmt;
 
 use futures_util::stream::TryStreamExt;
 use serde::{Deserialize, Serialize};
 
-use super::{Encoding, FOLDER, Frame, InternalFolder, Kind, MAX_DEPTH, Role, find_record};
+use super::{Encoding, FOLDER, Frame, InternalFolder, Kind, MAX_DEPTH, Role, find_record, role::routes};
 use crate::{Error, ErrorKind, Json, Key, KeyPattern, Prefix, Result, Store};
 
 /// The name of the record in the [folder](find_record) of an underlying store.
@@ -257,7 +257,7 @@ impl Membership {
 
     /// Returns the number of stores of a route, or `None` for any other combined store.
     pub fn stores_of_route(&self) -> Option<usize> {
-        let last = self.route().map(|(_, number)| number).max();
+        let last = routes(&self.settings).map(|(_, number)| number).max();
         last.filter(|_| self.kind() == Some(Kind::Route))
     }
 
@@ -265,7 +265,7 @@ impl Membership {
     pub fn routes_elsewhere(&self, key: &Key) -> bool {
         let is_match = |(pattern, _): &(&str, _)| KeyPattern::new(pattern).is_ok_and(|it| it.matches(key));
         self.kind() == Some(Kind::Route)
-            && self.role != Role::Store(self.route().find(is_match).map_or(1, |(_, number)| number))
+            && self.role != Role::Store(routes(&self.settings).find(is_match).map_or(1, |(_, number)| number))
     }
 
     /// Returns `true` if this is the store of a route that has all keys with `prefix`.
@@ -273,7 +273,7 @@ impl Membership {
         if self.kind() != Some(Kind::Route) {
             return false;
         }
-        for (pattern, number) in self.route() {
+        for (pattern, number) in routes(&self.settings) {
             let is_own = self.role == Role::Store(number);
             match KeyPattern::new(pattern) {
                 Ok(pattern) if is_own && pattern.matches_all(prefix) => return true,
@@ -282,17 +282,6 @@ impl Membership {
             }
         }
         self.role == Role::Store(1)
-    }
-
-    /// Returns the patterns of a route in order, each with the number of its store.
-    fn route(&self) -> impl Iterator<Item = (&str, usize)> {
-        let mut rest = self.settings.strip_prefix("a route with ").unwrap_or_default();
-        iter::from_fn(move || {
-            let (pattern, after) = rest.split_once(" in store ")?;
-            let number;
-            (number, rest) = after.split_once(", ").unwrap_or((after, ""));
-            Some((pattern, number.parse().ok()?))
-        })
     }
 
     /// Returns the state of the combined store.

@@ -3,7 +3,7 @@
 //! Released programs compare and print the stored texts, so these keep their bytes. This module is
 //! the only one that interprets them.
 
-use std::fmt;
+use std::{fmt, iter};
 
 use serde::{Deserialize, Serialize};
 
@@ -54,6 +54,17 @@ impl Kind {
             Self::Partitions => "partitions",
         }
     }
+}
+
+/// Returns the patterns in the stored settings of a route, each with the number of its store.
+pub(super) fn routes(settings: &str) -> impl Iterator<Item = (&str, usize)> {
+    let mut rest = settings.strip_prefix("a route with ").unwrap_or_default();
+    iter::from_fn(move || {
+        let (pattern, after) = rest.split_once(" in store ")?;
+        let number;
+        (number, rest) = after.split_once(", ").unwrap_or((after, ""));
+        Some((pattern, number.parse().ok()?))
+    })
 }
 
 /// The part of a store in a combined store. It is displayed as it is stored.
