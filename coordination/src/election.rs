@@ -2,7 +2,7 @@
 
 mod campaign;
 mod elections;
-mod keys;
+pub(crate) mod keys;
 mod leadership;
 
 pub use campaign::Campaign;

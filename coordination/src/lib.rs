@@ -53,7 +53,10 @@ mod name;
 mod node;
 mod outage;
 mod outdated;
+mod periodic_run;
 mod preflight;
+#[doc(hidden)]
+pub mod records;
 mod sequences;
 pub mod shards;
 #[cfg(test)]

@@ -24,7 +24,7 @@ mod client;
 mod failure_detector;
 mod member;
 mod metadata;
-mod record;
+pub(crate) mod record;
 mod removal;
 mod roster;
 mod view;

@@ -1,6 +1,6 @@
 //! Checks that a store implements conditional writes correctly, before anything depends on them.
 
-mod races;
+pub(crate) mod races;
 
 use std::{
     future::IntoFuture,

@@ -4,7 +4,7 @@
 //! that a backup does not know, `skip` says how far, and `floor` remembers it.
 
 mod counter;
-mod floor;
+pub(crate) mod floor;
 pub(crate) mod ids;
 pub(crate) mod pool;
 pub(crate) mod range;

@@ -8,7 +8,7 @@ use leasehold_core::{Change, Error, ErrorKind, Json, Key, Result, Store, version
 use serde::{Deserialize, Serialize};
 
 /// The prefix of the records in the store of the cluster.
-pub(crate) const PREFIX: &str = "_cluster/shard-data/";
+pub(crate) const PREFIX: &str = leasehold_coordination::records::SHARD_DATA;
 
 /// The prefix of the outages after which the loss of the data was accepted.
 const LOSS_PREFIX: &str = "_cluster/lost-shard-data/";

@@ -5,10 +5,10 @@ use leasehold_core::{Error, Key, Result};
 use crate::node::check_name;
 
 /// The key prefix of all elections.
-pub(super) const PREFIX: &str = "_cluster/elections";
+pub(crate) const PREFIX: &str = "_cluster/elections";
 
 /// The last segment of the lease's name.
-pub(super) const LEADER: &str = "leader";
+pub(crate) const LEADER: &str = "leader";
 
 /// Returns the name of the lease of the election `name`.
 ///

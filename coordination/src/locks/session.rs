@@ -286,6 +286,6 @@ fn delete_in_background(lease: Lease, leases: &Leases, pending: impl Send + 'sta
     }));
 }
 
-fn name(id: &str) -> String {
+pub(crate) fn name(id: &str) -> String {
     format!("{SESSIONS}/{id}")
 }

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The prefix of all membership keys.
-pub(super) const PREFIX: &str = "_cluster/members";
+pub(crate) const PREFIX: &str = "_cluster/members";
 
 /// The maximum size of a heartbeat in bytes.
 const MAX_HEARTBEAT_BYTES: u64 = 1024;
@@ -59,7 +59,11 @@ pub(super) fn member_record(store: &Store, node: &str) -> Result<CasRecord<Membe
     Ok(CasRecord::new(store.clone(), record_key(node)?))
 }
 
-pub(super) fn heartbeat_key(node: &str) -> Result<Key> {
+/// Returns the key of the heartbeat of `node`.
+///
+/// # Errors
+/// `InvalidInput` if the result is not a valid key.
+pub fn heartbeat_key(node: &str) -> Result<Key> {
     Key::new(format!("{PREFIX}/heartbeats/{node}"))
 }
 

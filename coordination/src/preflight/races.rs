@@ -10,7 +10,7 @@ use leasehold_core::{
 use crate::call::{CALL_WITHIN, read_with_timeout, remove, retry_transient, write_with_timeout};
 
 /// The key prefix of the test records.
-const PREFIX: &str = "_locks/.preflight";
+pub(crate) const PREFIX: &str = "_locks/.preflight";
 
 /// The number of concurrent writers in a race.
 const WRITERS: usize = 8;

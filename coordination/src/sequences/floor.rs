@@ -7,7 +7,7 @@ use super::IdSkip;
 use crate::cas_record::{CasRecord, State, Transition};
 
 /// The key of the floor of all sequences and counters that have no record.
-pub(super) const STORE_FLOOR: &str = "_cluster/id-floor";
+pub const STORE_FLOOR: &str = "_cluster/id-floor";
 
 /// The first number that was certainly not used before the last restore.
 ///

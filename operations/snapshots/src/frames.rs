@@ -6,6 +6,7 @@
 use std::{future::ready, pin::pin};
 
 use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
+use leasehold_coordination::records::STORE_FLOOR;
 use leasehold_core::{
     Error, Result, Store,
     safety::{Encoding, Frame},
@@ -20,9 +21,6 @@ use crate::{
     origin::RecordedLayers,
     source::if_readable,
 };
-
-/// The record of ids that each restore writes.
-const ID_FLOOR: &str = "_cluster/id-floor";
 
 /// Checks that `values` of a snapshot will be readable after they are written to `destination`.
 ///
@@ -86,7 +84,7 @@ async fn missing_layer(store: &Store) -> Result<Option<Frame>> {
     if let Some(frame) = RecordedLayers::read(store).await?.frame {
         return Ok(Some(frame));
     }
-    let Some(record) = if_readable(store.get(ID_FLOOR).await)?.flatten() else { return Ok(None) };
+    let Some(record) = if_readable(store.get(STORE_FLOOR).await)?.flatten() else { return Ok(None) };
     Ok(if_readable(record.bytes().await)?.and_then(|stored| Frame::of(&stored)))
 }
 

@@ -12,7 +12,7 @@ use crate::source::if_readable;
 /// The record that ties the data of shards on the hosts to one store of a cluster.
 const CLUSTER_ID: &str = "_cluster/shard-data-id";
 /// The start of the records with the locations of this data.
-const LOCATIONS: &str = "_cluster/shard-data/";
+const LOCATIONS: &str = leasehold_coordination::records::SHARD_DATA;
 /// The names below `_cluster/` that Leasehold uses, besides those of the records above.
 const CLUSTER_RECORDS: [&str; 15] = [
     "atomic",
