@@ -61,10 +61,8 @@ async fn run_call(
     random: &mut fastrand::Rng,
 ) -> CaseResult {
     let text = random.i64(-1000..1000).to_string();
-    let current = content.values.get(key).cloned();
-    let version = current.as_ref().map(|(_, version)| version.clone());
+    let version = content.values.get(key).map(|(_, version)| version.clone());
     let conditional = context.claims(Capability::ConditionalPut);
-    let conditional_delete = context.claims(Capability::ConditionalDelete);
     match call {
         0 | 1 => {
             let written = store.put(key, text.as_str()).await?;
@@ -73,18 +71,16 @@ async fn run_call(
         }
         2 if conditional => {
             let result = store.put(key, text.as_str()).if_absent().await;
-            match current {
+            match version {
                 Some(_) => {
                     expect_error(result, ErrorKind::Conflict, "put with if_absent on an existing key")?
                 }
                 None => drop(content.values.insert(key, (text.into_bytes(), result?))),
             }
         }
-        // If versions are not unique, the old version can equal the current one. The put succeeds
-        // then.
+        // If versions are not unique, the old one can equal the current one, and the put succeeds.
         3 if conditional => {
-            let stale = random.bool();
-            let expected = if stale { content.old_version.clone() } else { version.clone() };
+            let expected = if random.bool() { content.old_version.clone() } else { version.clone() };
             let Some(expected) = expected else { return Ok(()) };
             let result = store.put(key, text.as_str()).if_match(expected.clone()).await;
             if version.as_ref() == Some(&expected) {
@@ -98,11 +94,9 @@ async fn run_call(
             store.delete(key).await?;
             content.values.remove(key);
         }
-        5 if conditional_delete => {
-            let Some(expected) = (if random.bool() { content.old_version.clone() } else { version.clone() })
-            else {
-                return Ok(());
-            };
+        5 if context.claims(Capability::ConditionalDelete) => {
+            let expected = if random.bool() { content.old_version.clone() } else { version.clone() };
+            let Some(expected) = expected else { return Ok(()) };
             let result = store.delete(key).if_match(expected.clone()).await;
             if version == Some(expected) {
                 result?;
@@ -111,43 +105,15 @@ async fn run_call(
                 expect_error(result, ErrorKind::Conflict, "delete with if_match of an old version")?;
             }
         }
-        6 | 7 => {
-            let delta = random.i64(-50..50);
-            let expected = leasehold_core::apply_delta(current.as_ref().map(|(bytes, _)| &bytes[..]), delta)?;
-            ensure_eq!(
-                store.increment(key, delta).await?,
-                expected,
-                "the result of an increment of {key:?} by {delta}"
-            );
-            expect_number(store, key, expected).await?;
-            let number = store
-                .get(key)
-                .await?
-                .ok_or_else(|| CaseError::failed("get returns nothing after an increment"))?;
-            let version = number.version().clone();
-            content.values.insert(key, (number.bytes().await?.to_vec(), version));
-        }
+        6 | 7 => increment(content, store, key, random.i64(-50..50)).await?,
         8 => {
             let prefix = ["", "a", "a/", "a/b", "b", "ä"][random.usize(..6)];
             let after = KEYS[random.usize(..KEYS.len())];
-            check_list! {
-                let actual = store.list(prefix).start_after(after).await?;
-                let expected = content.values.iter().filter(|(key, _)| key.starts_with(prefix) && **key > after);
-                let known = |version: Version| (!context.moves_values()).then_some(version);
-                let expected: Vec<_> =
-                    expected.map(|(key, (_, version))| (key.to_string(), known(version.clone()))).collect();
-                let actual: Vec<_> = actual
-                    .into_iter()
-                    .map(|entry| (entry.key.to_string(), known(entry.metadata.version)))
-                    .collect();
-                ensure_eq!(actual, expected, "the list of {prefix:?} after {after:?}");
-            };
+            check_list! { compare_list(context, content, store, prefix, after).await? };
         }
         9 => {
-            for (number, result) in
-                store.put_many([(key, "7"), ("a/b", "8"), (key, "9")]).await.into_iter().enumerate()
-            {
-                let (key, text) = [(key, "7"), ("a/b", "8"), (key, "9")][number];
+            let puts = [(key, "7"), ("a/b", "8"), (key, "9")];
+            for ((key, text), result) in puts.into_iter().zip(store.put_many(puts).await) {
                 content.values.insert(key, (text.into(), result?));
             }
         }
@@ -158,5 +124,43 @@ async fn run_call(
     }
     let expected = content.values.get(key).map(|(bytes, _)| Bytes::copy_from_slice(bytes));
     ensure_eq!(read_value(store, key).await?, expected, "the value of {key:?}");
+    Ok(())
+}
+
+async fn increment(
+    content: &mut ExpectedContent,
+    store: &Store,
+    key: &'static str,
+    delta: i64,
+) -> CaseResult {
+    let expected = leasehold_core::apply_delta(content.values.get(key).map(|(bytes, _)| &bytes[..]), delta)?;
+    ensure_eq!(
+        store.increment(key, delta).await?,
+        expected,
+        "the result of an increment of {key:?} by {delta}"
+    );
+    expect_number(store, key, expected).await?;
+    let number =
+        store.get(key).await?.ok_or_else(|| CaseError::failed("get returns nothing after an increment"))?;
+    let version = number.version().clone();
+    content.values.insert(key, (number.bytes().await?.to_vec(), version));
+    Ok(())
+}
+
+async fn compare_list(
+    context: &CaseContext,
+    content: &ExpectedContent,
+    store: &Store,
+    prefix: &str,
+    after: &str,
+) -> CaseResult {
+    let actual = store.list(prefix).start_after(after).await?;
+    let expected = content.values.iter().filter(|(key, _)| key.starts_with(prefix) && **key > after);
+    let known = |version: Version| (!context.moves_values()).then_some(version);
+    let expected: Vec<_> =
+        expected.map(|(key, (_, version))| (key.to_string(), known(version.clone()))).collect();
+    let actual: Vec<_> =
+        actual.into_iter().map(|entry| (entry.key.to_string(), known(entry.metadata.version))).collect();
+    ensure_eq!(actual, expected, "the list of {prefix:?} after {after:?}");
     Ok(())
 }

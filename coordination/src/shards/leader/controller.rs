@@ -143,26 +143,8 @@ impl Controller<'_> {
         view: &MembershipView,
         map: &mut ShardMap,
     ) -> Result<bool> {
-        let mut candidates = BTreeMap::new();
-        let mut silent = BTreeSet::new();
+        let (mut candidates, silent) = self.listed_candidates(view);
         let mut newly_expired = Vec::new();
-        let listed: BTreeSet<_> = view.members.iter().filter_map(owner_of_member).collect();
-        self.expired.retain(|name| listed.contains(name));
-        for member in &view.members {
-            let Some(name) = owner_of_member(member).filter(|name| !self.expired.contains(name)) else {
-                continue;
-            };
-            if member.silent > member.ttl.renewal() * 2 {
-                silent.insert(name.clone());
-            }
-            if member.state != MemberState::Dead {
-                let candidate = Candidate::new(name.clone())
-                    .weight(member.metadata.weight.unwrap_or(1))
-                    .draining(member.state == MemberState::Draining)
-                    .avoid(member.unreliability > MAX_UNRELIABILITY);
-                candidates.insert(name, candidate);
-            }
-        }
         // An owner that is silent or not listed keeps its shards until its session has expired. Its
         // session is watched from the first missed heartbeat, so that a dead node is replaced
         // without extra delay.
@@ -220,6 +202,33 @@ impl Controller<'_> {
         }
         self.publish_topology(node, &candidates).await?;
         Ok(awaits_expiry)
+    }
+
+    /// Returns the members that can own shards, and the names of those that have missed heartbeats.
+    fn listed_candidates(
+        &mut self,
+        view: &MembershipView,
+    ) -> (BTreeMap<NodeName, Candidate>, BTreeSet<NodeName>) {
+        let mut candidates = BTreeMap::new();
+        let mut silent = BTreeSet::new();
+        let listed: BTreeSet<_> = view.members.iter().filter_map(owner_of_member).collect();
+        self.expired.retain(|name| listed.contains(name));
+        for member in &view.members {
+            let Some(name) = owner_of_member(member).filter(|name| !self.expired.contains(name)) else {
+                continue;
+            };
+            if member.silent > member.ttl.renewal() * 2 {
+                silent.insert(name.clone());
+            }
+            if member.state != MemberState::Dead {
+                let candidate = Candidate::new(name.clone())
+                    .weight(member.metadata.weight.unwrap_or(1))
+                    .draining(member.state == MemberState::Draining)
+                    .avoid(member.unreliability > MAX_UNRELIABILITY);
+                candidates.insert(name, candidate);
+            }
+        }
+        (candidates, silent)
     }
 
     /// Writes the topology if it has changed.
