@@ -225,7 +225,7 @@ macro_rules! for_each_case {
 
 #[cfg(test)]
 mod tests {
-    #[doc(hidden)]
+    /// Returns the names of the cases as an array.
     #[macro_export]
     macro_rules! case_names {
         (; $($name:ident)+) => {

@@ -263,7 +263,6 @@ impl Error {
     /// Returns `true` if an idempotent call may succeed when it is retried.
     ///
     /// This includes each unknown outcome, whose cause can be permanent. So limit the retries.
-    #[doc(hidden)]
     pub fn is_transient(&self) -> bool {
         self.is_retryable() || self.is_indeterminate()
     }
@@ -271,7 +270,6 @@ impl Error {
     /// Returns `true` for a transient error that ends without a change of the call or the settings.
     ///
     /// An idempotent call can be retried without a limit then.
-    #[doc(hidden)]
     pub fn is_outage(&self) -> bool {
         use ErrorKind::{Conflict, Throttled, Timeout, Unavailable};
         self.is_retryable()

@@ -146,7 +146,6 @@ impl Frame {
     ///
     /// # Errors
     /// The error of the store.
-    #[doc(hidden)]
     pub async fn is_foreign(store: &Store, key: &str) -> Result<bool> {
         match Self::read(store, key).await {
             Err(error) if error.kind() == ErrorKind::Corrupt || MissingKey::of(&error).is_some() => Ok(true),

@@ -73,11 +73,9 @@ pub struct Gate {
 
 impl Gate {
     /// The start of the names of the guards that logs have in their block stores.
-    #[doc(hidden)]
     pub const OF_LOG: &str = "log-";
 
     /// Returns `true` if `key` shows that its store is a block store, even one without blocks.
-    #[doc(hidden)]
     pub fn is_record_of_log(key: &str) -> bool {
         let record = key.strip_prefix(FOLDER).map(|rest| rest.trim_start_matches(ENCODED));
         record
@@ -86,7 +84,6 @@ impl Gate {
     }
 
     /// Returns the keys that the guard `name` can have in a target whose records are in `folder`.
-    #[doc(hidden)]
     pub fn records(folder: &str, name: &str) -> [String; 2] {
         ["", ENCODED].map(|level| format!("{folder}{level}gates/{name}"))
     }

@@ -12,10 +12,8 @@ use crate::{Error, Result, Store};
 /// The record that names the snapshots of a store.
 pub const SNAPSHOT_HISTORY: &str = "_snapshots/source";
 /// The list of the snapshots in a repository.
-#[doc(hidden)]
 pub const SNAPSHOT_CATALOG: &str = "_snapshots/catalog";
 /// The empty value that a store has while a restore or a recovery fills it. Only its name is read.
-#[doc(hidden)]
 pub const UNFINISHED_RESTORE: &str = "_snapshots/restoring";
 
 /// The id of a store, and whether the store is the original or a clone.

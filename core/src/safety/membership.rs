@@ -155,25 +155,6 @@ impl Membership {
         Ok(find_record(store, PART_MARKER).await.1?.is_some())
     }
 
-    /// Returns `true` if a sync has copied all values of a primary to its replica `store`.
-    ///
-    /// # Errors
-    /// The error of the store.
-    pub async fn is_complete_replica(store: &Store) -> Result<bool> {
-        #[derive(Deserialize)]
-        struct Syncs {
-            /// The time of the last complete one, or 0.
-            last: u64,
-        }
-        // The records of a mirror are one folder deeper for each combined store in it.
-        for depth in 0..MAX_DEPTH {
-            if let Some(record) = find_record(store, &(FOLDER.repeat(depth) + "copy-of-home")).await.1? {
-                return Ok(record.json::<Syncs>().await?.last > 0);
-            }
-        }
-        Ok(false)
-    }
-
     /// Returns `true` if `key` is the record of an underlying store, at any depth.
     pub fn is_record(key: &Key) -> bool {
         key.starts_with(FOLDER) && key.trim_start_matches(FOLDER) == MEMBER_RECORD
@@ -221,7 +202,6 @@ impl Membership {
     ///
     /// # Cost
     /// One read for each segment of `namespace`, which is empty or ends with a slash.
-    #[doc(hidden)]
     pub async fn is_in_follower(store: &Store, namespace: &str) -> Result<bool> {
         let follows = |member: Self| match member.role {
             _ if !member.is_current() => false,

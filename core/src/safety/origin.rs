@@ -81,7 +81,6 @@ impl Origin {
     }
 
     /// Returns `true` if `key` is the value whose version is recorded.
-    #[doc(hidden)]
     pub fn is_witness(key: &str) -> bool {
         key.ends_with(WITNESS) && Self::folder_of(key).is_some()
     }
@@ -123,7 +122,6 @@ impl Origin {
     ///
     /// # Errors
     /// The error of the store.
-    #[doc(hidden)]
     pub async fn suspend(&self) -> Result<()> {
         let Some(record) = self.store.head(self.key(VERSION)).await? else { return Ok(()) };
         if self.has_stamps() {
@@ -136,7 +134,6 @@ impl Origin {
     ///
     /// # Errors
     /// The error of the store.
-    #[doc(hidden)]
     pub async fn is_suspended(&self) -> Result<bool> {
         let Some(record) = self.store.get(self.key(VERSION)).await? else { return Ok(false) };
         Ok(record.bytes().await? == ANY_VERSION)

@@ -52,7 +52,6 @@ pub use mirror::{
 };
 pub use partitioned::{MoveOptions, MoveStats, PartitionRange, Partitioned, PartitionedStore, PlannedMove};
 pub use route::{Route, RouteChange, RoutePlan, RouteStats};
-pub use same_value::has_same_content;
 pub use tiered::{
     TierChange, TierChangeReport, TierPass, TierPassOptions, TierUsage, Tiered, TieredStore, TieringStats,
 };

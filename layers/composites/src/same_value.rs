@@ -5,11 +5,7 @@ use leasehold_core::{Body, Error, ErrorKind, GetOptions, Key, Metadata, Result, 
 use sha2::{Digest, Sha256};
 
 /// Returns `true` if both stores have a value for `key`, with the same bytes.
-///
-/// # Errors
-/// The error of either store.
-#[doc(hidden)]
-pub async fn has_same_content(
+pub(crate) async fn has_same_content(
     one: &dyn StorageAdapter,
     other: &dyn StorageAdapter,
     key: &Key,

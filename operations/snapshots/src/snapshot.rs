@@ -93,8 +93,7 @@ impl Snapshot {
     }
 
     /// Returns the layers through which the source was read, if they were recorded.
-    #[doc(hidden)]
-    pub fn source_encoding(&self) -> Option<Encoding> {
+    pub(crate) fn source_encoding(&self) -> Option<Encoding> {
         Some(self.encodings()?.source)
     }
 

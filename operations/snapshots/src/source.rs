@@ -5,7 +5,7 @@ use std::{fmt, future::ready, sync::Arc};
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
     BoxFuture, Entry, Error, ErrorKind, Result, Store,
-    safety::{Membership, Role},
+    safety::{FOLDER, MAX_DEPTH, Membership, Role, find_record},
 };
 
 use crate::{catalog::CATALOG, key_kind::KeyKind, origin::read_record};
@@ -53,9 +53,7 @@ pub(crate) async fn check_source(source: &Store) -> Result<bool> {
     let member = if_readable(Membership::read_outermost(source).await)?;
     let is_marked = member.is_none() && if_readable(Membership::has_marker(source).await)? == Some(true);
     let message = match member.flatten().filter(|member| !member.has_all_values()) {
-        Some(member)
-            if matches!(member.role(), Role::Copy(_)) && Membership::is_complete_replica(source).await? =>
-        {
+        Some(member) if matches!(member.role(), Role::Copy(_)) && is_complete_replica(source).await? => {
             return Ok(true);
         }
         Some(member) if member.is_replaced() => {
@@ -135,4 +133,20 @@ async fn is_only_repository(source: &Store) -> Result<bool> {
         }
     }
     Ok(true)
+}
+
+/// Returns `true` if a sync has copied all values of a primary to its replica `store`.
+async fn is_complete_replica(store: &Store) -> Result<bool> {
+    #[derive(serde::Deserialize)]
+    struct Syncs {
+        /// The time of the last complete one, or 0.
+        last: u64,
+    }
+    // The records of a mirror are one folder deeper for each combined store in it.
+    for depth in 0..MAX_DEPTH {
+        if let Some(record) = find_record(store, &(FOLDER.repeat(depth) + "copy-of-home")).await.1? {
+            return Ok(record.json::<Syncs>().await?.last > 0);
+        }
+    }
+    Ok(false)
 }
