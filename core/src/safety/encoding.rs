@@ -120,7 +120,8 @@ impl Encoding {
     ///
     /// That needs a further layer, or the same layer at another place.
     pub fn may_exceed(self, other: Self, frame: Frame) -> bool {
-        // A misplaced `Encrypt` fails, unlike the other layers, which pass unknown values on.
+        // At another position, `Compress` or `Verify` passes its frame on without an error, so the
+        // value would be encoded twice. A misplaced `Encrypt` fails instead.
         let may_be_misplaced = frame.key().is_none() && self.arrangement != other.arrangement;
         self.exceeds(other, frame) || self.has(frame) && may_be_misplaced
     }

@@ -39,7 +39,8 @@ async fn is_reserved(store: &Store, folder: &str, error: &Error) -> bool {
     let is_refusal = |error: &Error| error.kind() == ErrorKind::InvalidInput;
     match Refusal::of(error) {
         Some(refusal) => refusal == Refusal::ReservedKey,
-        // A layer may have refused the stored value. It cannot refuse a key that never exists.
+        // A served store sends no reason. Read a key that never exists, or a layer that rejects one
+        // value would look like a reserved folder.
         None => {
             is_refusal(error)
                 && store.get(format!("{folder}none")).await.is_err_and(|error| is_refusal(&error))

@@ -63,7 +63,8 @@ impl Pair {
         let (age, descent) = (self.check_age().await, self.descent().await?);
         let is_clone = matches!(descent, Descent::Copy { .. });
         let is_old = age.as_ref().is_err_and(|error| Refusal::of(error) == Some(Refusal::OldCopy));
-        // The other store may be the one that is used by mistake, so it must keep all values.
+        // The newer store may be a clone for staging. Without the mark, its jobs would delete
+        // values that this store still needs.
         if is_old && !is_clone && !is_dry_run && self.find_mark().await?.is_none() {
             self.mark().await?;
         }
@@ -93,7 +94,8 @@ impl Pair {
     /// Returns the generation that the target has seen, or `None` if the stores meet for the first
     /// time. Fails if the deciding store is another one, or old.
     pub(super) async fn check_age(&self) -> Result<Option<u64>> {
-        // In the other order, a concurrent scan would look like an old copy.
+        // Read the target first. Otherwise a checkpoint between the two reads would make the
+        // deciding store look like an old copy.
         let Some(seen) = read(&self.target, &self.target_key()).await? else { return Ok(None) };
         let (decider, target) = (&self.decider.store, &self.target.store);
         if self.decider.current_id().await?.as_ref() != Some(&seen.decider) {
@@ -178,7 +180,8 @@ impl Pair {
             (replace || stored.is_none_or(is_behind)).then(|| record.clone())
         };
         update(&self.target, &self.target_key(), follow).await?;
-        // Another deciding store may have met the target at the same time, and been first.
+        // Another deciding store may have created the record first. Without this check, both would
+        // delete in the target.
         match seen {
             None => self.check_age().await.map(drop),
             Some(_) => Ok(()),

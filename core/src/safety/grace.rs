@@ -145,7 +145,7 @@ impl KeptValues {
     /// Starts the grace period of `key`, unless it has started already.
     pub(super) async fn defer(&self, key: &Key) -> Result<()> {
         let name = format!("{}{:032x}", self.deferred, fnv1a(key.as_bytes()));
-        // A damaged value needs its grace period, too.
+        // Ignore a failed read, or the grace period of a damaged value would never start.
         let since = self.start_for(self.store.head(key).await.ok().flatten().and_then(|it| it.modified));
         let note = Note { format: FORMAT, key: key.as_str().to_owned(), since };
         match self.store.put(name, Json(note)).if_absent().await {
@@ -163,7 +163,8 @@ impl KeptValues {
                 entry.key[self.kept.len()..].split_once('-').and_then(|(time, _)| time.parse().ok());
             let Some(seconds) = seconds else { continue };
             if !self.has_ended(&entry.key, time(seconds), grace).await? {
-                // Its name has the start of the contest, so later names can be of older values.
+                // This name has the time at which the contest began. Stopping here would miss the
+                // expired values that follow it.
                 if entry.key.contains(FIRST) {
                     continue;
                 }

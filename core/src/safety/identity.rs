@@ -85,7 +85,7 @@ impl Identity {
     /// The errors of [`StoreId::ensure`].
     pub async fn adopt(store: &Store) -> Result<Self> {
         let records = Records::find(store).await?;
-        // Readers without the layers would still see a clone.
+        // If the plain record remained, readers without the layers would still see a clone.
         if records.is_encoded() {
             records.origin_at("").forget().await?;
         }
@@ -101,7 +101,8 @@ impl Identity {
     /// The errors of [`StoreId::ensure`].
     pub async fn detach(store: &Store) -> Result<Self> {
         let records = Records::find(store).await?;
-        // The store may be saved through layers above it, which cannot read its id.
+        // A snapshot through further layers cannot read the new id, and would continue the history
+        // of the original.
         store.delete(SNAPSHOT_HISTORY).await?;
         // In the other order, an interruption would leave a second original with the old id.
         if records.id.is_some() {
@@ -164,7 +165,8 @@ impl Identity {
 
 impl Records {
     pub(super) fn origin(&self) -> Origin {
-        // The store above such a layer and the one below it cannot decode each other's records.
+        // Readers with and without `Encrypt` or `Verify` cannot decode each other's records, so
+        // each level has its own folder.
         self.origin_at(if self.is_encoded() { ENCODED } else { "" })
     }
 
@@ -172,7 +174,7 @@ impl Records {
     pub(super) async fn descent(&self) -> Result<Descent> {
         Ok(match self.origin().read().await? {
             Descent::Unrecorded if self.is_encoded() && self.origin_at("").is_derived().await? => DERIVED,
-            // `Verify` reads the records from before it was added.
+            // Check the plain records, or adding `Verify` would turn a clone into an original.
             Descent::Unrecorded
                 if self.is_encoded() && matches!(self.origin_at("").read().await, Ok(COPIED)) =>
             {

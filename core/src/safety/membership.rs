@@ -70,7 +70,8 @@ impl Membership {
             Ok(member) => {
                 member.as_ref().is_some_and(|member| member.is_current() && member.has_all_values())
             }
-            // The layers above a mirror can read only the outer records.
+            // Through the layers above a mirror, its own record looks damaged. The outer records
+            // are still readable.
             Err(error) => error.kind() == ErrorKind::Corrupt,
         };
         for outer in if may_be_nested { Self::read_outer_records(store).await? } else { Vec::new() } {
@@ -182,7 +183,8 @@ impl Membership {
         let part = match Json::<Self>::from_bytes(&record) {
             Ok(member) if !member.is_current() || !member.has_marks() => return Ok(()),
             Ok(member) => member.to_string(),
-            // Only `Verify` hides the record, but not the attributes of the values.
+            // Behind `Verify`, the role is unreadable, but an outer combined store would still
+            // misread the attributes of the values.
             Err(_) if Frame::of(&record) != Some(Frame::Verify) => return Ok(()),
             Err(_) => "part of a combined store".to_owned(),
         };
@@ -317,7 +319,8 @@ impl fmt::Display for Membership {
 async fn has_outer_records(store: &Store) -> Result<bool> {
     match store.list(FOLDER.repeat(2)).stream().try_next().await {
         Err(error) if error.is_retryable() => Err(error),
-        // The caller may not be allowed to list keys.
+        // If lists are denied, assume that there are records, or a part would count as a whole
+        // store.
         listed => Ok(!matches!(listed, Ok(None))),
     }
 }

@@ -150,7 +150,7 @@ impl Origin {
 
     /// Makes the store count as a derived clone until the next [`record`](Self::record).
     pub(super) async fn derive(&self) -> Result<()> {
-        // No version is empty.
+        // A real version is never empty, so this record cannot match a witness.
         self.put_record(Bytes::new(), Attributes::new(), Precondition::None).await
     }
 
@@ -172,7 +172,8 @@ impl Origin {
     ) -> Result<()> {
         let put = || self.store.put(self.key(VERSION), content.clone()).precondition(condition.clone());
         match put().attributes(attributes).await {
-            // `Atomic` passes them on for this key, but a store above or below it may not.
+            // `Atomic` accepts attributes for this key, but a store above or below it may not. Such
+            // a store still needs the version.
             Err(error) if error.kind() == ErrorKind::Unsupported(Capability::Attributes) => put().await?,
             written => written?,
         };
@@ -189,7 +190,8 @@ impl Origin {
         if recorded.is_empty() {
             return Ok(DERIVED);
         }
-        // A client has written it through the layers of its server, which this store lacks.
+        // The record was written through the layers of a server, which this handle lacks. Comparing
+        // the encoded bytes would make the original look like a clone.
         if !self.has_stamps() && Frame::of(&recorded).is_some_and(Frame::changes_records) {
             return Ok(Descent::Unrecorded);
         }
@@ -267,7 +269,8 @@ impl Origin {
 
     /// Returns the time of the witness, if the store is a single bucket.
     fn time_in_bucket(&self, witness: &Metadata) -> Option<String> {
-        // A combined store, whose name has several words, can move the witness.
+        // A combined store can move the witness, and the new time would make it look like a clone.
+        // Its name has spaces. Stored stamps depend on this exact test, so it must not change.
         let is_bucket = !self.store.capabilities().supports(Capability::UniqueVersions)
             && !self.store.to_string().contains(' ');
         let time = witness.modified.filter(|_| is_bucket)?.duration_since(SystemTime::UNIX_EPOCH).ok()?;

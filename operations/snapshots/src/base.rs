@@ -51,7 +51,7 @@ impl Trust {
 ///
 /// A store that was set back, and the two stores after a clone, each count from the same state.
 async fn continues_versions(source: &Store, base: &Snapshot) -> Result<bool> {
-    // Other versions are derived from the content.
+    // A version that is derived from the content cannot return with another value.
     if !source.capabilities().supports(Capability::UniqueVersions) {
         return Ok(true);
     }

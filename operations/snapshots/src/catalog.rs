@@ -146,7 +146,7 @@ impl Catalog {
     pub(crate) fn recover(&mut self, found: &[Snapshot]) -> bool {
         let mut is_changed = false;
         for snapshot in found {
-            // An earlier repair may have had a wrong key.
+            // A repair with a wrong key lists a complete snapshot as truncated. Replace that entry.
             self.snapshots
                 .retain(|old| old.id != snapshot.id || !old.lacks_its_end() || snapshot.lacks_its_end());
             if !self.removable().contains(&*snapshot.id) {

@@ -219,15 +219,16 @@ impl CreateSnapshot {
         {
             origin.withdraw_if_new(&self.source).await;
         }
-        // A base of the same store, through the same layers, has written the records below.
+        // A base of the same store, through the same layers, has recorded the identity already.
         let is_recorded = base.is_some_and(|base| {
             base.source == snapshot.source
                 && base.source_id() == snapshot.source_id()
                 && base.encodings() == snapshot.encodings()
         });
-        // With a wrong key, the right one could never read them.
+        // Unreadable values can mean a wrong key. Programs with the right key could not read an
+        // identity that is written with it.
         if snapshot.missing.unreadable == 0 && snapshot.source_id().is_some() && !is_recorded {
-            // The snapshot is correct without them, and the next full one tries again.
+            // The snapshot is correct without the identity, and the next full one tries again.
             let _ = Box::pin(Identity::record(&self.source)).await;
         }
         // The repository may have lost data meanwhile, most likely during an interruption.
@@ -289,7 +290,8 @@ impl CreateSnapshot {
         let is_same = |old: &&UnfinishedSnapshot| {
             let has_same_layers =
                 old.encodings().is_none_or(|old| old == encodings) && encodings.can_reuse(old.encodings());
-            // A clone has the same identity, and other values.
+            // A clone has the id of its original. Resuming the snapshot of the other one would mix
+            // the values of both.
             let is_copy = |it: &UnfinishedSnapshot| it.origin.as_ref().map(|origin| origin.is_copy);
             is_copy(old) == is_copy(&new) && old.source_id() == new.source_id() && has_same_layers
         };
@@ -319,7 +321,8 @@ impl CreateSnapshot {
 
     /// Checks the source, and returns its identity.
     async fn origin<'a>(&self, seen: impl Fn(&str) -> Option<&'a Origin> + Sync) -> Result<Origin> {
-        // A store that is read-only, full or partly down needs its snapshot most.
+        // Ignore a failed write, or a store that is read-only, full or partly down would get no
+        // snapshot.
         if !Box::pin(check_source(&self.source)).await?
             && let Ok(origin) = Box::pin(Origin::advance(&self.source, seen)).await
         {

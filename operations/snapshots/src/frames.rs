@@ -35,7 +35,8 @@ pub(crate) async fn check_destination(
     let (saved, current) = (snapshot.source_encoding(), Encoding::of(destination));
     let max_groups = match saved {
         Some(_) if snapshot.frames.is_empty() => 0,
-        // Nothing is encoded twice, and the first values show whether all are encrypted.
+        // A destination without layers cannot encode a value twice. One group is enough to show
+        // whether the values are encrypted.
         None if current == Encoding::PLAIN => 1,
         _ => usize::MAX,
     };

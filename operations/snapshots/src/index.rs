@@ -275,7 +275,7 @@ impl IndexWriter {
                 self.frames.extend(value.frame);
             }
             match KeyKind::of(&value.key) {
-                // With these, a store that has lost all values would not count as empty.
+                // If these records counted, a store that has lost all values would not look empty.
                 KeyKind::Value if is_record_of_namespace(&value.key) => continue,
                 KeyKind::LogArchive if is_empty_archive(value.size) => continue,
                 KeyKind::Value | KeyKind::ValueOrLock | KeyKind::LogArchive => self.totals.values += 1,
@@ -289,7 +289,8 @@ impl IndexWriter {
         }
         let age = self.store.environment().clock.monotonic().saturating_sub(self.last_write);
         if self.lines.len() >= MAX_PART_BYTES || age >= MAX_PART_AGE && !self.lines.is_empty() {
-            // A part of a snapshot that a prune has forgotten would make the catalog look lost.
+            // Stop if a prune has removed this snapshot. An index that the catalog does not list
+            // would be reported as a lost catalog.
             let abandon =
                 |catalog: &mut Catalog| Ok(*catalog != Catalog::default() && catalog.abandon(&self.snapshot));
             if Catalog::change(&self.store, abandon).await?.deleted.contains(&self.snapshot) {

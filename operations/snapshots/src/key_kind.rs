@@ -107,7 +107,7 @@ pub(crate) async fn is_lock(store: &Store, key: &Key) -> Result<bool> {
     let read = async {
         let Some(object) = store.get(key).range(0..Frame::START_BYTES).await? else { return Ok(false) };
         let start = object.bytes().await?;
-        // A crash can cut a lock off.
+        // A crash can truncate a lock record, which must not be saved as a value.
         Ok(start.starts_with(LOCK_START) || LOCK_START.starts_with(&start) || Frame::of(&start).is_some())
     };
     Ok(if_readable(read.await)? != Some(false))

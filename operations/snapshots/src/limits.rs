@@ -13,7 +13,8 @@ use crate::{
 
 /// Checks that `store` accepts the size and the attributes of `value`.
 pub(crate) fn check_fits(value: &SavedValue, store: &Store) -> Result<()> {
-    // This record of a namespace works without its attributes.
+    // An origin record works without attributes, so a store that lacks them must not fail the
+    // restore.
     if Origin::is_record(&value.key) {
         return Ok(());
     }

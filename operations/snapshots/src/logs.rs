@@ -115,7 +115,7 @@ impl LogRestore<'_> {
                 _ => {}
             }
         }
-        // The snapshot lacks the archives of these segments.
+        // These segments cannot be restored, because the snapshot lacks the archives of their logs.
         segments.into_iter().for_each(|(_, segment)| self.damaged.add(segment.key));
         Ok(())
     }

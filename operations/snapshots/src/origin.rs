@@ -65,7 +65,8 @@ pub(crate) struct Encodings {
 impl Encodings {
     /// Returns `true` if a snapshot with these encodings can use the data of one that has `old`.
     pub(crate) fn can_reuse(self, old: Option<Self>) -> bool {
-        // Without a record, any part of the data may need a key that is gone.
+        // Data with unknown layers may need a retired key. A snapshot that reused it could not be
+        // restored with the current one.
         old.unwrap_or_default().repository == self.repository
     }
 }

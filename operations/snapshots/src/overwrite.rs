@@ -44,12 +44,12 @@ impl Overwrite {
         if !self.older {
             return Ok(());
         }
-        // The writes of a clone for staging replace none of its original.
+        // Otherwise a later write in a clone for staging would replace a value of production.
         if snapshot.is_of_a_copy() || snapshot.is_of_another_store(destination).await? {
             self.older = false;
             return Ok(());
         }
-        // Each recovery writes the floor of ids.
+        // Each recovery writes the floor of ids, so its time is that of the last recovery.
         let floors = read_index(repository, snapshot)
             .try_filter(|value| ready(SequenceRecord::at(&value.key).is_some_and(|it| it.is_unknown())));
         self.seen_since = floors.try_fold(None, |last, floor| ready(Ok(floor.modified.max(last)))).await?;

@@ -236,7 +236,8 @@ impl Prune {
         }
         let mut unused = quotas.unused();
         for (snapshot, reasons) in history.iter().zip(&mut chosen) {
-            // With its key, or with the data of a replica, this may be the oldest good snapshot.
+            // The missing key or data may be found again. Deleting this snapshot could then lose
+            // the oldest good one.
             if !unused.is_empty()
                 && (snapshot.missing.encryption_key.is_some() || snapshot.missing.damaged > 0)
             {
@@ -275,7 +276,8 @@ impl Prune {
         let complete: Vec<_> = history.iter().enumerate().filter(|(_, it)| it.is_complete()).collect();
         let last = |is_change: fn([&Snapshot; 2]) -> bool, reason| {
             let before = complete.windows(2).rfind(|pair| is_change([pair[0].1, pair[1].1]))?[0].0;
-            // The later snapshots are pruned, so only the one before them has a fixed time.
+            // Count from the snapshot before the change. Those after it are pruned, so counting
+            // from the first of them would restart the period each time.
             let age = now.duration_since(history[before].started).unwrap_or_default();
             (age < MAX_FORMER_NAME_AGE).then_some((before + 1, reason))
         };
@@ -303,7 +305,7 @@ impl Prune {
         let Some(((deleted, _), (successor, _))) = deleted.zip(kept) else { return Ok(None) };
         let writer = |value: &SavedValue| value.data.split_once('/').map(|(id, _)| id.to_owned());
         let (mut index, mut shared) = (read_index(&self.repository, deleted), HashSet::new());
-        // If the index is damaged, more data is read.
+        // A damaged index must not stop the prune. It only causes more data to be read.
         while let Ok(Some(value)) = index.try_next().await {
             shared.extend(writer(&value));
         }

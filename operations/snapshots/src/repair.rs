@@ -34,7 +34,8 @@ fn part_of(entry: &Entry) -> Option<(&str, u64)> {
 
 /// Reads the catalog, and checks that it knows each snapshot that has an index.
 pub(crate) async fn read_current(store: &Store) -> Result<Catalog> {
-    // A snapshot is in the catalog before it has an index, so the list must come first.
+    // List first. Otherwise a snapshot that starts between the two reads would have an index and no
+    // entry, and the catalog would look lost.
     let indexes = last_parts(store).await?;
     let catalog = Catalog::read(store).await?;
     for (id, part) in indexes {
@@ -72,7 +73,7 @@ pub(crate) async fn repair(store: &Store, is_dry_run: bool, key_is_lost: bool) -
             recovered => recovered?,
         };
         can_read |= is_readable;
-        // An unfinished snapshot can still be continued.
+        // Listing an unfinished snapshot as truncated would keep it from being resumed.
         if !(snapshot.lacks_its_end() && catalog.knows(id)) {
             found.push(snapshot);
         }

@@ -148,7 +148,8 @@ impl Restore {
         check_is_not_repository(&self.destination, &self.snapshot).await?;
         Box::pin(self.overwrite.restrict_times(&self.repository, &self.snapshot, &self.destination)).await?;
         let is_marked = self.prefix.is_empty() && !self.is_dry_run && Box::pin(self.mark_if_new()).await?;
-        // Ids come first. Programs may be started although the restore was interrupted.
+        // Raise the ids first, or a program that starts after an interrupted restore would allocate
+        // ids that restored values use.
         let (stats, records) = self.restore_records(is_opaque).await;
         let lacks_capability = |error: &Error| matches!(error.kind(), ErrorKind::Unsupported(_));
         // The values are restored also to a store that cannot have these records.
@@ -190,7 +191,8 @@ impl Restore {
         let Some(first) = damaged.first().first() else {
             return self.unfit.lock().check(&self.destination).map(|()| stats);
         };
-        // This reports a missing layer of the repository, with which intact data looks the same.
+        // Intact data looks damaged if the repository lacks a layer. This call reports that layer
+        // instead.
         let key = first.clone();
         find_damaged(
             &self.repository,

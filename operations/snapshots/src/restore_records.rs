@@ -53,7 +53,8 @@ impl RecordRestore<'_> {
     pub(crate) async fn run(&mut self, snapshot: &Snapshot) -> Result<()> {
         let is_record =
             |key: &str| SequenceRecord::namespace_of(key).is_some() && LogKey::parse(key).is_none();
-        // A log or the history of a backup job also shows a namespace, whose first ids can follow.
+        // A namespace with only a log or a snapshot history may have allocated its first ids after
+        // the snapshot. Without a floor, it would repeat them.
         let is_trace = |value: &SavedValue| {
             value.frame.is_none()
                 && SequenceRecord::namespace_shown_by(&value.key).is_some()
@@ -114,7 +115,7 @@ impl RecordRestore<'_> {
     /// Returns `true` if the namespace of this stored record must receive no raised ones.
     async fn is_foreign(&self, key: &Key) -> Result<bool> {
         let Some(namespace) = SequenceRecord::namespace_shown_by(key) else { return Ok(true) };
-        // Programs with other layers or keys could not read them.
+        // Programs with other layers or keys could not read the raised records.
         Ok(Frame::is_foreign(self.destination, key).await?
             || Membership::is_in_follower(self.destination, namespace).await?)
     }
@@ -140,7 +141,7 @@ impl RecordRestore<'_> {
             };
             match KeyKind::of(&value.key) {
                 KeyKind::Sequence(sequence) => sequences.push((sequence, value.key, Some(content))),
-                // The hosts have the data of shards, so it is no part of some restored keys.
+                // A restore of one prefix must not change the locations of shards outside of it.
                 _ if !value.key.starts_with(self.prefix) => {}
                 KeyKind::ClusterId => self.restore_cluster_id(value.key, &content).await?,
                 KeyKind::Location => self.restore_location(value, content).await?,
@@ -150,7 +151,7 @@ impl RecordRestore<'_> {
         self.stats.sequences +=
             sequences.iter().filter(|(sequence, ..)| !sequence.is_unknown()).count() as u64;
         for (sequence, _, saved) in &sequences {
-            // The raise reports a record that cannot be read.
+            // Ignore an unreadable record here. Raising it returns the error.
             self.stats
                 .counters
                 .extend(sequence.counter(self.destination, saved.as_deref()).await.unwrap_or(None));

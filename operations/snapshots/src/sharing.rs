@@ -22,7 +22,7 @@ pub(crate) async fn check_is_not_repository(destination: &Store, snapshot: &Snap
 
 /// Checks that `repository` has the key and the layers of the index of `snapshot`.
 pub(crate) async fn check_is_readable(repository: &Store, snapshot: &Snapshot) -> Result<()> {
-    // A repair does not know with which key an index was written.
+    // A repaired catalog does not name the key of each index, so only a read finds a missing key.
     let own = Encoding::of(repository);
     if !own.encrypts() && snapshot.encodings().is_none_or(|saved| saved.repository == own) {
         return Ok(());

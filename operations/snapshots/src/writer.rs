@@ -209,7 +209,8 @@ impl SnapshotWriter {
         };
         if size <= MAX_SMALL_BYTES {
             let content = body.bytes().await?;
-            // A later release can restore a record of a later format.
+            // Omit only a damaged record. One in a newer format is saved, because a newer release
+            // can restore it.
             if matches!(KeyKind::of(&key), KeyKind::Sequence(record) if is_damaged(&record.check(&content)))
                 && !is_opaque_floor(&key, frame)
             {
@@ -226,7 +227,8 @@ impl SnapshotWriter {
 
     /// Checks that the log of `key`, if it has one, will be saved. Returns the name of a segment.
     async fn check_log_key(&self, key: &Key) -> Result<Option<SegmentName>> {
-        // An interrupted creation leaves roots without settings.
+        // An interrupted creation of a log leaves roots without settings, which must not be
+        // reported as damage.
         let Some((folder, kind)) = LogKey::parse(key).filter(|_| !key.ends_with("/root")) else {
             return Ok(None);
         };
