@@ -50,7 +50,7 @@ impl PeriodicRun {
     /// starts a little earlier than the day before still runs.
     ///
     /// The clock of the store and those of the machines must both show that the time has passed.
-    /// Some servers keep the time of the first write of a key, and a machine can have a wrong clock.
+    /// Some servers keep the time of the first write of a key, and a machine's clock can be wrong.
     ///
     /// # Errors
     /// The error of the store, or `Corrupt` for a damaged record.
@@ -63,7 +63,7 @@ impl PeriodicRun {
             let by_hosts = last.age_by_hosts(SystemClock.wall(), period);
             let age = match age_by_store(store, &key, &metadata).await? {
                 Some(age) => match by_hosts {
-                    // The age is only a lower bound: in a Raft cluster, it restarts with each member.
+                    // The age is a lower bound. In a Raft cluster, it restarts with each member.
                     Some(by_hosts) => {
                         let until_lock = time_until_lock(store, name, &metadata).await?.unwrap_or_default();
                         Some(age.max(until_lock).min(by_hosts))

@@ -26,8 +26,8 @@ impl NodeBuilder {
         if error.kind() != ErrorKind::Corrupt {
             return error;
         }
-        // The advice of other parts does not apply to the files of a member.
-        let fact = error.message().split("; ").next().unwrap_or_default();
+        // Omit the original next step, which does not apply to the files of a member.
+        let fact = error.fact();
         Error::new(ErrorKind::Corrupt, format!("{:?} is damaged: {fact}; {}", self.directory, self.cure()))
     }
 

@@ -29,9 +29,10 @@ use crate::{
     record::Record,
     root::Root,
     segment::{MAX_SEGMENT_BYTES, decode_end, segment_offsets},
-    settings::{LOGS, LOST_SETTINGS_ADVICE, SETTINGS, Settings, State, check_name},
+    settings::{LOST_SETTINGS_ADVICE, SETTINGS, Settings, State, check_name},
     wire::{FORMAT, damaged},
 };
+pub use crate::{blocks::BLOCKS, settings::LOGS};
 
 const SLOT_FRAME: u8 = 0;
 const RECORD_FRAME: u8 = 1;
@@ -109,7 +110,6 @@ pub struct SegmentName {
 ///
 /// # Errors
 /// [`Corrupt`](leasehold_core::ErrorKind::Corrupt) if it is not a root.
-#[doc(hidden)]
 pub fn first_slot(root: &[u8]) -> Result<u64> {
     Root::decode(root).map(|root| root.floor.slot)
 }
@@ -155,7 +155,6 @@ impl LogKey {
     }
 
     /// Returns the generation in which `key` has the offset of a group, or `None` for other keys.
-    #[doc(hidden)]
     pub fn generation_of_offset(key: &str) -> Option<u32> {
         let (folder, _) = Self::parse(key)?;
         match Vec::from_iter(key[folder.len()..].split('/'))[..] {

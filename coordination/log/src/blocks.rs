@@ -25,7 +25,7 @@ pub use opener::Opener;
 use crate::{record, retry::retry, settings::Settings};
 
 /// The start of the keys of all blocks in a block store.
-pub(crate) const BLOCKS: &str = "_cluster/blocks/";
+pub const BLOCKS: &str = "_cluster/blocks/";
 /// The time for which a write waits for the remaining copies after it has its quorum.
 const MAX_STRAGGLER_TIME: Duration = Duration::from_secs(5);
 

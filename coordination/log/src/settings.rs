@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// The start of the keys of all logs in a namespace.
-pub(crate) const LOGS: &str = "_cluster/logs/";
+pub const LOGS: &str = "_cluster/logs/";
 /// The key of the settings in the folder of a log. It sorts after all other keys there.
 pub(crate) const SETTINGS: &str = "settings";
 /// The next step for a log that has messages, and no settings.

@@ -53,13 +53,11 @@ impl KeptCopy {
     ///
     /// # Errors
     /// The error of the primary.
-    #[doc(hidden)]
     pub async fn is_refused(&self) -> Result<bool> {
         Ok(self.is_refused_by(self.source.home.head(&self.key).await?.as_ref()))
     }
 
-    /// Returns `true` if a caller has replaced the value, and only a contest has kept it.
-    #[doc(hidden)]
+    /// Returns `true` if the value was replaced, and is kept only because the replica is contested.
     pub fn is_superseded(&self) -> bool {
         self.kept.is_superseded()
     }

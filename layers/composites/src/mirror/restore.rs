@@ -84,24 +84,7 @@ impl RestorePlan {
         let survivors = members.iter().enumerate().filter(|(index, _)| !lost.contains(index));
         let survivors: Vec<_> =
             survivors.map(|(_, member)| (member.role.clone(), member.store.clone())).collect();
-        if survivors.is_empty() {
-            return Err(Error::invalid_input("there is no replica to restore from; add one"));
-        }
-        let (mut has_record, mut settled) = (Vec::new(), Vec::<Record>::new());
-        for member in &as_members(&survivors) {
-            let record = active_record(member.store).await?;
-            if let Some(record) = record.as_ref().filter(|record| !is_source(member, record)) {
-                return Err(wrong_source(member, record));
-            }
-            has_record.push(record.is_some());
-            // An interrupted restore has given only some replicas the new clone id.
-            if let Some(record) = record.filter(|record| record.changing.is_none()) {
-                if settled.iter().any(|other| other.is_other_clone(&record)) {
-                    return Err(Error::invalid_input(DIFFERENT_PRIMARIES).with_store(member.store));
-                }
-                settled.push(record);
-            }
-        }
+        let has_record = check_survivors(&as_members(&survivors), is_source).await?;
         let anchor = survivors[has_record.iter().position(|has_record| *has_record).unwrap_or(0)].1.clone();
         let sources = |index: usize, reserved: &ReservedKeys| {
             let (home, scope) = (members[index].store, scope(index, reserved));
@@ -320,6 +303,32 @@ impl RestorePlan {
             ))),
         }
     }
+}
+
+/// Checks that `survivors` follow one primary. Returns for each whether it has a record.
+async fn check_survivors(
+    survivors: &[Member<'_>],
+    is_source: impl Fn(&Member<'_>, &Record) -> bool,
+) -> Result<Vec<bool>> {
+    if survivors.is_empty() {
+        return Err(Error::invalid_input("there is no replica to restore from; add one"));
+    }
+    let (mut has_record, mut settled) = (Vec::new(), Vec::<Record>::new());
+    for member in survivors {
+        let record = active_record(member.store).await?;
+        if let Some(record) = record.as_ref().filter(|record| !is_source(member, record)) {
+            return Err(wrong_source(member, record));
+        }
+        has_record.push(record.is_some());
+        // An interrupted restore has given only some replicas the new clone id.
+        if let Some(record) = record.filter(|record| record.changing.is_none()) {
+            if settled.iter().any(|other| other.is_other_clone(&record)) {
+                return Err(Error::invalid_input(DIFFERENT_PRIMARIES).with_store(member.store));
+            }
+            settled.push(record);
+        }
+    }
+    Ok(has_record)
 }
 
 /// Returns the keys that the lost primary had reserved, and its ID if a replica has recorded it.
