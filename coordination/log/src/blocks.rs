@@ -119,7 +119,7 @@ impl Blocks {
             Err(error) if error.is_conflict() => match store.get(key).await? {
                 Some(stored) => {
                     let is_equal = stored.bytes().await? == *bytes;
-                    is_equal.then_some(()).ok_or_else(|| Identity::refuse_copy(&self.home))
+                    is_equal.then_some(()).ok_or_else(|| Identity::refuse_clone(&self.home))
                 }
                 None => Err(error),
             },

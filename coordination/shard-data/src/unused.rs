@@ -72,7 +72,7 @@ pub(crate) async fn delete_location(
     let (decider, target) = (cluster.namespace(GATES)?, host.namespace(NAMESPACE)?);
     // Its original may still use the location.
     if Identity::is_clone(&decider).await? {
-        return Err(Identity::refuse_copy(cluster));
+        return Err(Identity::refuse_clone(cluster));
     }
     let gate = Gate::open(&decider, &target, &name, GateOptions::default()).await?;
     let delete = async |key: Key| gate.delete(&key, DeleteOptions::default(), Evidence::Superseded).await;

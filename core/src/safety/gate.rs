@@ -268,7 +268,7 @@ impl Gate {
         let decider = &self.pair.decider.store;
         match self.contest {
             None => Ok(()),
-            Some(_) if self.is_clone => Err(Identity::refuse_copy(decider)),
+            Some(_) if self.is_clone => Err(Identity::refuse_clone(decider)),
             Some(_) => Err(Error::invalid_input(format!(
                 "{decider} and a clone of it have both used {}, so nothing was changed; stop one of them, and run \
                  `leasehold adopt` in the one that stays",

@@ -61,7 +61,7 @@ impl Pair {
     /// Unless `is_dry_run` is set, a clone or an old original marks the target as contested.
     pub(super) async fn check(&self, is_dry_run: bool) -> Result<Standing> {
         let (age, descent) = (self.check_age().await, self.descent().await?);
-        let is_clone = matches!(descent, Descent::Copy { .. });
+        let is_clone = matches!(descent, Descent::Clone { .. });
         let is_old = age.as_ref().is_err_and(|error| Refusal::of(error) == Some(Refusal::OldCopy));
         // The newer store may be a clone for staging. Without the mark, its jobs would delete
         // values that this store still needs.
@@ -129,8 +129,8 @@ impl Pair {
     /// Makes the target accept the deciding store even if it knew another one. Fails for a clone.
     pub(super) async fn replace(&mut self, is_dry_run: bool) -> Result<()> {
         let descent = self.descent().await?;
-        if matches!(descent, Descent::Copy { .. }) {
-            return Err(Identity::refuse_copy(&self.decider.store));
+        if matches!(descent, Descent::Clone { .. }) {
+            return Err(Identity::refuse_clone(&self.decider.store));
         }
         if is_dry_run {
             return Ok(());

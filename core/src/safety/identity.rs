@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use super::{
     Encoding, Refusal,
-    origin::{COPIED, DERIVED, Descent, Origin},
+    origin::{CLONED, DERIVED, Descent, Origin},
     store_id::{ENCODED, Records, StoreId},
 };
 use crate::{Error, Result, Store};
@@ -43,14 +43,14 @@ impl Identity {
         Ok(Self { descent: records.descent().await?, id: records.id })
     }
 
-    /// Returns `true` if `store` [is a clone](Self::is_copy). Writes nothing.
+    /// Returns `true` if `store` [is a clone](Self::is_of_clone). Writes nothing.
     ///
     /// Unlike [`read`](Self::read), it also works without the layers of the programs.
     ///
     /// # Errors
     /// The error of the store.
     pub async fn is_clone(store: &Store) -> Result<bool> {
-        Ok(matches!(Records::without_id(store).await.descent().await?, Descent::Copy { .. }))
+        Ok(matches!(Records::without_id(store).await.descent().await?, Descent::Clone { .. }))
     }
 
     /// Returns the identity of `store`, and creates it if there is none. A clone stays a clone.
@@ -131,9 +131,8 @@ impl Identity {
     }
 
     /// Returns `true` if the store is a clone that was neither adopted nor detached.
-    #[doc(alias = "clone")]
-    pub fn is_copy(&self) -> bool {
-        matches!(self.descent, Descent::Copy { .. })
+    pub fn is_of_clone(&self) -> bool {
+        matches!(self.descent, Descent::Clone { .. })
     }
 
     /// Returns `true` if the records of the store show that it is the original.
@@ -153,13 +152,13 @@ impl Identity {
         }
     }
 
-    /// Returns the error with which work that must remove values refuses the clone `copy`.
-    pub fn refuse_copy(copy: impl Display) -> Error {
+    /// Returns the error with which work that must remove values refuses `clone`.
+    pub fn refuse_clone(clone: impl Display) -> Error {
         let message = format!(
-            "{copy} is a clone of another store, so nothing was changed; after a move, run `leasehold adopt \
+            "{clone} is a clone of another store, so nothing was changed; after a move, run `leasehold adopt \
              --skip-ids 0`, or `leasehold detach` to use both"
         );
-        Error::invalid_input(message).with_refusal(Refusal::Copy)
+        Error::invalid_input(message).with_refusal(Refusal::Clone)
     }
 }
 
@@ -176,11 +175,11 @@ impl Records {
             Descent::Unrecorded if self.is_encoded() && self.origin_at("").is_derived().await? => DERIVED,
             // Check the plain records, or adding `Verify` would turn a clone into an original.
             Descent::Unrecorded
-                if self.is_encoded() && matches!(self.origin_at("").read().await, Ok(COPIED)) =>
+                if self.is_encoded() && matches!(self.origin_at("").read().await, Ok(CLONED)) =>
             {
-                COPIED
+                CLONED
             }
-            Descent::Unrecorded if !self.is_encoded() && self.origin_at(ENCODED).is_copy().await? => COPIED,
+            Descent::Unrecorded if !self.is_encoded() && self.origin_at(ENCODED).is_clone().await? => CLONED,
             own => own,
         })
     }

@@ -208,7 +208,7 @@ impl Membership {
         let follows = |member: Self| match member.role {
             _ if !member.is_current() => false,
             Role::Store(number) => number > 1 && member.kind() != Some(Kind::Route),
-            role => matches!(role, Role::Copy(_) | Role::Cold | Role::Region(_)),
+            role => matches!(role, Role::Replica(_) | Role::Cold | Role::Region(_)),
         };
         for (slash, _) in namespace.match_indices('/') {
             let Ok(inner) = store.namespace(&namespace[..slash]) else { break };
@@ -345,7 +345,7 @@ mod tests {
             ("the hot store", Role::Hot),
             ("the cold store", Role::Cold),
             ("home", Role::Home),
-            ("copy 12", Role::Copy(12)),
+            ("copy 12", Role::Replica(12)),
             ("region eu west", Role::Region("eu west".into())),
             ("store 1", Role::Store(1)),
             ("the old store", Role::Old),

@@ -52,11 +52,11 @@ pub(super) enum Descent {
     /// The token is random after an adoption, and empty before the first one.
     Original { token: String },
     /// A derived store was not copied, but has received the values of a clone or of a backup.
-    Copy { is_derived: bool },
+    Clone { is_derived: bool },
 }
 
-pub(super) const COPIED: Descent = Descent::Copy { is_derived: false };
-pub(super) const DERIVED: Descent = Descent::Copy { is_derived: true };
+pub(super) const CLONED: Descent = Descent::Clone { is_derived: false };
+pub(super) const DERIVED: Descent = Descent::Clone { is_derived: true };
 
 impl Origin {
     /// Returns the records whose keys start with `folder`.
@@ -89,17 +89,17 @@ impl Origin {
     ///
     /// # Errors
     /// The error of the store.
-    pub async fn is_copy(&self) -> Result<bool> {
+    pub async fn is_clone(&self) -> Result<bool> {
         match self.read().await? {
             // A reader without the layer cannot decode the record, but finds the stamp by its name.
-            COPIED if self.has_stamps() => {
+            CLONED if self.has_stamps() => {
                 let Some(witness) = self.store.head(self.key(WITNESS)).await? else { return Ok(true) };
                 let record = self.store.head(self.key(VERSION)).await?;
                 Ok(record.is_some_and(|record| self.is_another_file(&record.attributes))
                     || self.store.head(self.stamp_of_any_version()).await?.is_none()
                         && self.store.head(self.stamp(&witness)).await?.is_none())
             }
-            descent => Ok(matches!(descent, Descent::Copy { .. })),
+            descent => Ok(matches!(descent, Descent::Clone { .. })),
         }
     }
 
@@ -184,7 +184,7 @@ impl Origin {
         let Some(recorded) = self.store.get(self.key(VERSION)).await? else { return Ok(Descent::Unrecorded) };
         let Metadata { attributes: location, version, .. } = recorded.metadata.clone();
         if self.is_another_file(&location) {
-            return Ok(COPIED);
+            return Ok(CLONED);
         }
         let recorded = recorded.bytes().await?;
         if recorded.is_empty() {
@@ -196,24 +196,24 @@ impl Origin {
             return Ok(Descent::Unrecorded);
         }
         let witness = self.store.get(self.key(WITNESS)).await?;
-        let Some(witness) = witness else { return Ok(COPIED) };
+        let Some(witness) = witness else { return Ok(CLONED) };
         if recorded != witness.version().as_str() && recorded != ANY_VERSION {
             // The witness may have been rewritten between the two reads.
             let is_unchanged =
                 self.store.head(self.key(VERSION)).await?.is_some_and(|it| it.version == version);
-            return if is_unchanged { Ok(COPIED) } else { Box::pin(self.read()).await };
+            return if is_unchanged { Ok(CLONED) } else { Box::pin(self.read()).await };
         }
         let time = self.time_in_bucket(&witness.metadata);
         if time.is_some() && location.is_empty() && self.store.capabilities().supports(Capability::Attributes)
         {
-            return Ok(COPIED);
+            return Ok(CLONED);
         }
         // One bucket can have several URLs, so the name alone proves nothing.
         let times = location.get(WRITTEN).zip(time);
         if times.is_some_and(|(recorded, own)| recorded != own)
             && location.get(PLACE).is_some_and(|place| place != self.place())
         {
-            return Ok(COPIED);
+            return Ok(CLONED);
         }
         let token = if witness.metadata.size == TOKEN_BYTES { witness.text().await? } else { String::new() };
         Ok(Descent::Original { token })

@@ -11,7 +11,7 @@ pub enum Refusal {
     /// A combined store keeps the key for its own records.
     ReservedKey,
     /// The store is a clone of another one, and has not been adopted.
-    Copy,
+    Clone,
     /// The store has gone back in time.
     OldCopy,
     /// The store belongs to other stores than these.

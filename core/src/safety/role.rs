@@ -79,8 +79,7 @@ pub enum Role {
     #[doc(alias = "primary")]
     Home,
     /// A replica of a mirror. The first has the number 1.
-    #[doc(alias = "replica")]
-    Copy(usize),
+    Replica(usize),
     /// A region, with its name.
     Region(String),
     /// A store of a route or of partitions. The first has the number 1.
@@ -105,7 +104,7 @@ impl fmt::Display for Role {
             Self::Hot => f.write_str("the hot store"),
             Self::Cold => f.write_str("the cold store"),
             Self::Home => f.write_str("home"),
-            Self::Copy(number) => write!(f, "copy {number}"),
+            Self::Replica(number) => write!(f, "copy {number}"),
             Self::Region(name) => write!(f, "region {name}"),
             Self::Store(number) => write!(f, "store {number}"),
             Self::Old => f.write_str("the old store"),
@@ -122,7 +121,7 @@ impl From<String> for Role {
     fn from(text: String) -> Self {
         let rest = text.split_once(' ').map_or("", |(_, rest)| rest);
         let (number, region) = (rest.parse().unwrap_or(0), Self::Region(rest.to_owned()));
-        let numbered = [Self::Copy(number), Self::Store(number), region];
+        let numbered = [Self::Replica(number), Self::Store(number), region];
         [
             Self::Hot,
             Self::Cold,

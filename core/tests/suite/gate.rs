@@ -88,17 +88,17 @@ async fn open_with_clone_contests_the_target_until_adoption() {
     let [decider, target] = &stores();
     open(decider, target).await.unwrap();
     let copy = &copy_of(decider).await;
-    assert!(Identity::ensure(copy).await.unwrap().is_copy());
+    assert!(Identity::ensure(copy).await.unwrap().is_of_clone());
     assert!(open(copy, target).await.unwrap().is_contested());
     assert!(!Gate::open(copy, copy, "own", GateOptions::default()).await.unwrap().is_contested());
     // The clone has made no checkpoint, so the original is not old.
     assert!(open(decider, target).await.unwrap().is_contested());
     assert_eq!(refusal(open(copy, target).await), Refusal::OldCopy);
     let replace = || Gate::replace_decider(copy, target, "test", GateOptions::default());
-    assert_eq!(refusal(replace().await), Refusal::Copy);
+    assert_eq!(refusal(replace().await), Refusal::Clone);
 
     let (adopted, original) = (Identity::adopt(copy).await.unwrap(), Identity::read(decider).await.unwrap());
-    assert_eq!((adopted.id(), adopted.is_copy()), (original.id(), false));
+    assert_eq!((adopted.id(), adopted.is_of_clone()), (original.id(), false));
     assert_ne!(adopted.adoption(), original.adoption());
     replace().await.unwrap();
     assert!(!open(copy, target).await.unwrap().is_contested());
@@ -110,7 +110,7 @@ async fn open_with_detached_copy_is_foreign() {
     let [decider, target, own_target] = &stores();
     open(decider, target).await.unwrap();
     let copy = &copy_of(decider).await;
-    assert!(!Identity::detach(copy).await.unwrap().is_copy());
+    assert!(!Identity::detach(copy).await.unwrap().is_of_clone());
     assert_eq!(refusal(open(copy, target).await), Refusal::Foreign);
     open(copy, own_target).await.unwrap();
     open(decider, target).await.unwrap();
@@ -141,15 +141,15 @@ async fn identity_without_origin_is_original_at_first_use() {
     let [store] = &stores();
     let id = StoreId::ensure(store).await.unwrap();
     let copy = &copy_of(store).await;
-    assert!(!Identity::read(copy).await.unwrap().is_copy());
+    assert!(!Identity::read(copy).await.unwrap().is_of_clone());
     assert_eq!(content(copy).await.len(), 1);
     assert_eq!(Identity::ensure(copy).await.unwrap().id(), Some(&id));
 
     let version = copy.head("_leasehold/origin").await.unwrap().unwrap().version;
     let records = [("_leasehold/origin", ""), ("_leasehold/origin-version", version.as_str())];
     assert_eq!(content(copy).await[1..], records.map(|(key, text)| (key.to_owned(), text.to_owned())));
-    assert!(!Identity::read(copy).await.unwrap().is_copy());
-    assert!(Identity::read(&copy_of(copy).await).await.unwrap().is_copy());
+    assert!(!Identity::read(copy).await.unwrap().is_of_clone());
+    assert!(Identity::read(&copy_of(copy).await).await.unwrap().is_of_clone());
 }
 
 #[tokio::test]
@@ -272,7 +272,7 @@ async fn suspended_original_is_no_clone_at_any_step() {
     origin.record().await.unwrap();
     assert_eq!(Identity::read(&store).await.unwrap(), adopted);
     rewrite().await;
-    assert!(origin.is_copy().await.unwrap());
+    assert!(origin.is_clone().await.unwrap());
 }
 
 /// Loses each write to the trash that a layer can delay, as if another task had seen its failure.

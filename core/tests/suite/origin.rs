@@ -51,9 +51,9 @@ async fn bucket_with_another_name_and_time_is_a_clone() -> Result<()> {
         Vec::from_iter(record.attributes.iter()),
         [("place", "befbfb6f67a97fb7f7894ec823994c56"), ("written", "7")]
     );
-    for (name, second, is_copy) in [("staging", 8, true), ("alias", 7, false), ("original", 8, false)] {
+    for (name, second, is_clone) in [("staging", 8, true), ("alias", 7, false), ("original", 8, false)] {
         let identity = Identity::read(&Bucket { name, second }.over(&memory)?).await?;
-        assert_eq!(identity.is_copy(), is_copy, "{name}");
+        assert_eq!(identity.is_of_clone(), is_clone, "{name}");
     }
     Ok(())
 }

@@ -164,7 +164,7 @@ impl Found {
         is_hidden: Option<IsHidden<'_>>,
     ) -> Result<(ReservedKeys, Vec<Store>)> {
         self.refuse_replaced_route(members, settings)?;
-        self.fail_foreign_copies(members);
+        self.fail_foreign_replicas(members);
         let known = self.check(members, settings)?;
         let is_new = known.as_ref().is_none_or(|known| known.phase == Phase::New);
         let is_incomplete = is_new || (0..members.len()).any(|index| self.lacks_record(index));
@@ -212,7 +212,7 @@ impl Found {
         ))
     }
 
-    fn fail_foreign_copies(&mut self, members: &[Member<'_>]) {
+    fn fail_foreign_replicas(&mut self, members: &[Member<'_>]) {
         let is_home = |record: &Record| record.role == Role::Home && record.phase == Phase::Active;
         let Some(home) = self.records[0].clone().filter(is_home) else { return };
         for (index, member) in members.iter().enumerate().skip(1) {
@@ -286,7 +286,7 @@ async fn refuse_hidden_keys(members: &[Member<'_>], is_hidden: IsHidden<'_>, mov
         }
         let Some(key) = hidden else { continue };
         // A replica that has lost only its role still names its primary, which each sync checks.
-        if matches!(member.role, Role::Copy(_))
+        if matches!(member.role, Role::Replica(_))
             && find_record(member.store, "copy-of-home").await.1?.is_some()
         {
             continue;

@@ -62,7 +62,7 @@ pub async fn check_detach(store: &Store) -> Result<()> {
         Role::Cold => {
             "the hot store may need its values; see --read-only in `leasehold tier recover --help`".into()
         }
-        Role::Copy(_) => "it can lack values; see `leasehold mirror restore --help`".into(),
+        Role::Replica(_) => "it can lack values; see `leasehold mirror restore --help`".into(),
         _ => "it has only a part of the values; to copy all of them, give the stack file to `leasehold migrate`".into(),
     };
     Err(Error::invalid_input(format!("the store is {member}, and {obstacle}")).with_store(store))

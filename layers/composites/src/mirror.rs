@@ -268,7 +268,7 @@ impl Mirror {
         self.home.require(Capability::Linearizable)?;
         let mut members = vec![Member { role: Role::Home, store: &self.home, can_join: false }];
         for (index, store) in self.copies.iter().enumerate() {
-            members.push(Member { role: Role::Copy(index + 1), store, can_join: false });
+            members.push(Member { role: Role::Replica(index + 1), store, can_join: false });
         }
         Ok(members)
     }

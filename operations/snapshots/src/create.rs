@@ -292,8 +292,8 @@ impl CreateSnapshot {
                 old.encodings().is_none_or(|old| old == encodings) && encodings.can_reuse(old.encodings());
             // A clone has the id of its original. Resuming the snapshot of the other one would mix
             // the values of both.
-            let is_copy = |it: &UnfinishedSnapshot| it.origin.as_ref().map(|origin| origin.is_copy);
-            is_copy(old) == is_copy(&new) && old.source_id() == new.source_id() && has_same_layers
+            let is_clone = |it: &UnfinishedSnapshot| it.origin.as_ref().map(|origin| origin.is_clone);
+            is_clone(old) == is_clone(&new) && old.source_id() == new.source_id() && has_same_layers
         };
         if let Some(same) = resumable.iter().rfind(is_same) {
             return Ok((catalog, same.clone()));
@@ -329,7 +329,7 @@ impl CreateSnapshot {
             return Ok(origin);
         }
         Ok(Origin {
-            is_copy: Identity::is_clone(&self.source).await.unwrap_or(false),
+            is_clone: Identity::is_clone(&self.source).await.unwrap_or(false),
             recovery: Box::pin(read_recovery(&self.source)).await.ok(),
             ..Origin::default()
         })

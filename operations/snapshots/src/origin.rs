@@ -37,8 +37,8 @@ pub(crate) struct Origin {
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) is_named: bool,
     /// Whether the source was a clone of another store.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub(crate) is_copy: bool,
+    #[serde(rename = "is_copy", default, skip_serializing_if = "is_default")]
+    pub(crate) is_clone: bool,
     /// Whether the source was an original, and a clone had saved the snapshot before this one.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) follows_clone: bool,
@@ -133,9 +133,9 @@ impl Origin {
         source: &Store,
         seen: impl Fn(&str) -> Option<&'a Self> + Sync,
     ) -> Result<Self> {
-        let is_copy = if_readable(Identity::is_clone(source).await)? == Some(true);
+        let is_clone = if_readable(Identity::is_clone(source).await)? == Some(true);
         delete_if_written_below_layers(source).await?;
-        let mut origin = Self { is_copy, ..Self::default() };
+        let mut origin = Self { is_clone, ..Self::default() };
         let advanced = source.try_update(SOURCE, |stored| -> Result<Change> {
             let mut record = match stored {
                 Some(stored) => parse(&stored)?,
@@ -147,7 +147,7 @@ impl Origin {
             };
             let last = seen(&record.id);
             origin.follows_clone =
-                !is_copy && last.is_some_and(|last| last.is_copy && !record.has_saved(last));
+                !is_clone && last.is_some_and(|last| last.is_clone && !record.has_saved(last));
             // A store that was set back would otherwise sort its new snapshots before the old ones.
             record.generation =
                 record.generation.max(last.map_or(0, |last| last.generation)).saturating_add(1);

@@ -65,7 +65,7 @@ impl Snapshot {
 
     /// Returns `true` if the store was a clone of another one.
     pub fn is_of_a_copy(&self) -> bool {
-        self.origin.as_ref().is_some_and(|origin| origin.is_copy)
+        self.origin.as_ref().is_some_and(|origin| origin.is_clone)
     }
 
     /// Returns the layers, such as `compress`, whose stored form some values have in the snapshot.

@@ -53,7 +53,7 @@ pub(crate) async fn check_source(source: &Store) -> Result<bool> {
     let member = if_readable(Membership::read_outermost(source).await)?;
     let is_marked = member.is_none() && if_readable(Membership::has_marker(source).await)? == Some(true);
     let message = match member.flatten().filter(|member| !member.has_all_values()) {
-        Some(member) if matches!(member.role(), Role::Copy(_)) && is_complete_replica(source).await? => {
+        Some(member) if matches!(member.role(), Role::Replica(_)) && is_complete_replica(source).await? => {
             return Ok(true);
         }
         Some(member) if member.is_replaced() => {

@@ -129,8 +129,8 @@ impl Blocks {
     /// Opens a deletion guard. Fails with `InvalidInput` if another clone is newer.
     pub(super) async fn open_guard(&self, store: &Store, options: GateOptions) -> Result<Gate> {
         // A guard would take this store for the original, and make a checkpoint.
-        if self.origin().is_copy().await? && !Identity::is_clone(&self.home).await? {
-            return Err(Identity::refuse_copy(&self.home));
+        if self.origin().is_clone().await? && !Identity::is_clone(&self.home).await? {
+            return Err(Identity::refuse_clone(&self.home));
         }
         Gate::open(&self.home, store, &self.gate_name(), options).await
     }

@@ -199,7 +199,7 @@ impl MemberChange {
             }
             // A recovery starts from a tier or a replica, and must accept stores from backups.
             if let Some(anchor) = anchor.as_ref().filter(|anchor| anchor.changing.is_none())
-                && !matches!(anchor.role, Role::Hot | Role::Cold | Role::Copy(_))
+                && !matches!(anchor.role, Role::Hot | Role::Cold | Role::Replica(_))
                 && record.changing.is_none()
             {
                 record.check_clone(member.store, anchor)?;

@@ -149,7 +149,7 @@ async fn forget_origins_of_namespaces(members: &[Member<'_>]) -> Result<()> {
         while let Some(key) = keys.try_next().await? {
             if let Some(folder) =
                 Origin::folder_of(&key).filter(|_| is_origin(&key) && Origin::is_record(&key))
-                && !Origin::new(store, folder).is_copy().await?
+                && !Origin::new(store, folder).is_clone().await?
             {
                 store.delete(&key).await?;
             }
@@ -173,7 +173,7 @@ async fn restore(store: &Store, record: Option<Record>) -> Result<()> {
 pub(super) async fn record_origins(members: &[Member<'_>], settings: &str) -> Result<()> {
     for Member { role, store, .. } in members {
         // The combined store has an origin of its own, so it would pass for the original.
-        if !matches!(role, Role::Cold | Role::Copy(_) | Role::New) && Identity::is_clone(store).await? {
+        if !matches!(role, Role::Cold | Role::Replica(_) | Role::New) && Identity::is_clone(store).await? {
             store.delete(SNAPSHOT_HISTORY).await?;
             if let Some(new) = members.iter().find(|member| member.role == Role::New) {
                 Identity::derive(new.store).await?;

@@ -162,16 +162,16 @@ impl Record {
         Err(Error::invalid_input(message).with_refusal(Refusal::Foreign).with_store(store))
     }
 
-    /// Checks that `copy`, which has this record, is still a replica of `home`.
-    pub(super) fn check_follows(&self, copy: &Store, home: &Self) -> Result<()> {
+    /// Checks that `replica`, which has this record, still follows `home`.
+    pub(super) fn check_follows(&self, replica: &Store, home: &Self) -> Result<()> {
         if self.origin() == home.origin() && self.generation() < home.generation() {
             let message = "the primary has removed this replica, or the replica is an old copy, so nothing is copied to \
                            it; use the current stack file (only if this is the current one, run `leasehold mirror \
                            set-copies` with it)";
-            return Err(Error::invalid_input(message).with_store(copy));
+            return Err(Error::invalid_input(message).with_store(replica));
         }
         if self.origin() == home.origin() && self.generation() == home.generation() {
-            return self.check_clone(copy, home);
+            return self.check_clone(replica, home);
         }
         let message = format!(
             "the store is {} of {} with other stores, so nothing is copied to it; check the URLs, or use an empty \
@@ -179,7 +179,7 @@ impl Record {
             self.role,
             self.settings()
         );
-        Err(Error::invalid_input(message).with_refusal(Refusal::Foreign).with_store(copy))
+        Err(Error::invalid_input(message).with_refusal(Refusal::Foreign).with_store(replica))
     }
 
     /// Checks that no command is changing the underlying stores.

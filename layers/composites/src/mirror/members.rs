@@ -78,7 +78,7 @@ impl Mirror {
     pub async fn plan_restore(&self) -> Result<RestorePlan> {
         let members = self.readable_members()?;
         let scope = |_, reserved: &ReservedKeys| self.scope(reserved.clone());
-        Box::pin(RestorePlan::new(&members, SETTINGS, &[0], scope, |_, record| is_copy(record))).await
+        Box::pin(RestorePlan::new(&members, SETTINGS, &[0], scope, |_, record| is_replica(record))).await
     }
 
     /// Checks that these replicas can replace those that the mirror had so far. Writes nothing.
@@ -113,7 +113,7 @@ impl Mirror {
             is_home |= is_tied && record.is_none();
             let is_known = match active_record(store).await? {
                 Some(other)
-                    if is_copy(&other)
+                    if is_replica(&other)
                         && (is_tied || home.is_some_and(|home| home.origin() == other.origin())) =>
                 {
                     if let Some(home) = home {
@@ -133,7 +133,7 @@ impl Mirror {
                 // A clone or an old backup of the primary would take the replica away from the
                 // current primary.
                 if link.check_gate().await?.is_clone() {
-                    return Err(Identity::refuse_copy(&self.home));
+                    return Err(Identity::refuse_clone(&self.home));
                 }
             }
             if !is_known && has_keys(store).await? {
@@ -205,8 +205,8 @@ async fn check_may_return(link: &Link, replica: &Record, home: &Record) -> Resul
     }
 }
 
-fn is_copy(record: &Record) -> bool {
-    record.settings() == SETTINGS && matches!(record.role, Role::Copy(_))
+fn is_replica(record: &Record) -> bool {
+    record.settings() == SETTINGS && matches!(record.role, Role::Replica(_))
 }
 
 #[cfg(test)]

@@ -254,7 +254,7 @@ impl RestorePlan {
         if self.is_read_only {
             // A region would write to the other ones directly, and no deletion guard would notice.
             let is_replica =
-                |record: &Record| matches!(record.role, Role::Copy(_)) && record.changing.is_none();
+                |record: &Record| matches!(record.role, Role::Replica(_)) && record.changing.is_none();
             let replica = active_record(&self.anchor).await?.filter(is_replica);
             for home in &self.homes {
                 home.finish_alone(replica.as_ref()).await?;

@@ -100,7 +100,7 @@ impl RouteChange {
         change.plan.is_done = change.stores.stage == Stage::After;
         for store in &change.stores.all {
             if Identity::is_clone(store).await? {
-                return Err(Identity::refuse_copy(store));
+                return Err(Identity::refuse_clone(store));
             }
         }
         if !change.plan.is_done {
@@ -173,7 +173,7 @@ impl RouteChange {
         let Some(folder) = Origin::folder_of(key).filter(|_| is_origin(key)) else { return Ok(false) };
         // The plan has refused clones of the stores of a route, but a namespace has its own origin.
         Ok(!self.stores.old.is_plain()
-            || Origin::is_record(key) && !Origin::new(store, folder).is_copy().await?)
+            || Origin::is_record(key) && !Origin::new(store, folder).is_clone().await?)
     }
 
     async fn count(&self) -> Result<RoutePlan> {

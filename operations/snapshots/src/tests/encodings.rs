@@ -180,7 +180,7 @@ async fn encrypted_source_can_become_a_member_below_its_layer() {
     copy(&stored, &clone).await;
     assert!(repository(&target).create(&encrypted(&clone, &[1])).await.unwrap().is_of_a_copy());
     assert_eq!(StoreId::read(&stored).await.unwrap(), None);
-    assert!(!Identity::ensure(&stored).await.unwrap().is_copy());
+    assert!(!Identity::ensure(&stored).await.unwrap().is_of_clone());
 }
 
 #[tokio::test]

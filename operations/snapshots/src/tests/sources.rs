@@ -109,7 +109,7 @@ async fn read_only_clone_continues_its_snapshots_of_0_1_1() {
     let as_clones = |catalog: &mut Catalog| {
         for (snapshot, id) in catalog.snapshots.iter_mut().zip([Some("1-copy"), None]) {
             let origin = snapshot.origin.as_mut().unwrap();
-            (origin.id, origin.is_copy) = (id.map(str::to_owned), true);
+            (origin.id, origin.is_clone) = (id.map(str::to_owned), true);
         }
         Ok(true)
     };
