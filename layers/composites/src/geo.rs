@@ -273,17 +273,17 @@ impl Geo {
         let (at, patterns, missing_reads) =
             (self.index(&self.region)?, self.layout()?.2, self.missing_reads()?);
         let regions = Arc::new(patterns.clone());
-        let (mut adapters, mut all_copies) = (Vec::new(), Vec::new());
+        let (mut adapters, mut all_replicas) = (Vec::new(), Vec::new());
         for (home, store) in stores.iter().enumerate() {
             let others = stores.iter().enumerate().filter(|(index, _)| *index != home);
-            let (indexes, copies): (Vec<_>, Vec<_>) = others.unzip();
+            let (indexes, replicas): (Vec<_>, Vec<_>) = others.unzip();
             let nearest = indexes.iter().position(|index| *index == at);
             let reads = self.reads_replicas.then_some(ReadSettings { nearest, timeout: self.read_timeout });
             let scope = self.scope(home, &regions, &reserved);
-            let settings = MirrorSettings { waits_for_copies: false, reads };
-            let (adapter, copies) = connect(store, &copies, scope, settings);
+            let settings = MirrorSettings { waits_for_replicas: false, reads };
+            let (adapter, replicas) = connect(store, &replicas, scope, settings);
             adapters.push(Arc::new(adapter) as Arc<dyn StorageAdapter>);
-            all_copies.extend(copies);
+            all_replicas.extend(replicas);
         }
         let anywhere = (!self.anywhere.is_empty()).then(|| {
             let names = self.regions.iter().map(|(name, _)| name);
@@ -294,7 +294,7 @@ impl Geo {
         }
         let environment = self.regions[at].1.environment().clone();
         let store = Store::new(RouteAdapter::new(adapters, patterns, reserved)).with_environment(environment);
-        Ok(MirrorStore::new(store, all_copies, anywhere))
+        Ok(MirrorStore::new(store, all_replicas, anywhere))
     }
 
     /// Checks the settings. Returns the underlying stores, the text for their records, and the

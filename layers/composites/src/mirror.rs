@@ -20,8 +20,8 @@ mod options;
 mod own_write;
 mod pairs;
 mod pass;
-mod read_copy;
 mod read_order;
+mod read_replica;
 mod references;
 mod report;
 mod restore;
@@ -48,7 +48,7 @@ use crate::{
     reserved_keys::ReservedKeys,
 };
 use adapter::MirrorAdapter;
-use copy::MirrorCopy;
+use copy::Replica;
 use copy_task::CopyTask;
 use read_order::ReadOrder;
 
@@ -140,8 +140,8 @@ const SETTINGS: &str = Kind::Mirror.as_str();
 pub struct Mirror {
     home: Store,
     home_parts: Vec<Store>,
-    copies: Vec<Store>,
-    waits_for_copies: bool,
+    replicas: Vec<Store>,
+    waits_for_replicas: bool,
     failover_reads: bool,
     read_timeout: Duration,
     above: Option<LayersAbove>,
@@ -153,8 +153,8 @@ impl Mirror {
         Self {
             home,
             home_parts: Vec::new(),
-            copies: Vec::new(),
-            waits_for_copies: false,
+            replicas: Vec::new(),
+            waits_for_replicas: false,
             failover_reads: false,
             read_timeout: READ_TIMEOUT,
             above: None,
@@ -164,7 +164,7 @@ impl Mirror {
     /// Adds a replica: a store that has a copy of all values.
     #[doc(alias = "replica")]
     pub fn copy(mut self, store: Store) -> Self {
-        self.copies.push(store);
+        self.replicas.push(store);
         self
     }
 
@@ -185,7 +185,7 @@ impl Mirror {
     /// it has written in this way. So logs, ids, leases and transactions fail, too.
     #[doc(alias = "wait_for_replicas")]
     pub fn wait_for_copies(mut self) -> Self {
-        self.waits_for_copies = true;
+        self.waits_for_replicas = true;
         self
     }
 
@@ -242,13 +242,14 @@ impl Mirror {
         let (reserved, stores) =
             agree_without_hiding(&self.members()?, SETTINGS, &|index, _| index > 0).await?;
         let scope = self.scope(reserved);
-        let Self { home, waits_for_copies, failover_reads, read_timeout, .. } = self;
+        let Self { home, waits_for_replicas, failover_reads, read_timeout, .. } = self;
         let settings = MirrorSettings {
-            waits_for_copies,
+            waits_for_replicas,
             reads: failover_reads.then_some(ReadSettings { nearest: None, timeout: read_timeout }),
         };
-        let (adapter, copies) = connect(&stores[0], &stores[1..].iter().collect::<Vec<_>>(), scope, settings);
-        Ok(MirrorStore::new(Store::new(adapter).with_environment(home.environment().clone()), copies, None))
+        let (adapter, replicas) =
+            connect(&stores[0], &stores[1..].iter().collect::<Vec<_>>(), scope, settings);
+        Ok(MirrorStore::new(Store::new(adapter).with_environment(home.environment().clone()), replicas, None))
     }
 
     /// Returns all keys of callers.
@@ -259,7 +260,7 @@ impl Mirror {
 
     /// Returns the primary and the replicas with their roles, after checking their capabilities.
     fn members(&self) -> Result<Vec<Member<'_>>> {
-        self.copies.iter().try_for_each(require_writable)?;
+        self.replicas.iter().try_for_each(require_writable)?;
         self.readable_members()
     }
 
@@ -267,7 +268,7 @@ impl Mirror {
     fn readable_members(&self) -> Result<Vec<Member<'_>>> {
         self.home.require(Capability::Linearizable)?;
         let mut members = vec![Member { role: Role::Home, store: &self.home, can_join: false }];
-        for (index, store) in self.copies.iter().enumerate() {
+        for (index, store) in self.replicas.iter().enumerate() {
             members.push(Member { role: Role::Replica(index + 1), store, can_join: false });
         }
         Ok(members)
@@ -282,7 +283,7 @@ fn require_writable(store: &Store) -> Result<()> {
 
 /// How a primary and its replicas work together.
 pub(crate) struct MirrorSettings {
-    pub(crate) waits_for_copies: bool,
+    pub(crate) waits_for_replicas: bool,
     /// `None` if reads use only the primary.
     pub(crate) reads: Option<ReadSettings>,
 }
@@ -296,37 +297,37 @@ pub(crate) struct ReadSettings {
 /// Creates the adapter for the keys in `scope`, and the state of each replica.
 pub(crate) fn connect(
     home: &Store,
-    copies: &[&Store],
+    replicas: &[&Store],
     scope: Scope,
     settings: MirrorSettings,
-) -> (MirrorAdapter, Vec<Arc<MirrorCopy>>) {
+) -> (MirrorAdapter, Vec<Arc<Replica>>) {
     let environment = home.environment();
     let attributes = ReservedAttributes::new(&scope.reserved);
-    let copy = |store: &&Store| Arc::new(MirrorCopy::new(home, store, scope.clone()));
-    let copies: Vec<_> = copies.iter().map(copy).collect();
-    let tasks: Arc<[_]> = copies.iter().cloned().map(CopyTask::new).collect();
+    let replica = |store: &&Store| Arc::new(Replica::new(home, store, scope.clone()));
+    let replicas: Vec<_> = replicas.iter().map(replica).collect();
+    let tasks: Arc<[_]> = replicas.iter().cloned().map(CopyTask::new).collect();
     let reads = settings.reads.map(|ReadSettings { nearest, timeout }| {
         Arc::new(ReadOrder {
             home: home.adapter().clone(),
             home_breaker: Default::default(),
-            copies: tasks.clone(),
+            replicas: tasks.clone(),
             nearest,
             timeout,
             environment: environment.clone(),
         })
     });
-    let waits_for_copies = settings.waits_for_copies;
+    let waits_for_replicas = settings.waits_for_replicas;
     let home = home.adapter().clone();
     let (reserved, environment) = (scope.reserved, environment.clone());
     let adapter = MirrorAdapter {
         home,
-        copies: tasks,
+        replicas: tasks,
         reserved,
         attributes,
         reads,
         is_region: scope.region.is_some(),
-        waits_for_copies,
+        waits_for_replicas,
         environment,
     };
-    (adapter, copies)
+    (adapter, replicas)
 }

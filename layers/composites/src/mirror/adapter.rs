@@ -14,7 +14,7 @@ use leasehold_core::{
 };
 
 use super::{
-    copy_task::CopyTask, own_write::OwnWrite, read_copy::ReadRequest, read_order::ReadOrder,
+    copy_task::CopyTask, own_write::OwnWrite, read_order::ReadOrder, read_replica::ReadRequest,
     write_once::is_write_once,
 };
 use crate::{
@@ -28,7 +28,7 @@ pub(super) const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) struct MirrorAdapter {
     pub(super) home: Arc<dyn StorageAdapter>,
-    pub(super) copies: Arc<[CopyTask]>,
+    pub(super) replicas: Arc<[CopyTask]>,
     pub(super) reserved: ReservedKeys,
     pub(super) attributes: ReservedAttributes,
     /// The order in which reads ask the primary and the replicas. `None` if they ask only the
@@ -37,7 +37,7 @@ pub(crate) struct MirrorAdapter {
     /// Whether the primary is a region, whose other processes read replicas in any case.
     pub(super) is_region: bool,
     /// Whether a write returns only after all replicas have it.
-    pub(super) waits_for_copies: bool,
+    pub(super) waits_for_replicas: bool,
     pub(super) environment: Environment,
 }
 
@@ -45,16 +45,16 @@ pub(crate) struct MirrorAdapter {
 /// future of the write.
 struct WrittenKeys<'a> {
     keys: &'a [(Key, OwnWrite)],
-    copies: &'a [CopyTask],
+    replicas: &'a [CopyTask],
     /// Whether the primary has acknowledged the writes of all keys.
     is_acknowledged: bool,
 }
 
 impl Drop for WrittenKeys<'_> {
     fn drop(&mut self) {
-        for copy in self.copies {
+        for replica in self.replicas {
             for (key, write) in self.keys {
-                copy.copy_soon(key, self.is_acknowledged.then_some(*write));
+                replica.copy_soon(key, self.is_acknowledged.then_some(*write));
             }
         }
     }
@@ -70,7 +70,7 @@ impl MirrorAdapter {
     ) -> Result<T> {
         self.check_may_write().await?;
         let keys = [self.prepare(key.clone(), if_absent).await];
-        let mut written = WrittenKeys { keys: &keys, copies: &self.copies, is_acknowledged: false };
+        let mut written = WrittenKeys { keys: &keys, replicas: &self.replicas, is_acknowledged: false };
         let result = call().await;
         written.is_acknowledged = result.is_ok();
         if let Err(error) = &result
@@ -78,7 +78,7 @@ impl MirrorAdapter {
         {
             written.keys = &[];
         }
-        if self.waits_for_copies && result.is_ok() {
+        if self.waits_for_replicas && result.is_ok() {
             self.copy_now(&keys[0]).await?;
             written.keys = &[];
         }
@@ -89,8 +89,8 @@ impl MirrorAdapter {
     ///
     /// The caller would take the unknown outcome for an outage, and wait for its end.
     async fn check_may_write(&self) -> Result<()> {
-        for CopyTask { copy, .. } in self.copies.iter().filter(|_| self.waits_for_copies) {
-            Box::pin(copy.gate.check_is_not_refused(&copy.link)).await?;
+        for CopyTask { replica, .. } in self.replicas.iter().filter(|_| self.waits_for_replicas) {
+            Box::pin(replica.gate.check_is_not_refused(&replica.link)).await?;
         }
         Ok(())
     }
@@ -102,16 +102,16 @@ impl MirrorAdapter {
 
     /// Copies `key` to all replicas, and waits for them.
     async fn copy_now(&self, (key, write): &(Key, OwnWrite)) -> Result<()> {
-        let copies = self.copies.iter().map(|task| async {
-            task.copy.copy_key(key, Some(*write)).await.map_err(|error| {
+        let replicas = self.replicas.iter().map(|task| async {
+            task.replica.copy_key(key, Some(*write)).await.map_err(|error| {
                 let message = format!(
                     "stored in the primary, but not yet in the replica {}; do not retry it",
-                    task.copy
+                    task.replica
                 );
                 Error::new(ErrorKind::Unavailable, message).with_source(error).indeterminate()
             })
         });
-        try_join_all(copies).await.map(drop)
+        try_join_all(replicas).await.map(drop)
     }
 
     /// Returns `true` if `key` is a record of Leasehold whose last write may lack a replica.
@@ -119,21 +119,21 @@ impl MirrorAdapter {
     /// The writer of such a record resolves an unknown outcome with a read. If that read returned
     /// the value, the writer would acknowledge a message or an id that only the primary has.
     fn is_unconfirmed(&self, key: &Key) -> bool {
-        self.waits_for_copies
-            && self.copies.iter().any(|task| task.copy.due.remembers(key))
+        self.waits_for_replicas
+            && self.replicas.iter().any(|task| task.replica.due.remembers(key))
             && InternalFolder::of(key).is_some()
     }
 
     /// Copies an [unconfirmed](Self::is_unconfirmed) key to all replicas.
     async fn confirm(&self, key: &Key) -> Result<()> {
-        let copies = self.copies.iter().map(|CopyTask { copy, .. }| async {
-            copy.copy_key(key, copy.due.own_write(key)).await.map_err(|error| {
+        let replicas = self.replicas.iter().map(|CopyTask { replica, .. }| async {
+            replica.copy_key(key, replica.due.own_write(key)).await.map_err(|error| {
                 let message =
-                    format!("the last write is not yet in the replica {}; check that replica", *copy);
+                    format!("the last write is not yet in the replica {}; check that replica", *replica);
                 Error::new(ErrorKind::Unavailable, message).with_source(error).with_context("get", key)
             })
         });
-        try_join_all(copies).await.map(drop)
+        try_join_all(replicas).await.map(drop)
     }
 
     fn read<'a>(&'a self, key: &'a Key, options: GetOptions) -> BoxFuture<'a, Result<GetResult>> {
@@ -154,16 +154,16 @@ impl MirrorAdapter {
 
 impl fmt::Debug for MirrorAdapter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let copies: Vec<_> = self.copies.iter().map(|task| &task.copy.store).collect();
-        f.debug_struct("Mirror").field("home", &self.home).field("copies", &copies).finish_non_exhaustive()
+        let replicas: Vec<_> = self.replicas.iter().map(|task| &task.replica.store).collect();
+        f.debug_struct("Mirror").field("home", &self.home).field("copies", &replicas).finish_non_exhaustive()
     }
 }
 
 impl fmt::Display for MirrorAdapter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} with copies in ", self.home)?;
-        for (index, task) in self.copies.iter().enumerate() {
-            write!(f, "{}{}", if index == 0 { "" } else { ", " }, task.copy)?;
+        for (index, task) in self.replicas.iter().enumerate() {
+            write!(f, "{}{}", if index == 0 { "" } else { ", " }, task.replica)?;
         }
         Ok(())
     }
@@ -221,7 +221,8 @@ impl StorageAdapter for MirrorAdapter {
         self.reserved.check(key)?;
         self.attributes.check(&options.attributes).map_err(|error| error.with_context("put", key))?;
         if is_write_once(key) {
-            Box::pin(try_join_all(self.copies.iter().map(|task| task.copy.check_follows_home()))).await?;
+            Box::pin(try_join_all(self.replicas.iter().map(|task| task.replica.check_follows_home())))
+                .await?;
         }
         let if_absent = options.precondition == Precondition::Absent;
         self.write(key, if_absent, || self.home.put(key, body, options)).await
@@ -272,10 +273,10 @@ impl StorageAdapter for MirrorAdapter {
         let written: Vec<_> = keys.iter().flatten().cloned().collect();
         let written: Vec<_> =
             stream::iter(written).map(prepare).buffered(MAX_CONCURRENT_KEYS).collect().await;
-        let mut pending = WrittenKeys { keys: &written, copies: &self.copies, is_acknowledged: false };
+        let mut pending = WrittenKeys { keys: &written, replicas: &self.replicas, is_acknowledged: false };
         let mut results = self.home.batch(operations, options).await;
         pending.is_acknowledged = results.iter().all(Result::is_ok);
-        if self.waits_for_copies {
+        if self.waits_for_replicas {
             let mut copied = Vec::new();
             let of_writes = results.iter_mut().zip(&keys).filter(|(_, key)| key.is_some());
             for ((result, _), write) in of_writes.zip(&written) {
@@ -301,20 +302,20 @@ impl StorageAdapter for MirrorAdapter {
     async fn flush(&self) -> Result<()> {
         self.home.flush().await?;
         // The values are stored in the primary, so a failure is no error.
-        let copied = self.copies.iter().map(async |task @ CopyTask { copy, .. }| {
-            let keys = stream::iter(if task.catch_up().await { Vec::new() } else { copy.due.untried() });
+        let copied = self.replicas.iter().map(async |task @ CopyTask { replica, .. }| {
+            let keys = stream::iter(if task.catch_up().await { Vec::new() } else { replica.due.untried() });
             let keys = keys.map(async |(key, own_write)| {
-                let is_copied = copy.copy_key(&key, own_write).await.is_ok();
+                let is_copied = replica.copy_key(&key, own_write).await.is_ok();
                 // The value can be visible while the write of the background task is in flight. A
                 // nested mirror would not flush it yet.
                 if is_copied && self.reserved.folder() != FOLDER {
-                    copy.due.wait_until_unclaimed(&key).await;
+                    replica.due.wait_until_unclaimed(&key).await;
                 }
             });
             keys.buffer_unordered(MAX_CONCURRENT_KEYS).collect::<()>().await;
             // The replica can be a mirror itself, which copies in the background, too.
-            if copy.gate.is_open() {
-                _ = copy.store.flush().await;
+            if replica.gate.is_open() {
+                _ = replica.store.flush().await;
             }
         });
         let timeout = self.environment.clock.sleep(FLUSH_TIMEOUT);

@@ -4,14 +4,14 @@ use std::cmp::Reverse;
 
 use leasehold_core::{ErrorKind, Key, Result, Version};
 
-use super::{copy::MirrorCopy, source_mark::Stored};
+use super::{copy::Replica, source_mark::Stored};
 use crate::same_value::read_digest;
 
 /// The bytes that some replicas have for a write.
 pub(super) struct Content<'a> {
     pub(super) digest: [u8; 32],
     /// The first replica that has these bytes.
-    pub(super) copy: &'a MirrorCopy,
+    pub(super) replica: &'a Replica,
     /// The number of replicas that have them.
     pub(super) votes: usize,
 }
@@ -20,24 +20,24 @@ pub(super) struct Content<'a> {
 ///
 /// Leaves out those that a layer rejects. If several remain, all but one are damaged, too.
 pub(super) async fn intact_contents<'a>(
-    copies: &[&'a MirrorCopy],
+    replicas: &[&'a Replica],
     key: &Key,
     version: &Version,
 ) -> Result<Vec<Content<'a>>> {
     let mut contents = Vec::<Content<'_>>::new();
-    for copy in copies {
-        let read = match read_digest(&*copy.store, key).await {
+    for replica in replicas {
+        let read = match read_digest(&*replica.store, key).await {
             Err(error) if error.kind() == ErrorKind::Corrupt => None,
             read => read?,
         };
         let Some((stored, digest)) = read else { continue };
-        if !matches!(copy.read_stored(stored), Ok(Stored::Copy(home)) if home.version == *version) {
+        if !matches!(replica.read_stored(stored), Ok(Stored::Copy(home)) if home.version == *version) {
             continue;
         }
         if let Some(content) = contents.iter_mut().find(|content| content.digest == digest) {
             content.votes += 1;
-        } else if !copy.scope.is_rejected(&copy.link.copy, key).await? {
-            contents.push(Content { digest, copy, votes: 1 });
+        } else if !replica.scope.is_rejected(&replica.link.replica, key).await? {
+            contents.push(Content { digest, replica, votes: 1 });
         }
     }
     contents.sort_by_key(|content| Reverse(content.votes));

@@ -36,7 +36,7 @@ pub(super) const WRITER_DELAY: Duration = Duration::from_secs(1);
 ///
 /// Callers never write to it. All writes pass through a [`Gate`].
 #[derive(Debug)]
-pub(crate) struct MirrorCopy {
+pub(crate) struct Replica {
     pub(super) home: Arc<dyn StorageAdapter>,
     pub(super) store: Arc<dyn StorageAdapter>,
     pub(super) link: Link,
@@ -147,13 +147,19 @@ impl Copied {
     }
 }
 
-impl MirrorCopy {
+impl Replica {
     pub(super) fn new(home: &Store, store: &Store, scope: Scope) -> Self {
         let (folder, name) = (scope.reserved.folder().to_owned(), scope.home.clone());
         Self {
             home: home.adapter().clone(),
             store: store.adapter().clone(),
-            link: Link { home: home.clone(), parts: scope.parts.clone(), copy: store.clone(), folder, name },
+            link: Link {
+                home: home.clone(),
+                parts: scope.parts.clone(),
+                replica: store.clone(),
+                folder,
+                name,
+            },
             gate: SharedGate::default(),
             attributes: ReservedAttributes::new(&scope.reserved),
             scope,
@@ -377,7 +383,7 @@ impl MirrorCopy {
     }
 }
 
-impl fmt::Display for MirrorCopy {
+impl fmt::Display for Replica {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(&self.store, f)
     }

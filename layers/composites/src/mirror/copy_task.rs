@@ -13,7 +13,7 @@ use tokio::{
     task::AbortHandle,
 };
 
-use super::{copy::MirrorCopy, due_keys::PAUSES, options::MirrorOptions, own_write::OwnWrite};
+use super::{copy::Replica, due_keys::PAUSES, options::MirrorOptions, own_write::OwnWrite};
 use crate::pass::MAX_CONCURRENT_KEYS;
 
 /// The time for which a flush leaves the due keys to the task of another runtime, which may be idle.
@@ -22,7 +22,7 @@ const HEAD_START: Duration = Duration::from_secs(1);
 /// A replica, and the task that keeps it up to date. The task ends when this is dropped.
 #[derive(Debug)]
 pub(super) struct CopyTask {
-    pub(super) copy: Arc<MirrorCopy>,
+    pub(super) replica: Arc<Replica>,
     task: Mutex<Option<AbortOnDrop>>,
 }
 
@@ -36,8 +36,8 @@ impl Drop for AbortOnDrop {
 }
 
 impl CopyTask {
-    pub(super) fn new(copy: Arc<MirrorCopy>) -> Self {
-        Self { copy, task: Mutex::default() }
+    pub(super) fn new(replica: Arc<Replica>) -> Self {
+        Self { replica, task: Mutex::default() }
     }
 
     /// Waits until the task has tried the keys that are due. Returns `false` if the caller must copy
@@ -45,7 +45,7 @@ impl CopyTask {
     ///
     /// A caller that copied them beside the task would send each value twice.
     pub(super) async fn catch_up(&self) -> bool {
-        let MirrorCopy { due, environment, .. } = &*self.copy;
+        let Replica { due, environment, .. } = &*self.replica;
         let runtime = self.task.lock().as_ref().filter(|task| !task.0.is_finished()).map(|task| task.1);
         let Some(runtime) = runtime else { return false };
         due.end_pauses(environment.clock.monotonic());
@@ -63,35 +63,38 @@ impl CopyTask {
 
     /// Copies `key` soon. Without a runtime, the next sync copies it.
     pub(super) fn copy_soon(&self, key: &Key, own_write: Option<OwnWrite>) {
-        self.copy.add_due(key, own_write);
+        self.replica.add_due(key, own_write);
         let mut task = self.task.lock();
         // The task also ends with its runtime.
         if task.as_ref().is_none_or(|task| task.0.is_finished())
             && let Ok(runtime) = Handle::try_current()
         {
-            let copying = join(copy_due_keys(self.copy.clone()), copy_forgotten_keys(self.copy.clone()));
+            let copying =
+                join(copy_due_keys(self.replica.clone()), copy_forgotten_keys(self.replica.clone()));
             *task = Some(AbortOnDrop(runtime.spawn(copying).abort_handle(), runtime.id()));
         }
     }
 }
 
-async fn copy_due_keys(copy: Arc<MirrorCopy>) {
-    let due = stream::unfold(&copy, async |copy| Some((copy.due.next(&*copy.environment.clock).await, copy)));
-    due.for_each_concurrent(MAX_CONCURRENT_KEYS, |claim| copy.copy_due_key(claim)).await;
+async fn copy_due_keys(replica: Arc<Replica>) {
+    let due = stream::unfold(&replica, async |replica| {
+        Some((replica.due.next(&*replica.environment.clock).await, replica))
+    });
+    due.for_each_concurrent(MAX_CONCURRENT_KEYS, |claim| replica.copy_due_key(claim)).await;
 }
 
 /// Runs a sync after more keys were due than are remembered. Until then, reads use the primary.
-async fn copy_forgotten_keys(copy: Arc<MirrorCopy>) {
+async fn copy_forgotten_keys(replica: Arc<Replica>) {
     loop {
-        copy.due.wait_until_pass_is_needed().await;
-        while copy.due.has_overflowed() {
+        replica.due.wait_until_pass_is_needed().await;
+        while replica.due.has_overflowed() {
             if let Err(error) =
-                copy.clone().run_pass(MirrorOptions::default().keep_trash(), 0, &Mutex::default()).await
+                replica.clone().run_pass(MirrorOptions::default().keep_trash(), 0, &Mutex::default()).await
             {
                 tracing::warn!(%error, "a sync of a mirror has failed");
             }
-            if copy.due.has_overflowed() {
-                copy.environment.clock.sleep(PAUSES.max_backoff).await;
+            if replica.due.has_overflowed() {
+                replica.environment.clock.sleep(PAUSES.max_backoff).await;
             }
         }
     }

@@ -9,7 +9,7 @@ use leasehold_core::{
 };
 
 use super::{
-    copy::{CopyRules, MirrorCopy},
+    copy::{CopyRules, Replica},
     own_write::is_sequence,
 };
 use crate::same_value::{has_same_content, starts_with};
@@ -17,7 +17,7 @@ use crate::same_value::{has_same_content, starts_with};
 /// The number of bytes at the end of a frame that contain the checksum of its whole value.
 const FOOTER_BYTES: u64 = 32;
 
-impl MirrorCopy {
+impl Replica {
     /// Checks that the `copied` value is not the last intact one. `home` is that of the primary.
     ///
     /// # Errors
@@ -49,7 +49,7 @@ impl MirrorCopy {
         } else {
             return Ok(());
         };
-        if self.scope.is_rejected(&self.link.copy, key).await? {
+        if self.scope.is_rejected(&self.link.replica, key).await? {
             return Ok(());
         }
         Err(Error::new(ErrorKind::Corrupt, message).with_context("copy", key).with_store(&self.store))
@@ -91,7 +91,8 @@ impl MirrorCopy {
             Some(true) => false,
             // The stub of a tiered store has other attributes. Without a layer, both values fail.
             Some(false)
-                if home.attributes == copied.attributes && matches(&self.link.copy).await? == Some(true) =>
+                if home.attributes == copied.attributes
+                    && matches(&self.link.replica).await? == Some(true) =>
             {
                 true
             }
@@ -106,7 +107,7 @@ impl MirrorCopy {
         if home.size > copied.size || copied.size < Frame::START_BYTES {
             return Ok(false);
         }
-        let (primary, replica) = (&self.link.home, &self.link.copy);
+        let (primary, replica) = (&self.link.home, &self.link.replica);
         Ok(match Frame::of(&read_at(replica, key, 0, Frame::START_BYTES).await?) {
             None | Some(Frame::Atomic) => false,
             // A crash can leave an empty file, but `Compress` also writes an empty value as it is.

@@ -7,7 +7,7 @@ use leasehold_core::{
 };
 
 use super::{
-    copy::{CopyRules, MirrorCopy},
+    copy::{CopyRules, Replica},
     source_mark::Stored,
 };
 use crate::{
@@ -23,7 +23,7 @@ const MAX_BUFFERED_BYTES: u64 = 1 << 20;
 const MOVE_ADVICE: &str =
     "change the URL of the replica to a new, empty store, and run `leasehold mirror set-copies`";
 
-impl MirrorCopy {
+impl Replica {
     /// Returns the evidence for replacing the copy of `copied` by `home`, the value in the primary.
     ///
     /// Returns `None` if the primary has the older value, and the rules forbid to copy it.

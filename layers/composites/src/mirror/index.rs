@@ -69,7 +69,7 @@ impl<'a> Index<'a> {
     pub(super) async fn append(&mut self, last_key: &Key, fingerprints: &[u64]) -> Result<()> {
         if !fingerprints.is_empty() {
             self.link
-                .copy
+                .replica
                 .put(self.key(self.next.slot, self.next.parts), encode(last_key, fingerprints))
                 .await?;
             self.next.parts += 1;
@@ -78,7 +78,7 @@ impl<'a> Index<'a> {
     }
 
     async fn read_part(&self) -> Result<Option<Part>> {
-        match self.link.copy.get(self.key(self.previous.slot, self.parts_read)).await? {
+        match self.link.replica.get(self.key(self.previous.slot, self.parts_read)).await? {
             Some(object) if object.metadata.size <= MAX_PART_BYTES => Ok(decode(&object.bytes().await?)),
             _ => Ok(None),
         }
@@ -94,7 +94,7 @@ impl<'a> Index<'a> {
 ///
 /// `stored` can be from a list or from a `head`. So only what both have in common counts.
 pub(super) fn fingerprint(link: &Link, key: &Key, home: Option<&Metadata>, stored: &Metadata) -> u64 {
-    let has_size = link.copy.capabilities().supports(Capability::ExactListSizes);
+    let has_size = link.replica.capabilities().supports(Capability::ExactListSizes);
     let mut hasher = SipHasher13::new();
     let mut add = |text: &str, numbers: [u64; 2]| {
         hasher.write(&(text.len() as u64).to_le_bytes());

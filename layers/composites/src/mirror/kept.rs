@@ -8,7 +8,7 @@ use leasehold_core::{
     safety::{InternalFolder, Kept, KeptValues},
 };
 
-use super::{copy::MirrorCopy, source_mark::Stored};
+use super::{copy::Replica, source_mark::Stored};
 
 /// A value that was deleted or overwritten in a replica, without proof that a caller had replaced
 /// it.
@@ -28,7 +28,7 @@ pub struct KeptCopy {
     pub removed: SystemTime,
     /// The name of the store that keeps the value.
     pub copy: String,
-    pub(super) source: Arc<MirrorCopy>,
+    pub(super) source: Arc<Replica>,
     kept: Kept,
     /// The version that the value had in the primary.
     version: Version,
@@ -68,7 +68,7 @@ impl KeptCopy {
     }
 }
 
-impl MirrorCopy {
+impl Replica {
     /// Lists the values in the trash, the oldest first.
     pub(super) fn kept(self: Arc<Self>) -> BoxStream<'static, Result<KeptCopy>> {
         let list = async move {

@@ -21,7 +21,7 @@ pub(super) struct Link {
     pub(super) home: Store,
     /// The stores between which the keys of the primary are divided.
     pub(super) parts: Vec<Store>,
-    pub(super) copy: Store,
+    pub(super) replica: Store,
     /// The start of the keys of the records.
     pub(super) folder: String,
     /// The name of the primary in its combined store.
@@ -108,14 +108,14 @@ impl Link {
         let follow = |record: Option<PassRecord>| {
             Change::Put(PassRecord { home: home.clone(), ..record.unwrap_or_default() }.seen_through(self))
         };
-        self.copy.update_json(self.record_key(), follow).await.map(drop)
+        self.replica.update_json(self.record_key(), follow).await.map(drop)
     }
 
     /// Gives a restored store the ids and the age of the primary that the replica follows.
     pub(super) async fn inherit(&self) -> Result<()> {
         let Some(record) = self.pass_record().await? else { return Ok(()) };
         self.home.put(self.id_key(), record.home).await?;
-        Gate::inherit(&self.home, &self.copy, &self.gate_name()).await
+        Gate::inherit(&self.home, &self.replica, &self.gate_name()).await
     }
 
     /// Returns `true` if the replica names this primary, and `false` if it names none.
@@ -130,14 +130,14 @@ impl Link {
                 let message = "the replica has the values of another primary, so nothing was changed; check \
                                all URLs, and if that primary is lost, run `leasehold mirror restore`; if a restore \
                                has replaced it already, keep this replica for its later writes, and name an empty one";
-                Err(Error::invalid_input(message).with_refusal(Refusal::Foreign).with_store(&self.copy))
+                Err(Error::invalid_input(message).with_refusal(Refusal::Foreign).with_store(&self.replica))
             }
         }
     }
 
     /// Returns the record, or `None` if nothing was copied yet.
     pub(super) async fn pass_record(&self) -> Result<Option<PassRecord>> {
-        match self.copy.get(self.record_key()).await? {
+        match self.replica.get(self.record_key()).await? {
             Some(object) => object.json().await.map(Some),
             None => Ok(None),
         }
@@ -146,7 +146,7 @@ impl Link {
     /// Counts a sync in which no key failed. `is_complete` is `false` if the primary has names that
     /// are not keys.
     pub(super) async fn count_pass(&self, is_complete: bool) -> Result<()> {
-        let Some(object) = self.copy.get(self.record_key()).await? else { return Ok(()) };
+        let Some(object) = self.replica.get(self.record_key()).await? else { return Ok(()) };
         let version = object.version().clone();
         let mut record = object.json::<PassRecord>().await?.seen_through(self);
         record.passes += 1;
@@ -154,26 +154,26 @@ impl Link {
             let now = self.home.environment().clock.wall().duration_since(SystemTime::UNIX_EPOCH);
             record.last = now.unwrap_or_default().as_secs();
         }
-        match self.copy.put(self.record_key(), Json(record)).if_match(version).await {
+        match self.replica.put(self.record_key(), Json(record)).if_match(version).await {
             // Another process has counted its sync.
             Err(error) if error.is_conflict() => {}
             result => _ = result?,
         }
         // The replica can be a mirror, which copies in the background. Its sync reports failures.
-        _ = self.copy.flush().await;
+        _ = self.replica.flush().await;
         Ok(())
     }
 
     /// Returns the values that the deletion guard keeps in the trash of the replica.
     pub(super) async fn kept(&self) -> Result<KeptValues> {
-        KeptValues::open(&self.copy, &self.gate_name()).await
+        KeptValues::open(&self.replica, &self.gate_name()).await
     }
 
     /// Returns the error for a key whose value in the primary is older than its copy.
     pub(super) fn older_home(&self, key: &str) -> Error {
-        let Self { home, copy, .. } = self;
+        let Self { home, replica, .. } = self;
         Error::invalid_input(format!(
-            "{home} has an older value of {key:?} than its replica {copy}, or has lost it, now or in the last \
+            "{home} has an older value of {key:?} than its replica {replica}, or has lost it, now or in the last \
              sync, so the replica was not changed further; {OLDER_HOME_ADVICE}"
         ))
         .with_refusal(Refusal::OldCopy)
@@ -189,7 +189,7 @@ impl Link {
         // The deletion guard of a dry run would refuse a primary that is not adopted yet. It writes
         // nothing.
         match self.adopt_backup(options.dry_run).await? && options.dry_run {
-            true => Gate::replace_decider(&self.copy, &self.copy, &self.gate_name(), options).await,
+            true => Gate::replace_decider(&self.replica, &self.replica, &self.gate_name(), options).await,
             false => Box::pin(self.gates().replace_decider(options)).await,
         }
     }
@@ -224,7 +224,7 @@ impl Link {
         if !is_tied && !gate.is_dry_run() {
             let record =
                 PassRecord { home: self.ensure_home_id().await?, ..Default::default() }.seen_through(self);
-            match self.copy.put(self.record_key(), Json(record)).if_absent().await {
+            match self.replica.put(self.record_key(), Json(record)).if_absent().await {
                 Err(error) if error.is_conflict() => _ = self.check_home().await?,
                 result => _ = result?,
             }
@@ -233,7 +233,7 @@ impl Link {
     }
 
     fn gates(&self) -> PartGates<'_> {
-        PartGates { decider: &self.home, parts: &self.parts, target: &self.copy, name: self.gate_name() }
+        PartGates { decider: &self.home, parts: &self.parts, target: &self.replica, name: self.gate_name() }
     }
 
     fn gate_name(&self) -> String {

@@ -15,7 +15,7 @@ use leasehold_core::{
     safety::{InternalFolder, SNAPSHOT_CATALOG},
 };
 
-use super::copy::{Copied, CopyRules, MirrorCopy, Replaced};
+use super::copy::{Copied, CopyRules, Replaced, Replica};
 use crate::pass::visit_all;
 
 /// The place of a key in the order. A manifest is the root of a partition, or a catalog.
@@ -64,7 +64,7 @@ pub(super) fn is_catalog(key: &str) -> bool {
     key.strip_suffix(SNAPSHOT_CATALOG).is_some_and(|start| start.is_empty() || start.ends_with('/'))
 }
 
-impl MirrorCopy {
+impl Replica {
     /// Copies the keys that a replica needs before the `replaced` value of a key can change.
     ///
     /// Returns `false` if one of them is older in the primary.

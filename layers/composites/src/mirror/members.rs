@@ -7,7 +7,7 @@ use leasehold_core::{
 
 use super::{
     Mirror, MirrorStore, SETTINGS,
-    copy::MirrorCopy,
+    copy::Replica,
     link::Link,
     restore::{RestorePlan, active_record},
 };
@@ -37,7 +37,7 @@ impl Mirror {
     /// # Errors
     /// The error of the store.
     #[doc(hidden)]
-    pub async fn recorded_copies(home: &Store) -> Result<Option<usize>> {
+    pub async fn recorded_replicas(home: &Store) -> Result<Option<usize>> {
         Ok(active_record(home).await?.and_then(|record| record.copies))
     }
 
@@ -106,8 +106,8 @@ impl Mirror {
         let home =
             record.as_ref().filter(|record| record.role == Role::Home && record.settings() == SETTINGS);
         let (mut is_new, mut is_home) = (Vec::new(), home.is_some());
-        for store in &self.copies {
-            let link = MirrorCopy::new(&self.home, store, self.scope(reserved.clone())).link;
+        for store in &self.replicas {
+            let link = Replica::new(&self.home, store, self.scope(reserved.clone())).link;
             let is_tied = link.check_home().await?;
             // The primary may have lost its record.
             is_home |= is_tied && record.is_none();
@@ -192,14 +192,14 @@ async fn check_may_return(link: &Link, replica: &Record, home: &Record) -> Resul
         return Ok(());
     }
     if replica.id == home.id {
-        return if replica.changing.is_some() { Ok(()) } else { replica.check_clone(&link.copy, home) };
+        return if replica.changing.is_some() { Ok(()) } else { replica.check_clone(&link.replica, home) };
     }
     match link.pass_record().await?.and_then(|record| record.address) {
         Some(other) if other != link.home.to_string() => {
             let message = format!(
                 "the store was last synced with {other}, which may still need it; check the URLs, or use an empty store"
             );
-            Err(Error::invalid_input(message).with_store(&link.copy))
+            Err(Error::invalid_input(message).with_store(&link.replica))
         }
         _ => Ok(()),
     }

@@ -63,7 +63,7 @@ impl NewHome {
 
     /// Returns `true` if a replica has other values than when the first one was restored.
     pub(super) async fn is_outdated(&self) -> Result<bool> {
-        Ok(self.sources.fingerprints().await?.iter().any(|copy| !self.started.copies.contains(copy)))
+        Ok(self.sources.fingerprints().await?.iter().any(|replica| !self.started.copies.contains(replica)))
     }
 
     /// Writes the values that the store lacks.
@@ -90,8 +90,8 @@ impl NewHome {
         Identity::derive(self.store()).await?;
         match replica {
             Some(replica) => {
-                for copy in &self.sources.0 {
-                    copy.link.inherit().await?;
+                for replica in &self.sources.0 {
+                    replica.link.inherit().await?;
                 }
                 settle_beside(self.store(), replica).await?;
             }

@@ -10,7 +10,7 @@ use leasehold_core::{
     BoxStream, Entry, Key, ListOptions, Metadata, OmittedNames, Prefix, Result, pair_lists,
 };
 
-use super::{copy::MirrorCopy, manifest::Order};
+use super::{copy::Replica, manifest::Order};
 use crate::{merge_lists::merge_lists, pass::visit_all, reserved_keys::FOLDER};
 
 /// The number of keys that are in memory at the same time. Each batch is one part of the index.
@@ -24,7 +24,7 @@ pub(super) struct Pair {
     pub(super) stored: Option<Metadata>,
 }
 
-impl MirrorCopy {
+impl Replica {
     /// Returns all keys of both stores in order. Counts the names in the primary that are not keys.
     pub(super) fn pairs(self: &Arc<Self>, omitted: &OmittedNames) -> BoxStream<'static, Result<Vec<Pair>>> {
         let mut counted = ListOptions::default();
@@ -54,8 +54,8 @@ impl MirrorCopy {
         self: &Arc<Self>,
         entries: BoxStream<'static, Result<Entry>>,
     ) -> BoxStream<'static, Result<Entry>> {
-        let copy = self.clone();
-        entries.try_filter(move |entry| ready(copy.scope.contains(&entry.key))).boxed()
+        let replica = self.clone();
+        entries.try_filter(move |entry| ready(replica.scope.contains(&entry.key))).boxed()
     }
 }
 

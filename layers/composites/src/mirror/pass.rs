@@ -10,7 +10,7 @@ use leasehold_core::{
 use parking_lot::Mutex;
 
 use super::{
-    copy::{Copied, CopyRules, MirrorCopy},
+    copy::{Copied, CopyRules, Replica},
     home_clock::HomeClock,
     index::{Index, fingerprint, seconds},
     options::MirrorOptions,
@@ -55,7 +55,7 @@ impl MirrorStats {
 
 /// A running sync over one replica.
 struct Pass<'a> {
-    copy: &'a Arc<MirrorCopy>,
+    replica: &'a Arc<Replica>,
     rules: CopyRules<'a>,
     clock: HomeClock<'a>,
     /// The number of counted syncs before this one.
@@ -65,7 +65,7 @@ struct Pass<'a> {
     report: Mutex<PassReport>,
 }
 
-impl MirrorCopy {
+impl Replica {
     /// Compares all keys, copies those that differ, and stores what it has missed.
     ///
     /// `unmerged` is the number of failures among the multi-primary keys, which count as missed.
@@ -84,7 +84,7 @@ impl MirrorCopy {
         let previous = self.link.report().await?.index;
         let (overflows, omitted) = (self.due.overflows(), OmittedNames::default());
         let pass = Pass {
-            copy: &self,
+            replica: &self,
             rules: CopyRules::of_pass(&gate, options),
             clock: HomeClock::read(&self.link).await?,
             passes,
@@ -119,7 +119,7 @@ impl MirrorCopy {
 
 impl Pass<'_> {
     async fn compare_all(&self, index: &mut Index<'_>, omitted: &OmittedNames) -> Result<()> {
-        let mut batches = self.copy.pairs(omitted);
+        let mut batches = self.replica.pairs(omitted);
         while let Some(batch) = batches.try_next().await? {
             let last_key = batch.last().expect("a batch is not empty").key.clone();
             self.report.lock().keys += batch.iter().filter(|pair| pair.home.is_some()).count() as u64;
@@ -148,8 +148,8 @@ impl Pass<'_> {
         match result {
             Ok((Copied::HomeIsOlder, _)) => {
                 // In a bucket, a slow upload has the time of its start, so each sync decides again.
-                self.report.lock().older = self.copy.has_unique_versions().then(|| pair.key.to_string());
-                return Err(self.copy.link.older_home(&pair.key));
+                self.report.lock().older = self.replica.has_unique_versions().then(|| pair.key.to_string());
+                return Err(self.replica.link.older_home(&pair.key));
             }
             Ok((copied, stored)) => {
                 stats.copied += u64::from(matches!(copied, Copied::Written { .. }));
@@ -171,27 +171,27 @@ impl Pass<'_> {
     /// Also returns the metadata in the replica, if the next sync can skip the key while both
     /// entries stay the same.
     async fn compare(&self, pair: &Pair) -> Result<(Copied, Option<Metadata>)> {
-        let (copy, Pair { key, home, stored: listed }) = (self.copy, pair);
+        let (replica, Pair { key, home, stored: listed }) = (self.replica, pair);
         // A list may show another time than `head`, so the next list is more like this one.
         let as_listed = |stored: Metadata| listed.clone().filter(|listed| listed.version == stored.version);
         if listed.is_some()
-            && (home.is_none() || copy.has_unique_versions())
-            && let Some(stored) = copy.store.head(key).await?
+            && (home.is_none() || replica.has_unique_versions())
+            && let Some(stored) = replica.store.head(key).await?
         {
-            match (copy.read_stored(stored.clone())?, home) {
+            match (replica.read_stored(stored.clone())?, home) {
                 (Stored::Copy(copied), Some(home)) if copied.version == home.version => {
                     // A truncated file keeps the attribute with its version.
                     if copied.size < home.size
-                        && copy.home.capabilities().supports(Capability::ExactListSizes)
-                        && Box::pin(starts_with(&*copy.home, &*copy.store, key)).await?
+                        && replica.home.capabilities().supports(Capability::ExactListSizes)
+                        && Box::pin(starts_with(&*replica.home, &*replica.store, key)).await?
                     {
                         let repair = CopyRules { is_repair: true, ..self.rules };
-                        return Ok((Box::pin(copy.copy_unless_older(key, repair)).await?, None));
+                        return Ok((Box::pin(replica.copy_unless_older(key, repair)).await?, None));
                     }
                     return Ok((Copied::Unchanged, as_listed(stored)));
                 }
                 (Stored::Tombstone(found), None) => {
-                    if !copy.store.capabilities().supports(Capability::ConditionalDelete) {
+                    if !replica.store.capabilities().supports(Capability::ConditionalDelete) {
                         return Ok((Copied::Unchanged, as_listed(stored)));
                     }
                     self.expire_tombstone(key, stored.version, found).await?;
@@ -200,7 +200,7 @@ impl Pass<'_> {
                 _ => {}
             }
         }
-        if listed.is_some() && Box::pin(copy.restore_write_once(key, self.rules)).await? {
+        if listed.is_some() && Box::pin(replica.restore_write_once(key, self.rules)).await? {
             self.stats.lock().restored += 1;
             if self.rules.gate.is_dry_run() {
                 return Ok((Copied::Unchanged, None));
@@ -209,21 +209,21 @@ impl Pass<'_> {
         // This must be decided before the primary is read.
         let settled =
             home.as_ref().filter(|home| self.clock.is_settled(home) && !self.rules.gate.is_dry_run());
-        let copied = copy.copy_unless_older(key, self.rules).await?;
+        let copied = replica.copy_unless_older(key, self.rules).await?;
         let Some(home) = settled else { return Ok((copied, None)) };
-        let stored = copy.store.head(key).await?.filter(|stored| self.is_copy_of(stored, home));
+        let stored = replica.store.head(key).await?.filter(|stored| self.is_copy_of(stored, home));
         Ok((copied, if copied == Copied::Unchanged { stored.and_then(as_listed) } else { stored }))
     }
 
     /// Returns `true` if `stored` was copied from the value that the list of the primary has shown.
     fn is_copy_of(&self, stored: &Metadata, home: &Metadata) -> bool {
-        let Ok(Stored::Copy(copied)) = self.copy.read_stored(stored.clone()) else { return false };
+        let Ok(Stored::Copy(copied)) = self.replica.read_stored(stored.clone()) else { return false };
         copied.version == home.version
-            && (self.copy.has_unique_versions() || seconds(copied.modified) == seconds(home.modified))
+            && (self.replica.has_unique_versions() || seconds(copied.modified) == seconds(home.modified))
     }
 
     fn fingerprint(&self, pair: &Pair, stored: &Metadata) -> u64 {
-        fingerprint(&self.copy.link, &pair.key, pair.home.as_ref(), stored)
+        fingerprint(&self.replica.link, &pair.key, pair.home.as_ref(), stored)
     }
 
     /// Deletes a tombstone in the second complete sync after it was written.
@@ -231,17 +231,17 @@ impl Pass<'_> {
     /// Until then, it rejects late calls of a process that was paused while it copied an older
     /// value. After that, such a call can succeed, and the next sync corrects it.
     async fn expire_tombstone(&self, key: &Key, version: Version, found: Option<u64>) -> Result<()> {
-        let (copy, gate) = (self.copy, self.rules.gate);
+        let (replica, gate) = (self.replica, self.rules.gate);
         if found.is_some_and(|found| found >= self.passes) {
             return Ok(());
         }
-        copy.check_is_not_nested(key).await?;
+        replica.check_is_not_nested(key).await?;
         let result = match found {
             Some(_) => gate.delete(key, DeleteOptions::matching(version), Evidence::NoValue).await,
             None => {
                 let options = PutOptions::from(Precondition::Matches(version))
-                    .attributes(found_tombstone(self.passes, &copy.attributes));
-                gate.put(key, mark_body(&copy.environment), options, Evidence::NoValue).await.map(drop)
+                    .attributes(found_tombstone(self.passes, &replica.attributes));
+                gate.put(key, mark_body(&replica.environment), options, Evidence::NoValue).await.map(drop)
             }
         };
         match result {

@@ -12,7 +12,7 @@ use leasehold_core::{
     ListOptions, Object, Result, StorageAdapter, Version,
 };
 
-use super::{circuit_breaker::CircuitBreaker, copy::MirrorCopy, copy_task::CopyTask, read_copy::ReadRequest};
+use super::{circuit_breaker::CircuitBreaker, copy::Replica, copy_task::CopyTask, read_replica::ReadRequest};
 
 /// The stores from which a mirror reads, and the order in which it asks them.
 #[derive(Debug)]
@@ -20,7 +20,7 @@ pub(super) struct ReadOrder {
     pub(super) home: Arc<dyn StorageAdapter>,
     pub(super) home_breaker: CircuitBreaker,
     /// The replicas to ask if the primary fails.
-    pub(super) copies: Arc<[CopyTask]>,
+    pub(super) replicas: Arc<[CopyTask]>,
     /// The index of a replica that is asked before the primary, because it is nearer.
     pub(super) nearest: Option<usize>,
     /// The time within which a store must respond.
@@ -35,12 +35,14 @@ impl ReadOrder {
     /// The error of the primary if no replica has the value either.
     pub(super) async fn read(self: &Arc<Self>, key: &Key, request: ReadRequest) -> Result<GetResult> {
         // The futures of rare cases are on the heap. Otherwise they would slow down each read.
-        let result = match self.nearest.map(|index| &*self.copies[index].copy) {
+        let result = match self.nearest.map(|index| &*self.replicas[index].replica) {
             // The caller may have written the key, and must see that.
-            Some(copy) if !copy.due.contains(key) => match self.read_nearest(copy, key, &request).await {
-                Some(result) => result,
-                None => Box::pin(self.fetch(key, &request)).await?,
-            },
+            Some(replica) if !replica.due.contains(key) => {
+                match self.read_nearest(replica, key, &request).await {
+                    Some(result) => result,
+                    None => Box::pin(self.fetch(key, &request)).await?,
+                }
+            }
             _ => self.read_home(key, &request).await?,
         };
         Ok(match result {
@@ -52,7 +54,7 @@ impl ReadOrder {
     /// Reads from the primary, or from a replica if the primary fails.
     async fn read_home(&self, key: &Key, request: &ReadRequest) -> Result<GetResult> {
         let result = match self.attempt(&self.home_breaker, request.send(&*self.home, key)).await {
-            Err(error) if fails_over(&error) => Box::pin(self.read_copies(key, request)).await.ok_or(error),
+            Err(error) if fails_over(&error) => Box::pin(self.read_replicas(key, request)).await.ok_or(error),
             result => result,
         };
         result.map_err(|error| error.with_context(request.operation(), key).with_store(&self.home))
@@ -60,37 +62,37 @@ impl ReadOrder {
 
     /// Reads from the replica that is nearer than the primary. Returns `None` if the primary must
     /// be asked.
-    async fn read_nearest(&self, copy: &MirrorCopy, key: &Key, request: &ReadRequest) -> Option<GetResult> {
+    async fn read_nearest(&self, replica: &Replica, key: &Key, request: &ReadRequest) -> Option<GetResult> {
         if !request.has_condition() {
-            match self.attempt(&copy.breaker, request.send(&*copy.store, key)).await {
-                Ok(GetResult::Found(object)) => return copy.copied_object(object).ok()?,
+            match self.attempt(&replica.breaker, request.send(&*replica.store, key)).await {
+                Ok(GetResult::Found(object)) => return replica.copied_object(object).ok()?,
                 Err(error) if error.kind() == ErrorKind::InvalidInput => {}
                 _ => return None,
             }
         }
-        self.attempt(&copy.breaker, Box::pin(copy.read(key, request))).await.ok()?
+        self.attempt(&replica.breaker, Box::pin(replica.read(key, request))).await.ok()?
     }
 
     /// Reads a key that the nearest replica lacks. The next read can use the replica.
     async fn fetch(&self, key: &Key, request: &ReadRequest) -> Result<GetResult> {
         let result = self.read_home(key, request).await?;
         if let (GetResult::Found(_), Some(nearest)) = (&result, self.nearest) {
-            self.copies[nearest].copy_soon(key, None);
+            self.replicas[nearest].copy_soon(key, None);
         }
         Ok(result)
     }
 
     /// Reads from the first replica that has the key, or that certainly had all keys of the
     /// primary.
-    async fn read_copies(&self, key: &Key, request: &ReadRequest) -> Option<GetResult> {
-        for CopyTask { copy, .. } in self.copies.iter() {
+    async fn read_replicas(&self, key: &Key, request: &ReadRequest) -> Option<GetResult> {
+        for CopyTask { replica, .. } in self.replicas.iter() {
             let read = async {
-                match copy.read(key, request).await? {
-                    None if copy.is_complete().await? => Ok(Some(GetResult::NotFound)),
+                match replica.read(key, request).await? {
+                    None if replica.is_complete().await? => Ok(Some(GetResult::NotFound)),
                     result => Ok(result),
                 }
             };
-            if let Ok(Some(result)) = self.attempt(&copy.breaker, Box::pin(read)).await {
+            if let Ok(Some(result)) = self.attempt(&replica.breaker, Box::pin(read)).await {
                 return Some(result);
             }
         }
@@ -133,13 +135,13 @@ impl ReadOrder {
     /// Lists the keys of the primary. If the primary fails, a complete replica continues the list.
     pub(super) fn list(self: &Arc<Self>, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
         let entries = self.home.list(options.clone());
-        let list = RestOfList { order: self.clone(), options, entries, copy: None };
+        let list = RestOfList { order: self.clone(), options, entries, replica: None };
         stream::try_unfold(list, RestOfList::next).boxed()
     }
 
-    async fn next_complete_copy(&self, start: usize) -> Option<usize> {
-        for (index, CopyTask { copy, .. }) in self.copies.iter().enumerate().skip(start) {
-            if let Ok(true) = self.attempt(&copy.breaker, Box::pin(copy.is_complete())).await {
+    async fn next_complete_replica(&self, start: usize) -> Option<usize> {
+        for (index, CopyTask { replica, .. }) in self.replicas.iter().enumerate().skip(start) {
+            if let Ok(true) = self.attempt(&replica.breaker, Box::pin(replica.is_complete())).await {
                 return Some(index);
             }
         }
@@ -175,15 +177,15 @@ struct RestOfList {
     options: ListOptions,
     entries: BoxStream<'static, Result<Entry>>,
     /// The index of the replica that returns the entries. `None` for the primary.
-    copy: Option<usize>,
+    replica: Option<usize>,
 }
 
 impl RestOfList {
     async fn next(mut self) -> Result<Option<(Entry, Self)>> {
         loop {
-            let breaker = match self.copy {
+            let breaker = match self.replica {
                 None => &self.order.home_breaker,
-                Some(index) => &self.order.copies[index].copy.breaker,
+                Some(index) => &self.order.replicas[index].replica.breaker,
             };
             let next = async { self.entries.next().await.transpose() };
             let error = match self.order.attempt(breaker, Box::pin(next)).await {
@@ -196,10 +198,10 @@ impl RestOfList {
                 Err(error) => return Err(error),
             };
             // A list from an incomplete replica would be shorter.
-            let next = self.order.next_complete_copy(self.copy.map_or(0, |index| index + 1)).await;
+            let next = self.order.next_complete_replica(self.replica.map_or(0, |index| index + 1)).await;
             let Some(index) = next else { return Err(error) };
-            self.entries = self.order.copies[index].copy.list_copied(self.options.clone());
-            self.copy = Some(index);
+            self.entries = self.order.replicas[index].replica.list_copied(self.options.clone());
+            self.replica = Some(index);
         }
     }
 }
@@ -238,12 +240,12 @@ impl RestOfBody {
     /// Returns the rest of the body from another store that has the same version.
     async fn continue_from_next_store(&mut self) -> Option<BoxStream<'static, Result<Bytes>>> {
         let request = ReadRequest::Get(GetOptions::default().range(self.position..self.end));
-        while self.next_store <= self.order.copies.len() {
+        while self.next_store <= self.order.replicas.len() {
             let index = self.next_store;
             self.next_store += 1;
-            let result = match self.order.copies.get(index) {
-                Some(CopyTask { copy, .. }) => {
-                    self.order.attempt(&copy.breaker, Box::pin(copy.read(&self.key, &request))).await
+            let result = match self.order.replicas.get(index) {
+                Some(CopyTask { replica, .. }) => {
+                    self.order.attempt(&replica.breaker, Box::pin(replica.read(&self.key, &request))).await
                 }
                 None => {
                     let read = request.send(&*self.order.home, &self.key);

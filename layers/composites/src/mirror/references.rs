@@ -17,7 +17,7 @@ use serde::{Deserialize, de::DeserializeOwned};
 use tokio::sync::OnceCell;
 
 use super::{
-    copy::MirrorCopy,
+    copy::Replica,
     damage::unless_unreadable,
     manifest::{Order, is_log_record},
 };
@@ -59,7 +59,7 @@ impl UsedData {
     }
 }
 
-impl MirrorCopy {
+impl Replica {
     /// Returns `true` if no correct operation of a log or a repository has deleted `key`.
     pub(super) async fn is_needed(&self, key: &Key) -> Result<bool> {
         Ok(self.scope.contains(key)
@@ -108,7 +108,7 @@ impl MirrorCopy {
     ) -> Result<HashSet<T>> {
         let mut used = HashSet::new();
         // The primary may have lost an index, too.
-        for store in [&self.link.home, &self.link.copy] {
+        for store in [&self.link.home, &self.link.replica] {
             for CatalogEntry { id } in &catalog.snapshots {
                 for part in store.list(format!("{folder}index/{id}/")).await? {
                     let text = self.read_decoded(store, &part.key).await?;
@@ -132,7 +132,7 @@ impl MirrorCopy {
             |store| async move { self.read_decoded(store, key).await.map(|it| Json::from_bytes(&it).ok()) };
         match read(&self.link.home).await? {
             // The primary may have lost the root, too. A lost catalog stops the whole sync.
-            None if is_log_record(key) => read(&self.link.copy).await,
+            None if is_log_record(key) => read(&self.link.replica).await,
             manifest => Ok(manifest),
         }
     }

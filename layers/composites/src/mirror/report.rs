@@ -42,7 +42,9 @@ impl PassReport {
 impl Link {
     /// Returns the report of the last sync, or an empty one if there is none.
     pub(super) async fn report(&self) -> Result<PassReport> {
-        let Some(object) = self.copy.get(self.report_key()).await? else { return Ok(PassReport::default()) };
+        let Some(object) = self.replica.get(self.report_key()).await? else {
+            return Ok(PassReport::default());
+        };
         let bytes = object.bytes().await?;
         match versioned::decode(format_args!("{:?}", self.report_key()), &bytes, FORMAT) {
             // The next sync replaces a damaged report. Until then, the replica counts as
@@ -50,7 +52,7 @@ impl Link {
             Err(error) if error.kind() == ErrorKind::Corrupt => {
                 Ok(PassReport { error: Some("its report is damaged".to_owned()), ..Default::default() })
             }
-            report => report.map_err(|error| error.with_store(&self.copy)),
+            report => report.map_err(|error| error.with_store(&self.replica)),
         }
     }
 
@@ -60,7 +62,7 @@ impl Link {
     }
 
     pub(super) async fn put_report(&self, content: &PassReport) -> Result<()> {
-        self.copy.put(self.report_key(), versioned::encode(FORMAT, content)?).await.map(drop)
+        self.replica.put(self.report_key(), versioned::encode(FORMAT, content)?).await.map(drop)
     }
 
     fn report_key(&self) -> String {

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 
 use super::{
     Scope,
-    copy::MirrorCopy,
+    copy::Replica,
     new_home::NewHome,
     require_writable,
     restore_values::{RestoreStats, Sources},
@@ -88,8 +88,8 @@ impl RestorePlan {
         let anchor = survivors[has_record.iter().position(|has_record| *has_record).unwrap_or(0)].1.clone();
         let sources = |index: usize, reserved: &ReservedKeys| {
             let (home, scope) = (members[index].store, scope(index, reserved));
-            let copy = |(_, store): &(Role, Store)| Arc::new(MirrorCopy::new(home, store, scope.clone()));
-            Sources(survivors.iter().map(copy).collect())
+            let replica = |(_, store): &(Role, Store)| Arc::new(Replica::new(home, store, scope.clone()));
+            Sources(survivors.iter().map(replica).collect())
         };
         let checked = MemberChange::check(&anchor, &as_members(&survivors)).await?;
         let (mut reserved, home_id) = find_depth(checked, |reserved| sources(lost[0], reserved)).await?;
@@ -284,8 +284,8 @@ impl RestorePlan {
         let origin = Some(&*self.reserved.composite);
         let change = MemberChange::begin_as(origin, &self.anchor, members, &self.settings, COMMAND).await?;
         change.keep_depth(self.reserved.depth()).await?;
-        for copy in self.homes.iter().flat_map(|home| &home.sources.0) {
-            copy.link.replace_home().await?;
+        for replica in self.homes.iter().flat_map(|home| &home.sources.0) {
+            replica.link.replace_home().await?;
         }
         change.commit(members, &self.settings, &[]).await?;
         for home in &self.homes {
@@ -342,8 +342,8 @@ async fn find_depth(
     let mut reserved = least.clone();
     for depth in least.depth()..=MAX_DEPTH {
         reserved.deepen(depth);
-        for copy in sources(&reserved).0 {
-            if let Some(record) = copy.link.pass_record().await? {
+        for replica in sources(&reserved).0 {
+            if let Some(record) = replica.link.pass_record().await? {
                 return Ok((reserved, Some(record.home)));
             }
         }
@@ -355,14 +355,14 @@ async fn find_depth(
 /// have recorded for it, which differ if one has missed a rename.
 async fn check_sources(sources: &Sources, has_record: &[bool]) -> Result<BTreeSet<String>> {
     let (mut first_home, mut addresses) = (None, BTreeSet::new());
-    for (copy, has_record) in sources.0.iter().zip(has_record) {
-        let message = match copy.link.pass_record().await? {
+    for (replica, has_record) in sources.0.iter().zip(has_record) {
+        let message = match replica.link.pass_record().await? {
             None if *has_record => continue,
             None => "the store is not a replica of a mirror, so nothing was restored; check the URL",
             // An interrupted restore has made it follow the new primary.
             Some(record)
-                if Some(&record.home) == copy.link.home_id().await?.as_ref()
-                    && record.address.as_ref().is_none_or(|it| *it == copy.link.home.to_string()) =>
+                if Some(&record.home) == replica.link.home_id().await?.as_ref()
+                    && record.address.as_ref().is_none_or(|it| *it == replica.link.home.to_string()) =>
             {
                 continue;
             }
@@ -372,7 +372,7 @@ async fn check_sources(sources: &Sources, has_record: &[bool]) -> Result<BTreeSe
             }
             Some(_) => DIFFERENT_PRIMARIES,
         };
-        return Err(Error::invalid_input(message).with_store(&copy.link.copy));
+        return Err(Error::invalid_input(message).with_store(&replica.link.replica));
     }
     Ok(addresses)
 }

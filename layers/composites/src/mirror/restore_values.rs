@@ -10,7 +10,7 @@ use leasehold_core::{
 };
 use parking_lot::Mutex;
 
-use super::{contents::intact_contents, copy::MirrorCopy, index::fingerprint, source_mark::Stored};
+use super::{contents::intact_contents, copy::Replica, index::fingerprint, source_mark::Stored};
 use crate::{pass::visit_all, same_value::read_digest};
 
 /// The progress or the result of [`RestorePlan::run`](super::RestorePlan::run).
@@ -31,7 +31,7 @@ pub struct RestoreStats {
 
 /// The replicas of one lost primary. There is at least one.
 #[derive(Debug)]
-pub(super) struct Sources(pub(super) Vec<Arc<MirrorCopy>>);
+pub(super) struct Sources(pub(super) Vec<Arc<Replica>>);
 
 /// The content of the replicas.
 #[derive(Default)]
@@ -48,7 +48,7 @@ pub(super) struct Survey {
 
 /// The state of a key in one replica.
 struct Candidate<'a> {
-    copy: &'a MirrorCopy,
+    replica: &'a Replica,
     stored: Stored,
     size: u64,
     /// The time of the write in the primary, or that of the tombstone.
@@ -103,7 +103,7 @@ struct Newest<'a> {
     /// `true` if another replica has a state that can be newer.
     is_in_doubt: bool,
     /// All replicas that have this write.
-    equals: Vec<&'a MirrorCopy>,
+    equals: Vec<&'a Replica>,
 }
 
 impl Sources {
@@ -111,7 +111,7 @@ impl Sources {
     pub(super) async fn survey(&self) -> Result<Survey> {
         let survey = Mutex::new(Survey::default());
         let mut gaps = Vec::new();
-        for (index, copy) in self.0.iter().enumerate() {
+        for (index, replica) in self.0.iter().enumerate() {
             let (survey, mut entries) = (&survey, 0);
             let count = |Entry { key, .. }| async move {
                 let Some(Newest { candidate: value, is_in_doubt, .. }) = self.newest(index, &key).await?
@@ -127,14 +127,14 @@ impl Sources {
                 }
                 Ok(())
             };
-            let listed = copy.stored_entries().inspect_ok(|_| entries += 1);
+            let listed = replica.stored_entries().inspect_ok(|_| entries += 1);
             visit_all(listed, count).await?;
-            match last_complete_pass(copy, entries).await? {
+            match last_complete_pass(replica, entries).await? {
                 Ok(time) => {
                     let mut survey = survey.lock();
                     survey.last_pass = survey.last_pass.max(Some(time));
                 }
-                Err(gap) => gaps.push(format!("{copy} is not complete: {gap}")),
+                Err(gap) => gaps.push(format!("{replica} is not complete: {gap}")),
             }
         }
         let mut survey = survey.into_inner();
@@ -160,10 +160,10 @@ impl Sources {
     /// Returns a number for each replica that changes with each of its values.
     pub(super) async fn fingerprints(&self) -> Result<Vec<u64>> {
         let mut fingerprints = Vec::new();
-        for copy in &self.0 {
-            let (mut entries, mut sum) = (copy.stored_entries(), 0_u64);
+        for replica in &self.0 {
+            let (mut entries, mut sum) = (replica.stored_entries(), 0_u64);
             while let Some(Entry { key, metadata, .. }) = entries.try_next().await? {
-                sum = sum.wrapping_add(fingerprint(&copy.link, &key, None, &metadata));
+                sum = sum.wrapping_add(fingerprint(&replica.link, &key, None, &metadata));
             }
             fingerprints.push(sum);
         }
@@ -176,7 +176,7 @@ impl Sources {
         accepts_ambiguous: bool,
         stats: &Mutex<RestoreStats>,
     ) -> Result<()> {
-        for (index, copy) in self.0.iter().enumerate() {
+        for (index, replica) in self.0.iter().enumerate() {
             let restore = |Entry { key, .. }| async move {
                 let Some((source, is_ambiguous)) = self.source(index, &key).await? else { return Ok(()) };
                 if is_ambiguous {
@@ -206,7 +206,7 @@ impl Sources {
                 }
                 Ok(())
             };
-            visit_all(copy.stored_entries(), restore).await?;
+            visit_all(replica.stored_entries(), restore).await?;
         }
         Ok(())
     }
@@ -230,8 +230,8 @@ impl Sources {
             }
         };
         visit_all(first.home.list(ListOptions::default()), compare).await?;
-        for copy in &self.0 {
-            let deleted = copy.stored_entries().try_filter_map(|entry| async move {
+        for replica in &self.0 {
+            let deleted = replica.stored_entries().try_filter_map(|entry| async move {
                 Ok(first.home.head(&entry.key).await?.is_none().then_some(entry))
             });
             visit_all(deleted, compare).await?;
@@ -243,7 +243,7 @@ impl Sources {
     async fn differs(&self, key: &Key) -> Result<bool> {
         let restored = match self.source(0, key).await? {
             None => None,
-            Some((copy, _)) => match read_digest(&*copy.store, key).await {
+            Some((replica, _)) => match read_digest(&*replica.store, key).await {
                 // A restore leaves it out.
                 Err(error) if error.kind() == ErrorKind::Corrupt => None,
                 read => read?.map(|(_, digest)| digest),
@@ -256,7 +256,7 @@ impl Sources {
     ///
     /// Also returns `true` if nothing shows which one is intact. Returns `None` if there is no
     /// value to restore.
-    async fn source(&self, index: usize, key: &Key) -> Result<Option<(&MirrorCopy, bool)>> {
+    async fn source(&self, index: usize, key: &Key) -> Result<Option<(&Replica, bool)>> {
         let newest = self.newest(index, key).await?.filter(|newest| !newest.candidate.is_tombstone());
         let Some(Newest { candidate, equals, .. }) = newest else { return Ok(None) };
         let contents = match &candidate.stored {
@@ -264,7 +264,7 @@ impl Sources {
             _ => Vec::new(),
         };
         let is_ambiguous = matches!(&contents[..], [first, second, ..] if first.votes == second.votes);
-        Ok(Some((contents.first().map_or(candidate.copy, |content| content.copy), is_ambiguous)))
+        Ok(Some((contents.first().map_or(candidate.replica, |content| content.replica), is_ambiguous)))
     }
 
     /// Returns the newest state of a key that the replica at `index` lists.
@@ -273,8 +273,8 @@ impl Sources {
     /// nothing.
     async fn newest(&self, index: usize, key: &Key) -> Result<Option<Newest<'_>>> {
         let (mut newest, mut others) = (None, Vec::new());
-        for (position, copy) in self.0.iter().enumerate() {
-            let Some(candidate) = candidate(copy, key).await? else { continue };
+        for (position, replica) in self.0.iter().enumerate() {
+            let Some(candidate) = candidate(replica, key).await? else { continue };
             if position < index {
                 return Ok(None);
             }
@@ -287,7 +287,7 @@ impl Sources {
         Ok(newest.map(|candidate| {
             let is_in_doubt = others.iter().any(|other| candidate.is_in_doubt_beside(other));
             others.retain(|other| candidate.is_same_write(other));
-            let equals = [&candidate].into_iter().chain(&others).map(|other| other.copy).collect();
+            let equals = [&candidate].into_iter().chain(&others).map(|other| other.replica).collect();
             Newest { candidate, is_in_doubt, equals }
         }))
     }
@@ -299,30 +299,32 @@ fn is_data(key: &Key) -> bool {
     !is_record && !key.ends_with(SNAPSHOT_HISTORY) || key.contains("_cluster/logs/")
 }
 
-async fn candidate<'a>(copy: &'a MirrorCopy, key: &Key) -> Result<Option<Candidate<'a>>> {
-    let metadata = match copy.store.head(key).await {
+async fn candidate<'a>(replica: &'a Replica, key: &Key) -> Result<Option<Candidate<'a>>> {
+    let metadata = match replica.store.head(key).await {
         // The restore reports the damage, unless another replica has the key.
         Err(error) if error.kind() == ErrorKind::Corrupt => {
-            return Ok(Some(Candidate { copy, stored: Stored::Foreign, size: 0, time: None }));
+            return Ok(Some(Candidate { replica, stored: Stored::Foreign, size: 0, time: None }));
         }
         metadata => metadata?,
     };
     let Some(metadata) = metadata else { return Ok(None) };
     let (size, modified) = (metadata.size, metadata.modified);
-    let (stored, time) = match copy.read_stored(metadata).unwrap_or(Stored::Foreign) {
+    let (stored, time) = match replica.read_stored(metadata).unwrap_or(Stored::Foreign) {
         Stored::Copy(home) => (Stored::Copy(home.clone()), home.modified),
         // A tool that copied the store without attributes has also changed the times.
-        Stored::Foreign if copy.is_bare_tombstone(key, size).await? => (Stored::Tombstone(None), None),
+        Stored::Foreign if replica.is_bare_tombstone(key, size).await? => (Stored::Tombstone(None), None),
         stored => (stored, modified),
     };
-    Ok(Some(Candidate { copy, stored, size, time }))
+    Ok(Some(Candidate { replica, stored, size, time }))
 }
 
-async fn restore_value(copy: &MirrorCopy, key: &Key) -> Result<()> {
-    let Some(mut object) = copy.store.get(key, GetOptions::default()).await?.found() else { return Ok(()) };
-    copy.attributes.remove_from(&mut object.metadata.attributes);
+async fn restore_value(replica: &Replica, key: &Key) -> Result<()> {
+    let Some(mut object) = replica.store.get(key, GetOptions::default()).await?.found() else {
+        return Ok(());
+    };
+    replica.attributes.remove_from(&mut object.metadata.attributes);
     let options = PutOptions::from(Precondition::Absent).attributes(object.metadata.attributes);
-    match copy.home.put(key, object.body, options).await {
+    match replica.home.put(key, object.body, options).await {
         // An earlier call has restored it.
         Err(error) if error.is_conflict() && !error.is_indeterminate() => Ok(()),
         result => result.map(drop),
@@ -331,14 +333,14 @@ async fn restore_value(copy: &MirrorCopy, key: &Key) -> Result<()> {
 
 /// Returns `true` if the value in the replica is damaged. The error of a write does not say which
 /// store has caused it.
-async fn is_damaged(copy: &MirrorCopy, key: &Key) -> bool {
-    read_digest(&*copy.store, key).await.is_err_and(|error| error.kind() == ErrorKind::Corrupt)
+async fn is_damaged(replica: &Replica, key: &Key) -> bool {
+    read_digest(&*replica.store, key).await.is_err_and(|error| error.kind() == ErrorKind::Corrupt)
 }
 
 /// Returns the end of the last complete sync over a replica with this number of entries, or the
 /// reason why the replica is not complete.
-async fn last_complete_pass(copy: &MirrorCopy, entries: u64) -> Result<Result<SystemTime, String>> {
-    let (record, report) = (copy.link.pass_record().await?, copy.link.report().await?);
+async fn last_complete_pass(replica: &Replica, entries: u64) -> Result<Result<SystemTime, String>> {
+    let (record, report) = (replica.link.pass_record().await?, replica.link.report().await?);
     // Each key of that sync has a value or a tombstone until the next one has ended.
     let is_last_report = record.as_ref().is_some_and(|record| record.passes == report.passes + 1);
     Ok(match (report.missed(), record.and_then(|record| record.last_pass())) {

@@ -8,7 +8,7 @@ use std::{
 use futures_util::future::{Either, select};
 use leasehold_core::{Error, ErrorKind};
 
-use super::{READ_TIMEOUT, copy::MirrorCopy};
+use super::{READ_TIMEOUT, copy::Replica};
 
 /// The state of one replica, as [`MirrorStore::status`](super::MirrorStore::status) returns it.
 #[derive(Clone, Debug)]
@@ -45,7 +45,7 @@ impl CopyStatus {
     }
 }
 
-impl MirrorCopy {
+impl Replica {
     pub(super) async fn status(&self) -> CopyStatus {
         let backlog = self.due.backlog(self.environment.clock.monotonic());
         let records = async { Ok((self.link.pass_record().await?, self.link.report().await?)) };

@@ -13,7 +13,7 @@ use leasehold_core::{
 use parking_lot::Mutex;
 
 use super::{
-    copy::MirrorCopy,
+    copy::Replica,
     kept::KeptCopy,
     options::MirrorOptions,
     pass::MirrorStats,
@@ -29,7 +29,7 @@ use crate::{
 #[derive(Clone, Debug)]
 pub struct MirrorStore {
     store: Store,
-    pub(super) copies: Arc<[Arc<MirrorCopy>]>,
+    pub(super) replicas: Arc<[Arc<Replica>]>,
     /// The keys that every region writes, if there is a pattern for them.
     anywhere: Option<Arc<Replication>>,
     /// The counters of the last sync that was started.
@@ -39,14 +39,10 @@ pub struct MirrorStore {
 }
 
 impl MirrorStore {
-    pub(crate) fn new(
-        store: Store,
-        copies: Vec<Arc<MirrorCopy>>,
-        anywhere: Option<Arc<Replication>>,
-    ) -> Self {
+    pub(crate) fn new(store: Store, replicas: Vec<Arc<Replica>>, anywhere: Option<Arc<Replication>>) -> Self {
         Self {
             store,
-            copies: copies.into(),
+            replicas: replicas.into(),
             anywhere,
             counters: Progress::default(),
             check: Progress::default(),
@@ -96,8 +92,8 @@ impl MirrorStore {
         let counters = self.counters.start();
         if options.accepts_older_home {
             // Concurrent syncs would undo each other's adoption. They report its errors.
-            for copy in self.copies.iter() {
-                _ = Box::pin(copy.link.adopt_backup(options.gate.dry_run)).await;
+            for replica in self.replicas.iter() {
+                _ = Box::pin(replica.link.adopt_backup(options.gate.dry_run)).await;
             }
         }
         let merged = match &self.anywhere {
@@ -105,7 +101,8 @@ impl MirrorStore {
             None => Ok(()),
         };
         let unmerged = counters.lock().failed + u64::from(merged.is_err());
-        let passes = self.copies.iter().map(|copy| copy.clone().run_pass(options, unmerged, &counters));
+        let passes =
+            self.replicas.iter().map(|replica| replica.clone().run_pass(options, unmerged, &counters));
         join_all(passes).await.into_iter().chain([merged]).collect::<Result<()>>()?;
         Ok(*counters.lock())
     }
@@ -144,7 +141,7 @@ impl MirrorStore {
     /// # Cost
     /// About ten reads for each replica. The call waits at most 2 s for the primary.
     pub async fn status(&self) -> Vec<CopyStatus> {
-        join_all(self.copies.iter().map(|copy| copy.status())).await
+        join_all(self.replicas.iter().map(|replica| replica.status())).await
     }
 
     /// Checks that the primary has not gone back in time. Writes nothing.
@@ -153,9 +150,9 @@ impl MirrorStore {
     /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if a replica has seen a
     /// later sync than the primary, or another primary, or if a sync has found an older value.
     pub async fn check_age(&self) -> Result<()> {
-        let checks = self.copies.iter().map(|copy| async {
-            copy.link.check_age().await?;
-            copy.link.check_was_not_older().await
+        let checks = self.replicas.iter().map(|replica| async {
+            replica.link.check_age().await?;
+            replica.link.check_was_not_older().await
         });
         // A replica that fails must not hide the evidence in another one.
         let errors = join_all(checks).await.into_iter().filter_map(Result::err);
@@ -172,7 +169,7 @@ impl MirrorStore {
     /// # Errors
     /// The errors of [`check_age`](Self::check_age), and those of all stores.
     pub async fn adopt(&self, accepts_older: bool) -> Result<()> {
-        for MirrorCopy { link, .. } in self.copies.iter().map(|copy| &**copy) {
+        for Replica { link, .. } in self.replicas.iter().map(|replica| &**replica) {
             match link.check_age().await {
                 Err(error) if accepts_older && Refusal::of(&error) == Some(Refusal::OldCopy) => {}
                 checked => checked?,
@@ -187,11 +184,11 @@ impl MirrorStore {
     ///
     /// Skips a replica that fails. A sync and [`status`](Self::status) report it.
     #[doc(hidden)]
-    pub async fn contested_copies(&self) -> Vec<(String, u64)> {
+    pub async fn contested_replicas(&self) -> Vec<(String, u64)> {
         let mut contested = Vec::new();
-        for copy in self.copies.iter() {
-            if let Some(gate) = copy.link.check_gate().await.ok().filter(Gate::is_contested) {
-                contested.push((copy.to_string(), gate.kept().bytes().await.unwrap_or_default()));
+        for replica in self.replicas.iter() {
+            if let Some(gate) = replica.link.check_gate().await.ok().filter(Gate::is_contested) {
+                contested.push((replica.to_string(), gate.kept().bytes().await.unwrap_or_default()));
             }
         }
         contested
@@ -207,7 +204,7 @@ impl MirrorStore {
     /// A list of the trash, and two reads for each value.
     #[doc(alias = "trash")]
     pub fn kept(&self) -> BoxStream<'static, Result<KeptCopy>> {
-        stream::iter(self.copies.to_vec()).flat_map(MirrorCopy::kept).boxed()
+        stream::iter(self.replicas.to_vec()).flat_map(Replica::kept).boxed()
     }
 
     /// Makes a value from the trash the current one. The value that it replaces goes to the trash
@@ -228,10 +225,10 @@ impl MirrorStore {
         if !value.source.recover(value).await? {
             return Ok(false);
         }
-        for copy in self.copies.iter().filter(|copy| copy.scope.contains(&value.key)) {
+        for replica in self.replicas.iter().filter(|replica| replica.scope.contains(&value.key)) {
             // The value is in the primary and in one replica. The next sync brings it to a replica
             // that is away.
-            if let Err(error) = copy.copy_key(&value.key, None).await {
+            if let Err(error) = replica.copy_key(&value.key, None).await {
                 tracing::warn!(%error, "a key was not copied");
             }
         }
@@ -351,8 +348,8 @@ impl MirrorStore {
             Box::pin(anywhere.regions().check(heals, is_dry_run, &check)).await?;
         }
         // One after the other: healing one replica can change the primary.
-        for copy in self.copies.iter() {
-            copy.clone().check(mode, &self.copies, &check).await?;
+        for replica in self.replicas.iter() {
+            replica.clone().check(mode, &self.replicas, &check).await?;
         }
         let mut check = check.lock().clone();
         check.keys.sort();

@@ -35,7 +35,7 @@ async fn open(home: &Store, copy: &Store) -> MirrorStore {
 /// Opens a mirror and its gate, so that the next calls of its stores are those of a key.
 async fn open_with_gate(home: &Store, copy: &Store) -> MirrorStore {
     let mirror = open(home, copy).await;
-    mirror.copies[0].gate.get(&mirror.copies[0].link).await.unwrap();
+    mirror.replicas[0].gate.get(&mirror.replicas[0].link).await.unwrap();
     mirror
 }
 
@@ -241,7 +241,7 @@ async fn copy_during_another_copy(kind: OperationKind, is_deleted: bool) -> Mirr
 }
 
 async fn copy_key(mirror: &MirrorStore) {
-    mirror.copies[0].copy_key(&Key::new("k").unwrap(), Some(OwnWrite::Unchecked)).await.unwrap();
+    mirror.replicas[0].copy_key(&Key::new("k").unwrap(), Some(OwnWrite::Unchecked)).await.unwrap();
 }
 
 #[tokio::test]

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 use super::{
     contents::intact_contents,
-    copy::{Copied, CopyRules, MirrorCopy},
+    copy::{Copied, CopyRules, Replica},
     damage::unless_damaged,
     manifest::Order,
     options::MirrorOptions,
@@ -65,7 +65,7 @@ pub(super) enum CheckMode {
     Heal(MirrorOptions),
 }
 
-impl MirrorCopy {
+impl Replica {
     /// Compares all keys, and adds the result to `check`. `all` are the replicas of all primaries.
     ///
     /// # Errors
@@ -182,26 +182,28 @@ impl MirrorCopy {
 
     /// Returns `true` if several replicas agree on another content for the write in the primary.
     async fn is_outvoted(&self, key: &Key, all: &[Arc<Self>]) -> Result<bool> {
-        let copies: Vec<_> = all.iter().map(|copy| &**copy).filter(|copy| copy.scope.contains(key)).collect();
-        if copies.len() < 2 {
+        let replicas: Vec<_> =
+            all.iter().map(|replica| &**replica).filter(|replica| replica.scope.contains(key)).collect();
+        if replicas.len() < 2 {
             return Ok(false);
         }
         let Some((home, digest)) = read_digest(&*self.home, key).await? else { return Ok(false) };
         // A replica that has failed must not stop the repair of this one. Its own check reports it.
-        let contents = intact_contents(&copies, key, &home.version).await.unwrap_or_default();
+        let contents = intact_contents(&replicas, key, &home.version).await.unwrap_or_default();
         Ok(matches!(&contents[..], [only] if only.votes > 1 && only.digest != digest))
     }
 
     /// Returns lost data of a log or a snapshot to the primary. Returns `false` for other keys.
     async fn restore_lost_content(&self, key: &Key, rules: CopyRules<'_>, all: &[Arc<Self>]) -> Result<bool> {
-        let Some(mut newest) = self.head_of_copy(key).await? else { return Ok(false) };
+        let Some(mut newest) = self.head_in_replica(key).await? else { return Ok(false) };
         let (home, mut source) = (self.home.head(key).await?, self);
         if !self.has_lost_content(key, &newest, home.as_ref(), rules).await? {
             return Ok(false);
         }
         // An old root would make the later messages in another replica look unused.
         for other in all.iter().filter(|other| other.scope.contains(key)) {
-            if let Some(copied) = other.head_of_copy(key).await?.filter(|it| it.modified > newest.modified) {
+            if let Some(copied) = other.head_in_replica(key).await?.filter(|it| it.modified > newest.modified)
+            {
                 (newest, source) = (copied, other);
             }
         }
@@ -214,7 +216,7 @@ impl MirrorCopy {
     }
 
     /// Returns the metadata that the replicated value had in the primary, if there is such a value.
-    pub(super) async fn head_of_copy(&self, key: &Key) -> Result<Option<Metadata>> {
+    pub(super) async fn head_in_replica(&self, key: &Key) -> Result<Option<Metadata>> {
         let stored = self.store.head(key).await?.map(|stored| self.read_stored(stored)).transpose()?;
         Ok(if let Some(Stored::Copy(copied)) = stored { Some(copied) } else { None })
     }
@@ -233,7 +235,7 @@ impl MirrorCopy {
         current: Option<Metadata>,
         rules: CopyRules<'_>,
     ) -> Result<bool> {
-        if self.is_damaged(&self.link.copy, key).await? {
+        if self.is_damaged(&self.link.replica, key).await? {
             return Ok(false);
         }
         let GetResult::Found(object) = self.store.get(key, GetOptions::default()).await? else {

@@ -13,7 +13,7 @@ use leasehold_core::{
 
 use super::{
     adapter::FLUSH_TIMEOUT,
-    copy::{CopyRules, MirrorCopy},
+    copy::{CopyRules, Replica},
 };
 use crate::{
     reserved_keys::FOLDER,
@@ -32,14 +32,14 @@ pub(super) fn log_of_block(key: &str) -> Option<&str> {
     segments.nth(3).filter(|_| segments.take(2).eq(["blocks", "_cluster"]))
 }
 
-impl MirrorCopy {
+impl Replica {
     /// Returns a lost or damaged cold value or block to the primary. Returns `false` otherwise.
     pub(super) async fn restore_write_once(&self, key: &Key, rules: CopyRules<'_>) -> Result<bool> {
         // This process knows of its own deletion.
         if !is_write_once(key) || self.due.remembers(key) {
             return Ok(false);
         }
-        let Some(copied) = self.head_of_copy(key).await? else { return Ok(false) };
+        let Some(copied) = self.head_in_replica(key).await? else { return Ok(false) };
         let home = self.home.head(key).await?;
         // A cold value can consist of zeros, so only a new version shows which store has changed.
         let follows_checksums = rules.is_repair && log_of_block(key).is_some();
@@ -66,7 +66,7 @@ impl MirrorCopy {
         let namespace = self.scope.above.as_ref().map(|above| above.prefix()).filter(|it| !it.is_empty());
         let folder = namespace.unwrap_or(self.scope.reserved.folder());
         for record in Gate::records(&format!("{folder}{FOLDER}"), &guard) {
-            if self.link.copy.head(record).await?.is_some() {
+            if self.link.replica.head(record).await?.is_some() {
                 return Ok(true);
             }
         }

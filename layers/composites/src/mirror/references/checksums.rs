@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use super::{IndexLine, logs, split_content};
 use crate::{
-    mirror::{copy::MirrorCopy, damage::unless_unreadable, write_once::log_of_block},
+    mirror::{copy::Replica, damage::unless_unreadable, write_once::log_of_block},
     same_value::has_same_content,
 };
 
@@ -20,7 +20,7 @@ struct IndexHeader {
     crc64: String,
 }
 
-impl MirrorCopy {
+impl Replica {
     /// Returns whether the value of `key` in `store` matches its checksums.
     ///
     /// Returns `None` if the key is no such content, is absent, or the layers cannot read it.
@@ -53,9 +53,9 @@ impl MirrorCopy {
         if split_content(key).is_none() {
             return Ok(false);
         }
-        let ((home, _), (copy, key)) =
-            (self.with_layers(&self.link.home, key)?, self.with_layers(&self.link.copy, key)?);
-        unless_unreadable(has_same_content(&**home.adapter(), &**copy.adapter(), &key).await)
+        let ((home, _), (replica, key)) =
+            (self.with_layers(&self.link.home, key)?, self.with_layers(&self.link.replica, key)?);
+        unless_unreadable(has_same_content(&**home.adapter(), &**replica.adapter(), &key).await)
     }
 
     async fn has_values(&self, store: &Store, key: &Key, values: HashSet<IndexLine>) -> Result<Option<bool>> {

@@ -7,7 +7,7 @@ use futures_util::stream::TryStreamExt;
 use leasehold_core::{Result, Store};
 use serde::Deserialize;
 
-use crate::mirror::copy::MirrorCopy;
+use crate::mirror::copy::Replica;
 
 /// The first bytes of a slot of format 1.
 const SLOT_MAGIC: &[u8] = b"LHSL\x01";
@@ -39,7 +39,7 @@ struct Floor {
     closed: bool,
 }
 
-impl MirrorCopy {
+impl Replica {
     pub(super) async fn needs_slot(&self, folder: &str, root: &Root, name: &str) -> Result<bool> {
         let Some(number) = slot_number(name).filter(|it| *it >= root.floor.slot && !root.floor.closed) else {
             return Ok(false);
@@ -83,7 +83,7 @@ impl MirrorCopy {
                 break;
             }
         }
-        Ok(self.read_id(&self.link.copy, folder, first_lost, PREVIOUS_ID).await? == Some(last_id))
+        Ok(self.read_id(&self.link.replica, folder, first_lost, PREVIOUS_ID).await? == Some(last_id))
     }
 
     /// Returns `None` if the slot is absent, or cannot be read up to that id.

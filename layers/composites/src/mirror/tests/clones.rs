@@ -91,14 +91,14 @@ async fn pass_of_the_first_twin_reports_the_second() {
     let (home, copy) = production().await;
     let (first, second) = (open(&twin(&home).await, &copy).await, open(&home, &copy).await);
     // An image of a disk also has the token of its original.
-    for store in [&first.copies[0].link.home, &home] {
+    for store in [&first.replicas[0].link.home, &home] {
         store.delete("_leasehold/origin").await.unwrap();
         store.delete("_leasehold/origin-version").await.unwrap();
     }
     first.run().await.unwrap();
     second.run().await.unwrap_err();
     first.run().await.unwrap();
-    assert_eq!(first.contested_copies().await.len(), 1);
+    assert_eq!(first.contested_replicas().await.len(), 1);
 }
 
 #[tokio::test]

@@ -154,7 +154,7 @@ async fn own_writes_and_equal_values_are_not_kept() {
     let (mirror, copy, _) = mirror_with_old_home().await;
     mirror.store().delete("a").await.unwrap();
     copied(&mirror).await;
-    let moved = open(&duplicate(&mirror.copies[0].link.home).await, &copy).await;
+    let moved = open(&duplicate(&mirror.replicas[0].link.home).await, &copy).await;
     assert_eq!(moved.run().await.unwrap().copied, 1);
     assert_eq!(kept(&moved).await.len(), 0);
 }
@@ -201,7 +201,7 @@ async fn large_value_that_changes_during_keeping_is_copied() {
         home.put("k", "newest").await.unwrap();
         keeping.open();
     };
-    tokio::join!(mirror.copies[0].copy_key(&key, None), change).0.unwrap();
+    tokio::join!(mirror.replicas[0].copy_key(&key, None), change).0.unwrap();
     assert_eq!(text(&copy, "k").await.unwrap(), "newest");
 }
 

@@ -11,7 +11,7 @@ use leasehold_core::{
     ListOptions, Object, Result, StorageAdapter, Version,
 };
 
-use super::{copy::MirrorCopy, source_mark::Stored};
+use super::{copy::Replica, source_mark::Stored};
 
 /// The number of requests that a list sends at the same time.
 const MAX_CONCURRENT_REQUESTS: usize = 16;
@@ -54,7 +54,7 @@ impl ReadRequest {
     }
 }
 
-impl MirrorCopy {
+impl Replica {
     /// Reads a key from the replica. Returns `None` if the replica has never had the key.
     pub(super) async fn read(&self, key: &Key, request: &ReadRequest) -> Result<Option<GetResult>> {
         if let ReadRequest::Get(GetOptions { if_none_match: Some(known), range, .. }) = request {
@@ -115,10 +115,10 @@ impl MirrorCopy {
 
     /// Lists the keys that the replica shows.
     pub(super) fn list_copied(self: &Arc<Self>, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
-        let copy = self.clone();
+        let replica = self.clone();
         let resolve = move |entry: Result<Entry>| {
-            let copy = copy.clone();
-            async move { copy.resolve(entry?).await }
+            let replica = replica.clone();
+            async move { replica.resolve(entry?).await }
         };
         // All requests of a group finish before its first entry is returned. Otherwise requests
         // would time out while the caller processes an entry and does not poll the stream.
