@@ -16,7 +16,7 @@ pub(super) struct Content<'a> {
     pub(super) votes: usize,
 }
 
-/// Returns the contents of the write `version` in `copies`, the most frequent one first.
+/// Returns the contents of the write `version` in `replicas`, the most frequent one first.
 ///
 /// Leaves out those that a layer rejects. If several remain, all but one are damaged, too.
 pub(super) async fn intact_contents<'a>(
