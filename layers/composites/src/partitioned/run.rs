@@ -171,7 +171,6 @@ impl PartitionedStore {
     ///
     /// # Errors
     /// Those of [`check_age`](Self::check_age).
-    #[doc(hidden)]
     pub async fn is_contested(&self) -> Result<bool> {
         Ok(self.find_contested(true).await?.is_some())
     }
