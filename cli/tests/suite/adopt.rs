@@ -1,6 +1,10 @@
 //! Copies of stores: the commands `adopt` and `detach`, and trials of `tier recover`.
 
+mod clone_detection;
+mod clones_in_use;
+mod ids;
 mod mixed_clones;
+mod moved_stores;
 
 use std::{fs, process::Command};
 

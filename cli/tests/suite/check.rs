@@ -1,15 +1,18 @@
 //! The command `check`.
 
+mod stores;
+
 use std::os::unix::process::CommandExt;
 
 use rustix::process::geteuid;
 
-use crate::{
-    support::run,
+use crate::support::{
+    run,
     workspace::{ENCRYPTED, NESTED, Workspace},
 };
 
 const SAVE: &str = "$LH maintain; $LH snapshot create backup";
+
 const SINGLE: &str = "echo 'store = \"fs:data\"' > stack.toml; $LH put a 1; $LH put b 2; $LH init backup";
 
 /// Checks that `check` fails with `options`, and that a problem contains `words`.

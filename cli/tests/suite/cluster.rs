@@ -1,5 +1,8 @@
 //! The command `cluster`.
 
+#[cfg(feature = "gossip")]
+mod gossip;
+
 use std::sync::Arc;
 
 use leasehold::{

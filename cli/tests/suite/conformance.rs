@@ -1,58 +1,11 @@
 //! The command `conformance`.
 
-use std::{fs, process::Command};
+use std::fs;
 
-use leasehold_fault_proxy::{Bug, ErrorResponse, Fault, FaultProxy, RequestMatcher};
+use leasehold_fault_proxy::{Bug, ErrorResponse, Fault, RequestMatcher};
 use serde_json::{Value, json};
-use tokio::runtime::Runtime;
 
-use crate::{
-    serve::with_credentials,
-    support::{Running, TestStore, leasehold, run, wait_for},
-    ui::browser::Browser,
-};
-
-/// A bucket of `serve s3` behind a proxy.
-pub(crate) struct Bucket {
-    pub(crate) proxy: FaultProxy,
-    _server: Running,
-    store: TestStore,
-    _runtime: Runtime,
-}
-
-impl Bucket {
-    pub(crate) fn start() -> Self {
-        let (store, runtime) = (TestStore::new(), Runtime::new().expect("a runtime starts"));
-        let serve = store.command(["serve", "s3", "--listen", "127.0.0.1:0", "--bucket", "tests", "--json"]);
-        let server = Running::start(with_credentials(serve, &store, "access", "secret"));
-        let printed: Value = serde_json::from_str(&server.next_line()).expect("one line of JSON");
-        let address = printed["address"].as_str().and_then(|text| text.parse().ok()).expect("an address");
-        let proxy = runtime.block_on(async { FaultProxy::start(address) });
-        Self { proxy, _server: server, store, _runtime: runtime }
-    }
-
-    /// Returns a command that uses the bucket as its store.
-    pub(crate) fn command(&self, arguments: &[&str]) -> Command {
-        let url = format!("s3://tests?endpoint={}", self.proxy.url());
-        with_credentials(leasehold([&["--store", &url], arguments].concat()), &self.store, "access", "secret")
-    }
-
-    /// Returns shell commands that make `s3://tests` this bucket, and `$objects` its directory.
-    pub(crate) fn shell_settings(&self) -> String {
-        format!(
-            "export AWS_ENDPOINT_URL={} AWS_ACCESS_KEY_ID=access AWS_SECRET_ACCESS_KEY=secret \
-             AWS_REGION=us-east-1 AWS_EC2_METADATA_DISABLED=true; objects='{}/tests%'",
-            self.proxy.url(),
-            self.store.path().display()
-        )
-    }
-
-    fn conformance(&self, secret: &str, arguments: &[&str]) -> Command {
-        let url = format!("s3://tests?endpoint={}", self.proxy.url());
-        let arguments = [&["conformance", &url, "--effort", "light", "--timeout", "10m"], arguments].concat();
-        with_credentials(leasehold(arguments), &self.store, "access", secret)
-    }
-}
+use crate::support::{Running, TestStore, browser::Browser, bucket::Bucket, leasehold, run, wait_for};
 
 /// Returns the cases of promise C9, which are few.
 fn c9_cases() -> Vec<Value> {

@@ -1,10 +1,12 @@
 //! The command `geo`, and other commands on keys that every region writes.
 
+mod lagging_regions;
+
 use std::{fs, path::Path, process::Command};
 
 use tempfile::TempDir;
 
-use crate::support::{Outcome, leasehold, run};
+use crate::support::{Outcome, leasehold, run, workspace::workspace};
 
 /// Two regions in directories, with the stack files `eu.toml` and `us.toml`.
 struct Regions(TempDir);
@@ -160,4 +162,24 @@ fn sample_of_regions_continues() {
     assert!(regions.run("us", "stat carts/adopted").expect(0).stdout.contains("text/plain"));
     regions.run("us", &format!("geo conflicts --key carts/ada --keep {}", regions.id("eu"))).expect(0);
     assert_eq!(regions.merged("eu", "carts/ada"), "tea");
+}
+
+#[test]
+fn tombstone_without_attributes_is_no_later_write() {
+    let workspace = workspace(
+        r#"mkdir live; stack live/app.toml "{ home = 'data', copies = ['replica'] }"
+        export LEASEHOLD_STORE=live/app.toml; $LH put a 1; $LH put b 1; $LH maintain; $LH del b; $LH maintain
+        cp -r live saved; rm -r live; mv saved live"#,
+    );
+    workspace.run("$LH adopt live/app.toml --force; $LH maintain live/app.toml").expect(0);
+}
+
+#[test]
+fn new_regions_hide_no_existing_key() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ region = 'eu', regions = [{ name = 'us', url = 'us', keys = 'a' }, { name = 'eu', url = 'eu' }] }"
+        $LH --store eu put a 1; $LH --store eu put b 2"#,
+    );
+    workspace.run("$LH init").expect_error(2, "would hide keys");
+    assert_eq!(workspace.run("$LH --store eu del a; $LH get b").stdout, "2");
 }

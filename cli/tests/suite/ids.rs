@@ -1,5 +1,7 @@
 //! The command `ids`.
 
+mod changed_stores;
+
 use crate::support::{Running, TestStore};
 
 #[test]

@@ -1,5 +1,12 @@
 //! The command `lock`, with real signals.
 
+#[cfg(target_os = "linux")]
+mod clocks;
+mod periodic;
+mod takeover;
+#[cfg(target_os = "linux")]
+mod terminal;
+
 use std::{
     fs::{self, File},
     path::Path,
@@ -582,7 +589,7 @@ fn stopped_command_ends_by_the_signal() {
 
 #[test]
 fn children_from_before_an_exec_outlive_the_lock() {
-    let workspace = crate::workspace::Workspace::new(
+    let workspace = crate::support::workspace::Workspace::new(
         "echo \"store = 'data'\" > stack.toml; $LH init; mkfifo wake done
         sh -c '(read line < wake; echo alive > done) > /dev/null 2>&1 & exec $LH lock job -- true'",
     );

@@ -1,5 +1,16 @@
 //! The command `log`.
 
+mod backups;
+mod block_store_roles;
+mod blocks;
+mod consume;
+#[cfg(target_os = "linux")]
+mod consume_faults;
+mod faults;
+mod groups_ahead;
+mod repair;
+mod underlying_stores;
+
 use std::{
     fs,
     net::Shutdown,
@@ -10,7 +21,7 @@ use std::{
 
 use serde_json::json;
 
-use crate::support::{Outcome, Running, TestStore, leasehold, run, wait_for};
+use crate::support::{Outcome, Running, TestStore, leasehold, run, wait_for, workspace::workspace};
 
 fn log(store: &TestStore, line: &str) -> Outcome {
     store.run(["log"].into_iter().chain(line.split(' ')))
@@ -249,4 +260,10 @@ fn sample_is_read_restored_and_continued() {
         let changes = command(store, "log read changes --json").json_lines();
         assert_eq!(changes.iter().map(|change| change["token"].clone()).collect::<Vec<_>>(), [7, 8]);
     }
+}
+
+#[test]
+fn retention_without_a_unit_warns() {
+    let workspace = workspace(r#"stack stack.toml "'data'"; $LH init"#);
+    assert!(workspace.run("$LH log create jobs --max-age 7").expect(0).stderr.contains("means 7 seconds"));
 }

@@ -5,8 +5,8 @@ use std::process::Stdio;
 use leasehold::coordination::{Leases, Node};
 use serde_json::Value;
 
-use crate::{
-    support::{Outcome, Running},
+use crate::support::{
+    Outcome, Running,
     workspace::{NESTED, Workspace},
 };
 

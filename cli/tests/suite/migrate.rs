@@ -1,17 +1,20 @@
 //! The command `migrate`, also while it is killed and other processes write.
 
+mod layers;
+mod nested;
+mod old_store;
+mod preconditions;
+
 use std::{collections::BTreeMap, fs, process::Stdio, thread, time::Duration};
 
 use leasehold::{Store, Version};
 use tempfile::TempDir;
 
-use crate::{
-    support::{leasehold, run},
-    workspace::Workspace,
-};
+use crate::support::{leasehold, run, workspace::Workspace};
 
 /// The number of times that the processes are started and killed.
 const KILLS: usize = 30;
+
 const KEYS: usize = 40;
 
 /// Returns the URLs of an old and a new store. The old one has values.

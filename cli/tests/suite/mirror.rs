@@ -1,13 +1,22 @@
 //! The command `mirror`.
 
+mod damaged_replicas;
+mod damaged_values;
+mod divided_stores;
+mod lost_files;
+mod missed_writes;
+mod nested;
+mod omitted_replicas;
+mod outdated_primary;
+mod replicas;
+mod restore;
+mod sync;
+
 use std::{fs, process::Command};
 
 use tempfile::TempDir;
 
-use crate::{
-    support::{Outcome, leasehold, run},
-    workspace::Workspace,
-};
+use crate::support::{Outcome, leasehold, run, workspace::Workspace};
 
 #[test]
 fn mirror_run_does_not_skip_a_failed_inner_mirror() {

@@ -25,8 +25,10 @@ use world::{Server, World};
 
 /// The number of cells that run at the same time. Some of them mostly wait.
 const THREADS: usize = 6;
+
 /// Light effort runs one of this many cells. It shares no factor with the number of mistakes.
 const LIGHT_STEP: usize = 7;
+
 /// The same on buckets, where each command takes longer.
 const LIGHT_STEP_ON_BUCKETS: usize = 17;
 

@@ -1,5 +1,8 @@
 //! Tests of the command `node`. The members are processes that share nothing.
 
+#[cfg(target_os = "linux")]
+mod network_faults;
+
 use std::{
     collections::HashSet,
     fs,

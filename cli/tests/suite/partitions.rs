@@ -1,5 +1,7 @@
 //! The command `partitions`, also while it is killed and other processes write.
 
+mod members;
+
 use std::{fs, path::PathBuf, process::Stdio, time::Duration};
 
 use leasehold::{
@@ -9,13 +11,12 @@ use leasehold::{
 };
 use tempfile::TempDir;
 
-use crate::{
-    support::{leasehold, run},
-    workspace::Workspace,
-};
+use crate::support::{leasehold, run, workspace::Workspace};
 
 const KEYS: usize = 60;
+
 const INCREMENTS: usize = 10;
+
 /// The number of times that a move is killed.
 const KILLS: u64 = 15;
 

@@ -1,8 +1,15 @@
 //! The command `rekey`, and snapshots of stores whose layers, keys or members have changed.
 
+mod old_keys;
+mod stacks;
+
 use std::{fs, os::unix::fs::PermissionsExt, process::Command};
 
-use crate::{second_generation::workspace, site::Site, support::run, workspace::Workspace};
+use crate::support::{
+    run,
+    site::Site,
+    workspace::{Workspace, workspace},
+};
 
 /// Puts the key 2 at the start of `keys` in all stack files.
 const ROTATE: &str =

@@ -1,11 +1,13 @@
 //! The command `routes`.
 
+mod change;
+#[cfg(all(feature = "raft", target_os = "linux"))]
+mod encryption;
+mod members;
+
 use std::fs;
 
-use crate::{
-    support::{leasehold, run},
-    workspace::Workspace,
-};
+use crate::support::{leasehold, run, workspace::Workspace};
 
 #[test]
 fn change_divides_a_store_and_joins_it_again() {

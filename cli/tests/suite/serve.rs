@@ -1,35 +1,24 @@
 //! The command `serve s3`. The client is the same binary with an S3 store.
 
+#[cfg(feature = "raft")]
+mod access;
+#[cfg(all(feature = "raft", target_os = "linux"))]
+mod memory_limit;
+#[cfg(feature = "raft")]
+mod s3_tls;
+mod stacks;
+
 use std::{fs, net::TcpStream, process::Command};
 
-use crate::support::{Outcome, Running, TestStore, leasehold, run, send_signal, wait_for};
+use crate::support::{
+    Outcome, Running, TestStore,
+    bucket::{with_credentials, without_credentials},
+    leasehold, run, send_signal, wait_for,
+};
 
 const ACCESS: &str = "access";
+
 const SECRET: &str = "secret/with+signs";
-
-/// Removes the AWS settings of this machine from a command.
-fn without_credentials(mut command: Command, store: &TestStore) -> Command {
-    for (name, _) in std::env::vars_os() {
-        if name.to_str().is_some_and(|name| name.starts_with("AWS_")) {
-            command.env_remove(name);
-        }
-    }
-    let missing = store.path().join("missing");
-    command.env("AWS_CONFIG_FILE", &missing).env("AWS_SHARED_CREDENTIALS_FILE", &missing);
-    command.env("AWS_EC2_METADATA_DISABLED", "true").env("AWS_REGION", "us-east-1");
-    command
-}
-
-pub(crate) fn with_credentials(
-    command: Command,
-    store: &TestStore,
-    access_key: &str,
-    secret_key: &str,
-) -> Command {
-    let mut command = without_credentials(command, store);
-    command.env("AWS_ACCESS_KEY_ID", access_key).env("AWS_SECRET_ACCESS_KEY", secret_key);
-    command
-}
 
 /// A running server.
 struct Server {

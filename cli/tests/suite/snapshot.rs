@@ -1,5 +1,17 @@
 //! The command `snapshot`, also while it is interrupted or killed.
 
+mod concurrent_changes;
+mod create;
+mod log_settings;
+mod mistakes;
+mod prune;
+mod repositories;
+mod restore;
+mod restore_layers;
+mod retention;
+mod shared_repositories;
+mod value_times;
+
 use std::{fs, path::Path, process::Stdio, thread, time::Duration};
 
 use leasehold::Store;

@@ -1,5 +1,19 @@
 //! Runs the real binary and waits for what it prints. Nothing here sleeps for a fixed time.
 
+#[cfg(feature = "raft")]
+pub(crate) mod admin;
+pub(crate) mod browser;
+pub(crate) mod bucket;
+#[cfg(target_os = "linux")]
+pub(crate) mod faketime;
+pub(crate) mod log_faults;
+#[cfg(all(feature = "raft", target_os = "linux"))]
+pub(crate) mod network;
+#[cfg(feature = "raft")]
+pub(crate) mod site;
+pub(crate) mod ui;
+pub(crate) mod workspace;
+
 use std::{
     cell::RefCell,
     ffi::OsStr,

@@ -1,5 +1,8 @@
 //! The command `tier`, also while it is killed.
 
+mod members;
+mod recover;
+
 use std::{
     collections::BTreeMap,
     fs,
@@ -12,13 +15,11 @@ use std::{
 use leasehold::{Store, Version};
 use tempfile::TempDir;
 
-use crate::{
-    support::{Outcome, leasehold, run},
-    workspace::Workspace,
-};
+use crate::support::{Outcome, leasehold, run, workspace::Workspace};
 
 /// The number of times that both processes are started and killed.
 const KILLS: usize = 40;
+
 const KEYS: usize = 20;
 
 /// Writes a stack file whose values all move in each pass.

@@ -8,6 +8,7 @@ use tempfile::TempDir;
 use crate::support::{Outcome, leasehold, run};
 
 const DATA: &str = "fs:data?durable=false";
+
 const ATOMIC: &str = "\n[[layer]]\natomic = {}\n";
 
 /// A directory whose commands use `stack.toml`, unless they name another store.

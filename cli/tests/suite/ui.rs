@@ -1,14 +1,11 @@
 //! Tests of the command `ui`, over HTTP and in a browser.
 
-pub(crate) mod browser;
 #[cfg(feature = "raft")]
 mod cost;
 
 use std::{
     collections::BTreeMap,
     fs,
-    io::{Read, Write},
-    net::TcpStream,
     path::{Path, PathBuf},
     process::{Command, Stdio},
 };
@@ -18,56 +15,18 @@ use leasehold::coordination::{
     Node,
     shards::{LeaseCoordinator, ShardCoordinator, ShardEvent},
 };
-use serde_json::{Value, json};
+use serde_json::json;
 use tempfile::TempDir;
 
-use self::browser::Browser;
-use crate::support::{Running, TestStore, leasehold, run, send_signal, wait_for};
+use crate::support::{
+    Running, TestStore,
+    browser::Browser,
+    leasehold, run, send_signal,
+    ui::{HEALTHY, Ui},
+    wait_for,
+};
 
-pub(crate) const HEALTHY: &str = "<h1>No problems found</h1>";
 const HOSTILE: &str = "\"'><img src=x onerror=document.title=1><script>";
-
-/// A running `leasehold ui`.
-pub(crate) struct Ui {
-    pub(crate) process: Running,
-    address: String,
-}
-
-impl Ui {
-    pub(crate) fn start(mut command: Command) -> Self {
-        command.args(["--interval", "1s", "--json"]);
-        if !command.get_args().any(|argument| argument == "--listen") {
-            command.args(["--listen", "127.0.0.1:0"]);
-        }
-        let process = Running::start(command);
-        let line: Value = serde_json::from_str(&process.next_line()).unwrap();
-        Self { address: line["address"].as_str().unwrap().to_owned(), process }
-    }
-
-    /// Sends a request with these lines, and returns the whole response.
-    fn request(&self, head: &str) -> String {
-        let mut stream = TcpStream::connect(&self.address).unwrap();
-        stream.write_all(format!("{head}\r\n\r\n").as_bytes()).unwrap();
-        let mut response = String::new();
-        stream.read_to_string(&mut response).unwrap();
-        response
-    }
-
-    /// Returns the first page that contains all of `texts`.
-    #[track_caller]
-    pub(crate) fn wait_for(&self, texts: &[&str]) -> String {
-        let mut last = String::new();
-        wait_for(&format!("the page has {texts:?}"), || {
-            let page = self.request("GET / HTTP/1.1\r\nHost: localhost");
-            if page != last {
-                // The test prints this if it fails.
-                println!("{page}");
-                last.clone_from(&page);
-            }
-            texts.iter().all(|text| page.contains(text)).then_some(page)
-        })
-    }
-}
 
 /// A stack file that combines the empty stores `a` and `b`.
 struct Combined(TempDir);
@@ -273,7 +232,7 @@ fn ui_shows_group_until_its_member_ends() {
 #[cfg(feature = "raft")]
 #[test]
 fn ui_asks_a_peer_if_its_member_is_down() {
-    let (site, store) = (crate::site::Site::new(), TestStore::new());
+    let (site, store) = (crate::support::site::Site::new(), TestStore::new());
     let mut group = site.start_group(|_| String::new());
     group.members.pop();
     let ui = Ui::start(store.command(["ui", "--node", &site.path("c.toml")]));

@@ -3,7 +3,9 @@
 use super::Machine;
 
 const TIERED: &str = "{ hot = 'ONE', cold = 'TWO', min-idle = '0s', min-bytes = '1', grace = '0s' }";
+
 const MIRRORED: &str = "{ home = 'ONE', copies = ['TWO'] }";
+
 const PARTITIONED: &str = "{ partitions = ['ONE', 'TWO'] }";
 
 impl Machine {

@@ -18,6 +18,7 @@ use crate::mistakes::{
 };
 
 const KEYS: [&str; 6] = ["a/1", "a/2", "a/3", "b/1", "b/2", "c"];
+
 const COMPRESS: &str = "\n[[layer]]\ncompress = { codec = 'lz4' }";
 
 /// How production combines its own directory `local` with the store `shared`.
@@ -70,6 +71,7 @@ enum Step {
 }
 
 const CORRECT: [Step; 5] = [Step::Write, Step::Delete, Step::Maintain, Step::BackUp, Step::ChangeDisk];
+
 const MISTAKES: [Step; 8] = [
     Step::UseVolatileMember,
     Step::RunCloneFirst,

@@ -42,9 +42,13 @@ pub(super) const UNDETECTABLE: &[(&str, &str)] = &[
     ("snapshot create and prune, source, Swapped", AS_IT_IS),
     ("snapshot create and prune, repository, Swapped", AS_IT_IS),
 ];
+
 const CLONE: &str = "a clone may have replaced its original, so the later values go to the trash";
+
 const OTHER_STORE: &str = "the only store with values is a healthy one of another application";
+
 const DECLARED_LOST: &str = "the operator has declared the hot store lost, and it has values of its own";
+
 const AS_IT_IS: &str = "a snapshot saves the store that it is given, under another identity";
 
 /// The cells that do not run, because the command is asked to overwrite the only latest values.
@@ -300,7 +304,9 @@ const SNAPSHOT: Scenario = Scenario {
 };
 
 const COMPACT: &str = "--store log.toml log compact jobs";
+
 const READ_LOG: &str = "--store log.toml log read jobs";
+
 const CREATE: &str = "--store source.toml snapshot create repository.toml";
 
 /// Writes, changes and deletes keys, with two passes in between.

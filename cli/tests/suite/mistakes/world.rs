@@ -12,8 +12,7 @@ use tempfile::TempDir;
 
 use crate::{
     mistakes::mistake::Mistake,
-    serve::with_credentials,
-    support::{Outcome, Running, TestStore, leasehold, run, wait_for},
+    support::{Outcome, Running, TestStore, bucket::with_credentials, leasehold, run, wait_for},
 };
 
 /// The key whose values are long enough for the layer `compress`.

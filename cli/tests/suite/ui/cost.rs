@@ -4,11 +4,12 @@ use std::fs::File;
 
 use futures_util::{StreamExt, stream};
 
-use super::Ui;
-use crate::{
-    monitoring::{Admin, OPTIONS},
+use crate::support::{
+    admin::{Admin, OPTIONS},
+    run,
     site::Site,
-    support::{run, wait_for},
+    ui::{HEALTHY, Ui},
+    wait_for,
 };
 
 /// The requests of one update that are 100 in a minute, with the default interval.
@@ -44,7 +45,7 @@ fn update_without_changes_sends_few_requests() {
     // The first update reads all records. On a busy machine, it leaves some to the next ones.
     let count = wait_for("an update is cheap", || {
         let before = requests();
-        ui.wait_for(&[super::HEALTHY, ">up to date<"]);
+        ui.wait_for(&[HEALTHY, ">up to date<"]);
         // Without requests, the server has repeated its last page. A request is counted at its end.
         Some(requests() - before).filter(|count| (6..=MAX_REQUESTS).contains(count))
     });

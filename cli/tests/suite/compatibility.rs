@@ -1,0 +1,5 @@
+//! Stores and output of earlier releases.
+
+mod format_2;
+mod released;
+mod released_output;

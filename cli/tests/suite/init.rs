@@ -1,0 +1,115 @@
+//! The command `init`, and other commands that create a store.
+
+use std::fs;
+
+use crate::support::{
+    Running, TestStore, leasehold, run,
+    workspace::{Workspace, workspace},
+};
+
+#[test]
+fn directory_with_other_files_does_not_become_a_store_by_itself() {
+    let directory = tempfile::tempdir().unwrap();
+    let (file, path) = (directory.path().join("hostname"), directory.path().display().to_string());
+    fs::write(&file, "db01").unwrap();
+    let put = |url: &str| run(&mut leasehold(["--store", url, "put", "hostname", "x"]));
+    for url in [&path, &format!("fs:{path}"), &format!("fs://{path}?durable=false")] {
+        put(url).expect_error(2, "contains other files, such as \"hostname\"");
+        assert_eq!(fs::read(&file).unwrap(), b"db01");
+    }
+    run(&mut leasehold(["init", &path])).expect(0);
+    put(&path).expect(0);
+}
+
+#[test]
+fn init_names_a_missing_underlying_store() {
+    let workspace = workspace(r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a 1"#);
+    assert_eq!(workspace.run("$LH init").expect(0).stderr, "");
+    assert!(workspace.run("rm -r replica; $LH init").expect(0).stderr.contains("(copy 1) is missing"));
+}
+
+#[test]
+fn init_creates_store_once() {
+    let store = TestStore::missing();
+    let path = store.path();
+    let path = path.to_str().unwrap();
+    let created = run(&mut leasehold(["init", path])).expect(0).stdout;
+    assert_eq!(created, format!("created a new store in fs:{path}\n"));
+    store.run(["put", "k", "v"]).expect(0);
+    assert!(store.run(["init"]).expect(0).stdout.ends_with("is a store already\n"));
+    assert_eq!(store.run(["init", "--json"]).expect(0).json()["created"], false);
+    assert_eq!(store.run(["get", "k"]).expect(0).stdout, "v");
+
+    run(&mut leasehold(["init"])).expect_error(2, "no store is given");
+    run(&mut leasehold(["init", "mem:"])).expect_error(2, "cannot open mem:");
+    run(&mut leasehold(["init", &format!("{path}/no/where")])).expect_error(2, "parent directory");
+}
+
+#[test]
+fn write_creates_store_with_message() {
+    for arguments in [&["put", "k", "1"][..], &["incr", "k"], &["cas", "k", "--absent", "1"]] {
+        let store = TestStore::missing();
+        let first = store.run(arguments).expect(0);
+        assert_eq!(
+            first.stderr,
+            format!("leasehold: created a new store in fs:{}\n", store.path().display())
+        );
+        assert_eq!(store.run(["put", "k", "1"]).expect(0).stderr, "");
+        let store = TestStore::missing();
+        assert_eq!(store.run([&["--quiet"], arguments].concat()).expect(0).stderr, "");
+    }
+    // A command that fails because of its arguments creates nothing.
+    let store = TestStore::missing();
+    for arguments in [&["put", "a\n", "v"][..], &["put", "k", "@/no/such/file"], &["incr", "_locks/l"]] {
+        store.run(arguments).expect(2);
+    }
+    assert!(!store.path().exists());
+}
+
+#[test]
+fn directory_that_cannot_be_written_is_not_created() {
+    use std::os::unix::fs::PermissionsExt;
+    let store = TestStore::missing();
+    let path = store.path();
+    fs::create_dir(&path).unwrap();
+    fs::set_permissions(&path, fs::Permissions::from_mode(0o555)).unwrap();
+    if fs::write(path.join("file"), "").is_ok() {
+        leasehold_testkit::skip("non-root", "run it as a user that cannot write everywhere");
+        return;
+    }
+    for arguments in [&["init"][..], &["put", "k", "v"]] {
+        store.run(arguments).expect_error(4, "cannot be written");
+        let below = format!("{}/below", path.display());
+        run(&mut leasehold([&["--store", &below], arguments].concat())).expect_error(4, "cannot be created");
+    }
+}
+
+#[test]
+fn missing_bucket_is_refused_and_created_by_init() {
+    let store = TestStore::new();
+    let keys = |mut command: std::process::Command| {
+        command.env("AWS_ACCESS_KEY_ID", "id").env("AWS_SECRET_ACCESS_KEY", "secret");
+        command
+    };
+    let server = Running::start(keys(store.command(["serve", "s3", "--listen", "127.0.0.1:0", "--json"])));
+    let printed: serde_json::Value = serde_json::from_str(&server.next_line()).unwrap();
+    let url = format!("s3://photos/2026?endpoint={}", printed["url"].as_str().unwrap());
+    let on_bucket = |arguments: &[&str]| run(&mut keys(leasehold([&["--store", &url], arguments].concat())));
+    for arguments in [&["get", "k"][..], &["put", "k", "v"], &["lock", "l", "--", "true"]] {
+        let refused = on_bucket(arguments).expect_error(2, "bucket \"photos\" does not exist");
+        assert!(refused.stderr.contains("leasehold init URL"), "{refused:?}");
+    }
+    assert_eq!(on_bucket(&["init", "--json"]).expect(0).json()["created"], true);
+    assert_eq!(on_bucket(&["init", "--json"]).expect(0).json()["created"], false);
+    on_bucket(&["put", "k", "v"]).expect(0);
+    assert_eq!(store.run(["get", "photos/2026/k"]).expect(0).stdout, "v");
+}
+
+#[test]
+fn put_after_an_interrupted_creation_creates_the_store() {
+    let workspace = Workspace::new("$LH init data; rm data/.leasehold/format");
+    assert_eq!(
+        workspace.run("$LH --store data put a 1 > /dev/null; $LH --store data get a").expect(0).stdout,
+        "1"
+    );
+}

@@ -1,0 +1,62 @@
+//! A finished migration that stays an underlying store of another combined store.
+
+use crate::support::workspace::{Workspace, workspace};
+
+/// Returns a workspace in which `store` contains `inner.toml`, whose old store is deleted.
+fn after_migration(store: &str, layers: &str) -> Workspace {
+    workspace(&format!(
+        r#"$LH init old; stack inner.toml "{{ old = 'old', new = 'new' }}"; stack stack.toml "{store}" "{layers}"
+        $LH init; seq 99999 | $LH put a -; $LH maintain
+        $LH migrate old new --offline | grep 'keep all stack files'; rm -r old; $LH maintain"#
+    ))
+}
+
+const MIRROR: &str = "{ home = 'inner.toml', copies = ['other'] }";
+
+#[test]
+fn new_store_has_the_role_of_its_migration() {
+    let workspace = after_migration("{ partitions = ['other', 'inner.toml'] }", "");
+    for command in ["snapshot create backup", "ids allocate s 1", "lock job -- true", "adopt"] {
+        let outcome = workspace.run(&format!("$LH --store new {command}"));
+        assert!(outcome.code != 0 && outcome.stderr.contains("of partitions"), "{command}: {outcome:?}");
+    }
+    workspace.run("$LH snapshot create backup; $LH ids allocate s 1").expect(0);
+}
+
+#[test]
+fn deleted_old_store_allows_no_takeover() {
+    for (store, command) in [
+        (MIRROR, "mirror restore"),
+        ("{ hot = 'inner.toml', cold = 'other', min-idle = '0s' }", "tier recover"),
+    ] {
+        let drill = format!("sed s/inner.toml/drill/ stack.toml > drill.toml; $LH {command} drill.toml");
+        after_migration(store, "").run(&drill).expect_error(2, "still exists");
+    }
+}
+
+#[test]
+fn moved_new_store_is_adopted_without_the_old_one() {
+    let workspace = after_migration(MIRROR, "");
+    workspace
+        .run("mv new moved; cp -a moved new; rm -r moved; $LH adopt new")
+        .expect_error(2, "name the stack file");
+    workspace.run("$LH adopt; $LH maintain; $LH check --read").expect(0);
+}
+
+#[test]
+fn rekey_needs_no_deleted_old_store() {
+    let rotate = r#"(umask 077; printf %064d 2 > key2); sed -i 's/keys = ./&{ id = "2", file = "key2" }, /' stack.toml"#;
+    after_migration(MIRROR, "$secret").run(&format!("{rotate}; $LH put b 1; $LH rekey")).expect(0);
+}
+
+#[test]
+fn old_store_that_is_created_again_stops_no_program() {
+    let nested = after_migration(MIRROR, "");
+    nested.run("$LH --store old put b 1; $LH head a; $LH maintain; $LH check --read").expect(0);
+    let alone = workspace(
+        r#"stack stack.toml "{ old = 'old', new = 'new' }"
+        $LH --store old put a 1; $LH migrate old new --offline; rm -r old; $LH init old"#,
+    );
+    alone.run("$LH head a").expect(0);
+    alone.run("$LH --store old put b 1; $LH head a").expect(2);
+}

@@ -1,0 +1,150 @@
+//! The old store of a migration, before and after its release.
+
+use crate::support::workspace::workspace;
+
+#[test]
+#[cfg(target_os = "linux")]
+fn move_of_a_released_store_is_not_complete() {
+    for change in ["migrate old new", "routes change old route.toml"] {
+        let workspace = workspace(&format!(
+            r#"stack route.toml "[{{ keys = 'a', url = 'one' }}, {{ url = 'two' }}]"; $LH --store old put a 1
+            $LH {change} {}; $LH migrate old --release; $LH --store old put b 1"#,
+            if change.starts_with("migrate") { "--offline" } else { "" }
+        ));
+        workspace.run(&format!("$LH {change}")).expect_error(2, "was released");
+    }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn namespace_of_a_migrated_store_refuses_writes() {
+    for layer in ["$secret", "{ verify = {} }"] {
+        let workspace = workspace(&format!(
+            r#"for name in old new; do stack $name.toml "'$name'" "{layer}"; done
+            stack stack.toml "'old'" "{layer}, $app"; $LH put a 1; $LH migrate old.toml new.toml --offline"#
+        ));
+        for command in ["put a 2", "ids allocate a 1"] {
+            workspace.run(&format!("$LH {command}")).expect_error(2, "old store of a migration");
+        }
+        workspace.run("$LH get a; $LH migrate old.toml --release; $LH put a 2").expect(0);
+    }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn old_store_of_a_migration_is_combined_only_after_release() {
+    for store in [
+        "{ home = 'data', copies = ['other'] }",
+        "{ hot = 'data', cold = 'other' }",
+        "[{ keys = 'b', url = 'other' }, { url = 'data' }]",
+        "{ partitions = ['data', 'other'] }",
+        "{ regions = [{ name = 'a', url = 'data' }, { name = 'b', url = 'other', keys = 'b' }], region = 'a' }",
+    ] {
+        let workspace = workspace(&format!(
+            r#"$LH --store data put a 1; $LH migrate data new --offline; $LH init other; stack stack.toml "{store}""#
+        ));
+        for command in ["ls", "init", "--store data put a 2"] {
+            workspace.run(&format!("$LH {command}")).expect_error(2, "old store of a migration");
+        }
+        workspace.run("$LH migrate data --release; $LH init; $LH put a 2").expect(0);
+    }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn part_of_a_migrated_store_accepts_no_writes() {
+    for store in ["{ hot = 'data', cold = 'other' }", "[{ keys = 'b', url = 'other' }, { url = 'data' }]"] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{store}"; $LH init; $LH --store data put a 1; $LH migrate stack.toml new --offline"#
+        ));
+        for command in ["put a 2", "ids allocate a 1"] {
+            workspace.run(&format!("$LH --store data {command}")).expect_error(2, "old store of a migration");
+        }
+        workspace.run("$LH migrate stack.toml --release; $LH --store data put a 2").expect(0);
+    }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn stack_file_of_an_ended_migration_names_its_successor() {
+    for command in ["migrate new newer --offline", "init mirror.toml"] {
+        let workspace = workspace(
+            r#"stack stack.toml "{ old = 'old', new = 'new' }"; stack mirror.toml "{ home = 'new', copies = ['replica'] }"
+            $LH --store old put a 1; $LH migrate old new --offline; $LH put a 2"#,
+        );
+        workspace.run(&format!("$LH {command}")).expect(0);
+        workspace.run("$LH get a").expect_error(2, "use the current stack file");
+    }
+}
+
+#[test]
+fn primary_of_a_migrated_mirror_accepts_no_write() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a 1; $LH migrate stack.toml new --offline"#,
+    );
+    for command in ["put a 2", "snapshot create backup"] {
+        workspace.run(&format!("$LH --store data {command}")).expect_error(2, "old store of a migration");
+    }
+    workspace.run("$LH migrate stack.toml --release; $LH --store data put a 2").expect(0);
+}
+
+#[test]
+fn released_store_deletes_no_block_of_the_new_one() {
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; $LH init; $LH log create jobs --block-store blocks
+        seq 3 | $LH log append jobs; $LH maintain"#,
+    );
+    let migrated = workspace.run("$LH migrate data new --offline; $LH migrate data --release").expect(0);
+    assert!(migrated.stderr.contains("--adopt"), "{migrated:?}");
+    workspace.run("$LH log delete jobs --force").expect_error(2, "another clone");
+    assert_eq!(workspace.run("$LH --store new log read jobs").stdout, "1\n2\n3\n");
+    workspace.run("$LH log repair jobs --adopt; $LH log delete jobs --force").expect(0);
+}
+
+#[test]
+fn released_store_repeats_no_id_of_its_migration() {
+    for release in [
+        "$LH migrate old new --offline; $LH migrate old --release",
+        "$LH migrate old --release --new-store-lost",
+    ] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{{ old = 'old', new = 'new' }}"; $LH init old; $LH --store old ids allocate s 10
+            $LH init; $LH ids allocate s 10; {release}"#
+        ));
+        let ids = workspace.run("$LH --store old ids allocate s 10").expect(0).stdout;
+        assert!(!ids.contains(":10-20"), "{ids}");
+    }
+}
+
+#[test]
+fn member_in_a_migrated_store_accepts_no_writes() {
+    for store in [
+        "{ home = 'inner.toml', copies = ['replica'] }",
+        "[{ keys = 'a', url = 'inner.toml' }, { url = 'rest' }]",
+    ] {
+        for layers in ["$app", "$secret, $app"] {
+            let workspace = workspace(&format!(
+                r#"stack inner.toml "'data'" "{layers}"; stack stack.toml "{store}"
+                $LH put a 1; $LH maintain; $LH migrate data new --offline"#
+            ));
+            for write in ["put a 2", "del a"] {
+                workspace.run(&format!("$LH {write}")).expect_error(2, "accepts no writes");
+            }
+            assert_eq!(workspace.run("$LH get a").expect(0).stdout, "1");
+            workspace
+                .run(
+                    "sed s/data/new/ inner.toml > next; mv next inner.toml
+                $LH adopt --force && $LH put a 2 && $LH maintain && $LH check --read",
+                )
+                .expect(0);
+        }
+    }
+}
+
+#[test]
+fn release_through_a_namespace_names_the_whole_store() {
+    let workspace =
+        workspace(r#"stack stack.toml "'data'" "$app"; $LH put a 1; $LH migrate data new --offline"#);
+    workspace.run("$LH migrate stack.toml --release").expect_error(2, "by its URL");
+    workspace.run("$LH migrate data --release; $LH migrate stack.toml --release; $LH put a 2").expect(0);
+}

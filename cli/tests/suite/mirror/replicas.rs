@@ -1,0 +1,76 @@
+//! Which stores can become replicas, and what commands may do with a replica.
+
+use crate::support::workspace::{Workspace, workspace};
+
+#[test]
+fn removed_replica_stops_no_program_of_the_primary() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a 1; $LH maintain
+        sed s/replica/other/ stack.toml > staging.toml"#,
+    );
+    assert!(workspace.run("$LH mirror set-copies staging.toml").expect(0).stderr.contains("/data; restart"));
+    assert_eq!(workspace.run("$LH put a 2 >&2 && $LH get a").expect(0).stdout, "2");
+    assert_eq!(workspace.run("$LH --store replica get a").expect(0).stdout, "1");
+    for job in ["maintain", "check"] {
+        assert!(workspace.run(&format!("$LH {job}")).expect(4).stderr.contains("has removed this replica"));
+    }
+    workspace.run("$LH snapshot create backup").expect(0);
+    workspace.run("$LH mirror set-copies; $LH check --read").expect(0);
+}
+
+#[test]
+fn worker_on_a_replica_stops_no_sync() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; seq 3 | $LH log append jobs; $LH maintain"#,
+    );
+    workspace
+        .run("$LH --store replica log consume jobs --group g --until-empty -- true")
+        .expect_error(2, "is a replica");
+    workspace.run("$LH maintain").expect(0);
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn replica_accepts_no_append_and_no_lock() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH log create jobs; $LH maintain"#,
+    );
+    workspace.run("echo job | $LH --store replica log append jobs").expect_error(2, "is a replica");
+    workspace.run("$LH lock used -- true; $LH maintain").expect(0);
+    for command in ["lock new", "lock used", "elect leader"] {
+        workspace.run(&format!("$LH --store replica {command} -- true")).expect_error(2, "is a replica");
+    }
+    workspace.run("$LH maintain && $LH mirror verify").expect(0);
+}
+
+#[test]
+fn inspection_of_a_replica_writes_nothing() {
+    let workspace =
+        workspace(r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a 1; $LH maintain"#);
+    let before = workspace.files();
+    for (command, code) in [("locks", 0), ("leader a", 1), ("cluster status", 0), ("cluster members", 0)] {
+        workspace.run(&format!("$LH --store replica {command}")).expect(code);
+        workspace.assert_unchanged(&before);
+    }
+}
+
+#[test]
+fn removed_replica_returns_after_another_took_its_position() {
+    let workspace = workspace(
+        r#"copies() { stack stack.toml "{ home = 'data', copies = [$1] }"; }
+        copies "'one', 'two'"; $LH put a 1; $LH maintain; copies "'two'"; $LH mirror set-copies; $LH put a 2
+        copies "'one', 'two'""#,
+    );
+    let read = workspace.run("$LH mirror set-copies > plan; $LH --store one get a").expect(0);
+    assert_eq!(read.stdout, "2");
+}
+
+#[test]
+fn store_with_values_does_not_become_a_replica() {
+    let workspace = Workspace::new(
+        r#"echo 'store = { home = "fs:data", copies = ["fs:other"] }' > stack.toml
+        $LH --store data put a 1; $LH --store other put b 2"#,
+    );
+    workspace.run("$LH get a").expect_error(2, "use an empty store");
+    workspace.run("$LH check data; $LH check other").expect(0);
+}

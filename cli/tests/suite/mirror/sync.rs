@@ -1,0 +1,88 @@
+//! The command `mirror sync` after a change of the primary.
+
+use crate::support::workspace::{Workspace, workspace};
+
+#[test]
+#[cfg(target_os = "linux")]
+fn only_a_regular_sync_empties_the_trash() {
+    let Some(library) = crate::support::faketime::faketime_library() else { return };
+    let later = format!("export LD_PRELOAD={library:?} FAKETIME=+10d NO_FAKE_STAT=1");
+    for command in [
+        "rm -r data; $LH mirror restore",
+        r#"sed -i "s/'replica'/&, 'second'/" stack.toml; $LH mirror set-copies"#,
+        "rm -r data; mv old data; $LH adopt --accept-older",
+        "rm -r data; mv old data; $LH mirror run --accept-older-home",
+    ] {
+        let workspace = workspace(
+            r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a 1; $LH put lost 1; $LH maintain
+            rm data/lost; cp -a data old; $LH maintain --grace 30d"#,
+        );
+        let is_kept_after = |command: &str| {
+            workspace.run(&format!("{later}; {command}")).expect(0);
+            workspace.run("$LH mirror kept").stdout.contains("lost")
+        };
+        assert!(is_kept_after(command), "{command}");
+        assert!(!is_kept_after("$LH maintain"), "{command}");
+    }
+}
+
+#[test]
+fn accepted_older_primary_needs_no_further_step() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a old; $LH maintain; cp -a data monday
+        $LH put a new; $LH maintain; rm -r data; mv monday data"#,
+    );
+    workspace.run("$LH adopt --accept-older; $LH maintain; $LH check --read").expect(0);
+    assert!(workspace.run("$LH mirror kept").expect(0).stdout.contains(" a"));
+}
+
+#[test]
+fn primary_with_changed_routes_is_not_taken_for_lost() {
+    let workspace = workspace(
+        r#"for name in one two; do stack $name.toml "[{ keys = 'a', url = '$name' }, { url = 'data' }]"; done
+        stack stack.toml "{ home = 'one.toml', copies = ['replica'] }"; sed s/one.toml/trial/ stack.toml > trial.toml
+        $LH put a 1; $LH maintain; $LH routes change one.toml two.toml"#,
+    );
+    workspace.run("$LH mirror restore trial.toml").expect_error(2, "still exists");
+}
+
+#[test]
+fn accepted_older_primary_fails_if_its_replica_is_incomplete() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a old; $LH maintain; cp -a data monday
+        $LH put a new; $LH maintain; rm -r data; mv monday data; touch data/x%zz"#,
+    );
+    assert!(workspace.run("$LH adopt --accept-older").expect(4).stderr.contains("not complete"));
+}
+
+#[test]
+fn sync_without_the_key_writes_no_plain_sequence() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }" "$secret"; head -1 stack.toml > timer.toml
+        $LH put a 1; $LH maintain; cp -al data image; $LH ids allocate orders 5; $LH maintain
+        rm -r data/*; cp -al image/* data; $LH mirror run timer.toml --accept-older-home"#,
+    );
+    workspace.run("$LH adopt; $LH ids allocate orders 5").expect(0);
+}
+
+#[test]
+fn replaced_primary_overwrites_nothing_in_the_replica() {
+    let workspace = workspace(
+        r#"for at in old new; do stack $at.toml "{ home = '$at', copies = ['replica'], wait-for-copies = true }"; done
+        $LH --store old.toml log create jobs; $LH maintain old.toml; mkfifo input output
+        $LH --store old.toml log append jobs --positions < input > output 2> errors & exec 7> input 8< output
+        echo first >&7; read _ <&8
+        $LH mirror restore new.toml --force 7>&-; echo new | $LH --store new.toml log append jobs
+        echo old >&7; exec 7>&-; wait $! || true; $LH mirror restore trial replica"#,
+    );
+    assert_eq!(workspace.run("$LH --store trial log read jobs").stdout, "first\nnew\n");
+}
+
+#[test]
+fn quiet_sync_reports_the_values_that_the_primary_has_lost() {
+    let workspace = Workspace::new(
+        r#"echo 'store = { home = "fs:data", copies = ["fs:replica"] }' > stack.toml
+        $LH put a 1; $LH put b 2; $LH maintain; rm data/a"#,
+    );
+    assert!(workspace.run("$LH maintain -q").expect(0).stderr.contains("in the trash"));
+}
