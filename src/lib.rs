@@ -46,6 +46,7 @@
 //! | back up and restore a store | the module `snapshots` |
 //! | keep replicas of a store | the type `layers::Mirror` |
 //! | describe a store and its layers in a file | the type `Stack` |
+//! | maintain and check a store from a timer | the module `maintenance` |
 //! | handle an error | [`ErrorKind`], [`Error::is_indeterminate`] |
 //! | know what a store guarantees | [`Capability`], [`StorageAdapter`] |
 //! | write an adapter or a layer | [`StorageAdapter`], [`Layer`], [`Middleware`], the module [`adapter`] |
@@ -79,6 +80,7 @@
 //! | `shard-data` | the module `shard_data`: shards whose data is on the hosts themselves |
 //! | `snapshots` | the module `snapshots`: backup and restore |
 //! | `stack` | all layers, the function `upgrade`, and the type `Stack`, which reads a store and its layers from a TOML file |
+//! | `maintenance` | `stack`, `log`, `snapshots`, and the module `maintenance` (not on Windows) |
 //! | `full` | everything except `aws`, `gcs`, `azure`, `etcd`, `gossip`, `postgres`, `raft`, `remote` and `sqlite` |
 //!
 //! # Further reading
@@ -95,11 +97,17 @@
 pub mod adapter;
 #[cfg(feature = "layers")]
 pub mod layers;
-#[cfg(feature = "stack")]
-mod stack;
-#[cfg(feature = "stack")]
-mod upgrade;
-mod url;
+
+/// Maintains and checks a store from a service, as `leasehold maintain` and `leasehold check` do.
+#[cfg(all(feature = "maintenance", unix))]
+pub mod maintenance {
+    pub use leasehold_operations::{
+        check::{CheckReport, CheckedPart},
+        health::{Finding, Health},
+        maintain::{MaintainedPart, Task, Work},
+        service::{Check, Maintain, MaintenanceReport, check, maintain},
+    };
+}
 
 pub use leasehold_core::{
     Attributes, Backoff, BatchOptions, Body, BoxFuture, BoxStream, ByteRange, Bytes, Capabilities,
@@ -111,10 +119,11 @@ pub use leasehold_core::{
     trim_counter,
 };
 #[cfg(feature = "stack")]
-pub use stack::{CopiedStores, Level, MemberStore, OldKeyUse, OpenStack, RekeyReport, Stack};
-#[cfg(feature = "stack")]
-pub use upgrade::{Upgrade, UpgradeEvent, UpgradeReport, upgrade};
-pub use url::{create, open, open_existing};
+pub use leasehold_stack::{
+    CopiedStores, Level, MemberStore, OldKeyUse, OpenStack, RekeyReport, Stack, Upgrade, UpgradeEvent,
+    UpgradeReport, upgrade,
+};
+pub use leasehold_stack::{create, open, open_existing};
 
 // Released programs use these tools without the module `adapter`.
 #[doc(hidden)]
@@ -131,9 +140,6 @@ pub use leasehold_core::{check_local_filesystem, is_memory_filesystem};
 // The crates of Leasehold share these.
 #[doc(hidden)]
 pub use leasehold_core::{forward_calls, safety, store_url, transfer, versioned};
-#[cfg(feature = "stack")]
-#[doc(hidden)]
-pub use stack::{Job, read_key_file};
 
 /// Leases, locks, elections, membership and shards, on any store.
 pub use leasehold_coordination as coordination;

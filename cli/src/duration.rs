@@ -13,7 +13,7 @@ pub(crate) fn parse(text: &str) -> Result<Duration, String> {
 /// Works like [`parse`] for a time after which data is deleted. A bare number often means days.
 pub(crate) fn parse_retention(text: &str) -> Result<Duration, String> {
     if text.parse::<f64>().is_ok_and(|seconds| seconds > 0.0) {
-        crate::output::print_error(&format!("warning: {text} means {text} seconds; for days, write {text}d"));
+        crate::output::print_warning(&format!("{text} means {text} seconds; for days, write {text}d"));
     }
     parse(text)
 }

@@ -1,6 +1,10 @@
 //! The exit codes, the error that carries one, and the time limit for a release on exit.
 
-use std::{error::Error as _, fmt::Display, iter, time::Duration};
+use std::{
+    error::Error as _,
+    fmt::{self, Display},
+    time::Duration,
+};
 
 use leasehold::{Error, ErrorKind};
 use rustix::process::Signal;
@@ -86,6 +90,9 @@ impl CliError {
 
 impl From<Error> for CliError {
     fn from(error: Error) -> Self {
+        if let Some(Terminated(signal)) = error.source().and_then(|source| source.downcast_ref()) {
+            return Self::terminated_by(*signal);
+        }
         let code = match error.kind() {
             _ if error.is_indeterminate() => EXIT_UNKNOWN,
             ErrorKind::Conflict => EXIT_NEGATIVE,
@@ -93,19 +100,25 @@ impl From<Error> for CliError {
             ErrorKind::Fenced => EXIT_LOST,
             _ => EXIT_FAILED,
         };
-        let mut message = error.to_string();
-        if error.kind() == ErrorKind::StoreNotFound {
-            // The message ends with the advice to create the store. A stack opens without a missing
-            // store, but refuses an empty one in its place.
-            message.push_str(" with: leasehold init URL (unless it was part of a combined store)");
-        }
-        let sources = iter::successors(error.source(), |source| (*source).source());
-        let mut causes: Vec<String> = sources.map(ToString::to_string).collect();
-        causes.retain(|cause| !message.contains(cause));
-        if !causes.is_empty() {
-            message = format!("{message} ({})", causes.join(": "));
-        }
-        Self { is_outage: error.is_outage(), ..Self::new(code, message) }
+        Self { is_outage: error.is_outage(), ..Self::new(code, leasehold_operations::explain(&error)) }
+    }
+}
+
+/// The cause of the error with which a signal ends an operation.
+#[derive(Debug)]
+pub(crate) struct Terminated(pub(crate) Signal);
+
+impl std::error::Error for Terminated {}
+
+impl Display for Terminated {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "signal {}", self.0.as_raw())
+    }
+}
+
+impl From<Terminated> for Error {
+    fn from(cause: Terminated) -> Self {
+        Self::new(ErrorKind::Fenced, "the operation was interrupted").with_source(cause)
     }
 }
 

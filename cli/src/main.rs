@@ -1,62 +1,39 @@
 //! The `leasehold` command: a store, its locks and its cluster from the shell.
 
+mod access;
 mod admin;
-mod adopt;
-mod atomic;
-mod cert;
-mod check;
-mod cluster;
-mod conformance;
-mod contested;
-mod data;
-mod demo;
+mod child;
+mod commands;
 mod descriptors;
 mod duration;
-mod election;
+mod events;
 mod exit;
-mod geo;
-mod health;
+mod hints;
 mod html;
 mod http_server;
-mod ids;
-mod init;
 mod input;
-mod lock;
-mod log;
-mod maintain;
-mod manual;
-mod migrate;
-mod mirror;
-#[cfg(feature = "raft")]
-mod node;
-mod node_name;
-mod opened_stores;
+mod leader_format;
+mod lock_reader;
+mod operation;
 mod outage;
 mod output;
 mod overview;
-mod partitions;
-mod pass_report;
 mod progress;
 mod quick_parser;
+#[cfg(feature = "raft")]
+mod raft_member;
 #[cfg(test)]
 #[cfg(all(feature = "gossip", feature = "raft"))]
 mod reference_pages;
-mod rekey;
 #[cfg(test)]
 mod released_flags;
-mod routes;
-mod serve;
 mod signals;
-mod snapshot;
-mod stack;
+mod skip_ids;
 mod store;
 mod supervise;
 mod table;
 mod text_file;
-mod tier;
-mod ui;
 mod unreadable;
-mod upgrade;
 mod version;
 
 use std::{env, ffi::OsString, iter, process::ExitCode, time::Duration};
@@ -66,10 +43,17 @@ use leasehold::Stack;
 
 use crate::{
     admin::{Admin, log::LogSettings},
+    commands::{
+        adopt, cert, check, cluster, conformance, data, demo, election, geo, ids, init, lock, log, maintain,
+        manual, migrate, mirror, partitions, rekey, routes, serve, snapshot, stack, tier, ui, upgrade,
+    },
     exit::CliError,
     store::require_url,
     supervise::SuperviseArgs,
 };
+
+/// The time limit for the aborts of uploads at the end of a command.
+const ABORT_TIMEOUT: Duration = Duration::from_secs(6);
 
 type Cli = CommandLine<Command>;
 
@@ -161,7 +145,7 @@ enum Command {
     Serve(serve::ServeArgs),
     /// Run and manage a Raft cluster, which replicates a store on several hosts
     #[cfg(feature = "raft")]
-    Node(node::NodeArgs),
+    Node(commands::node::NodeArgs),
     /// Create a certificate authority (CA), and certificates for servers and clients
     Cert(cert::CertArgs),
     /// Show that processes on one store survive failures without losing data
@@ -221,7 +205,7 @@ impl Command {
 fn main() -> ExitCode {
     let mut cli = match quick_parser::parse(&env::args_os().collect::<Vec<_>>()).map_or_else(parse, Ok) {
         Ok(cli) => cli,
-        Err(error) => return explain(&error),
+        Err(error) => return explain(error),
     };
     if cli.quiet {
         output::set_quiet();
@@ -229,7 +213,7 @@ fn main() -> ExitCode {
     if let Some(settings) = cli.command.log_settings() {
         admin::log::start(settings, cli.verbose);
     } else if cli.verbose || !cli.quiet && !cli.command.hides_warnings() {
-        output::print_events(cli.verbose);
+        events::print(cli.verbose);
     }
     if let Some(options) = cli.command.supervise_args()
         && let Some(result) = supervise::run_watchdog(options).transpose()
@@ -251,8 +235,8 @@ fn main() -> ExitCode {
     };
     let result = runtime.block_on(async {
         let uploads = !cli.is_dry_run && cli.command.uploads();
-        let result = signals::run_command(uploads, opened_stores::flush_after(Box::pin(run(cli)))).await;
-        opened_stores::finish_aborts().await;
+        let result = signals::run_command(uploads, run(cli)).await;
+        finish_aborts().await;
         result
     });
     // A blocked read of stdin would otherwise keep the process alive.
@@ -277,7 +261,7 @@ fn from_matches(matches: &clap::ArgMatches) -> Result<Cli, clap::Error> {
 }
 
 /// Prints an error in the arguments, or the help that was requested.
-fn explain(error: &clap::Error) -> ExitCode {
+fn explain(mut error: clap::Error) -> ExitCode {
     let arguments: Vec<OsString> = env::args_os().collect();
     let runs_command = |arguments: &[OsString]| {
         Cli::try_parse_from(arguments).is_ok_and(|mut cli| cli.command.supervise_args().is_some())
@@ -287,17 +271,30 @@ fn explain(error: &clap::Error) -> ExitCode {
     {
         return exit_code(Err(missing));
     }
+    hints::suggest_command(&mut error, Cli::command);
     error.exit()
 }
 
+/// Runs the command, and then flushes all stores that it has opened.
 async fn run(cli: Cli) -> Result<u8, CliError> {
     // A draft of a stack file must not change the role of a store that programs use.
     let is_dry_run = cli.is_dry_run || cli.command.only_describes();
     let reads_count =
         !is_dry_run && matches!(cli.command, Command::Data(_) | Command::Log(_) | Command::Serve(_));
-    opened_stores::READS_COUNT.store(reads_count, std::sync::atomic::Ordering::Relaxed);
+    let context = operation::create_context(is_dry_run, reads_count);
     let command = Box::pin(dispatch(cli));
-    if is_dry_run { Stack::dry_run(command).await } else { command.await }
+    let result = if is_dry_run { leasehold_stack::dry_run(command).await } else { command.await };
+    match (result, context.flush().await) {
+        (Ok(0), Err(error)) => Err(error.into()),
+        (result, _) => result,
+    }
+}
+
+/// Waits until the uploads that the command has dropped are aborted. Their parts would be billed.
+async fn finish_aborts() {
+    // The tasks that the command has cancelled drop their uploads when the runtime polls them.
+    tokio::task::yield_now().await;
+    let _ = tokio::time::timeout(ABORT_TIMEOUT, leasehold::transfer::aborts_sent()).await;
 }
 
 async fn dispatch(mut cli: Cli) -> Result<u8, CliError> {
@@ -325,13 +322,13 @@ async fn dispatch(mut cli: Cli) -> Result<u8, CliError> {
         Command::Cluster(arguments) => Box::pin(cluster::run(arguments, url)).await,
         Command::Ui(arguments) => Box::pin(ui::run(arguments, require_url(url)?)).await,
         Command::Stack(arguments) => stack::run(arguments, require_url(url)?).await,
-        Command::Maintain(arguments) => Box::pin(maintain::run(arguments, url)).await,
-        Command::Check(arguments) => Box::pin(check::run(arguments, url)).await,
-        Command::Snapshot(arguments) => Box::pin(snapshot::run(arguments, url)).await,
-        Command::Rekey(arguments) => Box::pin(rekey::run(arguments, url)).await,
-        Command::Adopt(arguments) => Box::pin(adopt::run_adopt(arguments, url)).await,
-        Command::Detach(arguments) => Box::pin(adopt::run_detach(arguments, url)).await,
-        Command::Tier(arguments) => Box::pin(tier::run(arguments, url)).await,
+        Command::Maintain(arguments) => maintain::run(arguments, url).await,
+        Command::Check(arguments) => check::run(arguments, url).await,
+        Command::Snapshot(arguments) => snapshot::run(arguments, url).await,
+        Command::Rekey(arguments) => rekey::run(arguments, url).await,
+        Command::Adopt(arguments) => adopt::run_adopt(arguments, url).await,
+        Command::Detach(arguments) => adopt::run_detach(arguments, url).await,
+        Command::Tier(arguments) => tier::run(arguments, url).await,
         Command::Migrate(arguments) => migrate::run(arguments).await,
         Command::Mirror(arguments) => mirror::run(arguments, url).await,
         Command::Geo(arguments) => geo::run(arguments, url).await,
@@ -340,11 +337,11 @@ async fn dispatch(mut cli: Cli) -> Result<u8, CliError> {
             let url = arguments.url.clone().or(url);
             upgrade::run(arguments, require_url(url)?).await
         }
-        Command::Routes(arguments) => Box::pin(routes::run(arguments)).await,
+        Command::Routes(arguments) => routes::run(arguments).await,
         Command::Conformance(arguments) => Box::pin(conformance::run(arguments, url)).await,
         Command::Serve(arguments) => serve::run(arguments, require_url(url)?).await,
         #[cfg(feature = "raft")]
-        Command::Node(arguments) => Box::pin(node::run(arguments)).await,
+        Command::Node(arguments) => Box::pin(commands::node::run(arguments)).await,
         Command::Cert(arguments) => cert::run(arguments),
         Command::Demo(arguments) => demo::run(arguments, url).await,
         Command::Stores => manual::print_topic("stores", Cli::command()),

@@ -2,7 +2,12 @@
 
 use std::{fmt::Display, future, time::Duration};
 
-use leasehold::{Backoff, Clock, Stack, Store, SystemClock, coordination::Wait};
+use leasehold::{
+    Backoff, Clock, Stack, Store, SystemClock,
+    coordination::{Wait, records},
+    safety::Kind,
+};
+use leasehold_operations::stores::open::shared_stack;
 use tokio::time;
 
 use crate::{
@@ -75,14 +80,14 @@ impl Deadline {
     /// Opens the store at `url`, also during an outage. Fails if the store does not respond after
     /// the deadline.
     pub(crate) async fn open(self, url: &str) -> Result<Store, CliError> {
-        let stack = store::shared(url)?;
+        let stack = shared_stack(url)?;
         let opening = self.retry(async || store::open_shared(url).await);
         let Some(essential) = essential_store(&stack) else { return opening.await };
         let other_servers = essential.stores().concat().matches(',').count() as u32;
         let read = async || {
             // The first attempt reports all errors.
             if let Ok(opened) = essential.open_as_member().await {
-                let _ = opened.store.head("_locks/.sessions/none").await;
+                let _ = opened.store.head(records::session_key("none")).await;
             }
         };
         tokio::select! {
@@ -132,12 +137,12 @@ impl Deadline {
 ///
 /// The command must run although another underlying store is silent, such as a replica.
 fn essential_store(stack: &Stack) -> Option<&Stack> {
-    let members = stack.members();
-    if members.is_empty() {
-        return Some(stack);
+    match stack.kind() {
+        None => Some(stack),
+        Some(Kind::Mirror | Kind::Tiered) => essential_store(stack.members()[0].1),
+        Some(Kind::Migration) => essential_store(stack.members()[1].1),
+        Some(Kind::Regions | Kind::Route | Kind::Partitions) => None,
     }
-    let (_, member) = members.into_iter().find(|(role, _)| matches!(&**role, "home" | "hot" | "new"))?;
-    essential_store(member)
 }
 
 /// Waits until this process has had no child at the start and at the end of `time`.
@@ -163,7 +168,7 @@ fn unresponsive(store: impl Display) -> CliError {
 
 /// Waits until `store` responds to a write that changes nothing. A busy database still reads.
 async fn response(store: &Store) {
-    let missing = format!("_locks/.sessions/{}", store.environment().random_id());
+    let missing = records::session_key(&store.environment().random_id());
     while store.delete(&missing).await.is_err_and(|error| CliError::from(error).is_outage) {
         time::sleep(PAUSE / 4).await;
     }

@@ -6,25 +6,17 @@
 use std::{
     io::{self, IsTerminal, Write},
     sync::atomic::{AtomicBool, Ordering},
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::Duration,
 };
 
-use leasehold::Key;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde::Serialize;
-use tracing_subscriber::{
-    filter::{LevelFilter, Targets},
-    layer::{Layer, SubscriberExt},
-    util::SubscriberInitExt,
-};
 
 use crate::exit::{CliError, EXIT_UNKNOWN};
+pub(crate) use leasehold_operations::text::{count, rfc3339, values};
 
 /// The interval at which a command that waits checks whether its output is still read.
 const READER_CHECK_INTERVAL: Duration = Duration::from_millis(250);
-
-/// The largest number of keys in a message.
-const MAX_PRINTED_KEYS: usize = 5;
 
 /// Set by `--quiet`.
 static IS_QUIET: AtomicBool = AtomicBool::new(false);
@@ -44,22 +36,6 @@ pub(crate) fn set_quiet() {
 
 pub(crate) fn is_quiet() -> bool {
     IS_QUIET.load(Ordering::Relaxed)
-}
-
-/// Prints the events of Leasehold's crates to stderr: the warnings, and all others if `is_verbose`.
-pub(crate) fn print_events(is_verbose: bool) {
-    // An event that cannot be written is lost. Reporting that on stderr would fail again.
-    let events = tracing_subscriber::fmt::layer().with_writer(io::stderr).log_internal_errors(false);
-    let own = match is_verbose {
-        true => Targets::new().with_target("leasehold", LevelFilter::DEBUG),
-        false => Targets::new()
-            .with_target("leasehold", LevelFilter::WARN)
-            // The commands report the end of a lease themselves.
-            .with_target("leasehold_coordination", LevelFilter::ERROR)
-            .with_target("leasehold_coordination::outage", LevelFilter::WARN)
-            .with_target("leasehold_coordination::preflight", LevelFilter::WARN),
-    };
-    tracing_subscriber::registry().with(events.with_filter(own)).init();
 }
 
 /// Prints `bytes` to stdout unchanged. Returns `false` if the reader of stdout has exited.
@@ -118,7 +94,7 @@ fn has_colors(stream: &impl IsTerminal) -> bool {
     stream.is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
 }
 
-/// Prints an error or a warning to stderr. A closed stderr is ignored.
+/// Prints an error to stderr. A closed stderr is ignored.
 pub(crate) fn print_error(message: &str) {
     if SENDS_EVENTS.load(Ordering::Relaxed) {
         return tracing::error!("{message}");
@@ -127,49 +103,16 @@ pub(crate) fn print_error(message: &str) {
     let _ = writeln!(io::stderr().lock(), "{red}leasehold:{reset} {message}");
 }
 
+/// Prints a warning to stderr, also with `--quiet`.
+pub(crate) fn print_warning(message: &str) {
+    print_warning(&format!("{message}"));
+}
+
 /// Prints a message to stderr that is not an error, unless `--quiet` is given.
 pub(crate) fn print_note(message: &str) {
     if SENDS_EVENTS.load(Ordering::Relaxed) {
         tracing::info!("{message}");
     } else if !is_quiet() {
         let _ = writeln!(io::stderr().lock(), "leasehold: {message}");
-    }
-}
-
-/// Formats a number with the words that agree with it, such as "1 key was" or "2 keys were".
-pub(crate) fn count(number: u64, singular: &str, plural: &str) -> String {
-    format!("{number} {}", if number == 1 { singular } else { plural })
-}
-
-/// Formats a number of values, such as "1 value".
-pub(crate) fn values(number: u64) -> String {
-    count(number, "value", "values")
-}
-
-/// Formats the first of `keys`, of which there are `count` in all.
-pub(crate) fn first_keys(keys: &[Key], count: u64) -> String {
-    let first: Vec<String> = keys.iter().take(MAX_PRINTED_KEYS).map(|key| format!("{key:?}")).collect();
-    let more = if count > first.len() as u64 { ", …" } else { "" };
-    format!("{}{more}", first.join(", "))
-}
-
-/// Formats a time as RFC 3339 in UTC, with a precision of one second.
-///
-/// Times outside the years 1970 to 9999 become the nearest time inside.
-pub(crate) fn rfc3339(time: SystemTime) -> String {
-    let last = UNIX_EPOCH + Duration::from_secs(253_402_300_799);
-    humantime::format_rfc3339_seconds(time.clamp(UNIX_EPOCH, last)).to_string()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn rfc3339_extreme_times_are_clamped() {
-        let day = Duration::from_secs(86_400);
-        assert_eq!(rfc3339(UNIX_EPOCH + day), "1970-01-02T00:00:00Z");
-        assert_eq!(rfc3339(UNIX_EPOCH - day), "1970-01-01T00:00:00Z");
-        assert_eq!(rfc3339(UNIX_EPOCH + day * 10_000_000), "9999-12-31T23:59:59Z");
     }
 }

@@ -2,34 +2,38 @@
 
 use std::{
     io::{self, IsTerminal},
-    pin::pin,
     time::Duration,
 };
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
-use tokio::time;
+use leasehold::{Clock, SystemClock};
+use leasehold_operations::Meter;
 
 use crate::output;
 
 /// The time before a progress bar appears. Most values are transferred earlier.
 const DELAY: Duration = Duration::from_secs(1);
-/// The interval at which a bar follows a counter.
-const INTERVAL: Duration = Duration::from_millis(100);
 /// The time between two lines of progress if stderr is not a terminal.
 const LINE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Runs `work`, and shows the text of `describe` meanwhile, also in the log of a timer.
-pub(crate) async fn with_progress<T>(work: impl Future<Output = T>, describe: impl Fn() -> String) -> T {
-    let is_terminal = io::stderr().is_terminal();
-    let mut line = Progress::with_template(None, "{elapsed}  {msg}");
-    let show = || match is_terminal {
-        true => {
+/// Returns a meter for a step of an operation. A description also appears in the log of a timer.
+pub(crate) fn meter() -> Meter {
+    use leasehold_operations::Progress::{Bytes, Keys, Text};
+    let (mut shown, mut last_line) = (None, SystemClock.monotonic());
+    Box::new(move |progress| match progress {
+        Keys(done, what) => shown.get_or_insert_with(|| Progress::of_keys(what)).set(done),
+        Bytes(done, total) => shown.get_or_insert_with(|| Progress::new(total)).set(done),
+        Text(text) if io::stderr().is_terminal() => {
+            let line = shown.get_or_insert_with(|| Progress::with_template(None, "{elapsed}  {msg}"));
             line.add(0);
-            line.bar.set_message(describe());
+            line.bar.set_message(text);
         }
-        false => output::print_note(&format!("so far: {}", describe())),
-    };
-    with_ticks(pin!(work), if is_terminal { INTERVAL } else { LINE_INTERVAL }, show).await
+        Text(text) if SystemClock.monotonic() >= last_line + LINE_INTERVAL => {
+            last_line = SystemClock.monotonic();
+            output::print_note(&format!("so far: {text}"));
+        }
+        Text(_) => {}
+    })
 }
 
 /// A progress bar on stderr, if that is a terminal. Dropping it removes the bar.
@@ -61,10 +65,8 @@ impl Progress {
         Self { bar, is_pending: !output::is_quiet() }
     }
 
-    /// Runs `work`, and shows the number that `done` returns in the meantime.
-    pub(crate) async fn follow<T>(mut self, work: impl Future<Output = T>, done: impl Fn() -> u64) -> T {
-        let show = || self.add(done().saturating_sub(self.bar.position()) as usize);
-        with_ticks(pin!(work), INTERVAL, show).await
+    fn set(&mut self, done: u64) {
+        self.add(done.saturating_sub(self.bar.position()) as usize);
     }
 
     /// Adds transferred bytes.
@@ -73,15 +75,6 @@ impl Progress {
         if self.is_pending && self.bar.elapsed() > DELAY {
             self.is_pending = false;
             self.bar.set_draw_target(ProgressDrawTarget::stderr());
-        }
-    }
-}
-
-async fn with_ticks<F: Future + Unpin>(mut work: F, interval: Duration, mut tick: impl FnMut()) -> F::Output {
-    loop {
-        match time::timeout(interval, &mut work).await {
-            Ok(result) => return result,
-            Err(_) => tick(),
         }
     }
 }

@@ -8,8 +8,7 @@ use clap::{CommandFactory, Subcommand};
 
 use crate::{
     Cli, CommandLine,
-    data::DataCommand,
-    election, lock,
+    commands::{data::DataCommand, election, lock},
     supervise::{JOB_COMMAND, JobArgs},
 };
 

@@ -31,6 +31,7 @@ use std::{env, ffi::OsString, io, path::PathBuf, time::Duration};
 
 use clap::Args;
 use leasehold::coordination::{Node, Ttl, Wait};
+use leasehold_operations::node_name;
 use rustix::process::Pid;
 
 pub(crate) use self::{
@@ -48,7 +49,7 @@ use crate::{
     admin::AdminArgs,
     duration,
     exit::{CliError, EXIT_NOT_ACQUIRED},
-    node_name, output,
+    output,
     signals::Signals,
 };
 

@@ -1,5 +1,7 @@
 //! Formats text in aligned columns.
 
+pub(crate) use leasehold_operations::text::escape_control;
+
 /// A table with a header.
 #[derive(Debug)]
 pub(crate) struct Table(Vec<Vec<String>>);
@@ -40,13 +42,6 @@ impl Table {
     pub(crate) fn text(&self, has_colors: bool) -> String {
         if self.is_empty() { String::new() } else { self.lines(has_colors).join("\n") + "\n" }
     }
-}
-
-/// Escapes control characters, because text from the store could otherwise control the terminal.
-pub(crate) fn escape_control(text: &str) -> String {
-    text.chars()
-        .map(|c| if c.is_control() { c.escape_default().to_string() } else { c.to_string() })
-        .collect()
 }
 
 #[cfg(test)]

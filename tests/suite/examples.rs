@@ -33,7 +33,10 @@ fn examples_succeed_with_expected_output() {
     let sharded_service = cfg!(feature = "remote").then_some(sharded_service);
     let log = cfg!(feature = "log").then_some(("log", &[][..], "the replica has [\"a=1\", \"b=2\"]"));
     let gossip = cfg!(feature = "gossip").then_some(("gossip", &[][..], "uploads go to disk-2"));
-    for (name, arguments, expected) in runs.into_iter().chain(sharded_service).chain(log).chain(gossip) {
+    let maintenance =
+        cfg!(feature = "maintenance").then_some(("maintenance", &[][..], "store: 1\nhealth: good"));
+    let optional = [sharded_service, log, gossip, maintenance].into_iter().flatten();
+    for (name, arguments, expected) in runs.into_iter().chain(optional) {
         let path = example_path(name);
         let output = Command::new(&path).args(arguments).output();
         let output = output.unwrap_or_else(|error| panic!("{}: {error}", path.display()));

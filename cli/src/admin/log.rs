@@ -19,7 +19,7 @@ use tracing_subscriber::{
 };
 
 use self::{line::Line, rate_limit::RateLimit};
-use crate::output;
+use crate::{events, output};
 
 /// The target of the event that the S3 server has for each request.
 const REQUESTS: &str = "leasehold_s3_server::requests";
@@ -47,7 +47,7 @@ pub(crate) struct LogSettings {
 pub(crate) fn start(LogSettings { format, has_requests }: LogSettings, is_verbose: bool) {
     match format {
         // This also shows spans and targets, as for all other commands.
-        LogFormat::Text if is_verbose => return output::print_events(true),
+        LogFormat::Text if is_verbose => return events::print(true),
         LogFormat::Text => {}
         LogFormat::Json => output::send_messages_as_events(),
     }

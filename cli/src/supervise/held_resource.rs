@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use leasehold::coordination::{Leadership, Lock, Locks};
+use leasehold::coordination::{Leadership, Lock, Locks, records::PeriodicRun};
 
 use super::supervisor::Resource;
-use crate::lock::PeriodicRun;
 
 /// The locks or the leadership that this process holds while the command runs.
 #[derive(Debug)]
@@ -53,11 +52,7 @@ impl HeldResource {
         };
         let name = self.name();
         match &error {
-            // The message continues with advice after a semicolon.
-            Some(error) => {
-                let reason = error.message().split(';').next().unwrap_or_default();
-                format!("{name} was lost ({reason})")
-            }
+            Some(error) => format!("{name} was lost ({})", error.fact()),
             None => format!("{name} was lost"),
         }
     }

@@ -1,0 +1,30 @@
+//! One module for each command. None imports another one: shared code is beside this folder.
+
+pub(crate) mod adopt;
+pub(crate) mod cert;
+pub(crate) mod check;
+pub(crate) mod cluster;
+pub(crate) mod conformance;
+pub(crate) mod data;
+pub(crate) mod demo;
+pub(crate) mod election;
+pub(crate) mod geo;
+pub(crate) mod ids;
+pub(crate) mod init;
+pub(crate) mod lock;
+pub(crate) mod log;
+pub(crate) mod maintain;
+pub(crate) mod manual;
+pub(crate) mod migrate;
+pub(crate) mod mirror;
+#[cfg(feature = "raft")]
+pub(crate) mod node;
+pub(crate) mod partitions;
+pub(crate) mod rekey;
+pub(crate) mod routes;
+pub(crate) mod serve;
+pub(crate) mod snapshot;
+pub(crate) mod stack;
+pub(crate) mod tier;
+pub(crate) mod ui;
+pub(crate) mod upgrade;

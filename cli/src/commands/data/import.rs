@@ -1,0 +1,255 @@
+//! The command `import`.
+
+mod listed;
+mod unchanged_file;
+
+use std::{iter, path::Path, sync::Once};
+
+use clap::Args;
+use futures_util::{StreamExt, stream};
+use leasehold::{
+    Capability, ErrorKind, Key, Precondition, Prefix, Stack, Store,
+    safety::{Encoding, Frame, SNAPSHOT_HISTORY},
+};
+use leasehold_operations::{
+    mirror::sync::confirm_writes,
+    stores::{
+        destination::open_destination,
+        paths::{enclosing_store, has_lock_files, is_store, resolve},
+    },
+};
+use tokio::sync::Semaphore;
+use walkdir::{DirEntry, WalkDir};
+
+use self::listed::Listed;
+use super::{
+    internal_keys::ForceArg,
+    partial_file,
+    transfer::{EXCLUDE_HELP, TransferArgs, Transferred, is_equal},
+};
+use crate::{exit::CliError, operation::context, output, store};
+
+/// The reason why the files of a store are not its values: they can be stubs, frames and locks.
+const IS_STORE: &str = "is a store; copy its values with leasehold export or leasehold snapshot";
+
+/// The reason why the directory `.leasehold` of a store is not copied.
+const HAS_LOCK_FILES: &str = "has the lock files of a store, which are not values";
+
+/// The memory for the values of all uploads, and the most that one of them needs, in bytes.
+const MAX_BUFFERED_BYTES: u32 = 64 << 20;
+const MAX_UPLOAD_BYTES: u64 = 56 << 20;
+
+static MEMORY: Semaphore = Semaphore::const_new(MAX_BUFFERED_BYTES as usize);
+
+/// Limits the warnings of files in the stored form of a layer to one.
+static STORED_FORM_WARNING: Once = Once::new();
+
+#[derive(Args, Debug)]
+#[command(after_help = format!("\
+The path of each file below DIR becomes its key. Permissions, times and empty directories are not \
+copied. If the command is interrupted, run it again.
+
+Exits with 1 if anything is skipped: a key that has another value, a symbolic link, a special or \
+unreadable file, a file that changes while it is read, a store, or a name that is not a valid key. \
+All other files are copied.
+
+{EXCLUDE_HELP}
+
+Examples:
+  leasehold import ./photos --prefix photos/
+  leasehold import ./site --replace --exclude .git --dry-run"))]
+pub(crate) struct ImportArgs {
+    #[command(flatten)]
+    transfer: TransferArgs,
+    #[command(flatten)]
+    force: ForceArg,
+}
+
+impl ImportArgs {
+    pub(super) async fn run(mut self, url: &str) -> Result<(), CliError> {
+        let stack = Stack::from_url(url)?;
+        self.transfer.check_apart(&stack)?;
+        let TransferArgs { directory, prefix, dry_run, .. } = &self.transfer;
+        if !directory.is_dir() {
+            return Err(CliError::usage(format!("{directory:?} is not a directory; check the path")));
+        }
+        self.force.check(Prefix::new(prefix.as_str())?.as_str())?;
+        check_outside_of_stores(directory)?;
+        self.transfer.warn_of_missing_slash();
+        // This can create a store, so everything else is checked first.
+        let store = open_destination(context(), url).await?;
+        let files = stream::iter(self.files_and_stores()).chunks(listed::MAX_FILES).then(async |files| {
+            let keys: Vec<_> = files.iter().map(|file| self.key(file.as_ref().ok()?.path()).ok()).collect();
+            stream::iter(iter::zip(files, listed::find(&store, prefix, &keys).await))
+        });
+        let copies = files.flatten().map(|(file, listed)| self.import(&store, file, listed));
+        let copied = self.transfer.copy_all(copies).await;
+        // A layer can delay the writes before an error.
+        let flushed = store.flush().await;
+        let totals = copied?;
+        flushed?;
+        if !dry_run {
+            confirm_writes(context(), url, totals.unchanged).await?;
+        }
+        self.transfer.report(&totals)
+    }
+
+    async fn import(
+        &self,
+        store: &Store,
+        file: Result<DirEntry, walkdir::Error>,
+        listed: Listed,
+    ) -> Result<Transferred, CliError> {
+        let file = match file {
+            Ok(file) => file,
+            Err(error) => {
+                let path = error.path().unwrap_or(&self.transfer.directory).to_owned();
+                let cause = error.io_error().map_or_else(|| error.to_string(), ToString::to_string);
+                return Ok(Transferred::skipped(path, format!("it cannot be read: {cause}")));
+            }
+        };
+        let path = file.path();
+        if has_lock_files(path) {
+            return Ok(Transferred::skipped(path, format!("it {HAS_LOCK_FILES}")));
+        }
+        if file.file_type().is_dir() || self.transfer.is_database_file(path) {
+            return Ok(Transferred::skipped(path, format!("it {IS_STORE}")));
+        }
+        if !file.file_type().is_file() {
+            return Ok(Transferred::skipped(path, "it is a symbolic link or a special file"));
+        }
+        if file.file_name().to_str().is_some_and(partial_file::is_partial) {
+            output::print_note(&format!("left out {path:?}, a temporary file of export or get"));
+            return Ok(Transferred::Ignored);
+        }
+        match self.key(path) {
+            // With it, the snapshots of this store would replace those of the exported one.
+            Ok(key) if Path::new(key.as_str()).ends_with(SNAPSHOT_HISTORY) => {
+                output::print_note(&format!(
+                    "left out {path:?}, the identity of another store in its backups"
+                ));
+                Ok(Transferred::Ignored)
+            }
+            Ok(key) => {
+                // A put whose outcome is unknown may have been applied, so the key is read first.
+                let again = async || self.copy(store, &key, path, Listed::Unknown).await;
+                Transferred::with_retries(&key, self.copy(store, &key, path, listed), again).await
+            }
+            Err(reason) => Ok(Transferred::skipped(path, reason)),
+        }
+    }
+
+    /// Returns the key of a file, or the reason why it can have none.
+    fn key(&self, path: &Path) -> Result<Key, String> {
+        let relative = path.strip_prefix(&self.transfer.directory).expect("the walk is below the directory");
+        let relative = relative.to_str().ok_or("its name is not UTF-8")?;
+        self.force.parse(&format!("{}{relative}", self.transfer.prefix)).map_err(|error| error.message)
+    }
+
+    async fn copy(
+        &self,
+        store: &Store,
+        key: &Key,
+        path: &Path,
+        listed: Listed,
+    ) -> leasehold::Result<Transferred> {
+        let compared = async {
+            match listed {
+                Listed::Missing => return Ok(None),
+                Listed::Found(value) if listed::has_etag(path, value.clone()).await => return Ok(Some(true)),
+                Listed::Found(_) | Listed::Unknown => {}
+            }
+            let Some(object) = store.get(key).await? else { return Ok(None) };
+            is_equal(path, object).await.map(Some)
+        };
+        let is_replaced = match compared.await {
+            Ok(None) => false,
+            Ok(Some(true)) => return Ok(Transferred::Unchanged),
+            Ok(Some(false))
+                if !self.force.is_set()
+                    && let Some(layer) = Frame::read(store, key).await? =>
+            {
+                let reason = format!(
+                    "its value was written through the layer {layer}; use the stack file that has it"
+                );
+                return Ok(Transferred::skipped(key, reason));
+            }
+            Ok(Some(false)) if self.transfer.replace => true,
+            Ok(Some(false)) => {
+                return Ok(Transferred::skipped(key, "the key has another value; see --replace"));
+            }
+            Err(error) if error.kind() == ErrorKind::Corrupt && self.transfer.replace => true,
+            Err(error) => return Err(error),
+        };
+        let size = path.metadata().map_or(0, |file| file.len());
+        let _memory = MEMORY.acquire_many(size.min(MAX_UPLOAD_BYTES) as u32).await;
+        let mut body = unchanged_file::body(path).await?;
+        if !self.force.is_set() && Encoding::of(store) != Encoding::PLAIN {
+            let frame;
+            (frame, body) = Frame::peek(body).await?;
+            if let Some(layer) = frame {
+                let reason =
+                    format!("the file was exported without the layer {layer}; export it with the stack file");
+                if is_replaced {
+                    return Ok(Transferred::skipped(key, reason));
+                }
+                // A program can store such files on purpose.
+                STORED_FORM_WARNING.call_once(|| {
+                    output::print_warning(&format!("reads of {key:?} return it as it is, but {reason}"));
+                });
+            }
+        }
+        let bytes = body.size().unwrap_or(0);
+        if !self.transfer.dry_run {
+            let is_checked =
+                !self.transfer.replace && store.capabilities().supports(Capability::ConditionalPut);
+            let condition = if is_checked { Precondition::Absent } else { Precondition::None };
+            store.put(key, body).precondition(condition).await?;
+        }
+        Ok(Transferred::Copied { name: key.to_string(), bytes, is_replaced })
+    }
+
+    /// Returns all entries that are neither excluded nor directories. A store is one entry.
+    fn files_and_stores(&self) -> impl Iterator<Item = Result<DirEntry, walkdir::Error>> {
+        let directory = &self.transfer.directory;
+        let is_included = move |entry: &DirEntry| {
+            let relative = entry.path().strip_prefix(directory).expect("the walk is below the directory");
+            let end = if entry.file_type().is_dir() { "/" } else { "" };
+            !self.transfer.excludes(&format!("{}{end}", relative.display()))
+        };
+        // In this order, the keys of consecutive files are close to each other in a list.
+        let mut entries = WalkDir::new(directory).min_depth(1).sort_by_file_name().into_iter();
+        iter::from_fn(move || {
+            loop {
+                let entry = match entries.next()? {
+                    Ok(entry) => entry,
+                    error => return Some(error),
+                };
+                let is_included = is_included(&entry);
+                if entry.file_type().is_dir() {
+                    if is_included && !is_store(entry.path()) && !has_lock_files(entry.path()) {
+                        continue;
+                    }
+                    entries.skip_current_dir();
+                }
+                if is_included {
+                    return Some(Ok(entry));
+                }
+            }
+        })
+    }
+}
+
+/// Refuses a store and its lock files, and warns of any other directory in a store.
+fn check_outside_of_stores(directory: &Path) -> Result<(), CliError> {
+    if is_store(directory) {
+        return Err(CliError::usage(format!("{directory:?} {IS_STORE}")));
+    }
+    if let Some(internal) = resolve(directory).ancestors().find(|path| has_lock_files(path)) {
+        return Err(CliError::usage(format!("{internal:?} {HAS_LOCK_FILES}; use another directory")));
+    }
+    if let Some(store) = enclosing_store(directory) {
+        output::print_warning(&format!("the files may differ from the values, because {store:?} {IS_STORE}"));
+    }
+    Ok(())
+}

@@ -1,0 +1,192 @@
+//! [`StatusReader`]: reads all sections of the page, so that one failure hides no other section.
+
+use std::time::{Duration, SystemTime};
+
+use futures_util::{FutureExt, TryFutureExt, future::join_all};
+use leasehold::{
+    Clock, OpenStack, Stack, Store, SystemClock, coordination::membership::Members,
+    snapshots::SnapshotRepository,
+};
+use leasehold_operations::health::{Section, Survey, composites, snapshots, times::within};
+use tokio::sync::OnceCell;
+
+use super::{
+    parts::{cluster, locks},
+    records::RecordCache,
+};
+use crate::exit::{CliError, EXIT_FAILED, EXIT_USAGE};
+
+/// The time limit for each step of an update.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The sources of the page, as the command line names them. The stacks refuse writes.
+pub(super) struct Sources {
+    pub(super) stack: Stack,
+    /// The path of the stack file, if there is one.
+    pub(super) file: Option<String>,
+    pub(super) snapshots: Option<Stack>,
+    #[cfg(feature = "raft")]
+    pub(super) group: Option<crate::raft_member::NodeFile>,
+    /// The age from which a snapshot, a sync or a tier run gives a warning.
+    pub(super) max_age: Duration,
+    /// The time between two updates of an open page.
+    pub(super) interval: Duration,
+}
+
+/// The result of one update.
+pub(super) struct Status {
+    /// The name of the store. It never contains credentials, which a URL can.
+    pub(super) name: String,
+    /// The time at which the update started.
+    pub(super) time: SystemTime,
+    pub(super) sections: Vec<Section>,
+}
+
+pub(super) struct StatusReader {
+    sources: Sources,
+    opened: Option<OpenStack>,
+    /// Kept between updates, because it measures the time between heartbeats.
+    members: OnceCell<Members>,
+    cache: RecordCache,
+}
+
+impl StatusReader {
+    /// Checks the sources. A store that is down is no error, because the page shows that.
+    ///
+    /// # Errors
+    /// Exit code 2 if a URL is invalid, or if a single store does not exist.
+    pub(super) async fn start(sources: Sources) -> Result<Self, CliError> {
+        for stack in sources.snapshots.iter().chain([&sources.stack]) {
+            if stack.members().is_empty()
+                && let Err(error) = open(stack, false).await
+                && error.code == EXIT_USAGE
+            {
+                return Err(error);
+            }
+        }
+        Ok(Self { sources, opened: None, members: OnceCell::new(), cache: RecordCache::default() })
+    }
+
+    pub(super) async fn read(&mut self) -> Status {
+        let time = SystemClock.wall();
+        let Survey { stores, migrations, open_may_write, .. } =
+            Survey::of(&self.sources.stack, READ_TIMEOUT).await;
+        let opened = match self.opened.take().filter(|_| !open_may_write) {
+            Some(opened) => Ok(opened),
+            None => open(&self.sources.stack, open_may_write).await,
+        };
+        let name = self.sources.file.clone().or(opened.as_ref().ok().map(|opened| opened.store.to_string()));
+        let (mut sections, others) = match opened {
+            Ok(opened) => {
+                let (sections, others) = tokio::join!(self.read_store(&opened), self.read_others());
+                // A directory that was replaced, for example by a restore, must be opened again.
+                match sections.iter().any(|section| section.title == "Nodes" && section.failure.is_some()) {
+                    true => self.members = OnceCell::new(),
+                    false => self.opened = Some(opened),
+                }
+                (sections, others)
+            }
+            Err(error) => {
+                self.members = OnceCell::new();
+                (vec![Section::failed("The store", error.message)], self.read_others().await)
+            }
+        };
+        if !self.sources.stack.members().is_empty() {
+            sections.extend([stores].into_iter().chain((!migrations.rows.is_empty()).then_some(migrations)));
+        }
+        sections.extend(others);
+        Status { name: name.unwrap_or_default(), time, sections }
+    }
+
+    async fn read_store(&self, opened: &OpenStack) -> Vec<Section> {
+        let (cache, max_age) = (&self.cache, self.sources.max_age);
+        let max_pause = 2 * (self.sources.interval + READ_TIMEOUT);
+        let store = &cache.update(&opened.store, max_pause, READ_TIMEOUT).await;
+        let members = async {
+            let members = self.members.get_or_try_init(|| Members::observe(store.clone())).await?;
+            cluster::Nodes::read(members, store, cache).await
+        };
+        let mut reads = vec![
+            section("Leaders", cluster::leaders(store, cache)).boxed_local(),
+            section("Locks", locks::read(store, cache)).boxed_local(),
+        ];
+        // Logs need linearizable reads, so other stores have none that could be shown.
+        if store.capabilities().supports(leasehold::Capability::Linearizable) {
+            reads.push(section("Logs", super::parts::logs::read(store, &opened.store)).boxed_local());
+        }
+        if !opened.mirrors.is_empty() {
+            reads.push(
+                section("Mirrors", composites::mirrors(&opened.mirrors, max_age).err_into()).boxed_local(),
+            );
+        }
+        if !opened.tiered.is_empty() {
+            reads.push(section("Tiers", composites::tiers(&opened.tiered, max_age).err_into()).boxed_local());
+        }
+        if !opened.partitioned.is_empty() {
+            reads.push(
+                section("Partitions", composites::partitions(&opened.partitioned).err_into()).boxed_local(),
+            );
+        }
+        let (members, shards, others) =
+            tokio::join!(in_time(members), in_time(cluster::Shards::read(store)), join_all(reads));
+        let shards = match shards {
+            Ok(shards) => shards.section(members.as_ref().ok().map(|nodes| &*nodes.members)),
+            Err(error) => Section::failed("Shards", error.message),
+        };
+        let nodes =
+            members.map_or_else(|error| Section::failed("Nodes", error.message), |nodes| nodes.section());
+        [nodes, shards].into_iter().chain(others).collect()
+    }
+
+    /// Reads the sections that do not depend on the store.
+    async fn read_others(&self) -> Vec<Section> {
+        let mut reads = Vec::new();
+        #[cfg(feature = "raft")]
+        if let Some(file) = &self.sources.group {
+            // Each request of an inspection has its own time limit.
+            let read = crate::raft_member::Inspection::of(file).map(|inspection| {
+                inspection.map_or_else(
+                    |error| Section::failed("Raft cluster", error.message),
+                    |group| group.section(),
+                )
+            });
+            reads.push(read.boxed_local());
+        }
+        if let Some(stack) = &self.sources.snapshots {
+            let read = async {
+                let repository = SnapshotRepository::new(open_store(stack).await?)?;
+                let (finished, unfinished) = (repository.finished().await?, repository.unfinished().await?);
+                Ok(snapshots::section(&finished, &unfinished, self.sources.max_age))
+            };
+            reads.push(section("Snapshots", read).boxed_local());
+        }
+        join_all(reads).await
+    }
+}
+
+/// Runs `read` with a time limit.
+fn in_time<T>(read: impl Future<Output = Result<T, CliError>>) -> impl Future<Output = Result<T, CliError>> {
+    within(READ_TIMEOUT, read)
+}
+
+fn section(
+    title: &'static str,
+    read: impl Future<Output = Result<Section, CliError>>,
+) -> impl Future<Output = Section> {
+    in_time(read).map(move |result| result.unwrap_or_else(|error| Section::failed(title, error.message)))
+}
+
+/// Returns the store of `stack`.
+pub(super) async fn open_store(stack: &Stack) -> Result<Store, CliError> {
+    Ok(open(stack, Survey::of(stack, READ_TIMEOUT).await.open_may_write).await?.store)
+}
+
+/// Opens `stack`, unless that needs a write.
+async fn open(stack: &Stack, open_may_write: bool) -> Result<OpenStack, CliError> {
+    if open_may_write {
+        let message = "opening it would combine its stores, and this page writes nothing; it appears when \
+                       another process has used the stack file";
+        return Err(CliError::new(EXIT_FAILED, message));
+    }
+    in_time(async { Ok(stack.open_existing().await?) }).await
+}

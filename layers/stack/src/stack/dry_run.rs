@@ -1,0 +1,85 @@
+//! Lets a dry run open stores that are not combined yet, and leaves them as they are.
+
+use std::{cell::RefCell, collections::HashMap};
+
+use leasehold_core::{
+    Body, DeleteOptions, GetOptions, GetResult, Key, Metadata, Middleware, Precondition, PutOptions, Result,
+    StorageAdapter, Store, Version, async_trait, safety::InternalFolder,
+};
+use leasehold_memory::Memory;
+
+tokio::task_local! {
+    /// The records that the current dry run has written, by the name of their store.
+    static RECORDS: RefCell<HashMap<String, Store>>;
+}
+
+/// Runs `work`. The stacks that it opens write their records below `_leasehold/` to memory.
+///
+/// So it can use new combined stores, and other processes see no change of a role.
+pub async fn dry_run<T>(work: impl Future<Output = T>) -> T {
+    RECORDS.scope(RefCell::default(), work).await
+}
+
+/// Makes `store` write its records to memory, if the caller is in a [dry run](dry_run).
+pub(super) fn divert_records(store: Store) -> Store {
+    let find = |records: &RefCell<HashMap<_, _>>| {
+        records.borrow_mut().entry(store.to_string()).or_insert_with(|| Store::new(Memory::new())).clone()
+    };
+    match RECORDS.try_with(find) {
+        // All stores in memory have the same name.
+        Ok(records) if !store.capabilities().is_volatile() => store.layer(Diverted(records).into_layer()),
+        _ => store,
+    }
+}
+
+/// A layer that keeps new and changed records in another store. Lists do not show these.
+struct Diverted(Store);
+
+impl Diverted {
+    /// Returns the store that has the current value of `key`.
+    async fn holder<'a>(
+        &'a self,
+        inner: &'a dyn StorageAdapter,
+        key: &Key,
+    ) -> Result<&'a dyn StorageAdapter> {
+        Ok(if is_record(key) && self.0.head(key).await?.is_some() { &**self.0.adapter() } else { inner })
+    }
+}
+
+#[async_trait]
+impl Middleware for Diverted {
+    const ATOMIC_BATCHES: bool = true;
+
+    async fn head(&self, inner: &dyn StorageAdapter, key: &Key) -> Result<Option<Metadata>> {
+        self.holder(inner, key).await?.head(key).await
+    }
+
+    async fn get(&self, inner: &dyn StorageAdapter, key: &Key, options: GetOptions) -> Result<GetResult> {
+        self.holder(inner, key).await?.get(key, options).await
+    }
+
+    async fn put(
+        &self,
+        inner: &dyn StorageAdapter,
+        key: &Key,
+        body: Body,
+        mut options: PutOptions,
+    ) -> Result<Version> {
+        if !is_record(key) {
+            return inner.put(key, body, options).await;
+        }
+        let current = self.head(inner, key).await?;
+        std::mem::replace(&mut options.precondition, Precondition::None)
+            .check(current.as_ref().map(|it| &it.version))?;
+        self.0.adapter().put(key, body, options).await
+    }
+
+    async fn delete(&self, inner: &dyn StorageAdapter, key: &Key, options: DeleteOptions) -> Result<()> {
+        if is_record(key) { self.0.delete(key).await } else { inner.delete(key, options).await }
+    }
+}
+
+/// Returns `false` for the keys of callers, and for cached cold values, which can be large.
+fn is_record(key: &Key) -> bool {
+    InternalFolder::Leasehold.contains(key) && !key.contains("_leasehold/promoted/")
+}

@@ -1,0 +1,197 @@
+//! Writes the values below one layer `encrypt` again.
+//!
+//! No layer above it takes part. So a value keeps its compression, its fencing token and its state
+//! in a transaction, byte for byte.
+
+use std::sync::atomic::AtomicU64;
+
+use futures_util::{
+    future::{join_all, ready},
+    stream::{StreamExt, TryStreamExt},
+};
+use leasehold_core::{
+    BoxStream, Capability, Entry, Error, ErrorKind, Key, Result, Store,
+    safety::{FOLDER, Frame, KeyId, Origin, find_record},
+};
+use leasehold_layers::{KeyRing, Verify};
+
+use super::{
+    RekeyReport, if_readable, is_in_trash, is_retirement,
+    scan::{MAX_CONCURRENT_VALUES, encrypted_values, is_unreadable, key_id, read_start},
+};
+
+/// The number of attempts for a value that other programs write at the same time.
+const MAX_ATTEMPTS: usize = 4;
+/// The folders in which the layer `atomic` has its records.
+const ATOMIC_FOLDERS: [&str; 2] = ["_cluster/atomic/", "_cluster/commits/"];
+
+/// Replaces the old keys of one layer.
+pub(super) struct Rewriter<'a> {
+    pub(super) below: Store,
+    /// The same store with the layer.
+    pub(super) encrypted: Store,
+    pub(super) keys: KeyRing,
+    pub(super) current: KeyId,
+    /// The start of all keys that the layer receives.
+    pub(super) prefix: String,
+    /// The start of the keys of a layer `atomic`, if its records are outside of that prefix.
+    pub(super) atomic_prefix: Option<String>,
+    pub(super) is_dry_run: bool,
+    pub(super) checked: &'a AtomicU64,
+}
+
+impl Rewriter<'_> {
+    pub(super) async fn run(&self, report: &mut RekeyReport) -> Result<()> {
+        self.below.require(Capability::ConditionalPut)?;
+        let mut groups = self.values().await?.chunks(MAX_CONCURRENT_VALUES);
+        while let Some(group) = groups.next().await {
+            let (mut writes, mut origins) = (Vec::new(), Vec::new());
+            for value in group {
+                let (key, id) = value?;
+                match Origin::folder_of(&key) {
+                    // An interrupted call can leave the origin suspended, with the current key.
+                    Some(_) if Origin::is_record(&key) => origins.push((key, id)),
+                    _ if id == self.current => {}
+                    Some(_) => origins.push((key, id)),
+                    None if is_retirement(&key) && self.keys.fingerprint(id.as_str()).is_none() => {}
+                    None => writes.push(self.rewrite(key)),
+                }
+            }
+            for result in join_all(writes).await {
+                count(result, report)?;
+            }
+            // One after the other, because the two records of a store depend on each other.
+            for (key, id) in origins {
+                count(self.rewrite_origin(key, id == self.current).await, report)?;
+            }
+        }
+        self.encrypted.flush().await
+    }
+
+    /// Returns the encrypted values, each with the id of its key.
+    async fn values(&self) -> Result<BoxStream<'_, Result<(Key, KeyId)>>> {
+        let values = encrypted_values(&self.below, self.list().await?, self.checked);
+        Ok(values.map_ok(|(entry, id)| (entry.key, id)).boxed())
+    }
+
+    async fn list(&self) -> Result<BoxStream<'_, Result<Entry>>> {
+        let mut entries = self.below.list(&self.prefix).stream();
+        if let Some(prefix) = &self.atomic_prefix {
+            for folder in ATOMIC_FOLDERS {
+                entries = entries.chain(self.below.list(format!("{prefix}{folder}")).stream()).boxed();
+            }
+        }
+        // A combined store lists the records of the layers above it only on request.
+        let (folder, record) = find_record(&self.below, "id").await;
+        if_readable(record)?;
+        if self.prefix.is_empty() && folder != FOLDER {
+            entries = entries.chain(self.below.list(folder).stream()).boxed();
+        }
+        Ok(entries)
+    }
+
+    /// Refuses a wrong key file, which the programs do not have.
+    ///
+    /// A readable value proves nothing, because the wrong key may have written it.
+    pub(super) async fn check_current_key(&self) -> Result<()> {
+        let current = self.current;
+        let is_equal = |id: &&str| self.keys.fingerprint(id) == self.keys.fingerprint(current.as_str());
+        if let Some(other) = self.keys.ids().skip(1).find(is_equal) {
+            let message = format!(
+                "the keys {current:?} and {other:?} have the same bytes; check the names of their files"
+            );
+            return Err(Error::invalid_input(message).with_store(&self.below));
+        }
+        // A value in the trash is encrypted for its former name.
+        let values =
+            self.values().await?.try_filter(move |(key, id)| ready(*id == current && !is_in_trash(key)));
+        let mut groups = values.chunks(MAX_CONCURRENT_VALUES);
+        while let Some(group) = groups.next().await {
+            let checks = group.into_iter().map(|value| async move { self.check_decrypts(value?.0).await });
+            join_all(checks).await.into_iter().collect::<Result<()>>()?;
+        }
+        Ok(())
+    }
+
+    async fn check_decrypts(&self, key: Key) -> Result<()> {
+        match self.encrypted.head(&key).await {
+            Err(error) if error.kind() == ErrorKind::Corrupt => {
+                let message = format!(
+                    "key {:?} does not decrypt all values that have its id, such as {key:?}; check that it is the key \
+                     that the programs use, and if they cannot read that value either, write it again",
+                    self.current
+                );
+                Err(Error::invalid_input(message).with_store(&self.below))
+            }
+            result => if_readable(result).map(drop),
+        }
+    }
+
+    /// Encrypts a value with the current key. Returns `false` if another program was faster.
+    async fn rewrite(&self, key: Key) -> Result<bool> {
+        if self.is_dry_run {
+            return Ok(self.encrypted.head(&key).await?.is_some());
+        }
+        for _ in 0..MAX_ATTEMPTS {
+            let Some(object) = self.encrypted.get(&key).await? else { return Ok(false) };
+            let put = self.encrypted.put(&key, object.body).attributes(object.metadata.attributes);
+            match put.if_match(object.metadata.version).await {
+                Err(error) if error.is_conflict() && !error.is_indeterminate() => {}
+                Err(error) if error.kind() == ErrorKind::Unsupported(Capability::ConditionalPut) => {
+                    let message = "a multi-primary key has no conditional writes; for each one, while no program writes \
+                                   it, resolve its conflict if `leasehold geo conflicts` lists one, and only then read it \
+                                   with `leasehold get`, and write it again with `leasehold put`";
+                    return Err(Error::new(error.kind(), message).with_context("put", &key));
+                }
+                written => return written.map(|_| true),
+            }
+            if key_id(&self.below, &key).await?.is_none_or(|id| id == self.current) {
+                break;
+            }
+        }
+        // If the other program has an old key, the search at the end reports the value.
+        Ok(false)
+    }
+
+    /// Rewrites one of the two records whose versions show that the store is not a clone.
+    async fn rewrite_origin(&self, key: Key, is_current: bool) -> Result<bool> {
+        let store = match Frame::of(&read_start(&self.encrypted, &key).await?) {
+            None => self.encrypted.clone(),
+            Some(Frame::Verify) => self.encrypted.clone().layer(Verify::new()),
+            Some(_) if is_current => return Ok(false),
+            Some(_) => {
+                let message =
+                    "another layer encodes this record; `leasehold adopt` writes it with the current key";
+                return Err(Error::invalid_input(message).with_context("put", &key).with_store(&self.below));
+            }
+        };
+        let origin = Origin::new(&store, Origin::folder_of(&key).unwrap_or_default());
+        let is_original = !self.is_dry_run && !origin.is_clone().await?;
+        // Otherwise the store would be a clone meanwhile, and stay one after an interruption.
+        if is_original && Origin::is_witness(&key) {
+            origin.suspend().await?;
+        }
+        let is_written = !is_current && self.rewrite(key).await?;
+        if is_original && origin.is_suspended().await? {
+            origin.record().await?;
+        }
+        Ok(is_written)
+    }
+}
+
+/// Adds the result for one value to `report`. Fails if the error concerns more than this value.
+fn count(result: Result<bool>, report: &mut RekeyReport) -> Result<()> {
+    match result {
+        Ok(is_written) => report.rewritten += u64::from(is_written),
+        Err(error)
+            if !error.is_indeterminate()
+                && (is_unreadable(&error)
+                    || matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported(_))) =>
+        {
+            report.failed += 1;
+            report.first_error.get_or_insert(error);
+        }
+        Err(error) => return Err(error),
+    }
+    Ok(())
+}

@@ -1,0 +1,358 @@
+//! Opens a store by URL.
+
+mod atomic_guard;
+#[cfg(any(feature = "s3", feature = "r2", feature = "gcs", feature = "azure"))]
+mod bucket;
+#[cfg(feature = "etcd")]
+mod etcd;
+pub(crate) mod mistaken_path;
+#[cfg(any(
+    unix,
+    feature = "s3",
+    feature = "r2",
+    feature = "gcs",
+    feature = "azure",
+    feature = "etcd",
+    feature = "remote"
+))]
+mod parameters;
+#[cfg(feature = "remote")]
+mod remote;
+mod role;
+#[cfg(any(feature = "etcd", feature = "remote"))]
+mod servers;
+
+use std::{collections::BTreeMap, fmt};
+
+use leasehold_core::{Error, Result, Store, store_url::StoreUrl};
+use leasehold_memory::Memory;
+
+pub(crate) use role::RoleChecks;
+
+/// Opens the store at a URL or a path.
+///
+/// | URL | store |
+/// |---|---|
+/// | `mem:` | a new store in memory |
+/// | `fs:PATH`, or only a path | a directory (not on Windows) |
+/// | `sqlite:PATH` | an SQLite database (feature `sqlite`, not on Windows) |
+/// | `etcd://HOST:PORT,…/PREFIX` | an etcd cluster (feature `etcd`) |
+/// | `leasehold://HOST:PORT,…/NAMESPACE` | a store that other hosts serve (feature `remote`) |
+/// | `postgres://HOST/DATABASE` | a table of a PostgreSQL database (feature `postgres`) |
+/// | `s3://BUCKET` | a bucket on Amazon S3 or a compatible server (feature `s3`) |
+/// | `r2://ACCOUNT/BUCKET` | a bucket on Cloudflare R2 (feature `r2`) |
+/// | `gs://BUCKET` | a bucket on Google Cloud Storage (feature `gcs`) |
+/// | `az://CONTAINER` | a container on Azure Blob Storage (feature `azure`) |
+/// | a path that ends in `.toml` | the store and the layers in this stack file (feature `stack`) |
+///
+/// A prefix can follow the name of a bucket or container, as in `s3://photos/2026`. The store then
+/// consists of the keys under this prefix.
+///
+/// `open` creates a missing directory or SQLite database if its parent directory exists, and a
+/// missing table of PostgreSQL. It sends no request to a bucket. So the first call on the store
+/// reports a missing bucket, and [`create`] creates one.
+///
+/// ```
+/// # #[tokio::main] async fn main() -> leasehold::Result<()> {
+/// # let directory = tempfile::tempdir().unwrap();
+/// # let path = directory.path().to_str().unwrap();
+/// let store = leasehold::open(&format!("fs:{path}?durable=false")).await?;
+/// store.put("greeting", "hello").await?;
+/// # Ok(()) }
+/// ```
+///
+/// # Underlying stores of combined stores
+///
+/// A store knows its role in a combined store, also if it is opened alone:
+///
+/// - A hot store returns an error for a value that is in the cold store.
+/// - A replica has no key that was deleted in the primary.
+/// - The old store of a migration, and a store that a route has replaced, refuse writes and locks.
+///
+/// The role costs one read, before the first write or the first value that could be a stub. A
+/// combined store that receives the returned store as an underlying store sees it as it is stored.
+///
+/// # Stores with the layer `Atomic`
+///
+/// If the layer `Atomic` has written to a store, its keys return
+/// [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) until you add the layer. Leases, locks and logs
+/// work without it. This costs two reads, at the same time as the first call. Once the layer is in
+/// use, the check ends for all clones of the returned store.
+///
+/// # Parameters
+///
+/// Parameters follow a `?` and are separated by `&`. Their values are percent-decoded.
+///
+/// | URL | parameter | effect |
+/// |---|---|---|
+/// | `fs:` | `durable=false` | Acknowledges writes before they are on the disk. |
+/// | | `single_host=true` | Accepts NFS, SMB, FUSE and similar, if only this machine uses the store. |
+/// | `sqlite:` | | The same parameters as `fs:`. |
+/// | `etcd:` | `tls=true` | Uses TLS, with the certificate authorities (CAs) that the operating system trusts. |
+/// | | `ca=PATH` | Uses TLS, with the CA whose certificate is in this PEM file. |
+/// | | `cert=PATH`, `key=PATH` | Sends this client certificate, which has this private key. |
+/// | | `user=NAME` | Authenticates as this user. Default: `ETCDCTL_USER`. |
+/// | | | The defaults of the files are `ETCDCTL_CACERT`, `ETCDCTL_CERT` and `ETCDCTL_KEY`. |
+/// | `leasehold:` | `tls=BOOL` | Uses TLS or not. Default: `true`, except to this machine. |
+/// | | `ca=`, `cert=`, `key=` | The same as for `etcd:`. |
+/// | | `zone=NAME` | Prefers servers in this zone. |
+/// | | `routing=NAME` | `lowest-latency` (the default), `least-loaded` or `round-robin`. |
+/// | `postgres:` | `table=NAME` | Uses this table. Default: `leasehold`. |
+/// | | `notify=true` | Makes the server notify clients of changes. |
+/// | | `sslmode=MODE` | As in libpq. Default for other machines: `verify-full`. |
+/// | | | The module `postgres` lists the other parameters. |
+/// | `s3:` | `endpoint=URL` | Uses this server instead of AWS. |
+/// | | `region=NAME` | Signs requests for this region. |
+/// | | `path_style=BOOL` | Puts the bucket into the path, not the host name. Default: `true` with an endpoint. |
+/// | | `profile=NAME` | Uses this profile of the AWS configuration files. |
+/// | | `anonymous=true` | Sends requests without credentials. |
+/// | | `conditional_delete=BOOL` | States whether the server supports conditional deletes. Default: `true` on AWS. |
+/// | | `conditional_multipart=BOOL` | States the same for conditional multipart uploads. Default: `true` on AWS. |
+/// | | `server_side_encryption=NAME` | Encrypts new values with `AES256`, `aws:kms` or `aws:kms:dsse`. |
+/// | | `kms_key=KEY` | Encrypts new values with this KMS key. |
+/// | | `storage_class=CLASS` | Stores new values in this class. |
+/// | | `requester_pays=true` | Pays for requests to the bucket of another account. |
+/// | | `fips=BOOL`, `dual_stack=BOOL` | Selects the endpoint of AWS. Default: as for the AWS CLI. |
+/// | | `throttling_backoff=TIME` | Waits this long after the first refusal. Default: `200ms`. |
+/// | `s3:`, `r2:` | `part_bytes=SIZE` | Uploads large values in parts of this size. Default: `8MiB`. |
+/// | all buckets | `timeout=TIME` | Ends a request without progress. Default: `10s`; on Google and Azure `30s`. |
+/// | | `retry_time=TIME` | Retries a large transfer without progress for this time. Default: `1m`. |
+/// | `r2:` | `jurisdiction=eu`, `=us`, `=fedramp` | Selects the jurisdiction of the bucket. |
+/// | | `throttling_backoff=TIME` | Waits this long after the first refusal. Default: `1s`. |
+/// | | `endpoint=URL` | Uses a simulator. |
+/// | | `edge=URL` | Reads through the Worker at this URL, with the access token in `LEASEHOLD_R2_EDGE_TOKEN`. |
+/// | `gs:` | `endpoint=URL` | Uses an emulator. |
+/// | | `anonymous=true` | Sends requests without credentials. |
+/// | `az:` | `account=NAME` | Selects the storage account. Default: `AZURE_STORAGE_ACCOUNT_NAME`. |
+/// | | `endpoint=URL` | Uses the account at this URL of an emulator. |
+/// | | `anonymous=true` | Sends requests without credentials. |
+///
+/// # Credentials
+///
+/// Credentials are never part of the URL. They come from the same places as for the tools of each
+/// service:
+///
+/// - S3 and R2: `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, a profile, or the identity of the
+///   machine.
+/// - etcd: `ETCDCTL_USER`, which is `NAME:PASSWORD`, or `ETCDCTL_PASSWORD`.
+/// - Other hosts: the access token in `LEASEHOLD_ACCESS_TOKEN`.
+/// - PostgreSQL: `PGPASSWORD`, or the file `~/.pgpass`. `PGHOST`, `PGUSER` and the other variables
+///   of libpq complete the URL.
+/// - Google Cloud Storage: the file in `GOOGLE_APPLICATION_CREDENTIALS`, or the identity of
+///   the machine.
+/// - Azure: `AZURE_STORAGE_ACCOUNT_KEY`, or the identity of the machine.
+///
+/// # Errors
+/// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the scheme or a parameter is
+///   unknown. The message lists the known ones.
+/// - The error of the adapter if the store cannot be opened.
+pub async fn open(url: &str) -> Result<Store> {
+    open_with(url, IfMissing::CreateDirectory).await
+}
+
+/// Opens the store at a URL or a path, and never creates one.
+///
+/// Use it in a service that takes locks, after its store was created. If a disk is not mounted or a
+/// path is mistyped, [`open`] would create an empty store with locks of its own.
+///
+/// # Errors
+/// - [`StoreNotFound`](leasehold_core::ErrorKind::StoreNotFound) if the directory does not exist or
+///   is not a store. The first call on the store reports a missing bucket with the same kind.
+/// - The errors of [`open`].
+pub async fn open_existing(url: &str) -> Result<Store> {
+    open_with(url, IfMissing::Fail).await
+}
+
+/// Opens the store at a URL or a path, and creates the directory or the bucket if it does not
+/// exist.
+///
+/// Buckets are created only on S3, which requires the permission `s3:CreateBucket` even if the
+/// bucket exists. On other services, this is the same as [`open`].
+///
+/// # Errors
+/// The errors of [`open`], and those of the request that creates the bucket.
+pub async fn create(url: &str) -> Result<Store> {
+    open_with(url, IfMissing::Create).await
+}
+
+/// The reaction to a store that does not exist.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum IfMissing {
+    /// Returns an error. The first request reports a missing bucket.
+    Fail,
+    /// Creates a directory. The first request reports a missing bucket.
+    CreateDirectory,
+    /// Creates a directory, or a bucket on S3.
+    Create,
+}
+
+/// The environment variables that a program has replaced. `None` hides a variable.
+#[derive(Clone, Default)]
+pub(crate) struct Variables(pub(crate) BTreeMap<String, Option<String>>);
+
+impl fmt::Debug for Variables {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // The values can be secrets.
+        f.debug_list().entries(self.0.keys()).finish()
+    }
+}
+
+#[cfg(feature = "stack")]
+async fn open_with(url: &str, if_missing: IfMissing) -> Result<Store> {
+    Ok(crate::Stack::from_url(url)?.open_with(if_missing).await?.store)
+}
+
+#[cfg(not(feature = "stack"))]
+async fn open_with(url: &str, if_missing: IfMissing) -> Result<Store> {
+    mistaken_path::check_path(url, "")?;
+    if StoreUrl(url).scheme().is_none() && url.ends_with(".toml") {
+        return Err(Error::invalid_input(
+            "this build cannot read stack files; build leasehold with the feature \"stack\"",
+        ));
+    }
+    Ok(RoleChecks::new(false).add_to(open_url(url, if_missing, &Variables::default()).await?))
+}
+
+/// Opens a store without layers.
+#[cfg_attr(
+    not(any(feature = "s3", feature = "r2", feature = "postgres")),
+    expect(unused_variables, reason = "only these adapters accept variables")
+)]
+pub(crate) async fn open_url(url: &str, if_missing: IfMissing, variables: &Variables) -> Result<Store> {
+    let url = StoreUrl(url);
+    let scheme = url.scheme().unwrap_or("fs");
+    match scheme {
+        "mem" if url.0 == "mem:" => Ok(Store::new(Memory::new())),
+        "mem" => Err(Error::invalid_input("a store in memory has no name; use \"mem:\"")),
+        "fs" => open_directory(url, if_missing).await,
+        #[cfg(all(unix, feature = "sqlite"))]
+        "sqlite" => open_database(url, if_missing).await,
+        #[cfg(feature = "etcd")]
+        "etcd" => etcd::open(url, if_missing).await,
+        #[cfg(feature = "postgres")]
+        "postgres" | "postgresql" => open_table(url, if_missing, variables).await,
+        #[cfg(feature = "s3")]
+        "s3" => bucket::s3(url, if_missing, variables).await,
+        #[cfg(feature = "r2")]
+        "r2" => bucket::r2(url, variables).await,
+        #[cfg(feature = "gcs")]
+        "gs" => bucket::gs(url).await,
+        #[cfg(feature = "azure")]
+        "az" => bucket::az(url).await,
+        #[cfg(all(not(unix), feature = "sqlite"))]
+        "sqlite" => Err(Error::invalid_input("an SQLite store needs Linux or macOS")),
+        #[cfg(not(feature = "sqlite"))]
+        "sqlite" => Err(missing_feature(scheme, "sqlite")),
+        #[cfg(feature = "remote")]
+        "leasehold" => remote::open(url).await,
+        #[cfg(not(feature = "remote"))]
+        "leasehold" => Err(missing_feature(scheme, "remote")),
+        #[cfg(not(feature = "etcd"))]
+        "etcd" => Err(missing_feature(scheme, "etcd")),
+        #[cfg(not(feature = "postgres"))]
+        "postgres" | "postgresql" => Err(missing_feature(scheme, "postgres")),
+        #[cfg(not(feature = "s3"))]
+        "s3" => Err(missing_feature(scheme, "s3")),
+        #[cfg(not(feature = "r2"))]
+        "r2" => Err(missing_feature(scheme, "r2")),
+        #[cfg(not(feature = "gcs"))]
+        "gs" => Err(missing_feature(scheme, "gcs")),
+        #[cfg(not(feature = "azure"))]
+        "az" => Err(missing_feature(scheme, "azure")),
+        "http" | "https" => Err(Error::invalid_input(
+            "the URL of a server is a parameter of a bucket: \"s3://BUCKET?endpoint=http://127.0.0.1:9000\"",
+        )),
+        other => Err(Error::invalid_input(format!(
+            "\"{other}:\" is not a known kind of store; use \"fs:PATH\", a path, \"sqlite:PATH\", \"postgres://HOST/DATABASE\", \"etcd://HOST\", \"leasehold://HOST\", \"s3://BUCKET\", \"r2://ACCOUNT/BUCKET\", \
+             \"gs://BUCKET\", \"az://CONTAINER\" or \"mem:\" (a path with a colon needs \"fs:\" in front)"
+        ))),
+    }
+}
+
+#[cfg(not(all(
+    feature = "sqlite",
+    feature = "etcd",
+    feature = "remote",
+    feature = "postgres",
+    feature = "s3",
+    feature = "r2",
+    feature = "gcs",
+    feature = "azure"
+)))]
+fn missing_feature(scheme: &str, feature: &str) -> Error {
+    Error::invalid_input(format!(
+        "this build has no \"{scheme}:\"; build leasehold with the feature \"{feature}\""
+    ))
+}
+
+/// Returns the directory of a store, or `None` if `url` is not the URL of one.
+#[cfg(all(unix, feature = "stack"))]
+pub(crate) fn directory(url: &str) -> Option<&std::path::Path> {
+    let url = StoreUrl(url);
+    let is_directory = matches!(url.scheme(), None | Some("fs")) && !url.file_path().is_empty();
+    is_directory.then(|| std::path::Path::new(url.file_path()))
+}
+
+#[cfg(not(unix))]
+async fn open_directory(_url: StoreUrl<'_>, _if_missing: IfMissing) -> Result<Store> {
+    Err(Error::invalid_input(
+        "a store in a directory needs Linux or macOS; use \"mem:\" or a bucket such as \"s3://BUCKET\"",
+    ))
+}
+
+#[cfg(unix)]
+async fn open_directory(url: StoreUrl<'_>, if_missing: IfMissing) -> Result<Store> {
+    Ok(Store::new(directory_builder(url)?.create(if_missing != IfMissing::Fail).await?))
+}
+
+/// Returns the options of a directory.
+#[cfg(unix)]
+pub(crate) fn directory_builder(url: StoreUrl<'_>) -> Result<leasehold_fs::FsBuilder> {
+    let path = file_path(url, "directory", "fs:/var/lib/app")?;
+    let known = [&FILE_PARAMETERS[..], &[parameters::REUSE_FILES]].concat();
+    let mut parameters = parameters::Parameters::parse("a directory", &known, url)?;
+    parameters.flag(parameters::REUSE_FILES)?;
+    Ok(leasehold_fs::Fs::open(path)
+        .durable(parameters.flag("durable")?.unwrap_or(true))
+        .single_host(parameters.flag("single_host")?.unwrap_or(false)))
+}
+
+#[cfg(all(unix, feature = "sqlite"))]
+async fn open_database(url: StoreUrl<'_>, if_missing: IfMissing) -> Result<Store> {
+    let path = file_path(url, "file", "sqlite:/var/lib/app.db")?;
+    let mut parameters = parameters::Parameters::parse("an SQLite database", &FILE_PARAMETERS, url)?;
+    let builder = leasehold_sqlite::Sqlite::open(path)
+        .create(if_missing != IfMissing::Fail)
+        .durable(parameters.flag("durable")?.unwrap_or(true))
+        .single_host(parameters.flag("single_host")?.unwrap_or(false));
+    Ok(Store::new(builder.await?))
+}
+
+#[cfg(feature = "postgres")]
+async fn open_table(url: StoreUrl<'_>, if_missing: IfMissing, variables: &Variables) -> Result<Store> {
+    let has_password = url.credentials().is_some_and(|credentials| credentials.contains(':'));
+    if has_password || ["?password=", "&password="].iter().any(|name| url.0.contains(name)) {
+        // The message does not repeat the URL, because it contains a secret.
+        return Err(Error::invalid_input(
+            "a URL must not contain credentials; put the password into PGPASSWORD or ~/.pgpass",
+        ));
+    }
+    let mut builder = leasehold_postgres::Postgres::open(url.0).create(if_missing != IfMissing::Fail);
+    for (name, value) in &variables.0 {
+        builder = builder.variable(name, value.clone());
+    }
+    Ok(Store::new(builder.await?))
+}
+
+/// The parameters of stores in files.
+#[cfg(unix)]
+const FILE_PARAMETERS: [&str; 2] = ["durable", "single_host"];
+
+/// Returns the path in the URL of a file or a directory. `kind` and `example` are for the error.
+#[cfg(unix)]
+fn file_path<'a>(url: StoreUrl<'a>, kind: &str, example: &str) -> Result<&'a str> {
+    match url.file_path() {
+        "" => Err(Error::invalid_input(format!("the URL needs the path of a {kind}: {example:?}"))),
+        path => Ok(path),
+    }
+}

@@ -1,0 +1,204 @@
+//! Checks that a repository has a snapshot from which a store can be restored.
+
+use std::time::{Duration, SystemTime};
+
+use futures_util::TryStreamExt;
+use leasehold_core::{
+    ByteRange, Entry, Error, ErrorKind, Result, Store,
+    safety::{Identity, InternalFolder},
+};
+use leasehold_snapshots::{Snapshot, SnapshotProgress, SnapshotRepository};
+use leasehold_stack::Stack;
+
+use super::report::CheckedPart;
+use crate::{
+    Context, Progress,
+    health::{self, times::MAX_CLOCK_DIFFERENCE},
+    snapshot::{repository::may_lack_cold_data, select::has_twin},
+    stores::{roles::is_replaced, traces::is_used},
+    text::{count, first_keys, size, values},
+};
+
+const MAX_CONCURRENT_READS: usize = 16;
+
+/// The snapshots of one store in a repository.
+pub(super) struct Backup {
+    source: Store,
+    store: Store,
+    repository: SnapshotRepository,
+    is_encrypted: bool,
+    may_lack_cold_data: bool,
+    /// The finished snapshots of the store, the oldest first.
+    snapshots: Vec<Snapshot>,
+    /// The number of all other ones.
+    others: u64,
+}
+
+impl Backup {
+    /// Finds the snapshots with the identity of `source`. Those without one must have `name`.
+    pub(super) async fn find(stack: &Stack, source: &Store, name: Option<&str>) -> Result<Self> {
+        let store = stack.open_existing().await?.store;
+        if is_replaced(stack).await {
+            return Err(Error::invalid_input(
+                "the repository was migrated, and receives no snapshots; name the new store",
+            ));
+        }
+        let repository = SnapshotRepository::new(store.clone())?;
+        let (mut snapshots, mut others) = (Vec::new(), 0);
+        let histories = repository.by_source().await?;
+        let is_clone = Identity::is_clone(source).await.unwrap_or(false);
+        for history in &histories {
+            let mut is_own = false;
+            // The newest snapshot lacks the identity if the store was read-only at that time.
+            if let Some(snapshot) = history.iter().rfind(|snapshot| snapshot.source_id().is_some()) {
+                // If a store and its clone are both in use, each has only its own snapshots.
+                let is_of_other = snapshot.is_of_a_copy() != is_clone && has_twin(&histories, snapshot);
+                is_own = !is_of_other && snapshot.is_of(source).await?;
+            } else if let Some(snapshot) = history.last() {
+                is_own =
+                    name == Some(snapshot.source.as_str()) && !snapshot.is_apart_from_store(source).await?;
+            }
+            match is_own {
+                true => snapshots.extend_from_slice(history),
+                false => others += history.len() as u64,
+            }
+        }
+        // A restore chooses by this order, and not by the clocks of the hosts.
+        let finished = repository.finished().await?;
+        snapshots.sort_by_cached_key(|snapshot| finished.iter().position(|other| other.id == snapshot.id));
+        let may_lack_cold_data = may_lack_cold_data(stack).await?;
+        Ok(Self {
+            source: source.clone(),
+            store,
+            repository,
+            is_encrypted: stack.encrypts(),
+            may_lack_cold_data,
+            snapshots,
+            others,
+        })
+    }
+
+    /// Returns the time before which all writes must be in the snapshot that a restore would use.
+    pub(super) fn saved_before(&self) -> Option<SystemTime> {
+        self.newest_complete()?.started.checked_sub(MAX_CLOCK_DIFFERENCE)
+    }
+
+    /// Checks the newest snapshot. The store has `older` values for which [`must_contain`] holds.
+    pub(super) async fn check(
+        &self,
+        cx: &Context,
+        part: &mut CheckedPart,
+        max_age: Duration,
+        reads_all: bool,
+        older: u64,
+    ) -> Result<()> {
+        let Some(newest) = self.snapshots.last_chunk::<1>() else {
+            let detail = match self.others {
+                0 => "it is empty; check its URL, and run leasehold snapshot create".to_owned(),
+                others => format!(
+                    "it has {} of other stores, or without an identity, or created with other layers or keys; \
+                     see leasehold snapshot list (after a recovery, create a snapshot; for a read-only job, add --name)",
+                    count(others, "snapshot", "snapshots")
+                ),
+            };
+            part.problem("The repository has no snapshot of this store".to_owned(), detail);
+            return Ok(());
+        };
+        part.add(health::snapshots::section(newest, &[], max_age));
+        let Some(snapshot @ Snapshot { id, values: saved, .. }) = self.newest_complete() else {
+            return Ok(());
+        };
+        let undecryptable = if self.is_encrypted { self.decrypt_all().await.err() } else { None };
+        let mut earlier = self.snapshots.iter().take_while(|earlier| earlier.id != *id);
+        if let Some((old, key)) = earlier.find_map(|it| Some((&it.id, it.missing.encryption_key.as_ref()?))) {
+            part.warning(
+                format!("Older snapshots, such as {old}, need the missing encryption key {key:?}"),
+                "keep that key, add it at the end of `keys`, and run leasehold rekey with this repository",
+            );
+        } else if let Some(error) = undecryptable.as_ref().filter(|error| error.kind() == ErrorKind::Corrupt)
+        {
+            part.warning(
+                "Some data in the repository cannot be decrypted, so older snapshots may not restore"
+                    .to_owned(),
+                format!("check the files of all its keys ({error})"),
+            );
+        }
+        if *saved == 0 && !is_used(&self.source).await? {
+            part.warning(format!("Snapshot {id} has no values"), "check the URL of the store");
+        }
+        if older > *saved {
+            let fact =
+                format!("Snapshot {id} has {}, but {older} in the store are older than it", values(*saved));
+            part.problem(fact, "check that leasehold snapshot create uses this stack file");
+        }
+        for layer in
+            snapshot.undecoded_layers().into_iter().filter(|_| snapshot.lacks_layers_of(&self.source))
+        {
+            let fact =
+                format!("Snapshot {id} lacked the layer {layer}, so it does not restore through this stack");
+            part.problem(fact, "run leasehold snapshot create with this stack file");
+        }
+        // Only the index shows whether this snapshot needs an object that has another key.
+        let reads_all = reads_all || self.may_lack_cold_data || undecryptable.is_some();
+        self.verify(cx, part, snapshot, reads_all).await
+    }
+
+    /// Checks that the repository has the data of `snapshot`, and that the store would accept it.
+    async fn verify(
+        &self,
+        cx: &Context,
+        part: &mut CheckedPart,
+        snapshot: &Snapshot,
+        reads_all: bool,
+    ) -> Result<()> {
+        let Snapshot { id, values: saved, bytes, .. } = snapshot;
+        let progress = SnapshotProgress::default();
+        let verify = async {
+            match reads_all {
+                true => self.repository.verify_checksums(snapshot, &progress).await,
+                false => self.repository.verify(snapshot).await,
+            }
+        };
+        let damaged = cx.track(verify, || Progress::Bytes(progress.bytes(), Some(*bytes))).await?;
+        let (how, size) = (if reads_all { "read" } else { "found" }, size(*bytes));
+        part.checked(format!("{how} {} ({size}) of {id}", values(*saved - damaged.count().min(*saved))));
+        if damaged.count() > 0 {
+            let (count, keys) = (damaged.count(), first_keys(damaged.first(), damaged.count()));
+            let fact = format!("Snapshot {id} cannot restore {}: {keys}", values(count));
+            part.problem(
+                fact,
+                "the data is lost, damaged or has another key; run leasehold snapshot create --full",
+            );
+        }
+        let unfit = self.repository.find_unfit(snapshot, &self.source).await?;
+        if unfit.count() > 0 {
+            let (values, keys) = (values(unfit.count()), first_keys(unfit.first(), unfit.count()));
+            part.warning(
+                format!("This stack does not accept the size or the attributes of {values} of snapshot {id}: {keys}"),
+                "restore it without layers such as atomic, and add them afterwards",
+            );
+        }
+        Ok(())
+    }
+
+    fn newest_complete(&self) -> Option<&Snapshot> {
+        self.snapshots.iter().rfind(|snapshot| snapshot.is_complete())
+    }
+
+    /// Reads the first byte of each object in the repository.
+    async fn decrypt_all(&self) -> Result<()> {
+        let read = |entry: Entry| async move {
+            match self.store.get(&entry.key).range(ByteRange::Bounded(0, 1)).await? {
+                Some(object) => object.bytes().await.map(drop),
+                None => Ok(()),
+            }
+        };
+        let entries = self.store.list(format!("{}/", InternalFolder::Snapshots.name())).stream();
+        entries.try_for_each_concurrent(MAX_CONCURRENT_READS, read).await
+    }
+}
+
+/// Returns `true` if `entry` is a value of a user that was last written before `time`.
+pub(super) fn must_contain(entry: &Entry, time: SystemTime) -> bool {
+    InternalFolder::of(&entry.key).is_none() && entry.metadata.modified.is_some_and(|written| written < time)
+}

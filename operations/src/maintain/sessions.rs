@@ -1,0 +1,24 @@
+//! Removes the lock sessions of processes that have ended.
+
+use leasehold_coordination::{Locks, Node, records};
+use leasehold_core::{Key, Result, Store};
+
+use crate::{Context, node_name};
+
+/// Returns the namespace of a session's record, with a final slash unless it is empty.
+pub(super) fn namespace_of(key: &Key) -> Option<&str> {
+    let (namespace, _) = key.as_str().rsplit_once(&records::session_key(""))?;
+    (namespace.is_empty() || namespace.ends_with('/')).then_some(namespace)
+}
+
+/// Returns the number of sessions that were removed from `namespace`.
+pub(super) async fn remove_abandoned(cx: &Context, store: &Store, namespace: &str) -> Result<u64> {
+    let store =
+        namespace.strip_suffix('/').map_or_else(|| Ok(store.clone()), |name| store.namespace(name))?;
+    let locks = Locks::connect(store, Node::new(node_name::process())?).deferred().await?;
+    let mut removed = 0;
+    for id in locks.abandoned_sessions().await? {
+        removed += u64::from(cx.is_dry_run() || locks.remove_session(&id).await?);
+    }
+    Ok(removed)
+}

@@ -1,0 +1,186 @@
+//! Deletes old snapshots, and the data that only they use.
+
+use leasehold_core::{Error, Result, Store, async_trait, safety::Identity};
+use leasehold_snapshots::{
+    KeepReason, KeepRule, PruneReport, Snapshot, SnapshotProgress, SnapshotRepository, UnfinishedSnapshot,
+};
+use serde::Serialize;
+use serde_json::json;
+
+use super::{
+    repository::{check_may_write, open_repository, run_with_progress},
+    select::find_id,
+};
+use crate::{
+    Context, Emit, Mode, Operation, Plan, Report, Severity, Summary,
+    stores::{open::open_existing, traces::has_predecessor},
+    text::{count, rfc3339, size, values},
+};
+
+/// The operation of `leasehold snapshot prune`.
+#[derive(Debug, Default)]
+#[expect(missing_docs, reason = "the fields are flags of the command")]
+pub struct PruneSnapshots {
+    pub url: Option<String>,
+    pub repository: String,
+    /// The snapshots to keep. Without a rule, `snapshots` names those to delete.
+    pub rules: Vec<(KeepRule, usize)>,
+    pub snapshots: Vec<String>,
+    pub with_older: bool,
+}
+
+/// The plan of [`PruneSnapshots`].
+pub struct PrunePlan {
+    repository: SnapshotRepository,
+    choice: Choice,
+}
+
+enum Choice {
+    Keep { rules: Vec<(KeepRule, usize)>, only_of: Option<Store> },
+    Delete(Vec<String>),
+}
+
+/// The result of [`PruneSnapshots`].
+#[derive(Debug)]
+pub struct Pruned {
+    /// The snapshots that were deleted and kept.
+    pub report: PruneReport,
+    /// The unfinished snapshots, which rules never delete.
+    pub unfinished: Vec<UnfinishedSnapshot>,
+}
+
+#[async_trait(?Send)]
+impl Operation for PruneSnapshots {
+    type Plan = PrunePlan;
+
+    async fn plan(self, cx: &Context) -> Result<PrunePlan> {
+        check_may_write(&self.repository).await?;
+        let repository = open_repository(cx, &self.repository).await?;
+        let choice = match self.rules.is_empty() {
+            true => Choice::Delete(self.find_named(&repository).await?),
+            false => {
+                Choice::Keep { rules: self.rules, only_of: find_descendant(cx, self.url.as_deref()).await }
+            }
+        };
+        Ok(PrunePlan { repository, choice })
+    }
+}
+
+impl PruneSnapshots {
+    /// Returns the ids of the snapshots that the request names.
+    async fn find_named(&self, repository: &SnapshotRepository) -> Result<Vec<String>> {
+        let mut ids = Vec::from_iter(repository.finished().await?.into_iter().map(|snapshot| snapshot.id));
+        ids.extend(repository.unfinished().await?.into_iter().map(|snapshot| snapshot.id));
+        let mut named = Vec::new();
+        for start in &self.snapshots {
+            if start.len() <= 2 && start.parse::<u8>().is_ok() {
+                return Err(Error::invalid_input(format!(
+                    "{start} can be a count or a name, so nothing was deleted; use --keep {start}, or more digits \
+                     of the name"
+                )));
+            }
+            named.push(ids[find_id(ids.iter().map(String::as_str), start)?].clone());
+        }
+        for history in if self.with_older { repository.by_source().await? } else { Vec::new() } {
+            let newest = history.iter().rposition(|snapshot| named.contains(&snapshot.id));
+            let older = history.into_iter().take(newest.unwrap_or(0)).map(|snapshot| snapshot.id);
+            named.extend(older.filter(|id| !named.contains(id)).collect::<Vec<_>>());
+        }
+        Ok(named)
+    }
+}
+
+#[async_trait(?Send)]
+impl Plan for PrunePlan {
+    type Report = Pruned;
+
+    async fn execute(self, cx: &Context, emit: Emit<'_, Pruned>) -> Result<()> {
+        let progress = SnapshotProgress::default();
+        let prune = self.repository.pruning().progress(&progress);
+        let prune = if cx.is_dry_run() { prune.dry_run() } else { prune };
+        emit(match self.choice {
+            Choice::Keep { rules, only_of } => {
+                let prune = only_of.iter().fold(prune, |prune, store| prune.only_of(store));
+                let report = run_with_progress(cx, prune.keep_by(&rules), &progress, None).await?;
+                Pruned { report, unfinished: self.repository.unfinished().await? }
+            }
+            Choice::Delete(ids) => {
+                let report = run_with_progress(cx, prune.delete(&ids), &progress, None).await?;
+                Pruned { report, unfinished: Vec::new() }
+            }
+        });
+        Ok(())
+    }
+}
+
+impl Report for Pruned {
+    fn summary(&self, mode: Mode) -> Summary {
+        let PruneReport { deleted, remaining, stats, damaged, kept, shared_names, .. } = &self.report;
+        let keeps_others = kept.iter().any(|(_, reasons)| reasons.contains(&KeepReason::OfOriginal));
+        let kept = Vec::from_iter(
+            kept.iter().map(Kept::finished).chain(self.unfinished.iter().map(Kept::unfinished)),
+        );
+        let json = json!({
+            "remaining": remaining,
+            "objects": stats.objects,
+            "bytes": stats.bytes,
+            "deleted": deleted,
+            "kept": kept,
+            "damaged": Vec::from_iter(damaged.iter().map(|(id, _)| id)),
+            "dry_run": mode.is_dry_run(),
+        });
+        let kept = kept.iter().filter(|_| mode.is_dry_run()).map(|Kept { id, store, started, reasons }| {
+            format!("would keep snapshot {id} of {store} from {started}: {}", reasons.join(", "))
+        });
+        let shared_names = shared_names.iter().map(|name| {
+            format!(
+                "the snapshots of {name} may be of different stores, so each has kept its own; see leasehold \
+                 snapshot list"
+            )
+        });
+        let damaged = damaged.iter().map(|(id, lost)| {
+            let lost = values(*lost);
+            format!("snapshot {id} lacks the data of {lost}, so it was not counted; create another snapshot")
+        });
+        let verb = mode.pick("deleted", "would delete");
+        let remaining = count(*remaining, "complete snapshot remains", "complete snapshots remain");
+        Summary::new(json)
+            .lines(kept)
+            .lines(deleted.iter().map(|id| format!("{verb} snapshot {id}")))
+            .line(format!("{verb} {}; {remaining}", size(stats.bytes)))
+            .message_if(
+                keeps_others,
+                Severity::Note,
+                "the store is a clone or was restored, so the snapshots of other stores are kept",
+            )
+            .messages(Severity::Note, shared_names)
+            .problems(damaged)
+    }
+}
+
+/// A snapshot that the rules do not delete.
+#[derive(Serialize)]
+struct Kept<'a> {
+    id: &'a str,
+    store: &'a str,
+    started: String,
+    reasons: Vec<String>,
+}
+
+impl<'a> Kept<'a> {
+    fn finished((snapshot, reasons): &'a (Snapshot, Vec<KeepReason>)) -> Self {
+        let reasons = reasons.iter().map(KeepReason::to_string).collect();
+        Self { id: &snapshot.id, store: &snapshot.source, started: rfc3339(snapshot.started), reasons }
+    }
+
+    fn unfinished(snapshot: &'a UnfinishedSnapshot) -> Self {
+        let reasons = vec!["unfinished".to_owned()];
+        Self { id: &snapshot.id, store: &snapshot.source, started: rfc3339(snapshot.started), reasons }
+    }
+}
+
+/// Returns the store at `url` if it is a clone or was restored, and so may be for staging.
+async fn find_descendant(cx: &Context, url: Option<&str>) -> Option<Store> {
+    let store = open_existing(cx, url?).await.ok()?;
+    (Identity::is_clone(&store).await.unwrap_or(false) || has_predecessor(&store).await).then_some(store)
+}
