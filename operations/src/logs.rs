@@ -6,3 +6,4 @@ pub(crate) mod found;
 pub(crate) mod recovered;
 pub mod remove;
 pub mod repair;
+pub mod scaling;

@@ -54,6 +54,8 @@ enum LogCommand {
     Show(show::ShowArgs),
     /// Change the number of partitions
     Resize(manage::ResizeArgs),
+    /// Let `maintain` change the number of partitions with the load
+    Scaling(manage::ScalingArgs),
     /// Change when old messages are removed
     Retention(manage::RetentionArgs),
     /// Move all messages into segments, and apply the retention
@@ -78,6 +80,7 @@ pub(crate) async fn run(arguments: LogArgs, url: &str) -> Result<u8, CliError> {
         LogCommand::Create(arguments) => arguments.run(url).await,
         LogCommand::Show(arguments) => arguments.run(url).await,
         LogCommand::Resize(arguments) => arguments.run(url).await,
+        LogCommand::Scaling(arguments) => arguments.run(url).await,
         LogCommand::Retention(arguments) => arguments.run(url).await,
         LogCommand::Compact(arguments) => arguments.run(url).await,
         LogCommand::Trim(arguments) => arguments.run(url).await,

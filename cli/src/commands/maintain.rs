@@ -22,6 +22,7 @@ Run it once an hour, on one host or on all. It does what the store needs:
 
   locks       removes the sessions of processes that have ended
   log         compacts each log, and applies its retention
+  scaling     resizes each log that has rules for that
   blocks      writes the missing copies in the block stores of a log
   workers     removes the records of long dead workers of a log
   partitions  finishes moves, and deletes what they have left; starts none

@@ -28,6 +28,7 @@ use crate::{
     progress::FencedProgress,
     record::Record,
     root::Root,
+    scaling::Scaling,
     segment::{MAX_SEGMENT_BYTES, decode_end, segment_offsets},
     settings::{LOST_SETTINGS_ADVICE, SETTINGS, Settings, State, check_name},
     wire::{FORMAT, damaged},
@@ -44,6 +45,8 @@ enum Frame {
     /// The first frame. It is the only one, and has no settings, if the log was not usable.
     Start {
         settings: Option<Settings>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        scaling: Option<Scaling>,
     },
     /// The offset of a group. It can be anywhere outside of a partition.
     Progress {
@@ -67,8 +70,9 @@ enum Frame {
 impl Record for Frame {
     fn is_valid(&self) -> bool {
         match self {
-            Self::Start { settings } => {
+            Self::Start { settings, scaling } => {
                 settings.as_ref().is_none_or(|it| it.is_valid() && it.blocks.is_none())
+                    && scaling.is_none_or(|it| it.check().is_ok())
             }
             Self::Progress { group, stored, .. } => {
                 check_name("group", group).is_ok() && stored.progress.is_valid()
@@ -80,7 +84,7 @@ impl Record for Frame {
 
     fn format(&self) -> u8 {
         match self {
-            Self::Start { settings: Some(settings) } => settings.format(),
+            Self::Start { settings: Some(settings), .. } => settings.format(),
             Self::Progress { stored, .. } => stored.progress.format(),
             _ => FORMAT,
         }

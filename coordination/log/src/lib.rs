@@ -10,6 +10,7 @@
 //! | read or follow the messages | [`Log::read_all`], [`Log::read`] |
 //! | share the messages among workers | [`Log::join`] |
 //! | remove old messages | [`Retention`], [`Log::trim`] |
+//! | follow the load with the number of partitions | [`Scaling`] |
 //! | keep old messages in other stores | [`BlockStores`] |
 //!
 //! # Guarantees
@@ -57,6 +58,7 @@ mod record;
 mod retention;
 mod retry;
 mod root;
+mod scaling;
 mod scan;
 mod segment;
 mod settings;
@@ -72,9 +74,12 @@ mod writer;
 pub use blocks::{BlockStores, Opener, Placement};
 pub use consumer::{Batch, Consumer, Join};
 pub use dead_letter::DeadLetter;
-pub use log::{BlockStatus, BlockStoreStatus, CreateLog, Cut, GroupStatus, Log, LogStatus, PartitionStatus};
+pub use log::{
+    BlockStatus, BlockStoreStatus, CreateLog, Cut, GroupStatus, Log, LogStatus, PartitionStatus, ScalingPlan,
+};
 pub use message::{IntoBytes, Message, Position, StoredMessage};
 pub use reader::Reader;
 pub use retention::Retention;
+pub use scaling::{Scaling, ScalingReason};
 pub use start::Start;
 pub use writer::{Append, TakeOver, Writer};

@@ -9,6 +9,7 @@ mod generations;
 mod maintain;
 mod move_group;
 mod resize;
+mod scale;
 mod status;
 
 use std::{fmt, sync::Arc};
@@ -22,6 +23,7 @@ pub use copies::{BlockStatus, BlockStoreStatus};
 pub use create::CreateLog;
 pub use cut::Cut;
 pub(crate) use generations::StoredGenerations;
+pub use scale::ScalingPlan;
 pub use status::{GroupStatus, LogStatus, PartitionStatus};
 
 use crate::{

@@ -11,6 +11,7 @@ mod network;
 mod operations;
 mod oracle;
 mod retention;
+mod scaling;
 mod simulation;
 mod timeline;
 

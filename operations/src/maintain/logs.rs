@@ -84,6 +84,9 @@ pub(super) async fn run(
             continue;
         };
         emit(Task::Log.ended(Some(name.clone()), compact_and_repair(cx, &log).await));
+        if let Some(result) = scale(cx, &log).await.transpose() {
+            emit(Task::Scaling.ended(Some(name.clone()), result));
+        }
         if let Some(result) = repair_blocks(cx, &log, contested).await.transpose() {
             emit(Task::Blocks.ended(Some(name), result));
         }
@@ -103,6 +106,12 @@ async fn compact_and_repair(cx: &Context, log: &Log) -> Result<Work> {
     let removed = compact(log).await?;
     log.repair().await?;
     Ok(Work::Compacted(removed))
+}
+
+/// Returns `None` if the log has no rules for its size, or if another process has just applied them.
+async fn scale(cx: &Context, log: &Log) -> Result<Option<Work>> {
+    let Some(plan) = log.plan_scaling().await? else { return Ok(None) };
+    Ok((cx.is_dry_run() || plan.apply().await?).then(|| Work::Scaled(Box::new(plan))))
 }
 
 /// Returns `None` if the log has no block stores.

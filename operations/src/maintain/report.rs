@@ -3,7 +3,7 @@
 use leasehold_composites::{Mirror, MirrorStats, MoveStats, TierPass, Tiered};
 use leasehold_coordination::{Lease, Locks};
 use leasehold_core::{Result, Store};
-use leasehold_log::{BlockStatus, Log, Retention};
+use leasehold_log::{BlockStatus, Log, Retention, ScalingPlan};
 use serde_json::json;
 
 use crate::{
@@ -38,6 +38,8 @@ pub enum Task {
     Locks,
     /// Compacts a log, and applies its retention.
     Log,
+    /// Changes the number of partitions of a log with its load.
+    Scaling,
     /// Writes the missing copies in the block stores of a log.
     Blocks,
     /// Removes the records of long dead workers of a log.
@@ -60,6 +62,8 @@ pub enum Work {
     Compacted(u64),
     /// The retention that a compaction would apply.
     WouldCompact(Retention),
+    /// The decision about the number of partitions, which can be to keep it.
+    Scaled(Box<ScalingPlan>),
     /// The state of the blocks after their repair.
     RestoredBlocks(BlockStatus),
     /// The number of copies of blocks that a repair would write.
@@ -92,6 +96,7 @@ impl Task {
             Self::List => "list",
             Self::Locks => "locks",
             Self::Log => "log",
+            Self::Scaling => "scaling",
             Self::Blocks => "blocks",
             Self::Workers => "workers",
             Self::Partitions => "partitions",
@@ -145,6 +150,10 @@ impl Report for Work {
                 .line(format!("compacted; the retention removed {}", messages(*number))),
             Self::WouldCompact(retention) => Summary::new(json!({}))
                 .line(format!("would compact, and keep {}", describe_retention(*retention))),
+            Self::Scaled(plan) => {
+                Summary::new(json!({"from": plan.from, "to": plan.to, "reason": plan.reason.to_string()}))
+                    .line(format!("{} {plan}", mode.pick("decided to", "would")))
+            }
             Self::RestoredBlocks(status) => {
                 restored("restored", status.restored).problems(block_problems(status))
             }

@@ -1,12 +1,15 @@
-//! The commands `log create`, `log resize`, `log retention` and `log compact`.
+//! The commands `log create`, `log resize`, `log scaling`, `log retention` and `log compact`.
 
 use std::time::Duration;
 
 use bytesize::ByteSize;
 use clap::Args;
-use leasehold::log::{Log, Retention};
+use leasehold::log::{Log, Retention, Scaling};
 use leasehold_operations::{
-    Report, Summary, logs::remove::compact, maintain::Work, text::describe_retention,
+    Report, Summary,
+    logs::{remove::compact, scaling::describe_scaling},
+    maintain::Work,
+    text::describe_retention,
 };
 use serde_json::json;
 
@@ -103,6 +106,52 @@ pub(super) struct ResizeArgs {
 impl ResizeArgs {
     pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
         Ok(open_existing(url, &self.name).await?.resize(self.partitions).await?)
+    }
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+The options replace all previous ones. `leasehold maintain` adds partitions if one exceeds a limit, \
+and removes some at a quarter of the limits. `leasehold log show` prints the reason.
+
+Example:
+  leasehold log scaling jobs --max-partitions 16 --max-rate 500")]
+pub(super) struct ScalingArgs {
+    /// The name of the log
+    name: String,
+    /// The lowest number of partitions
+    #[arg(long, value_name = "N", default_value_t = 1)]
+    min_partitions: u32,
+    /// The highest number of partitions, up to 256
+    #[arg(long, value_name = "N", required_unless_present = "off")]
+    max_partitions: Option<u32>,
+    /// Grow if a partition receives more messages in a second
+    #[arg(long, value_name = "N")]
+    max_rate: Option<u64>,
+    /// Grow if an open partition is larger, such as 10GiB
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    max_partition_size: Option<u64>,
+    /// The shortest measurement of the load, and time between two resizes [default: 30m]
+    #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse)]
+    min_interval: Option<Duration>,
+    /// Keep the current number of partitions
+    #[arg(long, conflicts_with_all = ["min_partitions", "max_partitions", "max_rate"])]
+    #[arg(conflicts_with_all = ["max_partition_size", "min_interval"])]
+    off: bool,
+    /// Print one line of JSON
+    #[arg(long)]
+    json: bool,
+}
+
+impl ScalingArgs {
+    pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
+        let scaling = self.max_partitions.filter(|_| !self.off).map(|max| {
+            let mut scaling = Scaling::new(self.min_partitions, max);
+            (scaling.max_rate, scaling.max_bytes) = (self.max_rate, self.max_partition_size);
+            scaling.with_min_interval(self.min_interval.unwrap_or(scaling.min_interval))
+        });
+        open_existing(url, &self.name).await?.set_scaling(scaling).await?;
+        print_result(&describe_scaling(scaling), self.json).map(drop)
     }
 }
 

@@ -6,9 +6,9 @@ use clap::Args;
 use indicatif::HumanBytes;
 use leasehold::{
     Clock, SystemClock,
-    log::{BlockStatus, GroupStatus, Log, LogStatus, Position, Retention},
+    log::{BlockStatus, GroupStatus, Log, LogStatus, Position, Retention, Scaling, ScalingPlan},
 };
-use leasehold_operations::text::describe_retention;
+use leasehold_operations::{logs::scaling::describe_scaling_plan, text::describe_retention};
 use serde_json::{Value, json};
 
 use super::{blocks, messages, opener};
@@ -49,9 +49,10 @@ impl ShowArgs {
             }
             let log = Log::open(&store, &name).await?.with_opener(&opener());
             let (status, blocks) = (log.status().await?, log.block_status().await?);
+            let plan = log.plan_scaling().await?;
             match self.json {
-                true => output::print_json(&to_json(&log, &status, blocks.as_ref()))?,
-                false => output::print_line(&to_text(&log, &status, blocks.as_ref()))?,
+                true => output::print_json(&to_json(&log, &status, blocks.as_ref(), plan.as_ref()))?,
+                false => output::print_line(&to_text(&log, &status, blocks.as_ref(), plan.as_ref()))?,
             };
             has_problems |= blocks.is_some_and(|blocks| blocks::report_problems(&name, &blocks));
             for group in status.groups.iter().filter(|group| group.ahead > 0) {
@@ -96,7 +97,12 @@ fn progress_table(status: &LogStatus) -> Table {
     table
 }
 
-fn to_text(log: &Log, status: &LogStatus, blocks: Option<&BlockStatus>) -> String {
+fn to_text(
+    log: &Log,
+    status: &LogStatus,
+    blocks: Option<&BlockStatus>,
+    plan: Option<&ScalingPlan>,
+) -> String {
     let mut partitions = Table::new(["FIRST", "END", "MESSAGES", "STATE"]);
     for partition in &status.partitions {
         let state = match partition.token.get() {
@@ -126,11 +132,13 @@ fn to_text(log: &Log, status: &LogStatus, blocks: Option<&BlockStatus>) -> Strin
     let [partitions, groups, progress] =
         [partitions, groups, progress_table(status)].map(|table| table.text(colors).trim_end().to_owned());
     let title = format!("{}: {mode}, {count}, keeps {retention}", log.name());
-    let parts = [title, partitions, groups, progress, blocks.map(blocks::to_text).unwrap_or_default()];
+    let scaling = plan.map(|plan| describe_scaling_plan(plan).lines.join("\n")).unwrap_or_default();
+    let parts =
+        [title, scaling, partitions, groups, progress, blocks.map(blocks::to_text).unwrap_or_default()];
     Vec::from_iter(parts.into_iter().filter(|part| !part.is_empty())).join("\n\n")
 }
 
-fn to_json(log: &Log, status: &LogStatus, blocks: Option<&BlockStatus>) -> Value {
+fn to_json(log: &Log, status: &LogStatus, blocks: Option<&BlockStatus>, plan: Option<&ScalingPlan>) -> Value {
     let partitions = status.partitions.iter().map(|partition| {
         json!({
             "first": partition.first.to_string(),
@@ -163,5 +171,6 @@ fn to_json(log: &Log, status: &LogStatus, blocks: Option<&BlockStatus>) -> Value
         "partitions": partitions.collect::<Value>(),
         "groups": groups.collect::<Value>(),
         "blocks": blocks.map(blocks::to_json),
+        "scaling": plan.map(|plan| describe_scaling_plan(plan).json),
     })
 }

@@ -16,7 +16,7 @@ use crate::{
     scan::Scan,
     settings::{Settings, State},
     tail::Tail,
-    wire::damaged,
+    wire::{damaged, unless_damaged},
 };
 
 /// Returns the archive of the log whose keys start with `folder`. This does not write.
@@ -40,15 +40,18 @@ pub async fn export(
     }
     let Some((log, settings)) = found.filter(|(_, it)| matches!(it.state, State::Open | State::Resizing(_)))
     else {
-        return Ok(stream::iter([Ok(record(&Frame::Start { settings: None }))]).boxed());
+        return Ok(stream::iter([Ok(record(&Frame::Start { settings: None, scaling: None }))]).boxed());
     };
     let groups = Arc::new(SavedGroups::read(&log, &settings, early).await?);
     let (partitions, current) = (log.all_partitions(&settings), settings.current().number);
     if stored.exceed(&settings) {
         return Err(damaged("the settings of the log are older than its last resize"));
     }
+    // Damaged rules must not prevent a backup of the messages. Each plan reports them.
+    let scaling = unless_damaged(log.scaling().await)?.flatten();
     // A resize may close the last generation at any time. The restored log does not continue it.
-    let start = Frame::Start { settings: Some(Settings { state: State::Open, blocks: None, ..settings }) };
+    let start =
+        Frame::Start { settings: Some(Settings { state: State::Open, blocks: None, ..settings }), scaling };
     let partitions = stream::iter(partitions).then(move |partition| {
         let start = partition.position(0);
         let is_here =
@@ -66,7 +69,7 @@ pub async fn export(
 
 /// Returns `true` if an archive with this size is that of a deleted log.
 pub fn is_empty_archive(bytes: u64) -> bool {
-    bytes == record(&Frame::Start { settings: None }).len() as u64
+    bytes == record(&Frame::Start { settings: None, scaling: None }).len() as u64
 }
 
 async fn export_partition(

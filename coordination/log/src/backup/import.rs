@@ -8,7 +8,7 @@ use leasehold_core::{BoxStream, Bytes, Entry, Error, ErrorKind, Result, Store};
 
 use super::{Frame, LogKey, RECORD_FRAME, SLOT_FRAME, SegmentName, remains::differs};
 use crate::{
-    Log, Position, Retention,
+    Log, Position, Retention, Scaling,
     log::StoredGenerations,
     partition::Partition,
     progress::progress_key,
@@ -215,6 +215,9 @@ impl Import {
             let key = progress_key(&self.log, start.generation, &group, start.partition);
             stored.restore(self.log.store(), &key).await?;
         }
+        if archive.scaling.is_some() {
+            self.log.store_scaling(archive.scaling).await?;
+        }
         // The stream may verify a checksum at its end.
         while archive.chunks.try_next().await?.is_some() {}
         let restored_from = self.new.restored_from.clone().filter(|_| self.is_whole);
@@ -307,6 +310,8 @@ struct Archive {
     chunks: BoxStream<'static, Result<Bytes>>,
     /// The rest of the last chunk.
     chunk: Bytes,
+    /// The rules in the first frame.
+    scaling: Option<Scaling>,
 }
 
 enum Item {
@@ -317,9 +322,11 @@ enum Item {
 impl Archive {
     /// Reads the first frame. Returns the decoder of the others, and the settings of the log.
     async fn open(chunks: BoxStream<'static, Result<Bytes>>) -> Result<(Self, Option<Settings>)> {
-        let mut archive = Self { chunks, chunk: Bytes::new() };
-        let Item::Frame(Frame::Start { settings }) = archive.next().await? else { return Err(invalid()) };
-        Ok((archive, settings))
+        let mut archive = Self { chunks, chunk: Bytes::new(), scaling: None };
+        let Item::Frame(Frame::Start { settings, scaling }) = archive.next().await? else {
+            return Err(invalid());
+        };
+        Ok((Self { scaling, ..archive }, settings))
     }
 
     async fn next(&mut self) -> Result<Item> {

@@ -64,6 +64,8 @@ pub struct CreateLog {
 
 impl CreateLog {
     /// Sets the number of partitions, from 1 to 256. The default is 1.
+    ///
+    /// An existing log with a [`Scaling`](crate::Scaling) can have any number.
     pub fn partitions(mut self, count: u32) -> Self {
         self.partitions = Some(count);
         self
@@ -93,7 +95,7 @@ impl CreateLog {
         self
     }
 
-    async fn run(self) -> Result<Log> {
+    async fn run(mut self) -> Result<Log> {
         let folder = folder(&self.name)?;
         self.partitions.map_or(Ok(()), check_partitions)?;
         self.retention.unwrap_or_default().check()?;
@@ -110,6 +112,11 @@ impl CreateLog {
         loop {
             if let Some(settings) = found.take_if(|settings| settings.state != State::Deleted) {
                 let log = Log::new(&self.store, &folder, &settings).with_opener(&self.opener);
+                let differs = self.partitions.is_some_and(|count| count != settings.current().partitions);
+                if differs && log.scaling().await?.is_some() {
+                    // A program that creates its log at each start must also start after a resize.
+                    self.partitions = None;
+                }
                 return self.compare(&log.usable(Some(settings))?).map(|()| log);
             }
             let number = found.as_ref().map_or(0, |deleted| deleted.current().number + 1);

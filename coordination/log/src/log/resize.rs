@@ -41,6 +41,23 @@ impl Log {
         Ok(())
     }
 
+    /// Resizes the log only if `generation` is open, so that a late call undoes no other resize.
+    ///
+    /// Returns `true` if the next generation is the open one, and has `partitions`.
+    pub(super) async fn resize_generation(&self, generation: u32, partitions: u32) -> Result<bool> {
+        check_partitions(partitions)?;
+        self.check_store().await?;
+        let mark = |settings: &mut Settings| {
+            let has_capacity = settings.generations.len() < MAX_GENERATIONS;
+            if settings.state == State::Open && settings.current().number == generation && has_capacity {
+                settings.state = State::Resizing(partitions);
+            }
+            Ok(())
+        };
+        self.update_settings(mark).await?;
+        Ok(self.finish_resize().await?.current() == Generation { number: generation + 1, partitions })
+    }
+
     /// Returns the settings for a writer, after it has finished a resize that was begun.
     pub(crate) async fn finish_resize(&self) -> Result<Settings> {
         self.check_store().await?;
