@@ -421,6 +421,21 @@ async fn home_and_copies_are_combined() {
 }
 
 #[tokio::test]
+async fn wait_for_copies_is_a_boolean_or_a_number() {
+    let parse = |value| {
+        let stores = "home = 'mem:', copies = ['mem:', 'mem:']";
+        Stack::parse(&format!("store = {{ {stores}, wait-for-copies = {value} }}"))
+    };
+    for (value, waits) in [("false", false), ("0", false), ("1", true), ("2", true), ("true", true)] {
+        let stack = parse(value).unwrap();
+        assert_eq!(stack.waits_for_copies(), waits);
+        stack.open().await.unwrap().store.put("k", "v").await.unwrap();
+    }
+    assert!(parse("3").unwrap().open().await.unwrap_err().to_string().contains("3 of 2 replicas"));
+    assert!(parse("-1").unwrap_err().to_string().contains("a number of replicas"));
+}
+
+#[tokio::test]
 async fn regions_are_combined() {
     let text = r#"store = { region = "eu", regions = [
         { name = "us", url = "mem:", keys = "us/**" },

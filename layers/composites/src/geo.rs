@@ -280,7 +280,7 @@ impl Geo {
             let nearest = indexes.iter().position(|index| *index == at);
             let reads = self.reads_replicas.then_some(ReadSettings { nearest, timeout: self.read_timeout });
             let scope = self.scope(home, &regions, &reserved);
-            let settings = MirrorSettings { waits_for_replicas: false, reads };
+            let settings = MirrorSettings { quorum: 0, reads };
             let (adapter, replicas) = connect(store, &replicas, scope, settings);
             adapters.push(Arc::new(adapter) as Arc<dyn StorageAdapter>);
             all_replicas.extend(replicas);
@@ -347,7 +347,14 @@ impl Geo {
     fn scope(&self, index: usize, regions: &Arc<PatternMap<usize>>, reserved: &ReservedKeys) -> Scope {
         let (home, region) = (self.regions[index].0.clone(), Some((regions.clone(), index)));
         let parts = self.parts.get(&home).cloned().unwrap_or_default();
-        Scope { reserved: reserved.clone(), home, parts, region, above: self.above.clone() }
+        Scope {
+            reserved: reserved.clone(),
+            home,
+            parts,
+            region,
+            above: self.above.clone(),
+            peers: Vec::new(),
+        }
     }
 
     fn index(&self, region: &str) -> Result<usize> {

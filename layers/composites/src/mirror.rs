@@ -20,6 +20,7 @@ mod options;
 mod own_write;
 mod pairs;
 mod pass;
+mod quorum;
 mod read_order;
 mod read_replica;
 mod references;
@@ -38,7 +39,7 @@ mod write_once;
 use std::{sync::Arc, time::Duration};
 
 use leasehold_core::{
-    Capability, Result, Store,
+    Capability, Error, Result, Store,
     safety::{Kind, Role},
 };
 
@@ -141,7 +142,8 @@ pub struct Mirror {
     home: Store,
     home_parts: Vec<Store>,
     replicas: Vec<Store>,
-    waits_for_replicas: bool,
+    /// The number of replicas for which a write waits, or `None` for all.
+    quorum: Option<usize>,
     failover_reads: bool,
     read_timeout: Duration,
     above: Option<LayersAbove>,
@@ -154,7 +156,7 @@ impl Mirror {
             home,
             home_parts: Vec::new(),
             replicas: Vec::new(),
-            waits_for_replicas: false,
+            quorum: Some(0),
             failover_reads: false,
             read_timeout: READ_TIMEOUT,
             above: None,
@@ -185,7 +187,21 @@ impl Mirror {
     /// it has written in this way. So logs, ids, leases and transactions fail, too.
     #[doc(alias = "wait_for_replicas")]
     pub fn wait_for_copies(mut self) -> Self {
-        self.waits_for_replicas = true;
+        self.quorum = None;
+        self
+    }
+
+    /// Makes each write wait until the fastest `count` replicas have it. The default is 0.
+    ///
+    /// The others receive it in the background. If too many fail, the write fails as with
+    /// [`wait_for_copies`](Self::wait_for_copies). Use the same number in all processes, also for
+    /// syncs. The mirror does not open with fewer than `count` replicas.
+    ///
+    /// A [restore](Self::restore) finds each acknowledged write if it lacks fewer than `count`
+    /// replicas. It orders the writes of a key by time, so the clocks of the writers and of the
+    /// primary must agree.
+    pub fn write_quorum(mut self, count: usize) -> Self {
+        self.quorum = Some(count);
         self
     }
 
@@ -241,10 +257,13 @@ impl Mirror {
     pub async fn open(self) -> Result<MirrorStore> {
         let (reserved, stores) =
             agree_without_hiding(&self.members()?, SETTINGS, &|index, _| index > 0).await?;
-        let scope = self.scope(reserved);
-        let Self { home, waits_for_replicas, failover_reads, read_timeout, .. } = self;
+        let (mut scope, quorum) = (self.scope(reserved), self.quorum.unwrap_or(self.replicas.len()));
+        if (1..self.replicas.len()).contains(&quorum) {
+            scope.peers = stores[1..].to_vec();
+        }
+        let Self { home, failover_reads, read_timeout, .. } = self;
         let settings = MirrorSettings {
-            waits_for_replicas,
+            quorum,
             reads: failover_reads.then_some(ReadSettings { nearest: None, timeout: read_timeout }),
         };
         let (adapter, replicas) =
@@ -255,7 +274,7 @@ impl Mirror {
     /// Returns all keys of callers.
     fn scope(&self, reserved: ReservedKeys) -> Scope {
         let (parts, above) = (self.home_parts.clone(), self.above.clone());
-        Scope { reserved, home: "home".to_owned(), parts, region: None, above }
+        Scope { reserved, home: "home".to_owned(), parts, region: None, above, peers: Vec::new() }
     }
 
     /// Returns the primary and the replicas with their roles, after checking their capabilities.
@@ -266,6 +285,12 @@ impl Mirror {
 
     /// Works like [`members`](Self::members), but accepts copies that cannot be written.
     fn readable_members(&self) -> Result<Vec<Member<'_>>> {
+        let count = self.replicas.len();
+        if let Some(quorum) = self.quorum.filter(|quorum| *quorum > count) {
+            return Err(Error::invalid_input(format!(
+                "a write cannot wait for {quorum} of {count} replicas; lower wait-for-copies, or add replicas"
+            )));
+        }
         self.home.require(Capability::Linearizable)?;
         let mut members = vec![Member { role: Role::Home, store: &self.home, can_join: false }];
         for (index, store) in self.replicas.iter().enumerate() {
@@ -283,7 +308,8 @@ fn require_writable(store: &Store) -> Result<()> {
 
 /// How a primary and its replicas work together.
 pub(crate) struct MirrorSettings {
-    pub(crate) waits_for_replicas: bool,
+    /// The number of replicas for which a write waits.
+    pub(crate) quorum: usize,
     /// `None` if reads use only the primary.
     pub(crate) reads: Option<ReadSettings>,
 }
@@ -316,7 +342,6 @@ pub(crate) fn connect(
             environment: environment.clone(),
         })
     });
-    let waits_for_replicas = settings.waits_for_replicas;
     let home = home.adapter().clone();
     let (reserved, environment) = (scope.reserved, environment.clone());
     let adapter = MirrorAdapter {
@@ -326,7 +351,7 @@ pub(crate) fn connect(
         attributes,
         reads,
         is_region: scope.region.is_some(),
-        waits_for_replicas,
+        quorum: settings.quorum,
         environment,
     };
     (adapter, replicas)

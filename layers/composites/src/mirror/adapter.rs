@@ -14,8 +14,8 @@ use leasehold_core::{
 };
 
 use super::{
-    copy_task::CopyTask, own_write::OwnWrite, read_order::ReadOrder, read_replica::ReadRequest,
-    write_once::is_write_once,
+    copy_task::CopyTask, own_write::OwnWrite, quorum::copy_to_quorum, read_order::ReadOrder,
+    read_replica::ReadRequest, write_once::is_write_once,
 };
 use crate::{
     pass::MAX_CONCURRENT_KEYS,
@@ -36,8 +36,8 @@ pub(crate) struct MirrorAdapter {
     pub(super) reads: Option<Arc<ReadOrder>>,
     /// Whether the primary is a region, whose other processes read replicas in any case.
     pub(super) is_region: bool,
-    /// Whether a write returns only after all replicas have it.
-    pub(super) waits_for_replicas: bool,
+    /// The number of replicas for which a write waits.
+    pub(super) quorum: usize,
     pub(super) environment: Environment,
 }
 
@@ -78,7 +78,7 @@ impl MirrorAdapter {
         {
             written.keys = &[];
         }
-        if self.waits_for_replicas && result.is_ok() {
+        if self.quorum > 0 && result.is_ok() {
             self.copy_now(&keys[0]).await?;
             written.keys = &[];
         }
@@ -89,8 +89,11 @@ impl MirrorAdapter {
     ///
     /// The caller would take the unknown outcome for an outage, and wait for its end.
     async fn check_may_write(&self) -> Result<()> {
-        for CopyTask { replica, .. } in self.replicas.iter().filter(|_| self.waits_for_replicas) {
-            Box::pin(replica.gate.check_is_not_refused(&replica.link)).await?;
+        let mut spare = self.replicas.len() - self.quorum;
+        for CopyTask { replica, .. } in self.replicas.iter().filter(|_| self.quorum > 0) {
+            if let Err(refusal) = Box::pin(replica.gate.check_is_not_refused(&replica.link)).await {
+                spare = spare.checked_sub(1).ok_or(refusal)?;
+            }
         }
         Ok(())
     }
@@ -100,40 +103,38 @@ impl MirrorAdapter {
         (key, write)
     }
 
-    /// Copies `key` to all replicas, and waits for them.
+    /// Copies `key` to all replicas, and waits for the quorum.
     async fn copy_now(&self, (key, write): &(Key, OwnWrite)) -> Result<()> {
-        let replicas = self.replicas.iter().map(|task| async {
-            task.replica.copy_key(key, Some(*write)).await.map_err(|error| {
-                let message = format!(
-                    "stored in the primary, but not yet in the replica {}; do not retry it",
-                    task.replica
-                );
+        copy_to_quorum(&self.replicas, self.quorum, key, |_| Some(*write)).await.map_err(
+            |(replica, error)| {
+                let message =
+                    format!("stored in the primary, but not yet in the replica {replica}; do not retry it");
                 Error::new(ErrorKind::Unavailable, message).with_source(error).indeterminate()
-            })
-        });
-        try_join_all(replicas).await.map(drop)
+            },
+        )
     }
 
-    /// Returns `true` if `key` is a record of Leasehold whose last write may lack a replica.
+    /// Returns `true` if `key` is a record of Leasehold whose last write may lack its quorum.
     ///
     /// The writer of such a record resolves an unknown outcome with a read. If that read returned
     /// the value, the writer would acknowledge a message or an id that only the primary has.
     fn is_unconfirmed(&self, key: &Key) -> bool {
-        self.waits_for_replicas
-            && self.replicas.iter().any(|task| task.replica.due.remembers(key))
+        let (due, spare) =
+            (self.replicas.iter().map(|task| &task.replica.due), self.replicas.len() - self.quorum);
+        self.quorum > 0
+            && due.clone().any(|due| due.remembers(key))
+            // After a long outage, a replica also lacks keys that are not remembered.
+            && due.filter(|due| due.contains(key)).count() > spare
             && InternalFolder::of(key).is_some()
     }
 
-    /// Copies an [unconfirmed](Self::is_unconfirmed) key to all replicas.
+    /// Copies an [unconfirmed](Self::is_unconfirmed) key to a quorum of the replicas.
     async fn confirm(&self, key: &Key) -> Result<()> {
-        let replicas = self.replicas.iter().map(|CopyTask { replica, .. }| async {
-            replica.copy_key(key, replica.due.own_write(key)).await.map_err(|error| {
-                let message =
-                    format!("the last write is not yet in the replica {}; check that replica", *replica);
-                Error::new(ErrorKind::Unavailable, message).with_source(error).with_context("get", key)
-            })
-        });
-        try_join_all(replicas).await.map(drop)
+        let copied = copy_to_quorum(&self.replicas, self.quorum, key, |replica| replica.due.own_write(key));
+        copied.await.map_err(|(replica, error)| {
+            let message = format!("the last write is not yet in the replica {replica}; check that replica");
+            Error::new(ErrorKind::Unavailable, message).with_source(error).with_context("get", key)
+        })
     }
 
     fn read<'a>(&'a self, key: &'a Key, options: GetOptions) -> BoxFuture<'a, Result<GetResult>> {
@@ -276,7 +277,7 @@ impl StorageAdapter for MirrorAdapter {
         let mut pending = WrittenKeys { keys: &written, replicas: &self.replicas, is_acknowledged: false };
         let mut results = self.home.batch(operations, options).await;
         pending.is_acknowledged = results.iter().all(Result::is_ok);
-        if self.waits_for_replicas {
+        if self.quorum > 0 {
             let mut copied = Vec::new();
             let of_writes = results.iter_mut().zip(&keys).filter(|(_, key)| key.is_some());
             for ((result, _), write) in of_writes.zip(&written) {

@@ -3,7 +3,7 @@
 use std::{
     fmt,
     sync::{Arc, Once, atomic::AtomicBool},
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
 use leasehold_core::{
@@ -23,7 +23,7 @@ use super::{
     own_write::OwnWrite,
     references::UsedData,
     shared_gate::SharedGate,
-    source_mark::{Stored, copy_attributes},
+    source_mark::{Stored, copy_attributes, with_absent_at},
 };
 use crate::{marks::mark_body, reserved_attributes::ReservedAttributes, reserved_keys::ReservedKeys};
 
@@ -67,6 +67,10 @@ pub(crate) struct Scope {
     /// The patterns of all regions, and the index of the region. `None` for all keys.
     pub(crate) region: Option<(Arc<PatternMap<usize>>, usize)>,
     pub(crate) above: Option<LayersAbove>,
+    /// All replicas if a write waits for only some of them, and none otherwise.
+    ///
+    /// A restore then depends on the tombstones to find the acknowledged state of a key.
+    pub(crate) peers: Vec<Store>,
 }
 
 impl Scope {
@@ -96,12 +100,14 @@ pub(super) struct CopyRules<'a> {
     pub(super) is_repair: bool,
     /// Whether a value can be replaced that was not copied from the primary. It goes to the trash.
     pub(super) replaces_foreign: bool,
+    /// The time at which the read of the primary began, if a tombstone must record it.
+    pub(super) read_at: Option<SystemTime>,
 }
 
 impl<'a> CopyRules<'a> {
     pub(super) fn of_pass(gate: &'a Gate, options: MirrorOptions) -> Self {
         let MirrorOptions { accepts_older_home: accepts_older, replaces_foreign, .. } = options;
-        Self { gate, own_write: None, accepts_older, is_repair: false, replaces_foreign }
+        Self { gate, own_write: None, accepts_older, is_repair: false, replaces_foreign, read_at: None }
     }
 
     pub(super) fn of_repair(gate: &'a Gate, options: MirrorOptions) -> Self {
@@ -179,8 +185,14 @@ impl Replica {
     /// Those of [`copy_with`](Self::copy_with), and the refusal of the deletion guard.
     pub(super) async fn copy_key(&self, key: &Key, own_write: Option<OwnWrite>) -> Result<()> {
         let gate = &*self.gate.get(&self.link).await?;
-        let rules =
-            CopyRules { gate, own_write, accepts_older: true, is_repair: false, replaces_foreign: false };
+        let rules = CopyRules {
+            gate,
+            own_write,
+            accepts_older: true,
+            is_repair: false,
+            replaces_foreign: false,
+            read_at: None,
+        };
         self.copy_with(key, rules).await.map(drop)
     }
 
@@ -237,6 +249,8 @@ impl Replica {
                 Replaced::Copy(copied) if !rules.is_repair || written.is_some() => Some(copied.clone()),
                 _ => None,
             };
+            let read_at = (!self.scope.peers.is_empty()).then(|| self.environment.clock.wall());
+            let rules = CopyRules { read_at, ..rules };
             let home = match self.read_home(key, trusted).await? {
                 GetResult::NotModified => return Ok(so_far),
                 GetResult::NotFound if written.is_some() && replaced == Replaced::Nothing => {
@@ -322,7 +336,8 @@ impl Replica {
             None => {
                 let had_value = is_kept || matches!(replaced, Replaced::Copy(_));
                 let effect = if had_value { Copied::Deleted { is_kept } } else { Copied::Unchanged };
-                (effect, mark_body(&self.environment), self.attributes.tombstone())
+                let attributes = with_absent_at(self.attributes.tombstone(), rules.read_at, &self.attributes);
+                (effect, mark_body(&self.environment), attributes)
             }
         };
         let options = PutOptions::from(condition).attributes(attributes);

@@ -6,11 +6,11 @@ use futures_util::{
     future::{Either, join, select},
     stream::{self, StreamExt},
 };
-use leasehold_core::Key;
+use leasehold_core::{BoxFuture, Key, Result};
 use parking_lot::Mutex;
 use tokio::{
     runtime::{Handle, Id},
-    task::AbortHandle,
+    task::{AbortHandle, JoinSet},
 };
 
 use super::{copy::Replica, due_keys::PAUSES, options::MirrorOptions, own_write::OwnWrite};
@@ -18,12 +18,15 @@ use crate::pass::MAX_CONCURRENT_KEYS;
 
 /// The time for which a flush leaves the due keys to the task of another runtime, which may be idle.
 const HEAD_START: Duration = Duration::from_secs(1);
+/// The limit of the calls to one replica that continue after their write has returned.
+const MAX_CONTINUED_CALLS: usize = 64;
 
 /// A replica, and the task that keeps it up to date. The task ends when this is dropped.
 #[derive(Debug)]
 pub(super) struct CopyTask {
     pub(super) replica: Arc<Replica>,
     task: Mutex<Option<AbortOnDrop>>,
+    continued: Mutex<JoinSet<()>>,
 }
 
 #[derive(Debug)]
@@ -37,7 +40,7 @@ impl Drop for AbortOnDrop {
 
 impl CopyTask {
     pub(super) fn new(replica: Arc<Replica>) -> Self {
-        Self { replica, task: Mutex::default() }
+        Self { replica, task: Mutex::default(), continued: Mutex::default() }
     }
 
     /// Waits until the task has tried the keys that are due. Returns `false` if the caller must copy
@@ -64,6 +67,36 @@ impl CopyTask {
     /// Copies `key` soon. Without a runtime, the next sync copies it.
     pub(super) fn copy_soon(&self, key: &Key, own_write: Option<OwnWrite>) {
         self.replica.add_due(key, own_write);
+        self.start();
+    }
+
+    /// Lets a `call` that copies `key` continue in the background. The key is due until it ends.
+    ///
+    /// Dropping the call would close its connection, and the value would be sent twice.
+    pub(super) fn continue_copy(
+        &self,
+        key: &Key,
+        own_write: Option<OwnWrite>,
+        call: BoxFuture<'static, Result<()>>,
+    ) {
+        let mut continued = self.continued.lock();
+        while continued.try_join_next().is_some() {}
+        if continued.len() >= MAX_CONTINUED_CALLS || Handle::try_current().is_err() {
+            return self.copy_soon(key, own_write);
+        }
+        let replica = self.replica.clone();
+        let claim = replica.due.insert_claimed(key, own_write, replica.environment.clock.monotonic());
+        continued.spawn(async move {
+            let is_copied = call.await.is_ok();
+            if let Some(claim) = claim {
+                replica.due.finish(claim, is_copied, replica.environment.clock.monotonic());
+            }
+        });
+        self.start();
+    }
+
+    /// Starts the task unless it is running.
+    fn start(&self) {
         let mut task = self.task.lock();
         // The task also ends with its runtime.
         if task.as_ref().is_none_or(|task| task.0.is_finished())

@@ -79,8 +79,28 @@ pub(super) struct Backlog {
 impl DueKeys {
     /// Adds a key. Its copying can start immediately.
     pub(crate) fn insert(&self, key: &Key, own_write: Option<OwnWrite>, now: Duration) {
-        let mut state = self.state.lock();
-        let state = &mut *state;
+        self.insert_into(&mut self.state.lock(), key, own_write, now);
+    }
+
+    /// Adds a key that the caller is copying. The caller then calls [`finish`](Self::finish).
+    ///
+    /// Returns `None` if the set is full, or if the key was due already. That can be for a later
+    /// write, so the key stays in the queue.
+    pub(super) fn insert_claimed(
+        &self,
+        key: &Key,
+        own_write: Option<OwnWrite>,
+        now: Duration,
+    ) -> Option<Claim> {
+        let state = &mut *self.state.lock();
+        let is_new = !state.keys.contains_key(key);
+        self.insert_into(state, key, own_write, now);
+        let due = state.keys.get_mut(key).filter(|_| is_new)?;
+        due.is_queued = false;
+        state.queue.remove(&(now, due.number)).map(|key| Claim { key, number: due.number })
+    }
+
+    fn insert_into(&self, state: &mut State, key: &Key, own_write: Option<OwnWrite>, now: Duration) {
         state.last_number += 1;
         let number = state.last_number;
         let is_full = state.keys.len() >= MAX_KEYS;

@@ -1,10 +1,13 @@
 //! A sync: compares the keys of a primary and of a replica, and copies those that differ.
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
 
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
-    Capability, DeleteOptions, Key, Metadata, OmittedNames, Precondition, PutOptions, Result, Version,
+    Capability, DeleteOptions, Key, Metadata, OmittedNames, Precondition, PutOptions, Result,
     safety::Evidence,
 };
 use parking_lot::Mutex;
@@ -16,7 +19,7 @@ use super::{
     options::MirrorOptions,
     pairs::{Pair, visit_pairs},
     report::PassReport,
-    source_mark::{Stored, found_tombstone},
+    source_mark::{Stored, absent_at, found_tombstone, with_absent_at},
 };
 use crate::{marks::mark_body, same_value::starts_with};
 
@@ -63,6 +66,8 @@ struct Pass<'a> {
     /// The counters of the syncs over all replicas.
     stats: &'a Mutex<MirrorStats>,
     report: Mutex<PassReport>,
+    /// Whether another replica has failed. Each further request could wait for its time limit.
+    has_failed_peer: AtomicBool,
 }
 
 impl Replica {
@@ -90,6 +95,7 @@ impl Replica {
             passes,
             stats,
             report: Mutex::new(PassReport { failed: unmerged, ..PassReport::default() }),
+            has_failed_peer: AtomicBool::new(false),
         };
         let mut index = Index::new(&self.link, previous);
         let result = async {
@@ -194,7 +200,7 @@ impl Pass<'_> {
                     if !replica.store.capabilities().supports(Capability::ConditionalDelete) {
                         return Ok((Copied::Unchanged, as_listed(stored)));
                     }
-                    self.expire_tombstone(key, stored.version, found).await?;
+                    self.expire_tombstone(key, stored, found).await?;
                     return Ok((Copied::Unchanged, None));
                 }
                 _ => {}
@@ -226,24 +232,45 @@ impl Pass<'_> {
         fingerprint(&self.replica.link, &pair.key, pair.home.as_ref(), stored)
     }
 
+    /// Returns `true` if another replica may have missed the acknowledged delete of `key`.
+    async fn may_be_in_peer(&self, key: &Key) -> bool {
+        for peer in &self.replica.scope.peers {
+            if self.has_failed_peer.load(Ordering::Relaxed) {
+                break;
+            }
+            match peer.adapter().head(key).await {
+                Ok(Some(stored)) if !self.replica.attributes.is_tombstone(&stored) => return true,
+                Ok(_) => {}
+                Err(_) => self.has_failed_peer.store(true, Ordering::Relaxed),
+            }
+        }
+        self.has_failed_peer.load(Ordering::Relaxed)
+    }
+
     /// Deletes a tombstone in the second complete sync after it was written.
     ///
     /// Until then, it rejects late calls of a process that was paused while it copied an older
     /// value. After that, such a call can succeed, and the next sync corrects it.
-    async fn expire_tombstone(&self, key: &Key, version: Version, found: Option<u64>) -> Result<()> {
+    async fn expire_tombstone(&self, key: &Key, stored: Metadata, found: Option<u64>) -> Result<()> {
         let (replica, gate) = (self.replica, self.rules.gate);
         if found.is_some_and(|found| found >= self.passes) {
             return Ok(());
         }
+        if found.is_some() && self.may_be_in_peer(key).await {
+            return Ok(());
+        }
         replica.check_is_not_nested(key).await?;
-        let result = match found {
-            Some(_) => gate.delete(key, DeleteOptions::matching(version), Evidence::NoValue).await,
-            None => {
-                let options = PutOptions::from(Precondition::Matches(version))
-                    .attributes(found_tombstone(self.passes, &replica.attributes));
-                gate.put(key, mark_body(&replica.environment), options, Evidence::NoValue).await.map(drop)
-            }
-        };
+        let (time, version) = (absent_at(&stored, &replica.attributes), stored.version);
+        let result =
+            match found {
+                Some(_) => gate.delete(key, DeleteOptions::matching(version), Evidence::NoValue).await,
+                None => {
+                    let tombstone = found_tombstone(self.passes, &replica.attributes);
+                    let options = PutOptions::from(Precondition::Matches(version))
+                        .attributes(with_absent_at(tombstone, time, &replica.attributes));
+                    gate.put(key, mark_body(&replica.environment), options, Evidence::NoValue).await.map(drop)
+                }
+            };
         match result {
             // The key was written again.
             Err(error) if error.is_conflict() => Ok(()),

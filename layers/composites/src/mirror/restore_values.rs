@@ -10,7 +10,12 @@ use leasehold_core::{
 };
 use parking_lot::Mutex;
 
-use super::{contents::intact_contents, copy::Replica, index::fingerprint, source_mark::Stored};
+use super::{
+    contents::intact_contents,
+    index::fingerprint,
+    copy::Replica,
+    source_mark::{Stored, absent_at},
+};
 use crate::{pass::visit_all, same_value::read_digest};
 
 /// The progress or the result of [`RestorePlan::run`](super::RestorePlan::run).
@@ -308,7 +313,7 @@ async fn candidate<'a>(replica: &'a Replica, key: &Key) -> Result<Option<Candida
         metadata => metadata?,
     };
     let Some(metadata) = metadata else { return Ok(None) };
-    let (size, modified) = (metadata.size, metadata.modified);
+    let (size, modified) = (metadata.size, absent_at(&metadata, &replica.attributes).or(metadata.modified));
     let (stored, time) = match replica.read_stored(metadata).unwrap_or(Stored::Foreign) {
         Stored::Copy(home) => (Stored::Copy(home.clone()), home.modified),
         // A tool that copied the store without attributes has also changed the times.

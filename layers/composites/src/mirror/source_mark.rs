@@ -1,5 +1,7 @@
 //! The attribute with which a replica remembers the value in the primary that it was copied from.
 
+use std::time::SystemTime;
+
 use leasehold_core::{Attributes, Error, ErrorKind, Metadata, Result, Version};
 
 use crate::{
@@ -11,6 +13,11 @@ use crate::{
 const ATTRIBUTE: &str = "copy-of";
 /// The attribute of a tombstone with the number of complete syncs when a sync first found it.
 const FOUND: &str = "found";
+/// The attribute of a tombstone with a time at which the primary lacked the key.
+///
+/// A slow replica can store the tombstone after another one has acknowledged the next value. So the
+/// time of the tombstone itself would let a restore delete that value.
+const ABSENT_AT: &str = "absent-at";
 
 /// The meaning of a value in a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,9 +79,26 @@ pub(super) fn found_tombstone(passes: u64, reserved: &ReservedAttributes) -> Att
     reserved.add(reserved.tombstone(), FOUND, &passes.to_string()).expect("the name and the value are valid")
 }
 
+/// Adds the time at which the primary lacked the key to the attributes of a `tombstone`.
+pub(super) fn with_absent_at(
+    tombstone: Attributes,
+    time: Option<SystemTime>,
+    reserved: &ReservedAttributes,
+) -> Attributes {
+    if time.is_none() {
+        return tombstone;
+    }
+    reserved.add(tombstone, ABSENT_AT, &format_time(time)).expect("the name and the value are valid")
+}
+
+/// Returns the time of [`with_absent_at`], or `None` if the `stored` value has none.
+pub(super) fn absent_at(stored: &Metadata, reserved: &ReservedAttributes) -> Option<SystemTime> {
+    parse_time(reserved.get(&stored.attributes, ABSENT_AT)?)?
+}
+
 #[cfg(test)]
 mod tests {
-    use std::time::{Duration, SystemTime};
+    use std::time::Duration;
 
     use super::*;
     use crate::marks::MARK_BYTES;

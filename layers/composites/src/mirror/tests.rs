@@ -3,6 +3,7 @@ mod cost;
 mod crash_points;
 mod failover;
 mod mistakes;
+mod quorum;
 mod random_faults;
 mod recovery;
 mod restore;

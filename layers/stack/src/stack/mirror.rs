@@ -160,14 +160,20 @@ pub(super) struct MirrorSettings {
     home: String,
     /// The stores that follow it.
     copies: Vec<String>,
-    /// Whether a write returns only when all replicas have it. The default is `false`.
-    #[serde(default)]
-    wait_for_copies: bool,
+    /// The number of replicas for which a write waits, or `true` for all. The default is `false`.
+    wait_for_copies: Option<AllOrCount>,
     /// Whether reads use a replica while the primary fails. The default is `false`.
     #[serde(default)]
     failover_reads: bool,
     /// The time after which a read asks a replica. The default is 2 seconds.
     read_timeout: Option<DurationText>,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "wait-for-copies is true, false or a number of replicas")]
+enum AllOrCount {
+    All(bool),
+    Count(usize),
 }
 
 #[derive(Deserialize)]
@@ -211,7 +217,7 @@ pub(super) struct CopiedSource {
 #[derive(Clone, Debug)]
 enum Kind {
     /// The first underlying store is the primary.
-    Mirror { wait_for_copies: bool, failover_reads: bool },
+    Mirror { wait_for_copies: usize, failover_reads: bool },
     /// The region of this process, and the patterns of each underlying store. The first one
     /// has none.
     Geo { region: String, patterns: Vec<Vec<String>>, anywhere: Vec<String>, read_missing_from: Vec<String> },
@@ -228,7 +234,12 @@ impl MirrorSettings {
         for (index, url) in self.copies.iter().enumerate() {
             members.push((format!("copy {}", index + 1), member(url, place)?));
         }
-        let Self { wait_for_copies, failover_reads, read_timeout, .. } = self;
+        let wait_for_copies = match self.wait_for_copies {
+            None | Some(AllOrCount::All(false)) => 0,
+            Some(AllOrCount::All(true)) => self.copies.len(),
+            Some(AllOrCount::Count(count)) => count,
+        };
+        let Self { failover_reads, read_timeout, .. } = self;
         let read_timeout = read_timeout.map(|DurationText(time)| time);
         Ok(CopiedSource {
             members,
@@ -288,9 +299,9 @@ impl CopiedSource {
         !matches!(self.kind, Kind::Mirror { failover_reads: false, .. })
     }
 
-    /// Returns `true` if a write returns only after all replicas have it.
+    /// Returns `true` if a write returns only after some or all replicas have it.
     pub(super) fn waits_for_copies(&self) -> bool {
-        matches!(self.kind, Kind::Mirror { wait_for_copies: true, .. })
+        matches!(self.kind, Kind::Mirror { wait_for_copies: 1.., .. })
     }
 
     /// Returns `true` for regions, and `false` for a mirror.
@@ -331,8 +342,11 @@ impl CopiedSource {
                 for copy in &stores[1..] {
                     mirror = mirror.copy(copy.clone());
                 }
-                if *wait_for_copies {
+                if *wait_for_copies == stores.len() - 1 {
+                    // This includes the replicas that a caller adds to the result.
                     mirror = mirror.wait_for_copies();
+                } else {
+                    mirror = mirror.write_quorum(*wait_for_copies);
                 }
                 if *failover_reads {
                     mirror = mirror.failover_reads();
