@@ -4,11 +4,13 @@
 //! cargo bench --manifest-path benches/Cargo.toml --bench consensus
 //! ```
 //!
-//! Arguments select parts: `put`, `get`, `swap` and `lock`. Needs etcd. The variable `DISK_DIR`
-//! selects the directory in which all members store their data, by default the current directory.
+//! Arguments select parts: `put`, `get`, `local`, `swap` and `lock`. Needs etcd. The variable
+//! `DISK_DIR` selects the directory in which all members store their data, by default the current
+//! directory.
 //!
 //! Each member is a process, so the CPU time is only that of the clients. The clients of Leasehold
-//! know all members. Those of etcd use its leader, which saves forwarding their calls.
+//! know all members. Those of etcd use its leader, which saves forwarding their calls. For local
+//! reads, each client of both systems uses one member, and the clients are spread over all members.
 
 #![expect(clippy::unwrap_used, reason = "a benchmark fails by panicking")]
 
@@ -60,6 +62,9 @@ fn main() {
     if is_selected("get") {
         all_goals_met &= clients.get(1) & clients.get(64);
     }
+    if is_selected("local") {
+        all_goals_met &= clients.get_local(&addresses, &etcd, 1) & clients.get_local(&addresses, &etcd, 64);
+    }
     if is_selected("swap") {
         all_goals_met &= clients.swap();
     }
@@ -98,6 +103,33 @@ impl Clients {
             .contender("leasehold", on_tasks(&self.runtime, &self.stores, leasehold))
             .contender("etcd", on_tasks(&self.runtime, &self.etcd, etcd))
             .goal("etcd", Metric::Rate, 1.0)
+            .run()
+    }
+
+    fn get_local(&self, addresses: &[&str], members: &[EtcdServer], tasks: usize) -> bool {
+        let (mut local, mut own_writes, mut serializable) = (Vec::new(), Vec::new(), Vec::new());
+        self.runtime.block_on(async {
+            for (address, member) in addresses.iter().zip(members).cycle().take(CLIENTS) {
+                let url = |consistency| format!("leasehold://{address}?consistency={consistency}");
+                let store = leasehold::open(&url("read-your-writes")).await.unwrap();
+                let mut etcd = member.connect().await.unwrap();
+                store.put("key", VALUE).await.unwrap();
+                etcd.put("key", VALUE).await.unwrap();
+                // These reads wait until the member has the value.
+                store.get("key").await.unwrap().unwrap();
+                etcd.get("key").await.unwrap().unwrap();
+                local.push(leasehold::open(&url("local")).await.unwrap());
+                own_writes.push(store);
+                serializable.push(etcd);
+            }
+        });
+        let leasehold = async |store: Store, _| drop(store.get("key").await.unwrap().unwrap());
+        let etcd = async |mut etcd: EtcdClient, _| drop(etcd.get_serializable("key").await.unwrap().unwrap());
+        Comparison::new("get 256 bytes from one member", 8_192, tasks)
+            .contender("leasehold", on_tasks(&self.runtime, &local, leasehold))
+            .contender("leasehold, own writes", on_tasks(&self.runtime, &own_writes, leasehold))
+            .contender("etcd, serializable", on_tasks(&self.runtime, &serializable, etcd))
+            .goal("etcd, serializable", Metric::Rate, 1.5)
             .run()
     }
 

@@ -145,7 +145,18 @@ impl EtcdClient {
     /// # Errors
     /// Returns the error of etcd.
     pub async fn get(&mut self, key: &str) -> Result<Option<(i64, Vec<u8>)>, Status> {
-        let request = RangeRequest { key: key.into() };
+        self.range(RangeRequest { key: key.into(), serializable: false }).await
+    }
+
+    /// Works like [`get`](Self::get), but the member does not ask the others.
+    ///
+    /// # Errors
+    /// Returns the error of etcd.
+    pub async fn get_serializable(&mut self, key: &str) -> Result<Option<(i64, Vec<u8>)>, Status> {
+        self.range(RangeRequest { key: key.into(), serializable: true }).await
+    }
+
+    async fn range(&mut self, request: RangeRequest) -> Result<Option<(i64, Vec<u8>)>, Status> {
         let mut response: RangeResponse = self.call("/etcdserverpb.KV/Range", request).await?;
         Ok(response.kvs.pop().map(|found| (found.mod_revision, found.value)))
     }
@@ -278,6 +289,8 @@ struct UnlockRequest {
 struct RangeRequest {
     #[prost(bytes = "vec", tag = "1")]
     key: Vec<u8>,
+    #[prost(bool, tag = "7")]
+    serializable: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]

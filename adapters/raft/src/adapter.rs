@@ -150,7 +150,8 @@ impl GroupStore {
         let messages = self.to_messages(operations).await?;
         let has_conditions = messages.iter().any(BatchOperation::is_condition);
         let kind = if has_conditions { CommandKind::ConditionalBatch } else { CommandKind::Batch };
-        let command = |id| kind(BatchRequest { id: Some(id), atomic, operations: messages.clone() });
+        let command =
+            |id| kind(BatchRequest { id: Some(id), atomic, operations: messages.clone(), min_index: None });
         let has_writes = !messages.iter().all(BatchOperation::is_read);
         let response = if has_writes {
             self.write(command).await?
@@ -320,11 +321,21 @@ impl ReplicatedStore for GroupStore {
         Arc::new(Self { write_id: Some(id), ..self.clone() })
     }
 
+    fn with_local_reads(&self, min_index: u64) -> Arc<dyn StorageAdapter> {
+        let store = Self::new(self.group.clone(), ReadConsistency::ReadYourWrites);
+        store.last_written.store(min_index, Ordering::Relaxed);
+        Arc::new(store)
+    }
+
+    fn last_written(&self) -> u64 {
+        self.last_written.load(Ordering::Relaxed)
+    }
+
     async fn outcome(&self, id: WriteId) -> Result<OutcomeResponse> {
-        self.group
-            .perform(CommandKind::Outcome(OutcomeRequest { id: Some(id) }))
-            .await
-            .map(|(outcome, _)| outcome)
+        let (outcome, index) =
+            self.group.perform(CommandKind::Outcome(OutcomeRequest { id: Some(id) })).await?;
+        let applied = outcome.applied.map(|response| WriteResponse { index: Some(index), ..response });
+        Ok(OutcomeResponse { applied, ..outcome })
     }
 
     fn is_leader(&self) -> bool {

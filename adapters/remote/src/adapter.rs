@@ -14,7 +14,7 @@ use tokio::{sync::Semaphore, task::JoinSet};
 use tonic::Status;
 
 use crate::{
-    MAX_CONTENT_BYTES,
+    Consistency, MAX_CONTENT_BYTES,
     client::Client,
     list,
     messages::{
@@ -60,7 +60,7 @@ impl StorageAdapter for Remote {
     }
 
     async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
-        let request = HeadRequest { key: key.as_str().to_owned() };
+        let request = HeadRequest { key: key.as_str().to_owned(), min_index: self.min_index() };
         let response = self.0.client.read(|calls| calls.unary(request.clone())).await;
         let metadata =
             response.and_then(|response| response.metadata.map(|found| found.into_metadata()).transpose());
@@ -131,6 +131,10 @@ impl StorageAdapter for Remote {
     }
 
     async fn watch(&self, scope: &WatchScope) -> Result<Option<ChangeStream>> {
+        if self.0.client.position.consistency != Consistency::Latest {
+            // After a notification, another member could still return the old value.
+            return Ok(None);
+        }
         let Ok(permit) = self.0.watches.clone().try_acquire_owned() else { return Ok(None) };
         let request = match scope {
             WatchScope::Key(key) => {
@@ -166,9 +170,13 @@ impl StorageAdapter for Remote {
 impl Remote {
     /// Reads a value whose body ends if the connection breaks.
     async fn get_once(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
-        let request = GetRequest::new(key, options);
+        let request = GetRequest { min_index: self.min_index(), ..GetRequest::new(key, options) };
         let value = self.0.client.read(|calls| value::read(calls, request.clone())).await;
         value.and_then(ReceivedValue::into_result).map_err(self.annotate("get", key))
+    }
+
+    pub(crate) fn min_index(&self) -> Option<u64> {
+        self.0.client.position.min_index()
     }
 
     /// Returns a function that adds the operation, the key and the store to an error.

@@ -61,7 +61,8 @@ impl Remote {
             }
             messages.push(message);
         }
-        let request = |id| BatchRequest { id, atomic: options.atomic, operations: messages.clone() };
+        let (atomic, min_index) = (options.atomic, self.min_index());
+        let request = |id| BatchRequest { id, atomic, operations: messages.clone(), min_index };
         let has_writes = !messages.iter().all(BatchOperation::is_read);
         let response = match has_writes {
             false => self.0.client.read(|calls| calls.unary(request(None))).await,

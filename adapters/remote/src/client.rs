@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use tonic::Status;
 
 use crate::{
+    consistency::ReadPosition,
     failure::{Failure, Rejections, is_unavailable},
     messages::{ConnectRequest, OutcomeRequest, OutcomeResponse, WriteId, WriteResponse},
     router::{CallResult, Router},
@@ -48,6 +49,7 @@ pub(crate) struct Client {
     pub(crate) group: Arc<OnceLock<u64>>,
     /// Whether the server that was last asked for its properties accepts conditions.
     pub(crate) accepts_conditions: AtomicBool,
+    pub(crate) position: ReadPosition,
     /// The time during which a failed call is retried.
     pub(crate) retry_time: Duration,
     pub(crate) environment: Environment,
@@ -189,11 +191,12 @@ impl Client {
                     if self.servers.len() > 1 {
                         self.router.lock().set_leader(server, response.is_leader);
                     }
+                    self.position.advance(response.index);
                     return Ok(response);
                 }
                 (Err(Failure::NoResponse(error)), Some(write)) => {
                     match self.outcome(server, &write, &mut retry, &mut rejections).await {
-                        Some(Some(outcome)) => return outcome,
+                        Some(Some(outcome)) => return outcome.inspect(|it| self.position.advance(it.index)),
                         Some(None) => error,
                         None => return Err(rejections.explain(error).indeterminate()),
                     }
@@ -261,7 +264,10 @@ impl Client {
     async fn introduce(&self, server: usize, needs_session: bool) -> Result<Option<Arc<Session>>, Failure> {
         let Server { address, calls, session, is_known } = &self.servers[server];
         let now = self.environment.clock.monotonic();
-        let response = calls.clone().unary(ConnectRequest { without_session: !needs_session }).await?;
+        // The read that follows waits for the writes of this client.
+        let min_index = self.position.min_index().and(Some(0));
+        let request = ConnectRequest { without_session: !needs_session, min_index };
+        let response = calls.clone().unary(request).await?;
         if *self.group.get_or_init(|| response.group) != response.group {
             let message = format!(
                 "the servers replicate different stores, and {address} has another one than this client has \

@@ -74,7 +74,7 @@ impl GetRequest {
             _ => (None, None, None),
         };
         let if_none_match = options.if_none_match.map(|version| version.as_str().to_owned());
-        Self { key: key.as_str().to_owned(), if_none_match, start, end, suffix }
+        Self { key: key.as_str().to_owned(), if_none_match, start, end, suffix, min_index: None }
     }
 
     pub(crate) fn into_parts(self) -> Result<(Key, GetOptions)> {

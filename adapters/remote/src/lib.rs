@@ -37,6 +37,7 @@ mod value;
 // The connection to the servers.
 mod certificate_files;
 mod client;
+mod consistency;
 mod failure;
 mod router;
 mod session;
@@ -51,6 +52,7 @@ mod messages;
 mod server;
 
 pub use adapter::Remote;
+pub use consistency::Consistency;
 pub use open::{DEFAULT_PORT, RemoteBuilder};
 pub use router::Routing;
 #[doc(hidden)]

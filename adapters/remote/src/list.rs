@@ -47,8 +47,8 @@ impl RunningList {
                 None => {
                     let start_after =
                         self.options.start_after.as_ref().map_or("", |key| key.as_str()).to_owned();
-                    let request =
-                        ListRequest { prefix: self.options.prefix.as_str().to_owned(), start_after };
+                    let prefix = self.options.prefix.as_str().to_owned();
+                    let request = ListRequest { prefix, start_after, min_index: self.remote.min_index() };
                     let responses =
                         self.remote.0.client.read(|calls| calls.responses(request.clone())).await?;
                     self.responses.insert(responses)

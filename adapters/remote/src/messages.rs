@@ -8,7 +8,8 @@
 //! refuses a call of another one by name.
 //!
 //! Raft clusters store the public messages in their logs and snapshots. A new field in one of them
-//! also needs a new format of clusters, which `format.rs` in `leasehold-raft` describes.
+//! also needs a new format of clusters, which `format.rs` in `leasehold-raft` describes. The
+//! fields `min_index` and `index` need none, because they are never set in a stored message.
 
 use std::collections::BTreeMap;
 
@@ -46,6 +47,9 @@ pub(crate) struct ConnectRequest {
     /// 0, and writes no log entry. Other servers ignore this.
     #[prost(bool, tag = "1")]
     pub without_session: bool,
+    /// Allows a local read at a member that has applied this log entry.
+    #[prost(uint64, optional, tag = "2")]
+    pub min_index: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -94,6 +98,9 @@ pub struct WriteId {
 pub(crate) struct HeadRequest {
     #[prost(string, tag = "1")]
     pub key: String,
+    /// Allows a local read at a member that has applied this log entry.
+    #[prost(uint64, optional, tag = "2")]
+    pub min_index: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -133,6 +140,9 @@ pub struct GetRequest {
     /// The number of bytes at the end.
     #[prost(uint64, optional, tag = "5")]
     pub suffix: Option<u64>,
+    /// Allows a local read at a member that has applied this log entry. Ignored in a batch.
+    #[prost(uint64, optional, tag = "6")]
+    pub min_index: Option<u64>,
 }
 
 /// The first response has the metadata if the value was read. Each has a part of the content.
@@ -220,6 +230,9 @@ pub struct BatchRequest {
     pub atomic: bool,
     #[prost(message, repeated, tag = "3")]
     pub operations: Vec<BatchOperation>,
+    /// Allows a local read at a member that has applied this log entry.
+    #[prost(uint64, optional, tag = "4")]
+    pub min_index: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Message)]
@@ -273,6 +286,9 @@ pub struct WriteResponse {
     /// Whether the server has performed the write itself, and not another one for it.
     #[prost(bool, tag = "4")]
     pub is_leader: bool,
+    /// A member that has applied this log entry has the write. Only Raft clusters set it.
+    #[prost(uint64, optional, tag = "5")]
+    pub index: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -333,6 +349,9 @@ pub(crate) struct ListRequest {
     /// Empty for a list from the first key.
     #[prost(string, tag = "2")]
     pub start_after: String,
+    /// Allows a local read at a member that has applied this log entry.
+    #[prost(uint64, optional, tag = "3")]
+    pub min_index: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use leasehold_core::{BoxFuture, Environment, Error, Result, is_loopback, transfer::Link};
+use leasehold_core::{BoxFuture, Capability, Environment, Error, Result, is_loopback, transfer::Link};
 use leasehold_grpc::{Calls, Certificates, RenewingChannel, connect_lazy};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -20,6 +20,7 @@ use crate::{
     adapter::{Inner, MAX_WATCHES, Remote},
     certificate_files::CertificateFiles,
     client::{Client, Server},
+    consistency::{Consistency, ReadPosition},
     group_id,
     router::Router,
 };
@@ -43,6 +44,7 @@ pub struct RemoteBuilder {
     certificates: Certificates,
     files: CertificateFiles,
     routing: Routing,
+    consistency: Consistency,
     zone: Option<String>,
     retry_time: Duration,
     environment: Environment,
@@ -71,6 +73,7 @@ impl Remote {
             certificates: Certificates::default(),
             files: CertificateFiles::default(),
             routing: Routing::default(),
+            consistency: Consistency::default(),
             zone: None,
             retry_time: Duration::from_secs(30),
             environment: Environment::default(),
@@ -130,6 +133,16 @@ impl RemoteBuilder {
     /// Sets how one of several servers is chosen for each call.
     pub fn routing(mut self, routing: Routing) -> Self {
         self.routing = routing;
+        self
+    }
+
+    /// Sets which values the reads from a Raft cluster return. The default is the latest ones.
+    ///
+    /// With another choice, the store is not [`Linearizable`](Capability::Linearizable) and has no
+    /// notifications, so locks and leases refuse it. Atomic batches still ask a majority. Other
+    /// servers, and members of earlier releases, return the latest values.
+    pub fn consistency(mut self, consistency: Consistency) -> Self {
+        self.consistency = consistency;
         self
     }
 
@@ -210,10 +223,15 @@ impl RemoteBuilder {
             capabilities: OnceLock::new(),
             group,
             accepts_conditions: false.into(),
+            position: ReadPosition::new(self.consistency),
             retry_time: self.retry_time,
             environment: self.environment,
         };
-        let capabilities = client.connect().await?;
+        let mut capabilities = client.connect().await?;
+        if self.consistency != Consistency::Latest {
+            let lost = [Capability::Linearizable, Capability::Watch];
+            capabilities = capabilities.weakened("the setting `consistency`", lost);
+        }
         let watches = Arc::new(Semaphore::new(MAX_WATCHES));
         Ok(Remote(Arc::new(Inner { url, client, link, capabilities, watches })))
     }

@@ -97,6 +97,7 @@ pub(crate) use role::RoleChecks;
 /// | | `ca=`, `cert=`, `key=` | The same as for `etcd:`. |
 /// | | `zone=NAME` | Prefers servers in this zone. |
 /// | | `routing=NAME` | `lowest-latency` (the default), `least-loaded` or `round-robin`. |
+/// | | `consistency=NAME` | Reads from a Raft cluster: `latest` (the default), `read-your-writes` or `local`. |
 /// | `postgres:` | `table=NAME` | Uses this table. Default: `leasehold`. |
 /// | | `notify=true` | Makes the server notify clients of changes. |
 /// | | `sslmode=MODE` | As in libpq. Default for other machines: `verify-full`. |

@@ -33,8 +33,14 @@ fn commands_of_format_1_keep_their_bytes() {
     let (key, version) = (|| "k".to_owned(), || Some("v".to_owned()));
     let attributes = [("a".into(), "b".into())].into();
     let target = Some(PutTarget { key: key(), if_match: version(), if_absent: true, attributes });
-    let get =
-        GetRequest { key: key(), if_none_match: version(), start: Some(1), end: Some(2), suffix: Some(3) };
+    let get = GetRequest {
+        key: key(),
+        if_none_match: version(),
+        start: Some(1),
+        end: Some(2),
+        suffix: Some(3),
+        min_index: None,
+    };
     let [get, put, delete] = [
         BatchOperationKind::Get(get),
         BatchOperationKind::Put(BatchPut { target, content: "c".into() }),
@@ -43,7 +49,12 @@ fn commands_of_format_1_keep_their_bytes() {
     .map(|kind| BatchOperation { kind: Some(kind) });
     let kinds = [
         CommandKind::StartSession(1),
-        CommandKind::Batch(BatchRequest { id: ID, atomic: true, operations: vec![get, put] }),
+        CommandKind::Batch(BatchRequest {
+            id: ID,
+            atomic: true,
+            operations: vec![get, put],
+            min_index: None,
+        }),
         CommandKind::Increment(IncrementRequest { id: ID, key: key(), delta: -1 }),
         CommandKind::Outcome(OutcomeRequest { id: ID }),
         CommandKind::Write(OperationRequest { id: ID, operation: Some(delete) }),
@@ -105,7 +116,7 @@ fn outcomes_of_format_1_keep_their_bytes() {
     let error_of_result = Some(ErrorMessage::default());
     let results =
         vec![BatchResult { error: error_of_result, version: "v".into(), value, is_too_large: true }];
-    let applied = Some(WriteResponse { version: "v".into(), sum: 1, results, is_leader: true });
+    let applied = Some(WriteResponse { version: "v".into(), sum: 1, results, is_leader: true, index: None });
     assert_eq!(
         hex(&OutcomeResponse { applied, error: Some(error) }),
         "0a2e0a017610021a250a00120176\

@@ -9,6 +9,7 @@ mod copies;
 mod damage;
 mod failover;
 mod formats;
+mod local_reads;
 mod lost_responses;
 mod membership;
 mod other_groups;

@@ -75,13 +75,21 @@ impl Call {
         self.shared.store.adapter()
     }
 
+    /// Returns the store for a read with this field `min_index`.
+    fn reader(&self, min_index: Option<u64>) -> Arc<dyn StorageAdapter> {
+        match (&self.shared.replicated, min_index) {
+            (Some(store), Some(index)) => store.with_local_reads(index),
+            _ => self.adapter().clone(),
+        }
+    }
+
     pub(super) async fn connect(self, request: ConnectRequest) -> Result<ConnectResponse, Status> {
         // A session is a write of a Raft cluster, and can displace the session of another client.
         let can_write = self.caller.access.check_writer().is_ok();
         let session = match &self.shared.replicated {
             Some(_) if request.without_session || !can_write => {
                 // A read of any key fails at a member that is cut off, so the client uses another.
-                let read = async { self.adapter().head(&Key::new("connect")?).await };
+                let read = async { self.reader(request.min_index).head(&Key::new("connect")?).await };
                 read.await.map(|_| 0).map_err(|error| to_status(&error))?
             }
             Some(store) => store.start_session().await.map_err(|error| to_status(&error))?,
@@ -98,11 +106,14 @@ impl Call {
         })
     }
 
-    pub(super) async fn head(self, HeadRequest { key }: HeadRequest) -> Result<HeadResponse, Status> {
+    pub(super) async fn head(
+        self,
+        HeadRequest { key, min_index }: HeadRequest,
+    ) -> Result<HeadResponse, Status> {
         let head = async {
             let key = Key::from_stored(key)?;
             self.caller.access.check_read(&key)?;
-            self.adapter().head(&key).await
+            self.reader(min_index).head(&key).await
         };
         let metadata = head.await.map_err(|error| to_status(&error))?;
         Ok(HeadResponse { metadata: metadata.map(|metadata| (&metadata).into()) })
@@ -110,9 +121,10 @@ impl Call {
 
     pub(super) async fn get(self, request: GetRequest) -> Result<Responses<GetResponse>, Status> {
         let get = async {
+            let reader = self.reader(request.min_index);
             let (key, options) = request.into_parts()?;
             self.caller.access.check_read(&key)?;
-            self.adapter().get(&key, options).await
+            reader.get(&key, options).await
         };
         let result = get.await.map_err(|error| to_status(&error))?;
         let (start, body) = split_value(result);
@@ -183,7 +195,8 @@ impl Call {
         self,
         Bounded(request): Bounded<BatchRequest>,
     ) -> Result<WriteResponse, Status> {
-        let BatchRequest { id, atomic, operations } = request.map_err(|error| to_status(&error))?;
+        let BatchRequest { id, atomic, operations, min_index } =
+            request.map_err(|error| to_status(&error))?;
         // The store would refuse it too, but with an error for each operation.
         let limit = self.adapter().capabilities().limits().max_batch_operations;
         if operations.len() > limit {
@@ -191,7 +204,7 @@ impl Call {
             return Err(to_status(&Error::invalid_input(message)));
         }
         if operations.iter().all(BatchOperation::is_read) {
-            let results = self.perform_batch(&**self.adapter(), atomic, operations).await;
+            let results = self.perform_batch(&*self.reader(min_index), atomic, operations).await;
             return results.map_err(|error| to_status(&error));
         }
         let call = self.clone();
@@ -250,7 +263,11 @@ impl Call {
         match &self.shared.replicated {
             // If this call ends early, the client asks for the outcome.
             Some(store) => match write(store.with_write_id(id)).await {
-                Ok(response) => Ok(WriteResponse { is_leader: store.is_leader(), ..response }),
+                Ok(response) => Ok(WriteResponse {
+                    is_leader: store.is_leader(),
+                    index: Some(store.last_written()),
+                    ..response
+                }),
                 Err(error) => Err(to_status(&error)),
             },
             None => self.shared.sessions.write(id, fingerprint, write(self.adapter().clone())).await,
@@ -276,7 +293,7 @@ impl Call {
 
     pub(super) async fn list(
         self,
-        ListRequest { prefix, start_after }: ListRequest,
+        ListRequest { prefix, start_after, min_index }: ListRequest,
     ) -> Result<Responses<ListResponse>, Status> {
         let options = || {
             self.caller.access.check_read(&prefix)?;
@@ -291,7 +308,7 @@ impl Call {
         let omitted = OmittedNames::default();
         options.omitted = Some(omitted.clone());
         let mut reported = 0;
-        let groups = self.adapter().list(options).ready_chunks(MAX_ENTRIES);
+        let groups = self.reader(min_index).list(options).ready_chunks(MAX_ENTRIES);
         let responses = groups.flat_map(move |group| {
             let mut response = ListResponse { entries: Vec::with_capacity(group.len()), omitted: 0 };
             let mut error = None;

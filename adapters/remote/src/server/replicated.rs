@@ -24,6 +24,12 @@ pub trait ReplicatedStore: fmt::Debug + Send + Sync + 'static {
     /// not exist.
     fn with_write_id(&self, id: WriteId) -> Arc<dyn StorageAdapter>;
 
+    /// Returns a handle that reads the values of this server, once it has applied `min_index`.
+    fn with_local_reads(&self, min_index: u64) -> Arc<dyn StorageAdapter>;
+
+    /// Returns the index of a log entry that is not before any completed write through this server.
+    fn last_written(&self) -> u64;
+
     /// Returns the outcome of a write, or promises that it is never performed.
     async fn outcome(&self, id: WriteId) -> Result<OutcomeResponse>;
 

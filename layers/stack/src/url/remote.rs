@@ -1,7 +1,7 @@
 //! Opens a store by URL that another host serves.
 
 use leasehold_core::{Error, Result, Store, store_url::StoreUrl};
-use leasehold_remote::{Remote, Routing};
+use leasehold_remote::{Consistency, Remote, Routing};
 
 use super::{RoleChecks, parameters::Parameters, servers::servers};
 
@@ -11,7 +11,7 @@ const TOKEN: &str = "LEASEHOLD_ACCESS_TOKEN";
 pub(super) async fn open(url: StoreUrl<'_>) -> Result<Store> {
     let advice = format!("put the access token into {TOKEN}");
     let servers = servers(url, "leasehold://127.0.0.1:7400", &advice)?;
-    let known = ["tls", "ca", "cert", "key", "routing", "zone"];
+    let known = ["tls", "ca", "cert", "key", "routing", "zone", "consistency"];
     let mut parameters = Parameters::parse("a store on another host", &known, url)?;
     let mut builder = Remote::connect(servers);
     if let Some(tls) = parameters.flag("tls")? {
@@ -38,6 +38,14 @@ pub(super) async fn open(url: StoreUrl<'_>) -> Result<Store> {
                     "routing must be lowest-latency, least-loaded or round-robin",
                 ));
             }
+        });
+    }
+    if let Some(consistency) = parameters.text("consistency") {
+        builder = builder.consistency(match consistency.as_str() {
+            "latest" => Consistency::Latest,
+            "read-your-writes" => Consistency::ReadYourWrites,
+            "local" => Consistency::Local,
+            _ => return Err(Error::invalid_input("consistency must be latest, read-your-writes or local")),
         });
     }
     let token = std::env::var(TOKEN).unwrap_or_default();
