@@ -5,7 +5,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
-#[path = "suite/support.rs"]
+#[path = "suite/support/process.rs"]
 #[expect(dead_code, reason = "the other tests use the rest")]
 mod support;
 

@@ -16,20 +16,15 @@ use leasehold::{
 use leasehold_operations::{
     health::{
         Cell, Health, Section, Square,
+        liveness::{Liveness, report_unknown},
+        records::RecordCache,
         times::{ago, rounded},
     },
     node_name,
 };
 
 use super::{MAX_CONCURRENT_READS, read_each};
-use crate::{
-    commands::ui::{
-        liveness::{Liveness, report_unknown},
-        records::RecordCache,
-    },
-    exit::CliError,
-    output,
-};
+use crate::{exit::CliError, output};
 
 /// The nodes of a cluster.
 pub(in crate::ui) struct Nodes {
