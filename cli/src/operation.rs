@@ -3,7 +3,9 @@
 use std::sync::OnceLock;
 
 use leasehold::{BoxFuture, Error, ErrorKind};
-use leasehold_operations::{Context, Meter, Mode, Observer, Operation, Report, Severity, Status, Summary};
+use leasehold_operations::{
+    Context, Meter, Mode, Observer, Operation, Plan, Report, Severity, Status, Summary,
+};
 
 use crate::{
     exit::{CliError, EXIT_FAILED, EXIT_NEGATIVE, Terminated},

@@ -105,7 +105,7 @@ pub(crate) fn print_error(message: &str) {
 
 /// Prints a warning to stderr, also with `--quiet`.
 pub(crate) fn print_warning(message: &str) {
-    print_warning(&format!("{message}"));
+    print_error(&format!("warning: {message}"));
 }
 
 /// Prints a message to stderr that is not an error, unless `--quiet` is given.

@@ -138,7 +138,7 @@ impl Audit {
             composites::mirror(cx, part, &mirror, self.max_age, self.read).await?;
         }
         composites::omitted_replicas(part, repository).await;
-        Ok(check_age(&repository).await?)
+        check_age(repository).await
     }
 }
 

@@ -56,7 +56,7 @@ impl SkipIds {
         }
         let incomplete = format!("ids may be allocated twice; {ADVICE}");
         if is_part(store).await {
-            cx.warn(&format!("{incomplete}"));
+            cx.warn(&incomplete);
             return Ok(());
         }
         let (skip, how) = match self.margin {

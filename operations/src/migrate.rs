@@ -12,7 +12,7 @@ use leasehold_stack::{Job, Stack, check_job, open_stand_in};
 
 use self::former_role::FormerRole;
 use crate::{
-    Context, Emit, Operation, Plan, Progress, Report,
+    Context, Emit, Operation, Plan, Progress,
     error::failed,
     ids::SkipIds,
     stores::{
@@ -149,7 +149,7 @@ impl Migrate {
             );
         }
         let old = open_existing(cx, &self.old).await?;
-        check_job(&old_stack, Job::Copy).await?;
+        check_job(old_stack, Job::Copy).await?;
         check_hidden_keys(cx, old_stack, self.skip_foreign).await.map(|()| old)
     }
 

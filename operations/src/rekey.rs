@@ -16,7 +16,7 @@ use leasehold_core::{
 use leasehold_stack::{Stack, check_age, rekey_among};
 
 use crate::{
-    Context, Emit, Operation, Plan, Progress, Report,
+    Context, Emit, Operation, Plan, Progress,
     error::failed,
     explain,
     logs::{addresses::absolute, found::block_stores},

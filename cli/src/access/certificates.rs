@@ -1,9 +1,12 @@
 //! Finds the problems of a certificate before they cause an outage.
 
-use std::time::{Duration, SystemTime};
+use std::{
+    net::IpAddr,
+    time::{Duration, SystemTime},
+};
 
 use leasehold::remote::{Role, protocol::certificate_role};
-use x509_parser::pem::Pem;
+use x509_parser::{extensions::GeneralName, pem::Pem};
 
 use crate::output;
 
@@ -63,6 +66,23 @@ pub(crate) fn warnings(text: &str, usage: Usage, now: SystemTime) -> Vec<String>
 /// Returns the certificates in PEM text.
 pub(crate) fn certificates(text: &str) -> impl Iterator<Item = Pem> {
     Pem::iter_from_buffer(text.as_bytes()).map_while(Result::ok).filter(|pem| pem.label == "CERTIFICATE")
+}
+
+/// Returns the host names and IP addresses of a certificate in DER format.
+pub(crate) fn hosts(der: &[u8]) -> Vec<String> {
+    let Ok((_, certificate)) = x509_parser::parse_x509_certificate(der) else { return Vec::new() };
+    let names = certificate.subject_alternative_name().ok().flatten();
+    let hosts = names.iter().flat_map(|names| &names.value.general_names).filter_map(|name| match *name {
+        GeneralName::DNSName(name) => Some(name.to_owned()),
+        GeneralName::IPAddress(bytes) => {
+            let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+            v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from))
+                .ok()
+                .map(|address| address.to_string())
+        }
+        _ => None,
+    });
+    hosts.collect()
 }
 
 #[cfg(test)]

@@ -10,8 +10,8 @@ use rustls::{
     server::ParsedCertificate,
 };
 
-use super::certificates::{Usage, certificates};
-use crate::{commands::cert::files::hosts, output};
+use super::certificates::{Usage, certificates, hosts};
+use crate::output;
 
 /// The certificate of a server, with those of its intermediate CAs.
 ///

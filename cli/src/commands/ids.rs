@@ -103,7 +103,7 @@ async fn with_ids<T>(
     let result = change(&IdAllocator::connect(store.clone(), name).await?).await?;
     if let Err(error) = store.flush().await {
         // The change is applied, so its result must still be printed.
-        output::print_warning(&format!("{}", CliError::from(error).message));
+        output::print_warning(&CliError::from(error).message);
     }
     Ok(result)
 }

@@ -11,7 +11,7 @@ use leasehold_operations::stores::{
 };
 use serde_json::json;
 
-use crate::{exit::CliError, operation::context, output, store};
+use crate::{exit::CliError, operation::context, output};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -86,7 +86,7 @@ async fn create(stack: &Stack) -> Result<Store, CliError> {
     {
         return Err(CliError::usage(format!("the bucket does not exist; create it with: {command}")));
     }
-    create_store(context(), stack).await
+    Ok(create_store(context(), stack).await?)
 }
 
 /// Returns the command that creates the bucket of `url`, or `None` if Leasehold can create it.

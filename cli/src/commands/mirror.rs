@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{ArgGroup, Args, Subcommand};
 use futures_util::TryStreamExt;
 use leasehold_operations::{
-    Report, Status,
+    Report,
     ids::SkipIds,
     mirror::{
         members::SetReplicas,

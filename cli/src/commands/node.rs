@@ -10,7 +10,7 @@ use std::{
 
 use bytesize::ByteSize;
 use clap::{Args, Subcommand};
-use leasehold::raft::{Node, NodeBuilder, NodeClient, NodeStatus};
+use leasehold::raft::{Node, NodeClient, NodeStatus};
 use leasehold_operations::health::{Finding, Health};
 use serde_json::json;
 use tokio::time;

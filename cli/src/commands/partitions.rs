@@ -6,10 +6,7 @@ use std::ops::Range;
 
 use clap::{Args, Subcommand};
 use leasehold::{layers::PartitionedStore, safety::Kind};
-use leasehold_operations::{
-    Plan, Status,
-    partitions::{MovePartitions, UNFINISHED_MOVE, open_partitions},
-};
+use leasehold_operations::partitions::{MovePartitions, UNFINISHED_MOVE, open_partitions};
 use serde_json::json;
 
 use crate::{

@@ -1,13 +1,10 @@
 //! The command `tier`: moves unused values to the cold store.
 
 use clap::{Args, Subcommand};
-use leasehold_operations::{
-    Status,
-    tier::{
-        RunTiers, TierStatus,
-        change::{MoveTier, RecoverTier, RepairTier},
-        open_tiers,
-    },
+use leasehold_operations::tier::{
+    RunTiers, TierStatus,
+    change::{MoveTier, RecoverTier, RepairTier},
+    open_tiers,
 };
 
 use crate::{

@@ -25,7 +25,6 @@ use crate::{
     exit::CliError,
     output,
     signals::Signals,
-    store,
 };
 
 const HELP: &str = "\

@@ -28,7 +28,7 @@ pub(super) async fn accept_mixed_clones(cx: &Context, stack: &Stack, is_forced: 
         }
         match check_clone_ids(&stores).await {
             Err(error) if Refusal::of(&error) == Some(Refusal::Foreign) => {
-                if !is_forced && !has_clone(&combined).await.unwrap_or(false) {
+                if !is_forced && !has_clone(combined).await.unwrap_or(false) {
                     return Err(Error::invalid_input(
                         "the stores belong to different clones, and each may still be used with other ones, so nothing \
                          was changed; correct the URLs, or use the current stack file (only if a backup has replaced \
@@ -51,8 +51,8 @@ pub(super) async fn accept_mixed_clones(cx: &Context, stack: &Stack, is_forced: 
 pub(super) async fn shared_stores(cx: &Context, stack: &Stack) -> Result<Vec<String>> {
     let mut names = Vec::new();
     for combined in inner_first(stack) {
-        for member in members_in_use(&combined).await {
-            if member.members().is_empty() && !has_clone(&member).await? {
+        for member in members_in_use(combined).await {
+            if member.members().is_empty() && !has_clone(member).await? {
                 names.push(open_as_member(cx, member).await?.to_string());
             }
         }
@@ -85,9 +85,9 @@ pub(super) async fn own_stores(cx: &Context, stack: &Stack) -> Result<Vec<Store>
     let (mut stores, mut remaining) = (Vec::new(), vec![stack]);
     while let Some(stack) = remaining.pop() {
         stores.push(open_as_member(cx, stack).await?);
-        for (index, member) in members_in_use(&stack).await.into_iter().enumerate() {
-            let is_follower = index > 0 && !has_peers(&stack) && member.members().is_empty();
-            remaining.extend((!is_follower || has_clone(&member).await.unwrap_or(false)).then_some(member));
+        for (index, member) in members_in_use(stack).await.into_iter().enumerate() {
+            let is_follower = index > 0 && !has_peers(stack) && member.members().is_empty();
+            remaining.extend((!is_follower || has_clone(member).await.unwrap_or(false)).then_some(member));
         }
     }
     stores.reverse();

@@ -15,7 +15,7 @@ use crate::{
 
 /// Returns `true` if a shared store has seen a later state. Fails then, unless `accepts_older`.
 pub(super) async fn check_is_older(opened: &OpenStack, logs: &[Log], accepts_older: bool) -> Result<bool> {
-    let mut ages = check_ages(&opened).await;
+    let mut ages = check_ages(opened).await;
     ages.extend(join_all(logs.iter().map(|log| log.check_age_of_blocks())).await);
     for partitioned in opened.partitioned.iter().filter(|_| accepts_older) {
         // This fails if the table hides a key, which no option can accept.

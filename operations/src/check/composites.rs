@@ -22,7 +22,7 @@ const REPLICATION_DELAY: Duration = Duration::from_secs(2);
 /// Checks that the stack file leaves out no replica, and hides no keys.
 pub(super) async fn divided(part: &mut CheckedPart, stack: &Stack) -> Result<()> {
     omitted_replicas(part, stack).await;
-    for (store, key) in keys_hidden_by_routes(&stack).await? {
+    for (store, key) in keys_hidden_by_routes(stack).await? {
         part.warning(
             format!("The route hides keys of {store}, such as {key:?}"),
             "check that all programs use the stack file, and read these keys by the URL of that store",
@@ -33,7 +33,7 @@ pub(super) async fn divided(part: &mut CheckedPart, stack: &Stack) -> Result<()>
 
 /// Checks that the stack file names all replicas.
 pub(super) async fn omitted_replicas(part: &mut CheckedPart, stack: &Stack) {
-    if let Err(error) = check_has_all_replicas(&stack).await {
+    if let Err(error) = check_has_all_replicas(stack).await {
         part.warning("A replica was not checked".to_owned(), explain(&error));
     }
 }

@@ -183,7 +183,7 @@ impl LogRepairPlan {
                  if that clone still exists, save them with `leasehold snapshot create` before a timer runs",
             );
         }
-        Ok(log.adopt_blocks().await?)
+        log.adopt_blocks().await
     }
 }
 

@@ -1,9 +1,8 @@
 //! [`MaintainedPart`]: the result of one part of the maintenance.
 
-use leasehold_composites::{Mirror, MirrorStats, MoveStats, TierPass, Tiered};
-use leasehold_coordination::{Lease, Locks};
-use leasehold_core::{Result, Store};
-use leasehold_log::{BlockStatus, Log, Retention, ScalingPlan};
+use leasehold_composites::{MirrorStats, MoveStats, TierPass};
+use leasehold_core::Result;
+use leasehold_log::{BlockStatus, Retention, ScalingPlan};
 use serde_json::json;
 
 use crate::{

@@ -5,7 +5,10 @@ use leasehold_core::{Result, async_trait};
 use serde_json::json;
 
 use super::sync::{SyncMirrors, SyncPlan, describe_omitted, note_trash};
-use crate::{Context, Emit, Mode, Operation, Plan, Progress, Report, Severity, Status, Summary, text::keys};
+use crate::{
+    Context, Emit, Mode, Operation, Plan, Progress, Report, Severity, Status, Summary,
+    text::{keys, rfc3339},
+};
 
 /// The operation of `leasehold mirror verify`.
 #[derive(Debug, Default)]

@@ -5,7 +5,7 @@ use std::future::ready;
 use futures_util::StreamExt;
 use leasehold_composites::MirrorStore;
 use leasehold_core::{
-    Capability, Error, OmittedNames, Result, Store, async_trait,
+    Capability, Error, OmittedNames, Result, Store, async_trait, is_loopback,
     safety::{Membership, check_outlasts},
     store_url::StoreUrl,
 };

@@ -26,7 +26,7 @@ pub async fn open_repository(cx: &Context, url: &str) -> Result<SnapshotReposito
 
 /// Refuses an underlying store of a combined repository, in which intact snapshots look damaged.
 pub(super) async fn check_may_write(url: &str) -> Result<()> {
-    Ok(check_job(&Stack::from_url(url)?, Job::Snapshots).await?)
+    check_job(&Stack::from_url(url)?, Job::Snapshots).await
 }
 
 /// Returns `true` unless each stub in a tiered repository is known to have its cold value.

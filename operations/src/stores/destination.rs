@@ -33,7 +33,7 @@ pub async fn open_destination(cx: &Context, url: &str) -> Result<Store> {
 
 /// Merges the multi-primary keys. Only warns of a failure, because a job may be unable to write.
 pub(crate) async fn try_merge_regions(cx: &Context, stack: &Stack) {
-    if let Err(error) = merge_regions(&stack).await {
+    if let Err(error) = merge_regions(stack).await {
         cx.warn(&format!("the last writes of other regions may be left out: {error}"));
     }
 }

@@ -8,7 +8,7 @@ use leasehold_stack::{OpenStack, Stack};
 use tokio::time;
 
 use super::{
-    paths::{check_new_paths, databases},
+    paths::{check_new_paths, databases, is_store},
     shape::{inner_first, lasting_members},
 };
 use crate::{Context, error::failed};

@@ -45,7 +45,7 @@ pub(crate) async fn refuse_released(old: &Store) -> Result<()> {
 
 /// Returns `true` if `stack`, which is open as `store`, has a store that still counts as a clone.
 pub(crate) async fn is_clone(stack: &Stack, store: &Store) -> Result<bool> {
-    match has_clone(&stack).await {
+    match has_clone(stack).await {
         // The caller does not need a replica that is down.
         Err(_) if !stack.members().is_empty() => Ok(Identity::is_clone(store).await?),
         result => result,
@@ -153,14 +153,14 @@ pub(crate) async fn check_has_all_replicas(stack: &Stack) -> Result<()> {
 /// `--skip-foreign`.
 pub(crate) async fn check_hidden_keys(cx: &Context, stack: &Stack, skip_foreign: bool) -> Result<()> {
     // The route can be a replica that is down, and that the copy does not need.
-    let (what, hidden) = match keys_hidden_by_routes(&stack).await.unwrap_or_default().into_iter().next() {
-        None => ("table of partitions", key_hidden_by_partitions(&stack).await),
+    let (what, hidden) = match keys_hidden_by_routes(stack).await.unwrap_or_default().into_iter().next() {
+        None => ("table of partitions", key_hidden_by_partitions(stack).await),
         hidden => ("route", hidden),
     };
     let Some((store, key)) = hidden else { return Ok(()) };
     let fact = format!("the {what} hides keys of {store}, such as {key:?}, so they are not copied");
     if skip_foreign {
-        cx.warn(&format!("{fact}"));
+        cx.warn(&fact);
         return Ok(());
     }
     let message = format!(

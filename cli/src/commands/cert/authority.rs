@@ -15,8 +15,8 @@ use rcgen::{
     KeyPair, KeyUsagePurpose,
 };
 
-use super::files::{self, Pair};
-use crate::{exit::CliError, output};
+use super::files::Pair;
+use crate::{access::certificates, exit::CliError, output};
 
 /// A certificate is valid this long before it is created, for hosts whose clocks are behind.
 const MAX_CLOCK_DIFFERENCE: Duration = Duration::from_secs(3_600);
@@ -98,7 +98,7 @@ impl Authority {
             let fact = format!("{} is not the certificate of a member", pair.certificate.display());
             return Err(CliError::usage(format!("{fact}; renew it without hosts")));
         }
-        let hosts = if hosts.is_empty() { files::hosts(&old.contents) } else { hosts };
+        let hosts = if hosts.is_empty() { certificates::hosts(&old.contents) } else { hosts };
         let (certificate, end) = self.sign(pair, &key, role, hosts, validity)?;
         pair.replace_certificate(&certificate)?;
         Ok(end)

@@ -4,14 +4,13 @@ use std::{
     fmt,
     fs::{self, DirBuilder, File, Permissions},
     io::{self, Write},
-    net::IpAddr,
     os::unix::fs::{DirBuilderExt, PermissionsExt},
     path::{Path, PathBuf},
 };
 
 use rcgen::{KeyPair, PublicKeyData};
 use tempfile::NamedTempFile;
-use x509_parser::{extensions::GeneralName, pem::Pem};
+use x509_parser::pem::Pem;
 
 use crate::{access::certificates::certificates, exit::CliError, text_file};
 
@@ -116,21 +115,4 @@ impl fmt::Display for Pair {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} and {}", self.certificate.display(), self.key.display())
     }
-}
-
-/// Returns the host names and IP addresses of a certificate in DER format.
-pub(super) fn hosts(der: &[u8]) -> Vec<String> {
-    let Ok((_, certificate)) = x509_parser::parse_x509_certificate(der) else { return Vec::new() };
-    let names = certificate.subject_alternative_name().ok().flatten();
-    let hosts = names.iter().flat_map(|names| &names.value.general_names).filter_map(|name| match *name {
-        GeneralName::DNSName(name) => Some(name.to_owned()),
-        GeneralName::IPAddress(bytes) => {
-            let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
-            v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from))
-                .ok()
-                .map(|address| address.to_string())
-        }
-        _ => None,
-    });
-    hosts.collect()
 }

@@ -27,7 +27,7 @@ use super::{
     partial_file,
     transfer::{EXCLUDE_HELP, TransferArgs, Transferred, is_equal},
 };
-use crate::{exit::CliError, operation::context, output, store};
+use crate::{exit::CliError, operation::context, output};
 
 /// The reason why the files of a store are not its values: they can be stubs, frames and locks.
 const IS_STORE: &str = "is a store; copy its values with leasehold export or leasehold snapshot";

@@ -27,7 +27,6 @@ use crate::{
     output,
     progress::Progress,
     signals::Signals,
-    store,
 };
 
 /// The number of files that are copied at the same time.

@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::{
     exit::{CliError, EXIT_NEGATIVE},
     operation::print_result,
-    output, store,
+    store,
 };
 
 #[derive(Debug, Subcommand)]

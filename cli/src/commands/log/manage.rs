@@ -20,7 +20,7 @@ use super::{
 use crate::{
     exit::CliError,
     operation::{context, print_result},
-    output, store,
+    store,
 };
 
 #[derive(Args, Debug)]

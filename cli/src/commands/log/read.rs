@@ -5,14 +5,14 @@ use std::mem;
 use clap::Args;
 use futures_util::FutureExt;
 use leasehold::log::Reader;
+use leasehold_operations::logs::addresses::open_log;
 
 use super::{
     encoding::to_json,
-    open,
     place::{self, Place},
     wait_for_log,
 };
-use crate::{exit::CliError, output, store};
+use crate::{exit::CliError, operation::context, output, store};
 
 /// The size at which the output is printed, although more messages are ready.
 const MAX_BUFFERED_BYTES: usize = 64 << 10;
@@ -84,7 +84,7 @@ impl ReadArgs {
     async fn reader(&self, url: &str) -> Result<Reader, CliError> {
         let (log, from) = match self.follow {
             true => wait_for_log(&store::open_existing(url).await?, &self.name, self.from).await?,
-            false => (open(url, &self.name).await?, self.from),
+            false => (open_log(context(), url, &self.name).await?, self.from),
         };
         let reader = match from {
             Place::Start => log.read_all(),

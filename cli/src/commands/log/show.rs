@@ -3,10 +3,9 @@
 use std::time::{Duration, SystemTime};
 
 use clap::Args;
-use indicatif::HumanBytes;
 use leasehold::{
     Clock, SystemClock,
-    log::{BlockStatus, GroupStatus, Log, LogStatus, Position, Retention, Scaling, ScalingPlan},
+    log::{BlockStatus, GroupStatus, Log, LogStatus, Position, ScalingPlan},
 };
 use leasehold_operations::{logs::scaling::describe_scaling_plan, text::describe_retention};
 use serde_json::{Value, json};

@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 
 use super::{
     contents::intact_contents,
-    index::fingerprint,
     copy::Replica,
+    index::fingerprint,
     source_mark::{Stored, absent_at},
 };
 use crate::{pass::visit_all, same_value::read_digest};

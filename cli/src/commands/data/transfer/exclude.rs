@@ -5,7 +5,7 @@ use std::str::FromStr;
 use glob::{MatchOptions, Pattern};
 
 /// The explanation for `--help`.
-pub(in crate::data) const HELP: &str = "\
+pub(in crate::commands::data) const HELP: &str = "\
 A PATTERN matches the end of a path below DIR, or all of it if it starts with a slash. * and ? do not \
 match a slash, and ** matches any number of directories. A directory is excluded with its content. \
 With a slash at its end, a PATTERN matches only directories.";

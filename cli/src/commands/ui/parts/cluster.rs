@@ -27,14 +27,14 @@ use super::{MAX_CONCURRENT_READS, read_each};
 use crate::{exit::CliError, output};
 
 /// The nodes of a cluster.
-pub(in crate::ui) struct Nodes {
-    pub(in crate::ui) members: Vec<MemberView>,
+pub(in crate::commands::ui) struct Nodes {
+    pub(in crate::commands::ui) members: Vec<MemberView>,
     /// The names of the nodes whose last heartbeat has an unknown age.
     unknown: BTreeSet<String>,
 }
 
 impl Nodes {
-    pub(in crate::ui) async fn read(
+    pub(in crate::commands::ui) async fn read(
         observer: &Members,
         store: &Store,
         cache: &RecordCache,
@@ -58,7 +58,7 @@ impl Nodes {
         Ok(Self { members: all.into_iter().map(|(member, _)| member).collect(), unknown })
     }
 
-    pub(in crate::ui) fn section(&self) -> Section {
+    pub(in crate::commands::ui) fn section(&self) -> Section {
         let mut section = Section::new("Nodes", &["Node", "State", "Role", "Address", "Zone", "Heartbeat"]);
         for member in &self.members {
             let (name, state, mut heartbeat) = (member.node.name(), member.state.name(), ago(member.silent));
@@ -84,12 +84,15 @@ impl Nodes {
 }
 
 /// Reads the leaders. Their proclaimed values belong to the application, so they are not shown.
-pub(in crate::ui) async fn leaders(store: &Store, cache: &RecordCache) -> Result<Section, CliError> {
+pub(in crate::commands::ui) async fn leaders(
+    store: &Store,
+    cache: &RecordCache,
+) -> Result<Section, CliError> {
     let mut section = Section::new("Leaders", &["Election", "State", "Leader", "Term"]);
     let elections = Elections::connect(store.clone(), Node::new(node_name::process())?).await?;
     let read = async |name: &str| {
         let Some(view) = elections.observe(name).await? else { return Ok(None) };
-        let key = records::leader_key(&name);
+        let key = records::leader_key(name);
         let liveness = Liveness::read(store, cache, &key, view.ttl.get()).await?;
         Ok(Some((view, liveness)))
     };
@@ -112,20 +115,20 @@ pub(in crate::ui) async fn leaders(store: &Store, cache: &RecordCache) -> Result
 }
 
 /// The owners of the shards and the places of their data.
-pub(in crate::ui) struct Shards {
+pub(in crate::commands::ui) struct Shards {
     owners: Vec<ShardOwner>,
     data: Vec<ShardLocation>,
 }
 
 impl Shards {
-    pub(in crate::ui) async fn read(store: &Store) -> Result<Self, CliError> {
+    pub(in crate::commands::ui) async fn read(store: &Store) -> Result<Self, CliError> {
         Ok(Self { owners: owners(store).await?.shards, data: locations(store).await? })
     }
 
     /// Returns a row for each node, with a square for each of its shards.
     ///
     /// `members` is `None` if the nodes could not be read.
-    pub(in crate::ui) fn section(&self, members: Option<&[MemberView]>) -> Section {
+    pub(in crate::commands::ui) fn section(&self, members: Option<&[MemberView]>) -> Section {
         let mut section = Section::new("Shards", &["Owner", "State", "Shards", "Map"]);
         for data in &self.data {
             if let Some(reason) = &data.unavailable {

@@ -22,14 +22,14 @@ use crate::{
     lock_reader::{LockInfo, LockReader},
 };
 
-pub(in crate::ui) async fn read(store: &Store, cache: &RecordCache) -> Result<Section, CliError> {
+pub(in crate::commands::ui) async fn read(store: &Store, cache: &RecordCache) -> Result<Section, CliError> {
     let mut section = Section::new("Locks", &["Lock", "State", "Kind", "Holders", "Waiting", "Token"]);
     let reader = LockReader::connect(store).await?;
     let locks = Locks::connect(store.clone(), Node::new(node_name::process())?).lazily().await?;
     // Returns a lock that is in use, and the name and the liveness of each holder.
     let read = async |name: &str| {
         let Some(lock) = reader.read(name).await? else { return Ok(None) };
-        let (key, mut holders) = (records::lock_key(&name), Vec::new());
+        let (key, mut holders) = (records::lock_key(name), Vec::new());
         match &lock {
             LockInfo::Lock(view) if !view.is_free() => {
                 for holder in &view.holders {

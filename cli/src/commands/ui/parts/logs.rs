@@ -19,7 +19,7 @@ use crate::{exit::CliError, output};
 const MAX_WAIT: Duration = Duration::from_secs(15 * 60);
 
 /// Reads the logs from `cached`, which is `store` with a cache.
-pub(in crate::ui) async fn read(cached: &Store, store: &Store) -> Result<Section, CliError> {
+pub(in crate::commands::ui) async fn read(cached: &Store, store: &Store) -> Result<Section, CliError> {
     let mut section = logs::section();
     let names = stream::iter(Log::list(cached).await?).map(Ok).boxed();
     let read = async |name: &str| {
