@@ -3,7 +3,7 @@
 //!
 //! An open store has one inotify instance and one thread, from its first watch to its last. Only
 //! that thread accesses the table of watched directories. Other threads send it commands.
-//! `docs/decisions/0016-change-notifications.md` says why this does not use a crate.
+//! `docs/internals/decisions/0016-change-notifications.md` says why this does not use a crate.
 
 mod table;
 mod target;

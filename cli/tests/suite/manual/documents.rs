@@ -46,13 +46,14 @@ fn manual_lists_each_page() {
     for document in documents() {
         let Ok(page) = document.strip_prefix(&manual) else { continue };
         let is_listed = links(&contents).any(|link| Path::new(link) == page);
-        assert!(is_listed || page.starts_with("decisions") || page == "README.md", "{page:?} is not listed");
+        let is_decision = page.starts_with("internals/decisions");
+        assert!(is_listed || is_decision || page == "README.md", "{page:?} is not listed");
     }
 }
 
 #[test]
 fn each_stored_format_has_a_sample() {
-    let formats = fs::read_to_string(root().join("docs/formats.md")).unwrap();
+    let formats = fs::read_to_string(root().join("docs/internals/formats.md")).unwrap();
     // The sample is the last column.
     let rows: Vec<_> = formats.lines().filter(|row| row.ends_with("| none |")).collect();
     assert!(rows.is_empty(), "{rows:#?}");
