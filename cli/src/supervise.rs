@@ -84,7 +84,8 @@ continue with a service manager, such as systemctl.
 
 If the {resource} cannot be renewed, CMD and all processes that it started receive TERM when a \
 quarter of the TTL is left, and KILL before another process can acquire the {resource}. This also \
-works if leasehold itself is killed or stopped.
+works if leasehold itself is killed or stopped. On a paused or overloaded machine, the signals can \
+arrive too late.
 
 Some processes cannot be ended: those of another user, such as a command under sudo, and on macOS \
 those whose parent has ended. If all processes of leasehold are killed at once, CMD ends, but the \

@@ -30,8 +30,8 @@
 //!   token.
 //! - **L3:** A record is only changed by a conditional write over the version that was read.
 //! - **L4:** Two holders are never valid at the same time, if the rates of all clocks are within
-//!   1 % of real time. The time that the wall clocks of the nodes show does not matter. The clock
-//!   of the store must not be set forward while a lease is held.
+//!   1 % of real time. A wrong wall clock on the store, or on the nodes, does not matter. Only
+//!   errors on both sides that agree with each other can end a lease early.
 //! - **L5:** After a new holder has read or written a key through its [`FencedStore`], no fenced
 //!   write with an older fencing token changes that key. This does not depend on clocks.
 //!

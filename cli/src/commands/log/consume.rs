@@ -31,7 +31,7 @@ message can be delivered twice. If the log does not exist yet, the worker waits 
 
 Each partition has one job at a time. CMD and all processes that it started end before another \
 worker receives the partition, as under leasehold lock. This also works if the worker is killed or \
-stopped, or cannot reach the store.
+stopped, or cannot reach the store. On a paused or overloaded machine, they can end too late.
 
 CMD receives these environment variables:
   LEASEHOLD_POSITION  GENERATION/PARTITION/OFFSET
