@@ -220,6 +220,10 @@ mod documents {
     #[doc = include_str!("../docs/layers.md")]
     struct Layers;
 
+    #[cfg(all(feature = "maintenance", unix))]
+    #[doc = include_str!("../docs/maintenance.md")]
+    struct Maintenance;
+
     #[cfg(feature = "object-store")]
     #[doc = include_str!("../docs/object-store.md")]
     struct ObjectStore;

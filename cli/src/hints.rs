@@ -11,7 +11,7 @@ const COMMANDS: [(&str, &str); 5] = [
     ("unlock", "locks break"),
 ];
 
-/// Replaces the suggestion in `error`, which compares only the spelling with the commands of `root`.
+/// Replaces the suggestion in `error`, which is only the command of `root` that looks alike.
 pub(crate) fn suggest_command(error: &mut clap::Error, root: impl FnOnce() -> clap::Command) {
     if let Some(ContextValue::String(unknown)) = error.get(ContextKind::InvalidSubcommand)
         && let Some((_, command)) = COMMANDS.iter().find(|(word, _)| word == unknown)

@@ -65,8 +65,8 @@ pub(crate) async fn warn_of_writes_of_clone(cx: &Context, shared: &Store) {
     // The recovery reports a store that fails.
     if Gate::has_contest(shared).await.unwrap_or(false) {
         cx.warn(&format!(
-            "a store and its clone have both used {shared}, so the result can have the values of both; that is harmless if the \
-             store was only moved"
+            "a store and its clone have both used {shared}, so the result can have the values of both; that \
+             is harmless if the store was only moved"
         ));
     }
 }

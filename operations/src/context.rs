@@ -95,7 +95,8 @@ impl Context {
         if !self.counts_reads {
             stack.tiered.iter().for_each(TieredStore::ignore_reads);
         }
-        // A store without layers delays no write. Its flush could only wait for a server that is down.
+        // A store without layers delays no write. Its flush could only wait for a server that is
+        // down.
         if !matches!(&*stack.levels, [only] if only.members.is_empty()) {
             self.unflushed.lock().expect("no thread panics with the lock").push(stack.store.clone());
         }

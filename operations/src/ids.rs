@@ -22,8 +22,8 @@ const ADVICE: &str = "before programs use this store, run `leasehold adopt --acc
 /// The rule by which a recovery raises sequences and counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SkipIds {
-    /// The number of ids that each sequence and counter skips. With `None`, it continues at a number
-    /// from the clock, which is above those of earlier recoveries.
+    /// The number of ids that each sequence and counter skips. With `None`, it continues at a
+    /// number from the clock, which is above those of earlier recoveries.
     pub margin: Option<u64>,
 }
 

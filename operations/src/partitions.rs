@@ -15,7 +15,9 @@ use crate::{
 };
 
 /// The note after the values were moved.
-pub const UNFINISHED_MOVE: &str = "run `leasehold partitions move` again after 24 hours; until then, each deleted key leaves a small tombstone";
+pub const UNFINISHED_MOVE: &str = "\
+run `leasehold partitions move` again after 24 hours; until then, each deleted key leaves a small \
+tombstone";
 
 /// The operation of `leasehold partitions move`.
 #[derive(Debug, Default)]

@@ -16,7 +16,9 @@ use crate::{
 };
 
 /// The advice after a recovery, which knows only the namespaces whose records it has restored.
-pub(crate) const FURTHER_NAMESPACES: &str = "ids in a further namespace may repeat; to raise them, run leasehold adopt --accept-older with that layer";
+pub(crate) const FURTHER_NAMESPACES: &str = "\
+ids in a further namespace may repeat if all its records were lost; if your programs use namespaces, \
+run `leasehold adopt --accept-older` with the stack file of each";
 
 /// Checks that `adopt` or `detach` can change all stores of `stack`.
 pub(crate) async fn check_can_change_owner(cx: &Context, stack: &Stack) -> Result<()> {

@@ -1,4 +1,4 @@
-//! [`maintain`] and [`check`] for a service that has its own timer.
+//! [`maintain()`] and [`check()`] for a service that has its own timer.
 
 use std::time::Duration;
 

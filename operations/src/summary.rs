@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-/// The importance of a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The importance of a message, from the lowest to the highest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
     /// A note that a reader of the JSON does not need.
     Hint,

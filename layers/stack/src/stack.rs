@@ -306,8 +306,8 @@ impl Stack {
     /// Reads a stack file.
     ///
     /// # Errors
-    /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the file cannot be read or is
-    /// larger than 1 MiB, and for the reasons of [`parse`](Stack::parse).
+    /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the file cannot be read
+    /// or is larger than 1 MiB, and for the reasons of [`parse`](Stack::parse).
     pub fn load(path: impl AsRef<Path>) -> Result<Self> {
         Self::load_at(path.as_ref(), 0)
     }
@@ -333,7 +333,8 @@ impl Stack {
     /// Reads a stack from text in the format of the file.
     ///
     /// # Errors
-    /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput), with the line and the reason:
+    /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput), with the line and the
+    /// reason:
     ///
     /// - if the text is not valid TOML,
     /// - if it contains an unknown setting,
@@ -376,8 +377,8 @@ impl Stack {
     /// is opened by the first call that needs it.
     ///
     /// # Errors
-    /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput), with the line, if a layer rejects
-    /// a setting. No store is created then. Otherwise the errors of [`open`](crate::open).
+    /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput), with the line, if a layer
+    /// rejects a setting. No store is created then. Otherwise the errors of [`open`](crate::open).
     pub async fn open(&self) -> Result<OpenStack> {
         self.open_with(IfMissing::CreateDirectory).await
     }

@@ -27,10 +27,12 @@ use crate::{Stack, url::IfMissing};
 /// always converted as a whole.
 ///
 /// # Errors
-/// - [`Unavailable`](leasehold_core::ErrorKind::Unavailable) if another process writes to an old directory.
-/// - [`Conflict`](leasehold_core::ErrorKind::Conflict) if another process changes a value that is being
-///   converted.
-/// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if a stack file combines several stores.
+/// - [`Unavailable`](leasehold_core::ErrorKind::Unavailable) if another process writes to an old
+///   directory.
+/// - [`Conflict`](leasehold_core::ErrorKind::Conflict) if another process changes a value that is
+///   being converted.
+/// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if a stack file combines several
+///   stores.
 /// - The errors of [`open_existing`](crate::open_existing) and of the store.
 ///
 /// A value that cannot be read is not an error. It is [skipped](UpgradeReport::skipped).

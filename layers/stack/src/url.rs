@@ -75,9 +75,9 @@ pub(crate) use role::RoleChecks;
 /// # Stores with the layer `Atomic`
 ///
 /// If the layer `Atomic` has written to a store, its keys return
-/// [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) until you add the layer. Leases, locks and logs
-/// work without it. This costs two reads, at the same time as the first call. Once the layer is in
-/// use, the check ends for all clones of the returned store.
+/// [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) until you add the layer. Leases, locks
+/// and logs work without it. This costs two reads, at the same time as the first call. Once the
+/// layer is in use, the check ends for all clones of the returned store.
 ///
 /// # Parameters
 ///

@@ -65,7 +65,10 @@ pub(super) async fn mirror(
     part.add(health::composites::mirrors(slice::from_ref(mirror), max_age).await?);
     let MirrorCheck { compared, different, mut keys, omitted, .. } = compare(cx, mirror, reads_all).await?;
     let what = if reads_all { "contents" } else { "versions" };
-    part.checked(format!("compared the {what} of {}", count(compared, "copied key", "copied keys")));
+    part.checked(format!(
+        "compared the {what} of {}",
+        count(compared, "key or internal record", "keys and internal records")
+    ));
     if omitted > 0 {
         let fact = format!("{} no valid key, and so no replica", count(omitted, "name has", "names have"));
         part.problem(fact, "see leasehold mirror verify");

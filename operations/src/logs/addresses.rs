@@ -55,7 +55,8 @@ pub async fn address_of_new_store(url: &str, home: &str) -> Result<String> {
             "the store of the log encrypts, but {url:?} does not; name a stack file with `encrypt`"
         )));
     }
-    // A namespace hides from the log that its store is part of a combined one, which can move blocks.
+    // A namespace hides from the log that its store is part of a combined one, which can move
+    // blocks.
     if !stack.key_prefix().is_empty() {
         check_is_whole(&stack).await?;
     }

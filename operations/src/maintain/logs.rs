@@ -108,7 +108,7 @@ async fn compact_and_repair(cx: &Context, log: &Log) -> Result<Work> {
     Ok(Work::Compacted(removed))
 }
 
-/// Returns `None` if the log has no rules for its size, or if another process has just applied them.
+/// Returns `None` if the log has no scaling rules, or if another process has just applied them.
 async fn scale(cx: &Context, log: &Log) -> Result<Option<Work>> {
     let Some(plan) = log.plan_scaling().await? else { return Ok(None) };
     Ok((cx.is_dry_run() || plan.apply().await?).then(|| Work::Scaled(Box::new(plan))))

@@ -6,7 +6,7 @@ use leasehold_log::{BlockStatus, Retention, ScalingPlan};
 use serde_json::json;
 
 use crate::{
-    Mode, Report, Summary, explain,
+    Mode, Report, Severity, Summary, explain,
     logs::blocks::block_problems,
     text::{count, describe_retention, escape_control, messages, values},
 };
@@ -123,7 +123,10 @@ impl Report for MaintainedPart {
             "result": work.json,
             "problems": problems,
         }));
-        summary.messages.extend(work.messages.into_iter().map(|(severity, text)| (severity, titled(text))));
+        for (severity, text) in work.messages {
+            // The log of a timer has the notes of all parts, also beside JSON.
+            summary.messages.push((severity.max(Severity::Note), titled(text)));
+        }
         summary
             .line_if(!work.lines.is_empty(), titled(work.lines.join(", ")))
             .problems(problems.into_iter().map(titled))

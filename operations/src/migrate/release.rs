@@ -71,7 +71,8 @@ impl Plan for ReleasePlan {
             if !is_cancelled || request.new_store_lost {
                 request.skip_ids.raise_in(cx, &Stack::from_url(&request.old)?).await?;
                 cx.note(
-                    "if a namespace got its first ids in the new store, run `leasehold adopt --accept-older` with its stack file",
+                    "if a namespace got its first ids in the new store, run `leasehold adopt \
+                     --accept-older` with its stack file",
                 );
             }
         }

@@ -203,7 +203,8 @@ impl Plan for MirrorRestorePlan {
             emit(report);
             return Ok(());
         }
-        // The ids are raised before the takeover, after which an interrupted restore cannot continue.
+        // The ids are raised before the takeover, after which an interrupted restore cannot
+        // continue.
         let mut raised = Ok(());
         let run = restore.run_with(Box::pin(async { raised = self.raise_ids(cx).await }));
         let progress = || {

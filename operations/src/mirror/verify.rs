@@ -56,7 +56,8 @@ impl Plan for ComparisonPlan {
             emit(result?);
             if self.heal && !cx.is_dry_run() && has_differences {
                 cx.note(
-                    "if a value is damaged in the primary, read it in a replica, through the same layers, and write it again",
+                    "if a value is damaged in the primary, read it in a replica, through the same \
+                     layers, and write it again",
                 );
             }
         }

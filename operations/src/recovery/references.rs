@@ -33,7 +33,8 @@ impl References {
             let folder = Origin::folder_of(&key).filter(|_| InternalFolder::Cluster.contains(&key));
             let Some(origin) = folder.map(|folder| Origin::new(store, folder)) else { continue };
             let Some(record) = store.get(&key).await? else { continue };
-            // Without that layer the log of this record does not open, so its blocks stay unchecked.
+            // Without that layer the log of this record does not open, so its blocks stay
+            // unchecked.
             if let Some(layer) = Frame::of(&record.bytes().await?) {
                 records.missing_layer = Some(layer);
             } else if origin.is_clone().await? {

@@ -51,24 +51,29 @@ pub(super) fn require_complete(snapshot: &Snapshot) -> Result<()> {
         return Ok(());
     }
     let Snapshot { id, missing, .. } = snapshot;
-    let next_step = match &missing.first_unreadable {
+    let next_step: &str = match &missing.first_unreadable {
         Some(key) if key.contains(LOGS) => {
-            "check the encryption keys and layers of the store, and its logs with `leasehold check --read`".to_owned()
+            "check the encryption keys and layers of the store, and its logs with `leasehold check --read`"
         }
-        Some(key) if let Some(prefix) = Membership::namespace_of(key) => {
-            format!("the prefix {prefix:?} is only a part of a combined store, so save that store and each other prefix separately")
-        }
-        Some(key) => format!("use the stack file of the programs, and check its encryption keys and layers with `leasehold get {key:?}` (if that key is of another store, move that store out of this one)"),
+        Some(key) if let Some(prefix) = Membership::namespace_of(key) => &format!(
+            "the prefix {prefix:?} is only a part of a combined store, so save that store and each other \
+             prefix separately"
+        ),
+        Some(key) => &format!(
+            "use the stack file of the programs, and check its encryption keys and layers with \
+             `leasehold get {key:?}` (if that key is of another store, move that store out of this one)"
+        ),
         None if missing.encryption_key.is_some() => {
-            "add this key at the end of `keys` in the stack file of the repository".to_owned()
+            "add this key at the end of `keys` in the stack file of the repository"
         }
         None if missing.foreign > 0 => {
-            "copy such files into a store with `leasehold import`, or leave them out with `create --skip-foreign`".to_owned()
+            "copy such files into a store with `leasehold import`, or leave them out with \
+             `create --skip-foreign`"
         }
         None if missing.is_truncated => {
-            "if the store was moved, emptied or being restored, run `leasehold check`, and create another one".to_owned()
+            "if the store was moved, emptied or being restored, run `leasehold check`, and create another one"
         }
-        None => "create another one".to_owned(),
+        None => "create another one",
     };
     Err(failed(format!("snapshot {id} is incomplete, because it lacks {missing}; {next_step}")))
 }

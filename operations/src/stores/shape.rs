@@ -4,8 +4,9 @@ use leasehold_core::{safety::Kind, store_url::StoreUrl};
 use leasehold_stack::Stack;
 
 /// The part of a stack that a command cannot see if it [has a server](has_server).
-pub(crate) const BEHIND_SERVER: &str = "the encryption, replicas and tiers behind a server; if it has any, also run this command \
-     with its stack file and the layers of its clients";
+pub(crate) const BEHIND_SERVER: &str = "\
+the encryption, replicas and tiers behind a server; if it has any, also run this command with its \
+stack file and the layers of its clients";
 
 /// Returns `true` if `stack` has a store on a server, whose own stores and layers are unknown.
 pub(crate) fn has_server(stack: &Stack) -> bool {
@@ -36,7 +37,7 @@ pub(crate) fn has_peers(stack: &Stack) -> bool {
     stack.kind().is_some() && !has_followers(stack)
 }
 
-/// Returns `true` if all underlying stores only follow the first one, as replicas and cold stores do.
+/// Returns `true` if all underlying stores follow the first one, as replicas and cold stores do.
 pub(crate) fn has_followers(stack: &Stack) -> bool {
     matches!(stack.kind(), Some(Kind::Mirror | Kind::Tiered))
 }

@@ -183,7 +183,7 @@ impl Plan for TierChangePlan {
 }
 
 impl RecoverTier {
-    /// Raises the ids of the recovered store and checks it, also if `result` says that it lacks values.
+    /// Raises the ids of the recovered store and checks it, also if `result` is an error.
     async fn finish(&self, cx: &Context, stack: &Stack, hot: &Stack, mut result: Result<()>) -> Result<()> {
         let alone = (self.read_only && self.cold.is_none()).then(|| stack.with_member_alone(hot));
         if alone.is_some() {

@@ -103,7 +103,8 @@ impl<'a> BuiltStack<'a> {
                 return self.open(if_missing).await;
             }
             let checks = RoleChecks::new(!self.members.is_empty());
-            // If the whole stack is an underlying store, its record was written through these layers.
+            // If the whole stack is an underlying store, its record was written through these
+            // layers.
             let changes_records = self.layers.named.iter().any(|(name, _)| CHANGING_LAYERS.contains(name));
             let mut stack = open_source(self.stack, self.members, if_missing).await?;
             stack.store = checks.add_to(stack.store);
