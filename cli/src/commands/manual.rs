@@ -39,6 +39,8 @@ leasehold serve store
   zone=NAME                  prefer servers in this zone
   routing=MODE               lowest-latency, least-loaded or round-robin
                              [default: lowest-latency]
+  consistency=MODE           latest, or reads from one member of a Raft cluster:
+                             read-your-writes or local [default: latest]
 
 postgres://USER@HOST:PORT/DATABASE: a table of a PostgreSQL database. Several hosts are separated by \
 commas.

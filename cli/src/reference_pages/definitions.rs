@@ -63,6 +63,7 @@ fn definition<'a>(source: &'a str, head: &str) -> (&'a str, Vec<Member<'a>>) {
 fn toml_type(rust_type: &str) -> &'static str {
     match rust_type.trim_start_matches("Option<").trim_end_matches('>') {
         "bool" => "boolean",
+        "AllOrCount" => "boolean or number",
         "u8" | "u32" | "u64" | "usize" | "f64" => "number",
         "String" | "BatchMode" | "CacheMode" => "text",
         "PathBuf" => "path",
