@@ -1,0 +1,195 @@
+//! Which snapshots a prune keeps after a store was cloned or restored.
+
+use crate::fixture::*;
+
+/// Returns the number of values in each snapshot.
+fn sizes(site: &Site) -> Vec<u64> {
+    site.at("backup").snapshots().iter().map(|snapshot| snapshot.values).collect()
+}
+
+/// Returns the value of `a` in each snapshot.
+fn saved_values(site: &Site) -> Vec<String> {
+    let read = |id: String| {
+        let new = site.at(&id);
+        RestoreSnapshot { snapshot: Some(id), ..new.restore("backup") }.succeeds();
+        new.get("a")
+    };
+    site.at("backup").snapshots().into_iter().map(|snapshot| read(snapshot.id)).collect()
+}
+
+#[track_caller]
+fn save_and_prune(store: &Place, keep: usize) {
+    store.save("backup").succeeds();
+    store.prune("backup", keep).succeeds();
+}
+
+/// Saves `directory` under the name `app`, without write access. Returns the stack of that job.
+#[track_caller]
+fn save_read_only(site: &Site, directory: &str) -> Place {
+    let job = site.stack(&format!("{directory}-job.toml"), &format!("<{directory}>"), &[READ_ONLY]);
+    Save { name: Some("app".into()), ..job.save("backup") }.succeeds();
+    job
+}
+
+#[test]
+fn staging_prunes_no_snapshot_of_production() {
+    let stagings: [fn(&Site); 3] = [
+        |site| _ = site.app_in("new").restore("backup").succeeds(),
+        |site| {
+            site.clone_app().detach().succeeds();
+            site.stack("new.toml", &MIRROR.replace("data", "clone"), &[ENCRYPT]).init();
+        },
+        |site| {
+            site.clone_app().detach().succeeds();
+            site.at("clone").migrate("new").succeeds();
+            site.app_in("new");
+        },
+    ];
+    for create in stagings {
+        let (site, app) = saved(SINGLE, &[ENCRYPT]);
+        app.save("backup").succeeds();
+        create(&site);
+        let staging = site.at("new.toml");
+        let own = [(); 2].map(|()| staging.save("backup").report().id);
+        let report = staging.prune("backup", 1).report().report;
+        assert_eq!((&report.deleted[..], report.remaining), (&own[..1], 3));
+    }
+}
+
+#[test]
+fn derived_store_replaces_no_snapshot_of_the_original() {
+    let assert_kept = |store, derived, derive: fn(&Site)| {
+        let (site, app) = saved(store, &[]);
+        app.maintain().succeeds();
+        let derived = site.copy("data", "clone").stack("derived.toml", derived, &[]);
+        derive(&site);
+        derived.init().save("backup").succeeds();
+        site.at("backup").keep_last(1).succeeds();
+        app.check_with("backup").passes();
+    };
+    assert_kept(EAGER_TIERS, "<new>", |site| _ = site.at("new").recover_from_cold("cold").succeeds());
+    assert_kept(MIRROR, "<new>", |site| _ = site.at("new").restore_from_replica("replica").succeeds());
+    assert_kept(MIRROR, "<new>", |site| {
+        site.at("new").restore_from_replica("replica").succeeds();
+        site.at("new").detach().succeeds();
+    });
+    assert_kept(MIRROR, "<new>", |site| {
+        site.at("new").restore_from_replica("replica").succeeds();
+        site.at("new").adopt().succeeds();
+    });
+    assert_kept(SINGLE, "<new>", |site| _ = site.at("clone").migrate("new").succeeds());
+    assert_kept(SINGLE, "{ hot = <clone>, cold = <new> }", |site| _ = site.at("clone").detach().succeeds());
+}
+
+#[test]
+fn prune_keeps_the_last_snapshot_before_a_clone() {
+    let (site, app) = saved(SINGLE, &[]);
+    site.copy("data", "clone").rename("clone", "data");
+    for value in ["2", "3", "4"] {
+        save_and_prune(app.put("a", value), 1);
+    }
+    assert_eq!(saved_values(&site), ["1", "4"]);
+    Adopt { skip_ids: KEEP_IDS, ..app.adopt() }.succeeds();
+    for value in ["5", "6"] {
+        save_and_prune(app.put("a", value), 1);
+    }
+    assert_eq!(saved_values(&site), ["6"]);
+}
+
+#[test]
+fn store_and_clone_in_use_are_pruned_separately() {
+    let (site, app) = saved(SINGLE, &[]);
+    let clone = site.clone_app();
+    for value in ["clone1", "data1", "data2", "clone2", "clone3", "clone4"] {
+        let store = if value.starts_with("clone") { &clone } else { &app };
+        save_and_prune(store.put("a", value), 2);
+    }
+    assert_eq!(saved_values(&site), ["data1", "data2", "clone3", "clone4"]);
+    let verify = VerifySnapshots { url: Some(site.url("lost")), ..site.at("backup").verify_newest() };
+    assert_eq!(verify.succeeds().reports.len(), 2);
+    site.remove("data");
+    app.restore("backup").succeeds().mentions("passed over");
+    assert_eq!(app.get("a"), "data2");
+}
+
+#[test]
+fn restore_that_skips_no_ids_prunes_only_its_own() {
+    let (site, app) = saved(SINGLE, &[]);
+    app.save("backup").succeeds();
+    RestoreSnapshot { skip_ids: KEEP_IDS, ..site.at("staging").restore("backup") }.succeeds();
+    save_and_prune(site.at("staging").put("b", "1"), 1);
+    assert_eq!(sizes(&site), [1, 1, 2]);
+}
+
+#[test]
+fn recovered_primary_has_new_snapshots_also_by_its_url() {
+    let (site, app) = setup(MIRROR, &[]);
+    app.put("a", "1").put("b", "1");
+    site.at("data").save("backup").succeeds();
+    app.maintain().succeeds();
+    site.remove("data").remove("replica/b");
+    RestoreMirror { allow_incomplete: true, ..app.restore_mirror() }.succeeds();
+    save_and_prune(&site.at("data"), 1);
+    assert_eq!(sizes(&site), [2, 1]);
+}
+
+#[test]
+fn read_only_job_takes_no_write_or_delete_for_a_rollback() {
+    let (site, app) = maintained(SINGLE, &[]);
+    let job = |app: &Place| {
+        save_read_only(&site, "data");
+        app.prune("backup", 1).succeeds();
+    };
+    job(app.put("b", "1"));
+    job(app.put("a", "2").put("c", "1"));
+    job(app.put("a", "1").delete("c"));
+    assert_eq!(sizes(&site), [2]);
+}
+
+#[test]
+fn clone_with_the_same_name_prunes_no_read_only_original() {
+    let (site, app) = setup(SINGLE, &[]);
+    site.at("first").init();
+    app.put("a", "1").save("first").succeeds();
+    site.copy("data", "clone");
+    let original = save_read_only(&site, "data");
+    save_read_only(&site, "clone").prune("backup", 1).succeeds();
+    original.check_with("backup").source_name("app").passes();
+}
+
+#[test]
+fn read_only_job_keeps_a_descendant_with_its_name_apart() {
+    let descendants: [fn(&Site); 3] = [
+        |site| _ = site.clone_app(),
+        |site| _ = site.clone_app().detach().succeeds(),
+        |site| _ = site.at("clone").restore("backup").succeeds(),
+    ];
+    for descend in descendants {
+        let (site, _) = maintained(SINGLE, &[]);
+        let job = save_read_only(&site, "data");
+        descend(&site);
+        save_read_only(&site, "clone");
+        assert_eq!(job.prune("backup", 1).report().report.remaining, 2);
+        site.at("new").restore("backup").is_refused("several stores");
+    }
+}
+
+#[test]
+fn check_counts_no_snapshot_of_a_detached_clone() {
+    let (site, app) = maintained(SINGLE, &[]);
+    site.clone_app().detach().succeeds();
+    save_read_only(&site, "clone").check_with("backup").source_name("app").passes();
+    app.check_with("backup").source_name("app").finds("snapshots", "no snapshot of this store");
+}
+
+#[test]
+fn clone_of_an_unsaved_store_keeps_its_newest_snapshot() {
+    let (site, _) = maintained(SINGLE, &[]);
+    let clone = site.clone_app();
+    for value in ["2", "3", "4"] {
+        clone.put("a", value).save("backup").succeeds();
+    }
+    clone.prune("backup", 1).succeeds();
+    site.at("new").restore("backup").succeeds();
+    assert_eq!(site.at("new").get("a"), "4");
+}
