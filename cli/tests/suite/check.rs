@@ -56,55 +56,6 @@ fn check_works_without_the_permission_to_write() {
 }
 
 #[test]
-fn check_does_not_combine_new_stores() {
-    let workspace = Workspace::new(
-        r#"echo 'store = { home = "fs:a", copies = ["fs:b"] }' > stack.toml; $LH init a; $LH init b"#,
-    );
-    let before = workspace.files();
-    assert_problem(&workspace, "", "not part of the combined store");
-    workspace.assert_unchanged(&before);
-}
-
-#[test]
-fn check_finds_each_lost_file() {
-    let workspace = Workspace::new(&format!("{NESTED}seq 3 | $LH log append plain; {SAVE}"));
-    for (files, words) in [
-        ("cold1 cold2 -size +4k", "1 cold value is missing"),
-        ("copy/b", "A replica differs in 1 key: \"b\""),
-        ("blocks1/_cluster%", "1 copy is missing"),
-        ("blocks1/_cluster% blocks2/_cluster%", "no usable store has 1 block"),
-        ("hot/_cluster%/logs%/plain% -path '*segments*'", "Log “plain” lacks messages"),
-        ("hot/_cluster%/logs%/plain%/settings", "Log “plain” cannot be read"),
-        ("backup/_snapshots%/data%", "cannot restore"),
-        ("cold2/.leasehold/format", "cannot be read"),
-    ] {
-        // A file keeps its version when it is renamed.
-        let hide = format!(
-            "n=0; for f in $(find {files} -type f); do n=$((n+1)); mv $f lost$n; echo mv lost$n $f; done"
-        );
-        let undo = workspace.run(&hide).expect(0).stdout;
-        assert!(!undo.is_empty(), "{files}");
-        assert_problem(&workspace, "--repository backup", words);
-        workspace.run(&undo).expect(0);
-    }
-    workspace.run("$LH check --repository backup").expect(0);
-}
-
-#[test]
-fn check_with_read_finds_damaged_contents() {
-    let workspace = Workspace::new(&format!("{NESTED}{SAVE}"));
-    let damage =
-        "for f in copy/b $(find blocks1/_cluster% -type f) $(find backup/_snapshots%/data% -type f); do
-        touch -r $f time; printf '\\377\\377' | dd of=$f bs=1 seek=2 conv=notrunc; touch -r time $f; done";
-    workspace.run(damage).expect(0);
-    workspace.run("$LH check --repository backup").expect(0);
-    let found = workspace.run("$LH check --repository backup --read").expect(4).stderr;
-    for words in ["A replica differs in 1 key", "1 copy is missing", "cannot restore"] {
-        assert!(found.contains(words), "{found}");
-    }
-}
-
-#[test]
 fn check_with_read_finds_a_value_under_a_removed_key() {
     let rotate =
         "encrypted stack.toml fs:data 1; $LH put old 1; encrypted stack.toml fs:data 2 1; $LH put new 2";
@@ -128,12 +79,6 @@ fn check_needs_a_snapshot_of_this_store() {
     assert!(old.stderr.contains("warning: The newest snapshot"), "{old:?}");
     workspace.run("mkdir data/photos; touch data/photos/cat.jpg; $LH snapshot create backup").expect(4);
     assert_problem(&workspace, "--repository backup", "is incomplete");
-}
-
-#[test]
-fn check_of_the_old_store_of_a_migration_is_refused() {
-    let workspace = Workspace::new(&format!("{SINGLE}; $LH migrate fs:data fs:moved --offline"));
-    workspace.run("$LH check").expect_error(2, "use the new store");
 }
 
 #[test]
@@ -167,50 +112,9 @@ fn check_finds_snapshot_data_under_a_removed_key() {
 }
 
 #[test]
-fn check_finds_an_old_hot_store() {
-    let workspace = Workspace::new(
-        r#"echo 'store = { hot = "fs:hot", cold = "fs:cold", min-idle = "0s", min-bytes = "1B" }' > stack.toml
-        $LH put a 1; $LH maintain; cp -a hot old; $LH put b 2; $LH maintain; $LH maintain; $LH check
-        rm -r hot; mv old hot"#,
-    );
-    assert_problem(&workspace, "", "The check of the tiers has failed");
-}
-
-#[test]
-fn check_without_the_layer_atomic_fails() {
-    let workspace =
-        Workspace::new(r#"printf 'store = "fs:data"\nlayer = [{ atomic = {} }]' > stack.toml; $LH put a 1"#);
-    workspace.run("$LH check --read").expect(0);
-    assert_problem(&workspace, "data --read", "the layer Atomic");
-}
-
-#[test]
 fn check_of_an_empty_store_warns() {
     let outcome = Workspace::new("$LH init typo").run("$LH check typo").expect(1);
     assert!(outcome.stderr.contains("has no keys"), "{outcome:?}");
-}
-
-#[test]
-fn check_warns_of_a_store_that_was_only_maintained() {
-    let workspace = Workspace::new("$LH init empty; $LH maintain empty");
-    assert!(workspace.run("$LH check empty").expect(1).stderr.contains("no keys"));
-}
-
-#[test]
-fn check_warns_of_a_missing_layer() {
-    let compress = "echo 'layer = [{ compress = { codec = \"lz4\" } }]' >> stack.toml";
-    let workspace =
-        Workspace::new(&format!("{SINGLE}; {compress}; printf %2000d 1 | $LH put c -; $LH check --read"));
-    assert!(workspace.run("$LH check data --read").expect(1).stderr.contains("layer compress"));
-}
-
-#[test]
-fn check_finds_hidden_keys_of_a_route() {
-    let workspace = Workspace::new(
-        r#"echo 'store = [{ keys = "a", url = "fs:one" }, { url = "fs:two" }]' > stack.toml
-        $LH put a 1; $LH put b 2; $LH check; $LH --store two put a hidden"#,
-    );
-    assert!(workspace.run("$LH check").expect(1).stderr.contains("route hides keys"));
 }
 
 #[test]

@@ -4,6 +4,7 @@ mod lagging_regions;
 
 use std::{fs, path::Path, process::Command};
 
+use serde_json::json;
 use tempfile::TempDir;
 
 use crate::support::{Outcome, leasehold, run, workspace::workspace};
@@ -182,4 +183,17 @@ fn new_regions_hide_no_existing_key() {
     );
     workspace.run("$LH init").expect_error(2, "would hide keys");
     assert_eq!(workspace.run("$LH --store eu del a; $LH get b").stdout, "2");
+}
+
+#[test]
+fn set_patterns_with_json_counts_the_keys() {
+    let regions = Regions::new("");
+    regions.run("eu", "put carts/ada tea").expect(0);
+    regions.configure(r#"write-anywhere = "carts/**","#);
+    let set = |flag: &str| regions.run("eu", &format!("geo set-patterns --json{flag}")).expect(0).json();
+    assert_eq!(set(" --dry-run"), json!({"added": 1, "removed": 0, "dry_run": true, "sync": null}));
+    assert_eq!(set("")["sync"]["complete"], true);
+    regions.configure("");
+    let removed = set(" --allow-removal");
+    assert_eq!(json!([removed["added"], removed["removed"], removed["dry_run"]]), json!([0, 1, false]));
 }

@@ -5,7 +5,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::support::{self, Outcome, Running, TestStore, send_signal, wait_for};
 
@@ -266,4 +266,14 @@ fn damaged_record_does_not_hide_other_locks() {
         let listed = store.run(command).expect(4);
         assert!(listed.stdout.contains("intact") && listed.stderr.contains("_locks/damaged"), "{listed:?}");
     }
+}
+
+#[test]
+fn break_with_json_prints_the_former_holders() {
+    let store = TestStore::new();
+    let holder = holder(&store, &["lock", "job", "--node", "ada", "--ttl", "5s"]);
+    let break_lock = || store.run(["locks", "break", "job", "--json"]).expect(0).json();
+    assert_eq!(break_lock(), json!({"lock": "job", "former_holders": ["ada"]}));
+    holder.wait().expect(70);
+    assert_eq!(break_lock(), json!({"lock": "job", "former_holders": []}));
 }

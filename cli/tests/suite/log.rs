@@ -8,7 +8,9 @@ mod consume;
 mod consume_faults;
 mod faults;
 mod groups_ahead;
+mod json;
 mod repair;
+mod scaling;
 mod underlying_stores;
 
 use std::{

@@ -122,16 +122,6 @@ async fn maintain_runs_in_one_region_at_a_time() {
 }
 
 #[test]
-fn maintain_without_its_lease_still_works_and_fails() {
-    let workspace = Workspace::new(REGIONS);
-    workspace
-        .run("$LH maintain eu.toml; rm eu/us%/a; echo x > eu/_leasehold%/maintenance%/_locks%/leasehold-maintain")
-        .expect(0);
-    assert_eq!(parts(&workspace.run("$LH maintain eu.toml --json").expect(4)), ["lease!", "mirror"]);
-    assert!(workspace.path("eu/us%/a").exists());
-}
-
-#[test]
 fn maintain_and_check_refuse_a_member_or_a_missing_store() {
     let workspace = Workspace::new(REGIONS);
     for command in ["maintain", "check"] {

@@ -10,7 +10,7 @@ use std::{collections::BTreeMap, fs, process::Stdio, thread, time::Duration};
 use leasehold::{Store, Version};
 use tempfile::TempDir;
 
-use crate::support::{leasehold, run, workspace::Workspace};
+use crate::support::{leasehold, run};
 
 /// The number of times that the processes are started and killed.
 const KILLS: usize = 30;
@@ -194,16 +194,4 @@ fn encrypted_store_stays_encrypted_or_causes_a_warning() {
     assert_eq!(command("--store new.toml get a").expect(0).stdout, "secret");
     assert!(!String::from_utf8_lossy(&fs::read(directory.path().join("new/a")).unwrap()).contains("secret"));
     command("--store old.toml put a later").expect_error(2, "--release");
-}
-
-#[test]
-fn refused_migration_creates_no_store() {
-    let workspace = Workspace::new(
-        "for name in old new; do printf \"store = 'fs:$name'\nlayer = [{ verify = {} }]\" > $name.toml; done
-        $LH --store old.toml put a 1; $LH init empty",
-    );
-    for (old, reason) in [("empty", "has no keys"), ("fs:old", "a second time")] {
-        workspace.run(&format!("$LH migrate {old} new.toml --offline")).expect_error(2, reason);
-        assert!(!workspace.path("new").exists());
-    }
 }

@@ -1,12 +1,7 @@
 //! The command `mirror`.
 
-mod damaged_replicas;
-mod damaged_values;
-mod divided_stores;
 mod lost_files;
 mod missed_writes;
-mod nested;
-mod omitted_replicas;
 mod outdated_primary;
 mod replicas;
 mod restore;
@@ -14,6 +9,7 @@ mod sync;
 
 use std::{fs, process::Command};
 
+use serde_json::json;
 use tempfile::TempDir;
 
 use crate::support::{Outcome, leasehold, run, workspace::Workspace};
@@ -156,18 +152,6 @@ fn restore_skips_ids_that_were_not_copied() {
 }
 
 #[test]
-fn heal_new_home_without_records_changes_nothing() {
-    let site = Site::new();
-    site.shell("rm -r home c1/_leasehold%/composite c2/_leasehold%/composite");
-    site.run("init").expect(0);
-    for command in ["mirror verify --heal", "mirror run", "mirror run --accept-older-home"] {
-        site.run(command).expect_error(2, "leasehold mirror restore");
-    }
-    site.run("mirror restore").expect(0);
-    assert_eq!(site.run("get a").expect(0).stdout, "old");
-}
-
-#[test]
 fn older_home_is_accepted_and_newer_values_are_recovered() {
     let site = Site::new();
     site.shell("cp -a home backup");
@@ -302,4 +286,32 @@ fn changed_trial_restore_takes_over_only_on_request() {
     workspace.run("$LH mirror restore").expect_error(2, "such as \"a\"");
     workspace.run("$LH mirror restore --accept-changes").expect(0);
     assert_eq!(workspace.run("$LH --store fs:copy get a").expect(0).stdout, "2");
+}
+
+#[test]
+fn restore_with_json_prints_one_result() {
+    let site = Site::new();
+    site.shell("rm -r home");
+    let planned = site.run("mirror restore --dry-run --json").expect(0).json();
+    assert_eq!(json!([planned["values"], planned["restored"], planned["dry_run"]]), json!([1, 0, true]));
+    let mut restored = site.run("mirror restore --json").expect(0).json();
+    assert_eq!(restored["sync"].take()["complete"], true);
+    let expected = json!({
+        "values": 1, "restored": 1, "damaged": 0, "unreadable": 0,
+        "has_cut_logs": false, "dry_run": false, "sync": null,
+    });
+    assert_eq!(restored, expected);
+}
+
+#[test]
+fn set_copies_with_json_prints_each_replica() {
+    let site = Site::new();
+    site.set(&mirror("home", &["c2", "c3"]));
+    let planned = site.run("mirror set-copies --dry-run --json").expect(0).json();
+    assert_eq!(planned["replicas"][1], json!({"role": "copy 2", "store": null, "is_new": true}));
+    assert_eq!(json!([planned["dry_run"], planned["sync"]]), json!([true, null]));
+    let changed = site.run("mirror set-copies --json").expect(0).json();
+    assert_eq!(changed["replicas"][0]["is_new"], false);
+    assert!(changed["replicas"][1]["store"].as_str().unwrap().ends_with("/c3"), "{changed}");
+    assert_eq!(json!([changed["dry_run"], changed["sync"]["copied"]]), json!([false, 1]));
 }

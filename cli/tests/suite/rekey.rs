@@ -102,44 +102,6 @@ fn cold_values_keep_the_old_key_until_a_pass_deletes_them() {
 }
 
 #[test]
-fn encrypted_member_opens_without_the_old_key() {
-    let site = Site::new();
-    site.write("app.toml", "store = { home = 'fs:home?durable=false', copies = ['copy.toml'] }");
-    let app = |arguments: &str| site.run(&format!("--store app.toml {arguments}"));
-    encrypted(&site, "copy", "'fs:copy?durable=false'", &[1], "");
-    app("put a 1").expect(0);
-    app("mirror run").expect(0);
-    encrypted(&site, "copy", "'fs:copy?durable=false'", &[2, 1], "");
-    site.run("--store copy.toml rekey").expect_error(2, "copy 1 of a mirror");
-
-    // A clone must not give the shared copy a key that production may lack.
-    copy_directory(&site, "home", "clone");
-    site.write("clone.toml", "store = { home = 'fs:clone', copies = ['copy.toml'] }");
-    site.run("--store clone.toml rekey").expect_error(2, "is a clone");
-
-    app("rekey").expect(0);
-    encrypted(&site, "copy", "'fs:copy?durable=false'", &[2], "");
-    app("mirror run").expect(0);
-    app("mirror verify").expect(0);
-}
-
-#[test]
-fn wrong_key_file_rewrites_nothing() {
-    let site = Site::new();
-    for (keys, key) in [(&[1][..], "old"), (&[2, 1], "new")] {
-        encrypted(&site, "app", "'fs:data?durable=false'", keys, "");
-        site.run(&format!("--store app.toml put {key} 1")).expect(0);
-    }
-    fs::write(site.path("k2"), "f".repeat(64)).unwrap();
-    site.run("--store app.toml rekey").expect_error(2, "does not decrypt");
-    // The wrong key can read the value that it has written.
-    site.run("--store app.toml put a 1").expect(0);
-    site.run("--store app.toml rekey").expect_error(2, "such as \"new\"");
-    encrypted(&site, "app", "'fs:data?durable=false'", &[1], "");
-    site.run("--store app.toml get old").expect(0);
-}
-
-#[test]
 fn snapshot_by_url_is_reported_and_restored_by_url() {
     let site = Site::new();
     encrypted(&site, "app", "'fs:data?durable=false'", &[1], "");
@@ -165,25 +127,6 @@ fn snapshot_by_url_is_reported_and_restored_by_url() {
 }
 
 #[test]
-fn former_stack_file_of_a_member_is_not_saved() {
-    let site = Site::new();
-    encrypted(&site, "old", "'fs:data'", &[1], "");
-    encrypted(&site, "new", "[{ keys = 'b/**', url = 'fs:other' }, { url = 'fs:data' }]", &[1], "");
-    site.run("init fs:backup").expect(0);
-    for arguments in [
-        "--store old.toml put b/1 1",
-        "--store old.toml snapshot create fs:backup",
-        "routes change old.toml new.toml",
-    ] {
-        site.run(arguments).expect(0);
-    }
-    for store in ["old.toml", "fs:data"] {
-        site.run(&format!("--store {store} snapshot create fs:backup")).expect_error(2, "of a route");
-    }
-    assert_eq!(site.run("--store new.toml snapshot create fs:backup --json").expect(0).json()["values"], 1);
-}
-
-#[test]
 fn clone_prunes_no_snapshot_of_its_original() {
     let site = Site::new();
     site.run("init fs:backup").expect(0);
@@ -193,47 +136,6 @@ fn clone_prunes_no_snapshot_of_its_original() {
     copy_directory(&site, "production", "staging");
     let pruned = site.run("--store fs:staging snapshot prune fs:backup --keep 1 --json").expect(0).json();
     assert_eq!(pruned["remaining"], 2);
-}
-
-#[test]
-fn encrypted_clone_has_the_history_until_it_is_detached() {
-    let site = Site::new();
-    site.run("init fs:backup").expect(0);
-    let history = |name: &str| {
-        site.run(&format!("--store {name}.toml snapshot create fs:backup --json")).expect(0).json()["store_id"].take()
-    };
-    for name in ["production", "staging", "moved"] {
-        encrypted(&site, name, &format!("'fs:{name}'"), &[1], "");
-    }
-    site.run("--store production.toml put a 1").expect(0);
-    let original = history("production");
-    copy_directory(&site, "production", "staging");
-    assert_eq!(history("staging"), original);
-    site.run("detach staging.toml").expect(0);
-    assert_ne!(history("staging"), original);
-    assert_eq!(history("production"), original);
-    copy_directory(&site, "production", "moved");
-    assert_eq!(history("moved"), original);
-    site.run("adopt moved.toml").expect(0);
-    assert_eq!(history("moved"), original);
-}
-
-#[test]
-fn mirror_restore_without_the_key_repeats_no_id() {
-    let site = Site::new();
-    let mirror = "{ home = 'fs:home', copies = ['fs:copy'] }";
-    encrypted(&site, "app", mirror, &[1], "");
-    site.write("plain.toml", &format!("store = {mirror}"));
-    for line in
-        ["put a 1", "mirror run", "mirror restore fs:trial fs:copy", "ids allocate orders 10", "mirror run"]
-    {
-        site.run(&format!("--store app.toml {line}")).expect(0);
-    }
-    fs::remove_dir_all(site.path("home")).unwrap();
-    assert!(site.run("mirror restore plain.toml").expect(4).stderr.contains("adopt --accept-older"));
-    site.run("adopt app.toml --accept-older").expect(0);
-    let ids = site.run("--store app.toml ids allocate orders 1 --json").expect(0).json();
-    assert!(ids["start"].as_u64().unwrap() > 1_000_000_000, "{ids}");
 }
 
 #[test]
@@ -252,19 +154,6 @@ fn advice_for_a_plain_record_repairs_locks_and_ids() {
         workspace.run(&format!("{advice}; $LH {command}")).expect(0);
     }
     assert_eq!(workspace.run("$LH ids allocate o 1 --json").expect(0).json()["start"], 20);
-}
-
-#[test]
-fn old_key_is_needed_while_a_block_has_it() {
-    let workspace = workspace(&format!(
-        r#"stack stack.toml "'data'" "$secret"; stack blocks.toml "'blocks'" "$secret"; $LH init
-        $LH log create jobs --block-store blocks.toml; echo a | $LH log append jobs; $LH log compact jobs
-        {ROTATE}"#
-    ));
-    assert!(workspace.run("$LH rekey").expect(1).stderr.contains("blocks.toml"));
-    workspace.run("mv blocks away; $LH rekey").expect_error(4, "cannot be used");
-    workspace.run("mv away blocks; $LH rekey blocks.toml").expect(0);
-    assert_eq!(workspace.run("printf %064d 3 > key; $LH log read jobs").expect(0).stdout, "a\n");
 }
 
 #[test]

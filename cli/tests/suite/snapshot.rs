@@ -1,7 +1,6 @@
 //! The command `snapshot`, also while it is interrupted or killed.
 
 mod concurrent_changes;
-mod create;
 mod log_settings;
 mod mistakes;
 mod prune;

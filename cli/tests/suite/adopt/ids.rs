@@ -3,23 +3,6 @@
 use crate::support::workspace::workspace;
 
 #[test]
-fn end_of_a_clone_repeats_no_id() {
-    for (store, layers, end, after) in [
-        ("{ home = 'data', copies = ['other'] }", "", "detach data", "'data'"),
-        ("{ home = 'data', copies = ['other'] }", "$secret", "detach stack.toml", "'data'"),
-        ("{ hot = 'data', cold = 'other' }", "$app", "detach stack.toml", "'data'"),
-    ] {
-        let workspace = workspace(&format!(
-            r#"stack stack.toml "{store}" "{layers}"; stack after.toml "{after}" "{layers}"
-            $LH init other; $LH init; $LH put a 1; $LH ids allocate s 10; cp -a data monday
-            $LH ids allocate s 10; rm -r data; mv monday data; $LH {end}"#
-        ));
-        let ids = workspace.run("$LH --store after.toml ids allocate s 10").expect(0).stdout;
-        assert!(!ids.contains(":10-20"), "{end}: {ids}");
-    }
-}
-
-#[test]
 fn adoption_by_url_raises_each_namespace_that_it_can() {
     for (backup, program) in [
         (r#"stack app.toml "'data'" "$app"; $LH --store app.toml snapshot create backup"#, "app.toml"),

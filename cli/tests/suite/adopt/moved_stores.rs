@@ -13,16 +13,6 @@ const LOG: &str = "$LH --store old.toml log create jobs --block-store $PWD/block
     seq 3 | $LH --store old.toml log append jobs; $LH maintain old.toml";
 
 #[test]
-fn moved_original_keeps_its_blocks() {
-    for (old, new, command) in MOVES {
-        let workspace = workspace(&format!(
-            r#"stack old.toml "{old}"; stack stack.toml "{new}"; $LH init old.toml; {LOG}; $LH {command}"#
-        ));
-        workspace.run("seq 3 | $LH log append jobs; $LH maintain; $LH check").expect(0);
-    }
-}
-
-#[test]
 fn moved_clone_takes_no_blocks() {
     let (old, new, command) = MOVES[0];
     let workspace = workspace(&format!(

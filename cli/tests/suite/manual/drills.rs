@@ -97,7 +97,12 @@ impl Group {
         let preview = site.run("node recover a.toml").expect(2);
         assert!(preview.stdout.contains("may be lost") && preview.stdout.contains("b, c"), "{preview:?}");
         assert!(preview.stdout.contains("`leasehold incr` and the positions in logs are not"), "{preview:?}");
-        site.run("node recover a.toml --accept-loss").expect(0);
+        let planned = site.run("node recover a.toml --skip-ids 7 --json").expect(2).json();
+        assert!(planned["name"] == "a" && planned["skipped_ids"] == 7, "{planned}");
+        let recovered = site.run("node recover a.toml --accept-loss --json").expect(0).json();
+        assert_eq!(recovered["other_members"], serde_json::json!(["b", "c"]));
+        let state = format!("up to log entry {} of term {}.", recovered["entry"], recovered["term"]);
+        assert!(preview.stdout.contains(&state), "{recovered}: {preview:?}");
         site.run("node recover a.toml --accept-loss").expect_error(2, "needs no recovery");
         self.members.push(site.start("node run a.toml").0);
         for name in ["b", "c"] {

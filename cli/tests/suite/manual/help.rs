@@ -41,3 +41,25 @@ fn completions_and_manual_contain_all_commands() {
     assert!(fs::read_to_string(pages.join("leasehold-get.1")).unwrap().contains("Exits with 1"));
     assert!(!pages.join("leasehold-demo-node.1").exists());
 }
+
+#[test]
+fn word_of_another_tool_suggests_the_right_command() {
+    for (word, command) in [
+        ("backup", "snapshot create"),
+        ("restore", "snapshot restore"),
+        ("rm", "del"),
+        ("set", "put"),
+        ("unlock", "locks break"),
+    ] {
+        for arguments in [&[word][..], &["--store", "mem:", word, "a"]] {
+            let error = run(&mut leasehold(arguments)).expect(2).stderr;
+            assert!(error.contains(&format!("'{command}'")), "{error}");
+        }
+    }
+}
+
+#[test]
+fn word_below_a_command_suggests_no_other_command() {
+    let error = run(&mut leasehold(["log", "rm", "jobs"])).expect(2).stderr;
+    assert!(error.contains("'rm'") && !error.contains("'del'"), "{error}");
+}

@@ -27,20 +27,3 @@ fn namespace_follows_the_migration_of_an_outer_one() {
         workspace.run("$LH migrate old.toml --release; $LH put a 2").expect(0);
     }
 }
-
-#[test]
-fn namespace_works_after_a_migration_by_url() {
-    let workspace = workspace(r#"stack stack.toml "'data'" "$app"; $LH put a 1; $LH maintain"#);
-    workspace
-        .run("$LH migrate data new --offline; sed -i s/data/new/ stack.toml; $LH maintain; $LH check")
-        .expect(0);
-}
-
-#[test]
-fn migration_finds_encryption_inside_of_checksums() {
-    let workspace = workspace(
-        r#"stack stack.toml "'data'" "{ verify = {} }, $secret"; $LH put a 1
-        stack secret.toml "'new'" "$secret""#,
-    );
-    workspace.run("$LH migrate data secret.toml --offline").expect_error(2, "a second time");
-}

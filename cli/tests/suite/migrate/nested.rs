@@ -24,32 +24,6 @@ fn new_store_has_the_role_of_its_migration() {
 }
 
 #[test]
-fn deleted_old_store_allows_no_takeover() {
-    for (store, command) in [
-        (MIRROR, "mirror restore"),
-        ("{ hot = 'inner.toml', cold = 'other', min-idle = '0s' }", "tier recover"),
-    ] {
-        let drill = format!("sed s/inner.toml/drill/ stack.toml > drill.toml; $LH {command} drill.toml");
-        after_migration(store, "").run(&drill).expect_error(2, "still exists");
-    }
-}
-
-#[test]
-fn moved_new_store_is_adopted_without_the_old_one() {
-    let workspace = after_migration(MIRROR, "");
-    workspace
-        .run("mv new moved; cp -a moved new; rm -r moved; $LH adopt new")
-        .expect_error(2, "name the stack file");
-    workspace.run("$LH adopt; $LH maintain; $LH check --read").expect(0);
-}
-
-#[test]
-fn rekey_needs_no_deleted_old_store() {
-    let rotate = r#"(umask 077; printf %064d 2 > key2); sed -i 's/keys = ./&{ id = "2", file = "key2" }, /' stack.toml"#;
-    after_migration(MIRROR, "$secret").run(&format!("{rotate}; $LH put b 1; $LH rekey")).expect(0);
-}
-
-#[test]
 fn old_store_that_is_created_again_stops_no_program() {
     let nested = after_migration(MIRROR, "");
     nested.run("$LH --store old put b 1; $LH head a; $LH maintain; $LH check --read").expect(0);

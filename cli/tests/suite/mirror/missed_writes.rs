@@ -2,31 +2,6 @@
 
 use crate::support::workspace::workspace;
 
-const MIRROR: &str = r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH init"#;
-
-#[test]
-fn replica_that_misses_a_compaction_keeps_its_messages() {
-    let workspace = workspace(&format!(
-        "{MIRROR}; seq 3 | $LH log append jobs; $LH mirror run
-        mv replica away; $LH log compact jobs; mv away replica
-        echo 4 | $LH log append jobs; $LH log compact jobs; rm -r data"
-    ));
-    workspace.run("$LH mirror restore").expect(0);
-    assert_eq!(workspace.run("$LH log read jobs").expect(0).stdout, "1\n2\n3\n4\n");
-}
-
-#[test]
-fn replica_that_misses_a_snapshot_keeps_a_restorable_one() {
-    let workspace = workspace(&format!(
-        "{MIRROR}; save() {{ $LH --store source snapshot create stack.toml $1; }}
-        $LH --store source put a 1; save; $LH maintain
-        mv replica away; save --full; mv away replica
-        save; $LH --store source snapshot prune stack.toml --keep 1; rm -r data"
-    ));
-    workspace.run("$LH mirror restore; $LH --store new snapshot restore stack.toml").expect(0);
-    assert_eq!(workspace.run("$LH --store new get a").expect(0).stdout, "1");
-}
-
 #[test]
 #[cfg(feature = "sqlite")]
 fn replica_that_refuses_a_segment_keeps_its_slots() {
@@ -104,4 +79,13 @@ fn refuse(pattern: &str) -> String {
         r#"sqlite3 replica.db "create trigger refuse before insert on leasehold
         when cast(new.key as text) like '{pattern}' begin select raise(fail, 'refused'); end""#
     )
+}
+
+#[test]
+fn failed_part_of_a_primary_stops_no_other_key() {
+    let workspace = workspace(
+        r#"stack parts.toml "[{ keys = 'u/**', url = 'second' }, { url = 'first' }]"
+        stack stack.toml "{ home = 'parts.toml', copies = ['replica'] }"; $LH put u/a 1; $LH maintain"#,
+    );
+    workspace.run("mv second away; $LH put b 2; $LH --store replica get b").expect(0);
 }

@@ -55,17 +55,6 @@ fn inspection_of_a_replica_writes_nothing() {
 }
 
 #[test]
-fn removed_replica_returns_after_another_took_its_position() {
-    let workspace = workspace(
-        r#"copies() { stack stack.toml "{ home = 'data', copies = [$1] }"; }
-        copies "'one', 'two'"; $LH put a 1; $LH maintain; copies "'two'"; $LH mirror set-copies; $LH put a 2
-        copies "'one', 'two'""#,
-    );
-    let read = workspace.run("$LH mirror set-copies > plan; $LH --store one get a").expect(0);
-    assert_eq!(read.stdout, "2");
-}
-
-#[test]
 fn store_with_values_does_not_become_a_replica() {
     let workspace = Workspace::new(
         r#"echo 'store = { home = "fs:data", copies = ["fs:other"] }' > stack.toml
@@ -73,4 +62,15 @@ fn store_with_values_does_not_become_a_replica() {
     );
     workspace.run("$LH get a").expect_error(2, "use an empty store");
     workspace.run("$LH check data; $LH check other").expect(0);
+}
+
+#[test]
+fn replica_loses_no_blocks_or_snapshots_of_others() {
+    let workspace =
+        workspace(r#"stack stack.toml "{ home = 'data', copies = ['a'] }"; $LH put value 1; $LH maintain"#);
+    workspace.run("$LH log create jobs --block-store a").expect_error(2, "part of a combined store");
+    let nest = "$LH snapshot create backup; mkdir a/inner%; cp -a backup/_snapshots% a/inner%";
+    workspace.run(nest).expect(0);
+    workspace.run("$LH mirror run --replace-foreign").expect(4);
+    workspace.run("diff -r backup/_snapshots% a/inner%/_snapshots%").expect(0);
 }

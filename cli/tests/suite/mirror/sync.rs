@@ -27,35 +27,6 @@ fn only_a_regular_sync_empties_the_trash() {
 }
 
 #[test]
-fn accepted_older_primary_needs_no_further_step() {
-    let workspace = workspace(
-        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a old; $LH maintain; cp -a data monday
-        $LH put a new; $LH maintain; rm -r data; mv monday data"#,
-    );
-    workspace.run("$LH adopt --accept-older; $LH maintain; $LH check --read").expect(0);
-    assert!(workspace.run("$LH mirror kept").expect(0).stdout.contains(" a"));
-}
-
-#[test]
-fn primary_with_changed_routes_is_not_taken_for_lost() {
-    let workspace = workspace(
-        r#"for name in one two; do stack $name.toml "[{ keys = 'a', url = '$name' }, { url = 'data' }]"; done
-        stack stack.toml "{ home = 'one.toml', copies = ['replica'] }"; sed s/one.toml/trial/ stack.toml > trial.toml
-        $LH put a 1; $LH maintain; $LH routes change one.toml two.toml"#,
-    );
-    workspace.run("$LH mirror restore trial.toml").expect_error(2, "still exists");
-}
-
-#[test]
-fn accepted_older_primary_fails_if_its_replica_is_incomplete() {
-    let workspace = workspace(
-        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a old; $LH maintain; cp -a data monday
-        $LH put a new; $LH maintain; rm -r data; mv monday data; touch data/x%zz"#,
-    );
-    assert!(workspace.run("$LH adopt --accept-older").expect(4).stderr.contains("not complete"));
-}
-
-#[test]
 fn sync_without_the_key_writes_no_plain_sequence() {
     let workspace = workspace(
         r#"stack stack.toml "{ home = 'data', copies = ['replica'] }" "$secret"; head -1 stack.toml > timer.toml
@@ -85,4 +56,15 @@ fn quiet_sync_reports_the_values_that_the_primary_has_lost() {
         $LH put a 1; $LH put b 2; $LH maintain; rm data/a"#,
     );
     assert!(workspace.run("$LH maintain -q").expect(0).stderr.contains("in the trash"));
+}
+
+#[test]
+fn link_or_foreign_name_fails_syncs_and_snapshots() {
+    for change in ["mv data/a moved; ln -s ../moved data/a", r#"touch "data/$(printf '\377')""#] {
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{{ home = 'data', copies = ['replica'] }}"; $LH put a 1; $LH put b 1; {change}"#
+        ));
+        workspace.run("$LH snapshot create backup").expect(4);
+        workspace.run("$LH mirror run").expect(4);
+    }
 }

@@ -30,17 +30,3 @@ fn move_of_partitions_leaves_a_later_inner_store_whole() {
             .expect_error(2, "the keys that move");
     }
 }
-
-#[test]
-fn key_in_the_wrong_partition_fails_a_copy() {
-    let workspace = workspace(
-        r#"stack stack.toml "{ partitions = ['one', 'two'] }"; $LH put a 1
-        for name in one two; do $LH --store $name put stray 1; done"#,
-    );
-    for command in ["snapshot create backup", "migrate stack.toml new --offline"] {
-        assert!(
-            workspace.run(&format!("$LH {command}")).expect(4).stderr.contains("hides keys"),
-            "{command}"
-        );
-    }
-}

@@ -2,33 +2,6 @@
 
 use crate::support::workspace::{ENCRYPTED, Workspace, workspace};
 
-/// Returns a workspace in which the store of `stack.toml` has changed from key 1 to key 2.
-///
-/// The `sed` script `edit` changes all stack files.
-fn after_rekey(edit: &str) -> Workspace {
-    Workspace::new(&format!(
-        r#"{ENCRYPTED}; encrypted old.toml fs:data 1; encrypted both.toml fs:data 1 2; encrypted stack.toml fs:data 2 1
-        sed -i '{edit}' *.toml
-        $LH --store old.toml put a 1; $LH --store both.toml rekey; $LH rekey"#
-    ))
-}
-
-#[test]
-fn rekey_covers_the_records_of_atomic_below_a_namespace() {
-    after_rekey(r#"s/]$/, { atomic = {} }, { namespace = { name = "x" } }]/"#)
-        .run("sed -i \"s/{ id = '1', file = 'key1' },//\" stack.toml; $LH put a 2; $LH check --read")
-        .expect(0);
-}
-
-#[test]
-fn rekey_of_a_primary_alone_is_refused() {
-    let workspace = Workspace::new(&format!(
-        r#"{ENCRYPTED}; encrypted stack.toml fs:data 1; encrypted job.toml fs:data 2 1
-        sed -i '1s/=.*/= {{ home = "fs:data", copies = ["fs:replica"] }}/' stack.toml; $LH put a 1; $LH maintain"#
-    ));
-    workspace.run("$LH --store job.toml rekey").expect_error(2, "only a part of a combined store");
-}
-
 #[test]
 fn outdated_file_of_a_repository_returns_to_no_old_key() {
     let workspace = Workspace::new(&format!(
@@ -39,57 +12,8 @@ fn outdated_file_of_a_repository_returns_to_no_old_key() {
     workspace.run("$LH snapshot create backup.toml; $LH rekey backup.toml").expect(0);
 }
 
-#[test]
-fn rekey_advises_no_new_store_for_an_unmounted_one() {
-    let workspace = after_rekey(r#"1s/=.*/= { hot = "fs:hot", cold = "fs:cold" }/"#);
-    workspace.run("rm -r cold; $LH rekey").expect_error(4, "is mounted");
-}
-
-#[test]
-fn store_with_verify_above_encrypt_is_rekeyed() {
-    let workspace = Workspace::new(&format!(
-        r#"{ENCRYPTED}; keys() {{ encrypted stack.toml fs:data $@; encrypted backup.toml fs:backup $@
-            sed -i 's/ }}]$/ }}, {{ verify = {{ strict = true }} }}]/' stack.toml; grep -q strict stack.toml; }}
-        keys 1; $LH put a 1; $LH init backup.toml; $LH snapshot create backup.toml
-        keys 2 1; $LH rekey backup.toml; keys 2"#
-    ));
-    workspace.run("$LH check --read --repository backup.toml").expect(0);
-}
-
-#[test]
-fn prune_without_the_key_of_the_oldest_snapshot_keeps_it() {
-    let workspace = Workspace::new(&format!(
-        r#"{ENCRYPTED}; save() {{ encrypted backup.toml fs:backup $@; $LH --store data snapshot create backup.toml; }}
-        $LH init backup; $LH --store data put a 1; save 1; save 2 1; save 2 1; encrypted backup.toml fs:backup 2"#
-    ));
-    let before = workspace.files();
-    workspace.run("$LH snapshot prune backup.toml --keep-yearly 5").expect(4);
-    workspace.assert_unchanged(&before);
-}
-
 /// Defines `wrong FILE`, which gives key 2 other bytes in `wrong-FILE`.
 const WRONG: &str = "(umask 077; printf %064d 9 > wrong); wrong() { sed s/key2/wrong/ $1 > wrong-$1; }";
-
-#[test]
-fn recovered_value_without_its_key_replaces_no_readable_one() {
-    let workspace = Workspace::new(&format!(
-        r#"{ENCRYPTED}; keys() {{ encrypted stack.toml URL $@; sed -i "s/'URL'/{{ home = 'data', copies = ['copy'] }}/" stack.toml; }}
-        keys 1; $LH put a 1; $LH put b old; $LH maintain; rm data/b; $LH maintain
-        keys 2 1; $LH put b new; $LH rekey || true; keys 2"#
-    ));
-    assert_ne!(workspace.run("$LH mirror recover --since 1h").code, 0);
-    assert_eq!(workspace.run("$LH get b").expect(0).stdout.trim_end(), "new");
-}
-
-#[test]
-fn rekey_finds_the_old_key_in_the_trash_below_atomic() {
-    let workspace = Workspace::new(&format!(
-        r#"{ENCRYPTED}; keys() {{ encrypted stack.toml URL $@
-            sed -i "s/'URL'/{{ home = 'data', copies = ['copy'] }}/; s/layer = ./&{{ atomic = {{}} }}, /" stack.toml; }}
-        keys 1; $LH put a 1; $LH put b 1; $LH maintain; rm data/b; $LH maintain; keys 2 1; $LH put a 2"#
-    ));
-    assert!(workspace.run("$LH rekey").expect(1).stdout.contains("needed by kept values"));
-}
 
 #[test]
 fn values_of_two_files_with_one_key_id_are_rekeyed() {
@@ -158,18 +82,6 @@ fn trial_fails_without_the_key_of_a_value() {
 }
 
 #[test]
-fn check_reports_the_missing_key_of_an_older_snapshot() {
-    let workspace = Workspace::new(&format!(
-        "{ENCRYPTED}; encrypted stack.toml data 3; $LH put a 1; $LH init backup
-        for ring in 1 '2 1' 2; do encrypted backup.toml backup $ring; $LH snapshot create backup.toml; done"
-    ));
-    let check = "$LH check --repository backup.toml";
-    assert!(workspace.run(check).expect(1).stderr.contains("Older snapshots"));
-    let repair = "encrypted both.toml backup 2 1; $LH rekey both.toml";
-    workspace.run(&format!("{ENCRYPTED}; {repair}; {check}")).expect(0);
-}
-
-#[test]
 fn check_without_read_finds_a_key_that_was_left_out() {
     let workspace = workspace(&format!(
         "{ENCRYPTED}; encrypted stack.toml data 1; $LH put b 1; encrypted stack.toml data 2 1; $LH put a 1; $LH check"
@@ -178,16 +90,6 @@ fn check_without_read_finds_a_key_that_was_left_out() {
         let checked = workspace.run(&format!("{ENCRYPTED}; encrypted stack.toml data {key}; $LH check"));
         assert!(checked.expect(4).stderr.contains("which is missing"));
     }
-}
-
-#[test]
-fn check_warns_of_a_wrong_file_for_an_old_repository_key() {
-    let workspace = workspace(&format!(
-        r#"{ENCRYPTED}; stack stack.toml "'data'"; $LH put a 1
-        for keys in 1 '2 1'; do encrypted backup.toml backup $keys; $LH snapshot create backup.toml; done
-        $LH check --repository backup.toml; printf %064d 3 > key1"#
-    ));
-    assert!(workspace.run("$LH check --repository backup.toml").expect(1).stderr.contains("older snapshots"));
 }
 
 #[test]

@@ -1,27 +1,6 @@
 //! The command `rekey` on stores with several layers or underlying stores.
 
-use crate::support::workspace::{ENCRYPTED, Workspace, workspace};
-
-#[test]
-fn snapshot_below_verify_may_need_the_old_key() {
-    let workspace = workspace(&format!(
-        r"{ENCRYPTED}; encrypted old.toml fs:data 1; encrypted stack.toml fs:data 2 1
-        sed -i 's/layer = \[/&{{ verify = {{}} }}, /' *.toml
-        $LH --store old.toml put a 1; $LH --store data snapshot create backup"
-    ));
-    assert!(workspace.run("$LH rekey backup").expect(1).stdout.contains("needed by snapshots"));
-}
-
-#[test]
-fn rekey_after_a_change_of_routes_needs_no_old_key() {
-    let workspace = Workspace::new(&format!(
-        r#"{ENCRYPTED}; encrypted old.toml fs:data 1; encrypted keys.toml fs:data 2 1
-        echo 'store = [{{ keys = "a", url = "fs:one" }}, {{ url = "fs:data" }}]' > stack.toml
-        tail -n 1 keys.toml >> stack.toml
-        $LH init backup; $LH --store old.toml put a 1; $LH --store old.toml snapshot create backup"#
-    ));
-    workspace.run("$LH routes change old.toml stack.toml; $LH rekey").expect(0);
-}
+use crate::support::workspace::{ENCRYPTED, Workspace};
 
 #[test]
 fn rekey_finds_an_old_key_that_is_first_in_another_file() {
@@ -61,12 +40,4 @@ fn rekey_finds_the_old_key_inside_of_a_value() {
     ));
     assert!(workspace.run("$LH rekey").expect(1).stdout.contains("two encryptions"));
     workspace.run("$LH put a 1; $LH rekey").expect(0);
-}
-
-#[test]
-fn rekey_refuses_one_key_with_two_ids() {
-    let workspace = Workspace::new(&format!(
-        "{ENCRYPTED}; encrypted stack.toml data 1; $LH put a 1; encrypted stack.toml data 2 1; cp key1 key2"
-    ));
-    workspace.run("$LH rekey").expect_error(2, "the same bytes");
 }

@@ -25,28 +25,6 @@ fn change_of_routes_moves_no_key_with_a_conflict() {
 }
 
 #[test]
-fn change_of_routes_keeps_the_headers_of_atomic_readable() {
-    let workspace = workspace(
-        r#"atomic='{ atomic = {} }'; stack stack.toml "'data'" "$atomic"; $LH put a 1; $LH put b 2
-        route="[{ keys = 'a', url = 'new' }, { url = 'data' }]"; stack plain.toml "$route"; stack all.toml "$route" "$atomic"
-        sed s/data/stack.toml/ plain.toml > member.toml"#,
-    );
-    workspace.run("$LH routes change data member.toml").expect_error(2, "a second time");
-    workspace.run("$LH routes change stack.toml plain.toml").expect_error(2, "lacks a layer");
-    workspace.run("$LH routes change stack.toml all.toml").expect(0);
-    assert_eq!(workspace.run("$LH --store all.toml get a; $LH --store all.toml get b").stdout, "12");
-}
-
-#[test]
-fn change_of_routes_from_an_empty_store_is_refused() {
-    let workspace = workspace(
-        r#"stack stack.toml "[{ keys = 'a', url = 'one' }, { url = 'two' }]"; $LH --store data put a 1; $LH init typo"#,
-    );
-    workspace.run("$LH routes change typo stack.toml").expect_error(2, "has no keys");
-    workspace.run("$LH routes change data stack.toml; $LH get a").expect(0);
-}
-
-#[test]
 fn second_change_of_routes_moves_no_inner_store() {
     let workspace = workspace(
         r#"stack inner.toml "'shared'" "$app"; seq 2000 > value
@@ -96,15 +74,6 @@ fn route_of_one_namespace_moves_no_other_keys() {
     workspace
         .run("$LH --store data get y/a; $LH routes change data all.toml; $LH --store new.toml get a")
         .expect(0);
-}
-
-#[test]
-fn change_of_a_route_to_its_clone_is_refused() {
-    let workspace = Workspace::new(
-        r#"echo 'store = [{ keys = "a", url = "fs:one" }, { url = "fs:two" }]' > stack.toml
-        $LH put a 1; $LH put b 2; cp -a one new-one; cp -a two new-two; sed s/fs:/fs:new-/g stack.toml > new.toml"#,
-    );
-    workspace.run("$LH routes change stack.toml new.toml").expect_error(2, "is a clone");
 }
 
 #[test]

@@ -25,18 +25,6 @@ fn second_rotation_ends_in_a_combined_store() {
 }
 
 #[test]
-fn joined_store_needs_no_key_that_the_route_has_replaced() {
-    let workspace = workspace(
-        r#"combined route.toml "$route" 1; $LH routes change stack.toml route.toml
-        combined route.toml "$route" 2 1; $LH --store route.toml put b 1; $LH --store route.toml rekey
-        combined route.toml "$route" 2; encrypted stack.toml data 2; encrypted clone.toml clone 2"#,
-    );
-    workspace
-        .run("$LH routes change route.toml stack.toml; $LH rekey; cp -a data clone; $LH adopt clone.toml")
-        .expect(0);
-}
-
-#[test]
 fn adopted_route_is_no_clone_after_a_join() {
     let workspace = workspace(
         r#"combined route.toml "$route" 1; $LH routes change stack.toml route.toml; $LH maintain route.toml

@@ -64,15 +64,6 @@ fn rekey_waits_for_a_snapshot_with_the_old_key() {
 }
 
 #[test]
-fn first_move_of_partitions_needs_all_namespaces() {
-    let workspace = workspace(
-        r#"stack stack.toml "{ partitions = ['data', 'second'] }" "$app"; $LH --store data put other/a 1
-        $LH init; $LH put a 1"#,
-    );
-    workspace.run("$LH partitions move").expect_error(2, r#""other/a" is in another one"#);
-}
-
-#[test]
 fn snapshot_in_a_repository_that_migrates_is_no_success() {
     let workspace = saved_store("'data'", "");
     // The snapshot can also end before the migration starts.

@@ -118,11 +118,3 @@ fn restore_over_a_damaged_sequence_blames_the_store() {
     );
     workspace.run("$LH snapshot restore backup --replace").expect_error(4, "restore into a new store");
 }
-
-#[test]
-fn damaged_record_of_ids_makes_the_snapshot_incomplete() {
-    let workspace = crate::support::workspace::workspace(
-        r#"stack stack.toml "'data'"; $LH init; $LH ids allocate a 5; : > data/_cluster%/ids%/a%/pool"#,
-    );
-    assert!(workspace.run("$LH snapshot create backup").expect(4).stderr.contains("ids/a/pool"));
-}

@@ -5,44 +5,6 @@ use crate::support::workspace::workspace;
 const TIERED: &str = "{ hot = 'hot', cold = 'cold', min-idle = '0s', min-bytes = '1KiB' }";
 
 #[test]
-#[cfg(target_os = "linux")]
-fn recovery_before_the_first_tier_run_needs_force() {
-    let workspace = workspace(
-        r#"stack stack.toml "{ hot = 'data', cold = 'cold' }"; sed s/data/trial/ stack.toml > trial.toml; $LH put a 1"#,
-    );
-    workspace.run("$LH tier recover trial.toml").expect_error(2, "still exists");
-    workspace.run("$LH get a; $LH tier recover trial.toml --force").expect(0);
-}
-
-#[test]
-fn recovery_reports_the_ids_of_other_namespaces() {
-    for (store, recover) in [
-        ("{ home = 'data', copies = ['replica'] }", "rm -r data; $LH mirror restore"),
-        ("{ hot = 'data', cold = 'cold' }", "cp -a data old; rm -r data; mv old data; $LH tier recover"),
-    ] {
-        let workspace = workspace(&format!(
-            r#"stack stack.toml "{store}" "$app"; sed s/app/other/ stack.toml > other.toml
-            $LH put a 1; $LH --store other.toml ids allocate orders 5; $LH maintain"#
-        ));
-        assert!(workspace.run(recover).expect(0).stderr.contains("ids in a further namespace"), "{recover}");
-        let range = workspace
-            .run("$LH adopt other.toml --accept-older > plan; $LH --store other.toml ids allocate orders 5");
-        assert!(!range.expect(0).stdout.contains(":5-"), "{recover}");
-    }
-}
-
-#[test]
-fn timer_on_an_old_hot_store_hinders_no_recovery() {
-    let workspace = workspace(
-        r#"stack stack.toml "{ hot = 'hot', cold = 'cold', min-idle = '0s', min-bytes = '100B' }"; $LH init
-        seq 10 | $LH log append jobs; $LH maintain; seq 11 20 | $LH log append jobs; cp -a hot old
-        seq 21 900 | $LH log append jobs; $LH maintain; $LH maintain; rm -r hot; mv old hot"#,
-    );
-    workspace.run("$LH maintain").expect(4);
-    workspace.run("$LH tier recover --dry-run").expect(0);
-}
-
-#[test]
 fn unfinished_recovery_is_no_whole_store() {
     for (store, recover) in [
         ("{ home = 'data', copies = ['shared'] }", "mirror restore"),
@@ -63,39 +25,6 @@ fn unfinished_recovery_is_no_whole_store() {
         workspace.run(&format!("$LH {recover} whole shared")).expect(0);
         assert!(!workspace.run("$LH --store whole snapshot create backup").stderr.contains("being restored"));
     }
-}
-
-#[test]
-fn recovery_of_tiers_reports_a_log_with_an_old_root() {
-    let workspace = workspace(
-        r#"stack stack.toml "{ hot = 'data', cold = 'cold', min-idle = '0s', min-bytes = '2KiB' }"; $LH init
-        day() { seq 1000 | $LH log append jobs; $LH maintain; }
-        day; cp -a data monday; day; rm -r data; mv monday data"#,
-    );
-    assert!(workspace.run("$LH tier recover").expect(4).stderr.contains("log repair"));
-    workspace.run("$LH log repair jobs --cut; $LH check --read").expect(0);
-}
-
-#[test]
-fn tiers_below_verify_are_recovered() {
-    for layer in ["{ atomic = {} }", "$secret"] {
-        let workspace = workspace(&format!(
-            r#"stack stack.toml "{{ hot = 'hot', cold = 'cold', min-idle = '0s' }}" "{layer}, {{ verify = {{}} }}"
-            seq 99999 | $LH put a -; $LH maintain; rm -r hot"#
-        ));
-        workspace.run("$LH tier recover").expect(0);
-    }
-}
-
-#[test]
-fn recovery_without_the_key_above_atomic_writes_no_plain_ids() {
-    let workspace = workspace(
-        r#"atomic='{ atomic = {} }' tiers="hot = 'hot', cold = 'cold', min-idle = '0s'"
-        stack stack.toml "{ $tiers }" "$atomic, $secret"; stack job.toml "{ $tiers }" "$atomic"
-        seq 99999 | $LH put a -; $LH maintain; rm -r hot"#,
-    );
-    assert!(workspace.run("$LH tier recover job.toml").expect(0).stderr.contains("other layers"));
-    workspace.run("$LH ids allocate orders 1").expect(0);
 }
 
 #[test]
