@@ -315,3 +315,12 @@ fn set_copies_with_json_prints_each_replica() {
     assert!(changed["replicas"][1]["store"].as_str().unwrap().ends_with("/c3"), "{changed}");
     assert_eq!(json!([changed["dry_run"], changed["sync"]["copied"]]), json!([false, 1]));
 }
+
+#[test]
+fn first_replica_does_not_call_its_primary_new() {
+    let workspace = Workspace::new(
+        r#"$LH --store data put a 1; echo 'store = { home = "data", copies = ["replica"] }' > stack.toml"#,
+    );
+    let note = workspace.run("$LH put b 2").expect(0).stderr;
+    assert!(note.contains("created the missing parts of"), "{note}");
+}

@@ -121,7 +121,8 @@ impl Membership {
         if let Some(layer) = Frame::of(&record).filter(|layer| layer.changes_records()) {
             let message = format!(
                 "the store has had a role in a migration or a combined store through the layer {layer}; name it \
-                 through a stack file with that layer, or copy its keys into new stores with `leasehold migrate`"
+                 and each store that it is combined with through its own stack file with that layer, or copy its \
+                 keys into new stores with `leasehold migrate`"
             );
             return Err(Error::new(ErrorKind::Corrupt, message).with_store(store));
         }

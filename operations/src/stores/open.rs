@@ -58,8 +58,10 @@ pub async fn open_or_create(cx: &Context, stack: &Stack) -> Result<Store> {
 
 pub(crate) async fn create_in_empty_directories(cx: &Context, stack: &Stack) -> Result<Store> {
     check_new_paths(stack)?;
+    let is_extended = stack.directories().into_iter().any(is_store);
     let store = create_store(cx, stack).await?;
-    cx.note(&format!("created a new store in {store}"));
+    let what = if is_extended { "the missing parts of" } else { "a new store in" };
+    cx.note(&format!("created {what} {store}"));
     Ok(store)
 }
 
