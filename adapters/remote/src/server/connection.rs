@@ -9,7 +9,7 @@ use std::{
         Arc, OnceLock, Weak,
         atomic::{AtomicBool, Ordering},
     },
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
     time::Duration,
 };
 
@@ -20,7 +20,7 @@ use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::{TcpListener, TcpStream},
     sync::{OwnedSemaphorePermit, Semaphore, watch},
-    time::{sleep, timeout},
+    time::{Sleep, sleep, timeout},
 };
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tonic::transport::server::Connected;
@@ -36,6 +36,8 @@ use super::{
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// The longest time for a TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The longest wait for a client to close its side of a connection.
+const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns the connections of clients, after a handshake with the current certificate.
 ///
@@ -73,10 +75,7 @@ fn accept_limited(listener: TcpListener, max_connections: usize) -> impl Stream<
         };
         let state = Arc::new(ConnectionState { address: Some(address), ..ConnectionState::default() });
         unused.push(Arc::downgrade(&state));
-        Some((
-            Connection { stream: Box::new(stream), state, permit: Some(permit) },
-            (listener, permits, unused),
-        ))
+        Some((Connection::new(stream, state, Some(permit)), (listener, permits, unused)))
     })
 }
 
@@ -186,6 +185,8 @@ pub(super) struct Connection {
     stream: Box<dyn Socket>,
     state: Arc<ConnectionState>,
     permit: Option<Permit>,
+    /// Set when the server has closed its side.
+    linger: Option<Pin<Box<Sleep>>>,
 }
 
 /// A TCP connection, with or without TLS.
@@ -194,6 +195,10 @@ trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
 
 impl Connection {
+    fn new(stream: impl Socket + 'static, state: Arc<ConnectionState>, permit: Option<Permit>) -> Self {
+        Self { stream: Box::new(stream), state, permit, linger: None }
+    }
+
     /// Performs the TLS handshake if `policy` has a certificate. Returns `None` if it fails.
     async fn handshake(mut self, policy: Arc<Policy>) -> Option<Self> {
         let Some(tls) = &policy.tls else { return Some(self) };
@@ -205,7 +210,7 @@ impl Connection {
         let role = chain.first().and_then(|own| certificate_role(own));
         let trusted_by = Mutex::new(Arc::downgrade(&policy));
         state.certificate.get_or_init(|| ClientCertificate { chain, role, trusted_by });
-        Some(Self { stream: Box::new(stream), state, permit })
+        Some(Self::new(stream, state, permit))
     }
 }
 
@@ -253,7 +258,56 @@ impl AsyncWrite for Connection {
         Pin::new(&mut self.stream).poll_flush(context)
     }
 
+    /// Closes the side of the server, and discards input until the client has closed its own.
+    ///
+    /// A closed socket responds to input with a reset. The client would then miss the last frame,
+    /// which tells it the calls that it can safely send again.
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
+        if self.linger.is_none() {
+            ready!(Pin::new(&mut self.stream).poll_shutdown(context))?;
+        }
+        let linger = self.linger.get_or_insert_with(|| Box::pin(sleep(LINGER_TIMEOUT)));
+        let mut is_done = linger.as_mut().poll(context).is_ready();
+        let mut discarded = [0; 4096];
+        while !is_done {
+            let mut input = ReadBuf::new(&mut discarded);
+            is_done =
+                ready!(self.as_mut().poll_read(context, &mut input)).is_err() || input.filled().is_empty();
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::{
+        io::{AsyncReadExt, AsyncWriteExt},
+        time::Instant,
+    };
+
+    use super::*;
+
+    /// Returns the two ends of a connection.
+    fn connect() -> (Connection, impl Socket) {
+        let (server, client) = tokio::io::duplex(16);
+        (Connection::new(server, Arc::default(), None), client)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn client_can_write_until_it_has_seen_the_shutdown() {
+        let (mut server, mut client) = connect();
+        let start = Instant::now();
+        let server = tokio::spawn(async move { server.shutdown().await });
+        assert_eq!(client.read(&mut [0]).await.unwrap(), 0);
+        client.write_all(&[0; 1000]).await.unwrap();
+        drop(client);
+        server.await.unwrap().unwrap();
+        assert_eq!(start.elapsed(), Duration::ZERO);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn shutdown_ends_although_client_stays() {
+        let (mut server, _client) = connect();
+        timeout(2 * LINGER_TIMEOUT, server.shutdown()).await.unwrap().unwrap();
     }
 }
