@@ -2,7 +2,10 @@
 
 use std::{future::pending, time::Duration};
 
-use leasehold::{Error, ErrorKind, Result, coordination::Wait};
+use leasehold::{
+    Error, ErrorKind, Result,
+    coordination::{Wait, records::session_key},
+};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::connection::Connection;
@@ -42,7 +45,7 @@ async fn unresponsive_after(end: Option<Instant>, connection: &Connection) -> Er
     // A write that changes nothing, because a busy database still reads.
     let check = || async {
         let store = connection.store().await?;
-        store.delete(format!("_locks/.sessions/{}", store.environment().random_id())).await
+        store.delete(session_key(&store.environment().random_id())).await
     };
     loop {
         sleep(CHECK_INTERVAL).await;
