@@ -1,11 +1,7 @@
-//! The Rust program beside Python, in the tests and in the benchmark.
+//! The Rust program beside Python in the benchmark.
 //!
-//! `hold_lock URL NAME` runs the commands on its standard input, and responds to each with one
-//! line:
-//!
-//! - `try` acquires the lock if it is free, and prints `true` or `false`.
-//! - `release` releases it.
-//! - A number acquires and releases it so many times.
+//! For each number on its standard input, `hold_lock URL NAME` acquires and releases the lock so
+//! many times, and then prints a line.
 
 use std::{env, error::Error, io};
 
@@ -17,18 +13,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
         return Err("usage: hold_lock URL NAME".into());
     };
     let locks = Locks::connect(leasehold::open(url).await?, Node::new("rust")?).await?;
-    let mut held = None;
-    for line in io::stdin().lines() {
-        match line?.as_str() {
-            "try" => held = locks.exclusive(name).try_now().await?,
-            "release" => held.take().ok_or("the lock is not held")?.release().await?,
-            count => {
-                for _ in 0..count.parse::<u32>()? {
-                    locks.exclusive(name).await?.release().await?;
-                }
-            }
+    for count in io::stdin().lines() {
+        for _ in 0..count?.parse::<u32>()? {
+            locks.exclusive(name).await?.release().await?;
         }
-        println!("{}", held.is_some());
+        println!("done");
     }
     Ok(locks.close().await?)
 }

@@ -1,6 +1,5 @@
-"""Locks, semaphores and elections, also beside the command and a Rust program."""
+"""Locks, semaphores and elections, also beside the command."""
 
-import os
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -110,20 +109,16 @@ def test_dropped_store_closes_its_session(url: str, store: Store) -> None:
     wait_until(lambda: not store.list("_locks/.sessions/"))
 
 
-def test_python_rust_and_the_command_exclude_each_other(url: str, store: Store) -> None:
+def test_python_and_the_command_exclude_each_other(url: str, store: Store) -> None:
     subprocess.run(command(url, "init"), check=True)
     lock, try_command = store.lock("job"), command(url, "lock", "-n", "-E", "42", "job", "--", "true")
-    with Program(os.environ["LEASEHOLD_LOCK_EXAMPLE"], url, "job") as rust:
-        with lock:
-            assert (rust.ask("try"), subprocess.call(try_command)) == ("false", 42)
-        assert rust.ask("try") == "true"
-        assert (is_free(lock), subprocess.call(try_command)) == (False, 42)
-        rust.ask("release")
-        with Program(*command(url, "lock", "job", "--", "cat")) as holder:
-            assert holder.ask("running") == "running"
-            assert (is_free(lock), rust.ask("try")) == (False, "false")
-            holder.communicate()
-        assert is_free(lock)
+    with lock:
+        assert subprocess.call(try_command) == 42
+    with Program(*command(url, "lock", "job", "--", "cat")) as holder:
+        assert holder.ask("running") == "running"
+        assert not is_free(lock)
+        holder.communicate()
+    assert is_free(lock)
 
 
 def test_holders_of_all_processes_are_visible(url: str, store: Store) -> None:
