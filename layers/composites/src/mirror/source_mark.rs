@@ -133,6 +133,14 @@ mod tests {
     }
 
     #[test]
+    fn time_of_absence_matches_the_sample() {
+        let time = Some(SystemTime::UNIX_EPOCH + Duration::from_secs(2));
+        let tombstone = with_absent_at(reserved().tombstone(), time, &reserved());
+        assert_eq!(tombstone.get("leasehold-absent-at"), Some("2000000000"));
+        assert_eq!(absent_at(&Metadata::new(Version::new("1"), 0).attributes(tombstone), &reserved()), time);
+    }
+
+    #[test]
     fn other_values_are_distinguished() {
         let stored = |attributes| {
             Stored::read(Metadata::new(Version::new("1"), MARK_BYTES).attributes(attributes), &reserved())
