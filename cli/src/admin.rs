@@ -97,6 +97,7 @@ impl Admin {
     }
 
     /// Adds a condition for the readiness of a server. Only the first call has an effect.
+    #[cfg(feature = "raft")]
     pub(crate) fn set_condition(&self, check: impl Fn() -> Result<(), &'static str> + Send + Sync + 'static) {
         self.condition.get_or_init(|| Box::new(check));
     }
