@@ -72,6 +72,45 @@ fn repository_of_two_stores_continues() {
     }
 }
 
+#[test]
+fn scaling_of_a_log_is_kept() {
+    for site in samples("settings") {
+        let run = |arguments: &str| site.run(&format!("--store fs:scaled {arguments}"));
+        let status = run("log show jobs --json").expect(0).json();
+        assert_eq!(status["scaling"]["max_partitions"], 4);
+        assert_eq!(status["partitions"].as_array().unwrap().len(), 3);
+        assert_eq!(run("log read jobs").expect(0).stdout, large_value() + "1001\n");
+        assert_eq!(run("log consume jobs --group workers --count 2 -- cat").expect(0).stdout, "23");
+        run("maintain").expect(0);
+    }
+}
+
+#[test]
+fn write_that_waited_for_one_replica_is_kept() {
+    for site in samples("settings") {
+        site.run("init fs:new").expect(0);
+        site.run("mirror restore fs:new fs:b fs:c").expect(0);
+        assert_eq!(site.run("--store fs:new get small").expect(0).stdout, "text");
+        site.run("--store fs:new get deleted").expect(1);
+        site.run("adopt quorum.toml --skip-ids 0").expect(0);
+        site.run("--store quorum.toml put later text").expect(0);
+    }
+}
+
+#[test]
+fn each_snapshot_of_a_store_and_its_clone_is_kept() {
+    for site in samples("settings") {
+        let ids = snapshot_ids(&site, "fs:repository");
+        assert_eq!(ids.len(), 5);
+        for (id, name) in ids[1..].iter().zip(["clone", "original", "clone", "original"]) {
+            site.run(&format!("--store fs:{id} snapshot restore fs:repository {id}")).expect(0);
+            assert_eq!(site.run(&format!("--store fs:{id} get name")).expect(0).stdout, name);
+            assert_eq!(site.run(&format!("--store fs:{id} get before")).expect(0).stdout, large_value());
+        }
+        site.run("--store fs:clone snapshot create fs:repository").expect(0);
+    }
+}
+
 /// Unpacks the sample `name` of each release for which `scripts/record-release` has written one.
 fn samples(name: &str) -> Vec<Site> {
     let folders = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/samples")).unwrap();
