@@ -60,7 +60,8 @@ pub enum Fault {
 ///
 /// # Weakened capabilities
 ///
-/// None are removed, so that tests see the capabilities of the real store.
+/// None are removed, so that tests see the capabilities of the real store. Only
+/// [`without_notifications`](FaultInjection::without_notifications) removes one.
 ///
 /// # Cost
 ///
@@ -152,7 +153,25 @@ impl FaultInjection {
         self
     }
 
-    /// Sets the clock that measures [delays](FaultInjection::delay), for simulations.
+    /// Delays each call by `latency` before it reaches the store, in addition to any fault.
+    ///
+    /// A batch or a list counts as one call.
+    #[must_use]
+    pub fn latency(self, latency: Duration) -> Self {
+        self.0.plan.lock().latency = latency;
+        self
+    }
+
+    /// Removes the capability [`Watch`](leasehold_core::Capability::Watch), so that waiters poll as
+    /// on a bucket.
+    #[must_use]
+    pub fn without_notifications(self) -> Self {
+        self.0.plan.lock().has_notifications = false;
+        self
+    }
+
+    /// Sets the clock that measures [delays](FaultInjection::delay) and the
+    /// [latency](FaultInjection::latency), for simulations.
     #[must_use]
     pub fn with_environment(self, environment: Environment) -> Self {
         self.0.plan.lock().environment = environment;
@@ -240,6 +259,18 @@ impl FaultInjection {
     /// Returns the seed of the random faults.
     pub fn seed(&self) -> u64 {
         self.0.seed
+    }
+
+    /// Waits for the latency of one call.
+    async fn travel(&self) {
+        let wait = self.0.plan.lock().latency();
+        if let Some(wait) = wait {
+            wait.await;
+        }
+    }
+
+    fn has_notifications(&self) -> bool {
+        self.0.plan.lock().has_notifications
     }
 
     fn decide(&self, kind: OperationKind, key: Option<&Key>) -> FaultDecision {

@@ -4,9 +4,9 @@ use std::{fmt, future::Future, sync::Arc};
 
 use futures_util::stream::{self, StreamExt};
 use leasehold_core::{
-    BatchOptions, Body, BoxStream, DeleteOptions, Entry, Error, ErrorKind, GetOptions, GetResult, Key,
-    ListOptions, Metadata, Object, Operation, Outcome, PutOptions, Result, StorageAdapter, Version,
-    async_trait, forward_calls,
+    BatchOptions, Body, BoxStream, Capabilities, Capability, ChangeStream, DeleteOptions, Entry, Error,
+    ErrorKind, GetOptions, GetResult, Key, ListOptions, Metadata, Object, Operation, Outcome, PutOptions,
+    Result, StorageAdapter, Version, WatchScope, async_trait, forward_calls,
 };
 
 use super::{Fault, FaultDecision, FaultInjection};
@@ -91,14 +91,25 @@ impl FaultInjectionAdapter {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for FaultInjectionAdapter {
-    forward_calls!([capabilities, accepts_conditions, flush, watch, process_registry] to self.inner);
+    forward_calls!([accepts_conditions, flush, process_registry] to self.inner);
+
+    fn capabilities(&self) -> Capabilities {
+        let capabilities = self.inner.capabilities();
+        if self.faults.has_notifications() { capabilities } else { capabilities.without(Capability::Watch) }
+    }
+
+    async fn watch(&self, scope: &WatchScope) -> Result<Option<ChangeStream>> {
+        if self.faults.has_notifications() { self.inner.watch(scope).await } else { Ok(None) }
+    }
 
     async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
+        self.faults.travel().await;
         let decision = self.faults.decide(OperationKind::Head, Some(key));
         run(decision, false, self.inner.head(key)).await.map_err(self.with_context(OperationKind::Head, key))
     }
 
     async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
+        self.faults.travel().await;
         let decision = self.faults.decide(OperationKind::Get, Some(key));
         let truncate = matches!(decision, FaultDecision::Fault(Fault::TruncateBody));
         let result = run(decision, false, self.inner.get(key, options))
@@ -108,6 +119,7 @@ impl StorageAdapter for FaultInjectionAdapter {
     }
 
     async fn put(&self, key: &Key, body: Body, options: PutOptions) -> Result<Version> {
+        self.faults.travel().await;
         let decision = self.faults.decide(OperationKind::Put, Some(key));
         if matches!(decision, FaultDecision::Fault(Fault::ApplyLate)) {
             let bytes = body.bytes().await.map_err(self.with_context(OperationKind::Put, key))?;
@@ -123,6 +135,7 @@ impl StorageAdapter for FaultInjectionAdapter {
     }
 
     async fn delete(&self, key: &Key, options: DeleteOptions) -> Result<()> {
+        self.faults.travel().await;
         let decision = self.faults.decide(OperationKind::Delete, Some(key));
         if matches!(decision, FaultDecision::Fault(Fault::ApplyLate)) {
             let (inner, key, options) = (self.inner.clone(), key.clone(), options.clone());
@@ -134,7 +147,12 @@ impl StorageAdapter for FaultInjectionAdapter {
     }
 
     fn list(&self, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
-        let entries = self.inner.list(options);
+        let (faults, entries) = (self.faults.clone(), self.inner.list(options));
+        let entries = async move {
+            faults.travel().await;
+            entries
+        };
+        let entries = stream::once(entries).flatten().boxed();
         let failure = |fault| Err(error(fault, false).with_operation("list").with_store(&self.inner));
         match self.faults.decide(OperationKind::List, None) {
             FaultDecision::Pass | FaultDecision::Fault(Fault::TruncateBody) => entries,
@@ -170,6 +188,7 @@ impl StorageAdapter for FaultInjectionAdapter {
     }
 
     async fn increment(&self, key: &Key, delta: i64) -> Result<i64> {
+        self.faults.travel().await;
         let decision = self.faults.decide(OperationKind::Increment, Some(key));
         if matches!(decision, FaultDecision::Fault(Fault::ApplyLate)) {
             let (inner, key) = (self.inner.clone(), key.clone());
@@ -181,6 +200,7 @@ impl StorageAdapter for FaultInjectionAdapter {
     }
 
     async fn batch(&self, operations: Vec<Operation>, options: BatchOptions) -> Vec<Result<Outcome>> {
+        self.faults.travel().await;
         self.run_batch(operations, options).await
     }
 }

@@ -70,6 +70,8 @@ pub(super) struct FaultPlan {
     pub(super) random_kinds: Vec<OperationKind>,
     planned: Vec<PlannedCall>,
     pub(super) disconnected: bool,
+    pub(super) latency: Duration,
+    pub(super) has_notifications: bool,
     pub(super) injected: InjectedFaults,
     pub(super) environment: Environment,
 }
@@ -82,6 +84,8 @@ impl FaultPlan {
             random_kinds: OperationKind::ALL.into(),
             planned: Vec::new(),
             disconnected: false,
+            latency: Duration::ZERO,
+            has_notifications: true,
             injected: InjectedFaults::default(),
             environment: Environment::default(),
         }
@@ -95,6 +99,11 @@ impl FaultPlan {
         self.rates = NO_FAULTS;
         self.planned.clear();
         self.disconnected = false;
+    }
+
+    /// Returns the wait for the latency of one call, or `None` if there is no latency.
+    pub(super) fn latency(&self) -> Option<BoxFuture<'static, ()>> {
+        (!self.latency.is_zero()).then(|| self.environment.clock.sleep(self.latency))
     }
 
     pub(super) fn decide(&mut self, kind: OperationKind, key: Option<&Key>) -> FaultDecision {

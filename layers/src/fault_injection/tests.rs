@@ -1,5 +1,9 @@
+use std::time::Duration;
+
 use futures_util::{FutureExt, future::join};
-use leasehold_core::{BatchOptions, Body, ErrorKind, Key, Operation, Precondition, Store};
+use leasehold_core::{
+    BatchOptions, Body, Capability, ErrorKind, Key, Operation, Precondition, Store, WatchScope,
+};
 use leasehold_memory::Memory;
 use leasehold_testkit::text;
 
@@ -224,4 +228,24 @@ async fn delayed_calls_succeed() {
     assert_eq!(store.list("").await.unwrap().len(), 1);
     store.put_many([("a", ""), ("b", "")]).await.into_iter().for_each(|result| drop(result.unwrap()));
     assert_eq!(faults.injected().delayed_calls, 5);
+}
+
+#[tokio::test]
+async fn without_notifications_store_reports_no_changes() {
+    let store = Store::new(Memory::new()).layer(FaultInjection::new().without_notifications());
+    let scope = WatchScope::Key(Key::new("k").unwrap());
+    assert!(!store.capabilities().supports(Capability::Watch));
+    assert!(store.adapter().watch(&scope).await.unwrap().is_none());
+}
+
+#[test]
+fn latency_delays_each_kind_of_call() {
+    let store = Store::new(Memory::new()).layer(FaultInjection::new().latency(Duration::from_secs(3600)));
+    assert!(store.put("k", "v").into_future().now_or_never().is_none());
+    assert!(store.get("k").into_future().now_or_never().is_none());
+    assert!(store.head("k").into_future().now_or_never().is_none());
+    assert!(store.delete("k").into_future().now_or_never().is_none());
+    assert!(store.list("").into_future().now_or_never().is_none());
+    assert!(store.adapter().increment(&Key::new("k").unwrap(), 1).now_or_never().is_none());
+    assert!(store.adapter().batch(Vec::new(), BatchOptions::default()).now_or_never().is_none());
 }
