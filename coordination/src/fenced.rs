@@ -1,13 +1,15 @@
 //! Fenced writes: they are rejected once a newer holder has used the key.
 //!
 //! `store` contains the type and its read and write loops, `commit` the single conditional write,
-//! and `header` the stored format. The other files add methods to [`FencedStore`].
+//! `queue` the order of writers, and `header` the stored format. The other files add methods to
+//! [`FencedStore`].
 
 mod adopt;
 mod commit;
 mod header;
 mod list;
 mod put;
+mod queue;
 mod record;
 mod restore;
 mod store;

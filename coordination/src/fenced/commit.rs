@@ -52,11 +52,11 @@ impl FencedStore {
                 Ok(())
             }
             Ok(None) => {
-                self.sealed.lock().remove(key);
+                self.uncache(key);
                 Ok(())
             }
             Err(error) => {
-                self.sealed.lock().remove(key);
+                self.uncache(key);
                 Err(self.with_context(error, key))
             }
         }

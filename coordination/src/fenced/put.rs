@@ -13,8 +13,8 @@ use super::store::FencedStore;
 /// # Errors
 /// - As for [`FencedStore::get`].
 /// - [`Conflict`](leasehold_core::ErrorKind::Conflict) if the key has a value and the write is
-///   [`if_absent`](FencedPut::if_absent). Also if too many tasks of this holder write the key at
-///   the same time.
+///   [`if_absent`](FencedPut::if_absent). Also if too many separate handles of this holder write
+///   the key at the same time.
 /// - An error with [`is_indeterminate`](Error::is_indeterminate) if the lease ended before the
 ///   outcome was known.
 ///
@@ -37,7 +37,7 @@ pub struct FencedPut<'a> {
 impl FencedStore {
     /// Writes a value; see [`FencedPut`].
     ///
-    /// If several tasks of this holder write the same key, the last write wins.
+    /// If several tasks write the same key, they take turns, and the last write wins.
     ///
     /// # Examples
     ///

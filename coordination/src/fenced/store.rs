@@ -6,10 +6,10 @@ use futures_util::future::BoxFuture;
 use leasehold_core::{Bytes, Capability, Change, Error, ErrorKind, IntoKey, Key, Result, Store, Version};
 use parking_lot::Mutex;
 
-use super::header::Header;
+use super::{header::Header, queue::WriteQueues};
 use crate::{Token, call::read_with_timeout, lease::validity::Validity};
 
-/// The maximum number of attempts of a write, if other tasks of the same holder write the same key.
+/// The maximum number of attempts of a write, if other handles of the holder write the same key.
 pub(super) const MAX_ATTEMPTS: u32 = 100;
 
 /// The time limit of one call to the store. A call that hangs is retried.
@@ -22,7 +22,10 @@ const MAX_KEYS: usize = 65_536;
 /// A store in which every write carries a fencing token and is conditional.
 ///
 /// Create one with [`Lease::fenced`](crate::Lease::fenced), [`Lock::fenced`](crate::Lock::fenced)
-/// or [`Leadership::fenced`](crate::Leadership::fenced). Clones share one cache.
+/// or [`Leadership::fenced`](crate::Leadership::fenced).
+///
+/// Clones and [namespaces](FencedStore::namespace) share one cache. Their writers of one key wait
+/// for each other, except in transactions. So create the store once, and clone it for each task.
 ///
 /// # Guarantee
 /// After a holder has read or written a key, no holder with an older fencing token can change that
@@ -63,8 +66,11 @@ pub struct FencedStore {
     pub(super) token: Token,
     /// `None` disables the local expiry check.
     pub(super) validity: Option<Arc<Validity>>,
-    /// The last known version of each key that carries this fencing token.
-    pub(super) sealed: Arc<Mutex<HashMap<Key, RecordVersion>>>,
+    /// The namespaces that were added to this handle, each with a final slash.
+    pub(super) prefix: Arc<str>,
+    /// The last known version of each record that carries this fencing token, by its path.
+    pub(super) sealed: Arc<Mutex<HashMap<String, RecordVersion>>>,
+    pub(super) queues: Arc<WriteQueues>,
 }
 
 /// The header and the version of a stored record.
@@ -87,7 +93,20 @@ pub(super) struct CurrentValue {
 
 impl FencedStore {
     pub(crate) fn new(store: Store, lease: &str, token: Token, validity: Arc<Validity>) -> Self {
-        Self { store, lease: lease.into(), token, validity: Some(validity), sealed: Arc::default() }
+        let (prefix, sealed, queues) = Default::default();
+        Self { store, lease: lease.into(), token, validity: Some(validity), prefix, sealed, queues }
+    }
+
+    /// Returns a fenced store for the keys under `name`; see [`Store::namespace`].
+    ///
+    /// It sends no request, so you can call it for each request of a tenant.
+    ///
+    /// # Errors
+    /// Those of [`Store::namespace`].
+    pub fn namespace(&self, name: impl IntoKey) -> Result<Self> {
+        let name = name.into_key()?;
+        let prefix = format!("{}/", self.path(&name)).into();
+        Ok(Self { store: self.store.namespace(name)?, prefix, ..self.clone() })
     }
 
     /// Returns the fencing token that every write carries.
@@ -124,7 +143,8 @@ impl FencedStore {
     /// # Cost
     /// One read. The first access to a key under this token costs one conditional put more.
     pub async fn get(&self, key: impl IntoKey + Send) -> Result<Option<Bytes>> {
-        self.change(self.checked(key)?, &mut |_| Change::Keep).await
+        // Readers need no turn: after one seal, they write nothing.
+        self.read_and_commit(&self.checked(key)?, &mut |_| Change::Keep).await
     }
 
     /// Deletes a value by writing a tombstone over it, also if the key has no value.
@@ -143,18 +163,32 @@ impl FencedStore {
 
     /// Replaces the current value by `value`, or by a tombstone for `None`.
     pub(super) async fn write(&self, key: &Key, value: Option<&Bytes>) -> Result<()> {
-        for _ in 0..MAX_ATTEMPTS {
-            let sealed = self.sealed.lock().get(key).cloned();
-            let base = match sealed {
-                Some(sealed) => Some(sealed),
-                None => self.read_current(key).await?.base,
-            };
-            match self.commit(key, base, value).await {
-                Err(error) if record_changed(&error) => {}
-                result => return result,
+        let write = async {
+            for _ in 0..MAX_ATTEMPTS {
+                let sealed = self.sealed.lock().get(&self.path(key)).cloned();
+                let base = match sealed {
+                    Some(sealed) => Some(sealed),
+                    None => self.read_current(key).await?.base,
+                };
+                match self.commit(key, base, value).await {
+                    Err(error) if record_changed(&error) => {}
+                    result => return result,
+                }
             }
-        }
-        Err(self.too_many_conflicts(key))
+            Err(self.too_many_conflicts(key))
+        };
+        self.queues.in_turn(self.path(key), Box::pin(write)).await
+    }
+
+    /// Calls [`read_and_commit`](Self::read_and_commit) after the earlier writers of the key.
+    pub(super) fn change<'a>(
+        &'a self,
+        key: Key,
+        decide: &'a mut DecideChange<'_>,
+    ) -> BoxFuture<'a, Result<Option<Bytes>>> {
+        Box::pin(
+            async move { self.queues.in_turn(self.path(&key), self.read_and_commit(&key, decide)).await },
+        )
     }
 
     /// Reads the value, passes it to `decide`, and writes the result. Starts over if the record has
@@ -162,14 +196,14 @@ impl FencedStore {
     ///
     /// A value that is kept is also written if it does not carry this fencing token yet. Otherwise
     /// an older holder could still change it after this call has returned it.
-    pub(super) fn change<'a>(
+    fn read_and_commit<'a>(
         &'a self,
-        key: Key,
+        key: &'a Key,
         decide: &'a mut DecideChange<'_>,
     ) -> BoxFuture<'a, Result<Option<Bytes>>> {
         Box::pin(async move {
             for _ in 0..MAX_ATTEMPTS {
-                let CurrentValue { base, value } = self.read_current(&key).await?;
+                let CurrentValue { base, value } = self.read_current(key).await?;
                 let is_sealed = base.as_ref().is_some_and(|base| base.header.token == self.token);
                 let new = match decide(value.clone()) {
                     Change::Keep if is_sealed => return Ok(value),
@@ -177,13 +211,13 @@ impl FencedStore {
                     Change::Put(new) => Some(new),
                     Change::Delete => None,
                 };
-                match self.commit(&key, base, new.as_ref()).await {
+                match self.commit(key, base, new.as_ref()).await {
                     Ok(()) => return Ok(new),
                     Err(error) if record_changed(&error) => {}
                     Err(error) => return Err(error),
                 }
             }
-            Err(self.too_many_conflicts(&key))
+            Err(self.too_many_conflicts(key))
         })
     }
 
@@ -220,11 +254,21 @@ impl FencedStore {
 
     /// Caches the version of a record that carries this fencing token.
     pub(super) fn cache(&self, key: &Key, version: RecordVersion) {
-        let mut sealed = self.sealed.lock();
-        if sealed.len() >= MAX_KEYS && !sealed.contains_key(key) {
+        let (path, mut sealed) = (self.path(key), self.sealed.lock());
+        if sealed.len() >= MAX_KEYS && !sealed.contains_key(&path) {
             sealed.clear();
         }
-        sealed.insert(key.clone(), version);
+        sealed.insert(path, version);
+    }
+
+    /// Removes the version of a record from the cache.
+    pub(super) fn uncache(&self, key: &Key) {
+        self.sealed.lock().remove(&self.path(key));
+    }
+
+    /// Returns the name of `key` that is the same in all namespaces of this handle.
+    fn path(&self, key: &Key) -> String {
+        format!("{}{}", self.prefix, key.as_str())
     }
 
     /// Converts the key, and checks the lease and the capabilities of the store.
@@ -245,7 +289,7 @@ impl FencedStore {
     ///
     /// # Errors
     /// `Fenced` if the lease has ended.
-    pub(super) fn time_left(&self) -> Result<Duration> {
+    pub(crate) fn time_left(&self) -> Result<Duration> {
         let Some(validity) = &self.validity else { return Ok(MAX_CALL_TIME) };
         match validity.end_reason() {
             None => Ok(validity.remaining().min(MAX_CALL_TIME)),

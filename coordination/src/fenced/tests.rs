@@ -129,7 +129,9 @@ fn fenced_store(store: &Store, token: u64) -> FencedStore {
         lease: "l".into(),
         token: Token::new(token),
         validity: None,
+        prefix: Arc::default(),
         sealed: Arc::default(),
+        queues: Arc::default(),
     }
 }
 

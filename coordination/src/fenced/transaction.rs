@@ -180,7 +180,7 @@ impl Records {
                 (true, None) => Precondition::Absent,
             };
             let record = self.encode(&key, &seen, value.as_ref())?;
-            self.fenced.sealed.lock().remove(&key);
+            self.fenced.uncache(&key);
             stored.push(Operation::Put(key, record.into(), precondition.into()));
         }
         self.fenced.time_left()?;
