@@ -3,6 +3,7 @@
 //! - `leases` and `acquire` are the entry points, `handle` is the acquired [`Lease`].
 //! - `renewal` renews a lease, on the thread in `renewal/thread`.
 //! - `machine` is the algorithm. `driver` performs its commands on the store.
+//! - `monitor` finds out when a lease is free, without acquiring it.
 //! - `record` is the stored format.
 
 mod acquire;
@@ -14,6 +15,7 @@ mod holder_process;
 mod inner;
 mod leases;
 pub(crate) mod machine;
+mod monitor;
 pub(crate) mod record;
 pub(crate) mod renewal;
 pub(crate) mod validity;
@@ -22,6 +24,7 @@ pub use acquire::Acquire;
 pub(crate) use acquire_task::CountDeletion;
 pub use handle::Lease;
 pub use leases::{LeaseView, Leases};
+pub(crate) use monitor::Availability;
 pub use record::LeaseState;
 pub use validity::EndReason;
 

@@ -12,7 +12,7 @@
 //! | Elect a leader and publish its address | [`Elections`] |
 //! | Write data that only the current holder may change | [`FencedStore`] |
 //! | Find out which nodes are running | [`membership`] |
-//! | Distribute shards over the nodes | [`shards`] |
+//! | Distribute shards over the nodes, and route requests to them | [`shards`] |
 //! | Generate unique numbers | [`IdAllocator`] for ranges, [`Counter`] for single numbers |
 //! | Wait for a number of events | [`Latch`] |
 //! | Wait until a number of processes are ready | [`Locks::barrier`] |

@@ -1,7 +1,7 @@
 //! Shards: which node owns which part of the work.
 //!
 //! [`LeaseCoordinator`] and [`LeaderCoordinator`] assign shards to nodes; see [`ShardCoordinator`]
-//! for the differences.
+//! for the differences. [`ShardRouter`] turns either into a service that routes requests by key.
 //!
 //! A leader stores the assignments in a [`ShardMap`], which every process can read. [`plan`]
 //! computes what to change when nodes join, leave or drain. Both are deterministic and perform no
@@ -42,8 +42,11 @@ mod planner;
 mod quota;
 mod record;
 mod rendezvous;
+mod router;
+mod routes;
 mod settings;
 mod shard;
+mod signal;
 #[cfg(test)]
 mod tests;
 
@@ -57,7 +60,13 @@ pub use lease::{JoinLeaseCoordinator, LeaseCoordinator};
 pub use map::ShardMap;
 pub use plan::{Change, Plan, PlanOptions};
 pub use planner::plan;
+pub use router::{LocalShard, Route, ShardRouter, StartShardRouter};
+pub use routes::{Peer, Routes};
 pub use shard::{Shard, ShardId, ShardState};
+
+/// The limit of the concurrent requests of one task. With 30 ms for each, it reads the leases of
+/// 4,096 shards in a second.
+const MAX_CONCURRENT_REQUESTS: usize = 128;
 
 /// Returns the owners of all shards in `store`, for display and command lines.
 ///

@@ -1,6 +1,6 @@
 //! The entry point: the elections of one store, for one node.
 
-use std::fmt;
+use std::{fmt, time::Duration};
 
 use futures_util::StreamExt;
 use leasehold_core::{BoxStream, Bytes, Entry, Result, Store};
@@ -70,6 +70,12 @@ impl Elections {
         let name = name.as_ref().to_owned();
         let acquire = lease_name(&name).map(|lease| self.leases.acquire(lease));
         Campaign::new(self.leases.store().clone(), name, acquire)
+    }
+
+    /// Returns the monotonic time at which the leader of the last lost campaign expires, unless it
+    /// renews its lease.
+    pub(crate) fn expires_at(&self, name: &str) -> Option<Duration> {
+        Some(self.leases.last_observed(&lease_name(name).ok()?)?.expires_at())
     }
 
     /// Lists the names of all elections that ever had a leader, in byte order.

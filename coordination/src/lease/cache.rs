@@ -4,29 +4,43 @@
 //! request continue an interrupted wait. A stale entry is harmless, because the write that is based
 //! on it conflicts.
 
-use std::collections::HashMap;
+use std::{
+    collections::HashMap,
+    sync::atomic::{AtomicUsize, Ordering},
+};
 
 use parking_lot::Mutex;
 
 use super::machine::ObservedRecord;
 
-/// The maximum number of leases. Beyond it the cache is cleared, which costs one read for each.
+/// The maximum number of leases without a reservation. Beyond it the cache is cleared, which
+/// restarts each wait.
 const MAX_LEASES: usize = 4096;
 
 #[derive(Default)]
-pub(crate) struct RecordCache(Mutex<HashMap<String, ObservedRecord>>);
+pub(crate) struct RecordCache {
+    leases: Mutex<HashMap<String, ObservedRecord>>,
+    reserved: AtomicUsize,
+}
 
 impl RecordCache {
+    /// Raises the maximum number of leases by `count`.
+    pub(crate) fn reserve(&self, count: usize) {
+        self.reserved.fetch_add(count, Ordering::Relaxed);
+    }
+
     pub(crate) fn get(&self, name: &str) -> Option<ObservedRecord> {
-        self.0.lock().get(name).cloned()
+        self.leases.lock().get(name).cloned()
     }
 
     /// Stores the record of the lease `name`, or removes it.
     pub(crate) fn put(&self, name: &str, observed: Option<ObservedRecord>) {
-        let mut leases = self.0.lock();
+        let mut leases = self.leases.lock();
         match observed {
             Some(observed) => {
-                if leases.len() >= MAX_LEASES && !leases.contains_key(name) {
+                if leases.len() >= MAX_LEASES + self.reserved.load(Ordering::Relaxed)
+                    && !leases.contains_key(name)
+                {
                     leases.clear();
                 }
                 leases.insert(name.to_owned(), observed);

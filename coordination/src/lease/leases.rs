@@ -11,6 +11,7 @@ use super::{
     acquire_task::{AcquireTask, CountDeletion},
     inner::LeasesInner,
     machine::ObservedRecord,
+    monitor::{Availability, monitor},
     record::{LeaseState, Record},
     renewal::RenewalThread,
 };
@@ -147,6 +148,17 @@ impl Leases {
         let inner =
             LeasesInner { store, check, prefix, node, process, cache: Arc::default(), renewal_thread };
         Self { inner: Arc::new(inner) }
+    }
+
+    /// Reads when a lease can be acquired; see [`monitor`].
+    pub(crate) async fn monitor(&self, name: &str) -> Result<Availability> {
+        let (name, key) = lease_key(self.inner.prefix, name)?;
+        Box::pin(monitor(&self.inner, &name, &self.inner.driver(&key))).await
+    }
+
+    /// Lets this process wait for the expiry of `count` further leases at the same time.
+    pub(crate) fn reserve(&self, count: usize) {
+        self.inner.cache.reserve(count);
     }
 
     /// Returns the last record of a lease that this process has read.

@@ -89,6 +89,15 @@ struct StoredHolder {
 }
 
 impl Record {
+    /// Returns whether `node` may acquire the lease without waiting for it to expire.
+    pub(crate) fn is_free_for(&self, node: &Node) -> bool {
+        match &self.state {
+            LeaseState::Released => true,
+            LeaseState::Transferred { to } => to == node.name(),
+            LeaseState::Held => false,
+        }
+    }
+
     /// Returns the record that the next write, with the ID `operation`, starts from.
     pub(crate) fn successor(&self, operation: String) -> Self {
         let mut recent = Vec::with_capacity(MAX_RECENT);

@@ -147,8 +147,7 @@ pub(super) async fn collect_expired(
 /// Returns the monotonic time at which the session expires if it is not renewed. Returns `None` if
 /// [`fence`] was not called for it yet.
 pub(crate) fn expires_at(leases: &Leases, id: &str) -> Option<Duration> {
-    let observed = leases.last_observed(&name(id))?;
-    Some((observed.since + observed.record.ttl.takeover_delay()).saturating_sub(observed.age))
+    Some(leases.last_observed(&name(id))?.expires_at())
 }
 
 /// The state of the session `id`. `None` if it has ended and was deleted.

@@ -310,6 +310,18 @@ impl Members {
         members.iter().all(is_alive).then_some(MembershipView { generation: roster.generation, members })
     }
 
+    /// Returns the result of the last list, and its monotonic time. This sends no request.
+    pub(crate) fn last_view(&self) -> (MembershipView, Duration) {
+        let roster = self.roster.lock();
+        let members = roster.members(roster.listed_at);
+        (MembershipView { generation: roster.generation, members }, roster.listed_at)
+    }
+
+    /// Returns `true` if `node` has joined or sent a heartbeat since the first list of this client.
+    pub(crate) fn has_heard_from(&self, node: &Node) -> bool {
+        self.roster.lock().has_heard_from(node.name())
+    }
+
     /// Returns a waiter for changes of the records. Heartbeats do not wake it.
     pub(crate) fn change_waiter(&self) -> ChangeWaiter {
         let records = Prefix::new(format!("{PREFIX}/nodes/")).expect("the prefix is a valid constant");

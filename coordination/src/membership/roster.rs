@@ -36,6 +36,9 @@ pub(super) struct Roster {
     members: BTreeMap<String, KnownMember>,
     /// Grows whenever a member, its state or its record changes. Heartbeats alone do not change it.
     pub(super) generation: u64,
+    /// The time of the last listing.
+    pub(super) listed_at: Duration,
+    first_listed_at: Option<Duration>,
 }
 
 struct KnownMember {
@@ -73,6 +76,11 @@ impl Roster {
     /// Returns `true` if a node was in the last listing.
     pub(super) fn contains(&self, node: &str) -> bool {
         self.members.contains_key(node)
+    }
+
+    /// Returns `true` if a node has joined or sent a heartbeat after the first listing.
+    pub(super) fn has_heard_from(&self, node: &str) -> bool {
+        self.members.get(node).is_some_and(|member| Some(member.last_heartbeat) > self.first_listed_at)
     }
 
     /// Applies a listing that was received at `now`, and the records that were read for it.
@@ -140,6 +148,8 @@ impl Roster {
             has_changed = true;
         }
         self.generation += u64::from(has_changed);
+        self.listed_at = now;
+        self.first_listed_at.get_or_insert(now);
         changes
     }
 

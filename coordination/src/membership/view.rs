@@ -96,6 +96,16 @@ impl MemberView {
     pub fn is_available(&self) -> bool {
         self.state == MemberState::Alive && self.role != Role::Observer
     }
+
+    /// Returns the further silence after which the node has certainly missed a heartbeat.
+    pub(crate) fn until_overdue(&self) -> Duration {
+        (self.ttl.get() / 2).saturating_sub(self.silent)
+    }
+
+    /// Returns whether the node has missed a heartbeat, so that its leases may expire soon.
+    pub(crate) fn is_overdue(&self) -> bool {
+        self.until_overdue().is_zero()
+    }
 }
 
 /// The state of a cluster member.

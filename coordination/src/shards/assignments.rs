@@ -17,6 +17,9 @@ pub struct ShardOwner {
     pub token: Token,
     /// The name of the next owner, if the shard is moving and the target is known.
     pub moving_to: Option<String>,
+    /// Whether the node has released the shard, perhaps to [park](super::ShardGuard::park_until)
+    /// it. Only [`live_owners`](super::LeaseCoordinator::live_owners) returns such shards.
+    pub is_released: bool,
 }
 
 /// The owners of all shards.

@@ -2,13 +2,15 @@
 
 use std::fmt;
 
-use leasehold_core::{Error, Result, async_trait};
+use futures_util::{StreamExt, stream};
+use leasehold_core::{BoxStream, Error, Result, async_trait};
 
 use super::{
     assignments::{Assignments, ShardOwner},
     events::ShardEvent,
     guard::ShardGuard,
     map::ShardMap,
+    routes::{Peer, Routes},
     shard::ShardId,
 };
 use crate::{Node, Wait};
@@ -17,10 +19,10 @@ use crate::{Node, Wait};
 ///
 /// There are two implementations:
 ///
-/// - [`LeaseCoordinator`](super::LeaseCoordinator): each shard is a lease, and each node acquires
-///   its share. It needs no leader.
 /// - [`LeaderCoordinator`](super::LeaderCoordinator): an elected leader assigns the shards in one
-///   map. It moves the fewest shards.
+///   map. It moves the fewest shards, and its requests do not grow with their number.
+/// - [`LeaseCoordinator`](super::LeaseCoordinator): each shard is a lease, and each node acquires
+///   its share. It needs no leader, but renews each lease separately.
 ///
 /// All nodes must use the same coordinator and the same number of shards; a node that disagrees
 /// with a running one cannot join. Both can change after all nodes have stopped. Your data is not
@@ -104,11 +106,28 @@ pub trait ShardCoordinator: fmt::Debug + Send + Sync + 'static {
     /// so a deadline must be longer than that.
     async fn watch(&self, known: Option<&Assignments>, wait: Wait) -> Result<Option<Assignments>>;
 
+    /// Returns the owners of all shards with their addresses, and again after each change.
+    ///
+    /// [`ShardRouter`](super::ShardRouter) keeps the last item in memory. The stream continues
+    /// after an outage. The default calls [`watch`](ShardCoordinator::watch), so it knows no
+    /// addresses and ends at a permanent error.
+    fn routes(&self) -> BoxStream<'_, Routes> {
+        let route = |owner: &ShardOwner| (owner.shard, Peer::new(&owner.node, None));
+        let next = move |known: Option<Assignments>| async move {
+            let assignments = self.watch(known.as_ref(), Wait::Forever).await.ok()??;
+            Some((assignments.shards.iter().map(route).collect(), Some(assignments)))
+        };
+        stream::unfold(None, next).boxed()
+    }
+
     /// Leaves the cluster: this node gets no more shards, and all of its shards are revoked.
     ///
     /// [`next_event`](ShardCoordinator::next_event) returns `None` after the last revocation.
     /// Guards that it returned stay valid until they are released. Shards that it has not returned
     /// yet are released.
+    ///
+    /// The process may exit when this call and the [release](ShardGuard::release) of each guard
+    /// have returned. Other nodes then wait for no time to live.
     ///
     /// # Errors
     /// Returns the store's error. Other nodes then treat this node as dead after its time to live.

@@ -2,11 +2,11 @@
 
 use std::{fmt, future::Future, sync::Arc, time::Duration};
 
-use leasehold_core::{BoxFuture, Error, Result, Store, async_trait};
+use leasehold_core::{BoxFuture, Error, Result, Store, async_trait, metric, metrics::Gauge};
 use tokio::sync::watch;
 
 use super::shard::ShardId;
-use crate::{EndReason, FencedStore, Token, lease::validity::Validity};
+use crate::{EndReason, FencedStore, Leases, Token, lease::validity::Validity};
 
 /// Returns a shard to the coordinator that assigned it.
 #[async_trait]
@@ -35,6 +35,7 @@ pub struct ShardGuard {
     validity: Arc<Validity>,
     poll_interval: Duration,
     revoked: watch::Receiver<bool>,
+    gauge: Gauge,
     /// `None` after the release has started.
     release: Option<Box<dyn ReleaseHandle>>,
 }
@@ -46,10 +47,12 @@ impl ShardGuard {
         validity: Arc<Validity>,
         poll_interval: Duration,
         revoked: watch::Receiver<bool>,
+        gauge: Gauge,
         release: Box<dyn ReleaseHandle>,
     ) -> Self {
         tracing::info!(shard = shard.get(), token = token.get(), "shard assigned");
-        Self { shard, token, validity, poll_interval, revoked, release: Some(release) }
+        gauge.add(1);
+        Self { shard, token, validity, poll_interval, revoked, gauge, release: Some(release) }
     }
 
     /// Returns the shard.
@@ -124,8 +127,8 @@ impl ShardGuard {
     /// Releases the shard, so that another node can own it.
     ///
     /// Stop serving the shard first: the guard is no longer valid once this is called. After
-    /// [`leave`](super::ShardCoordinator::leave), the call does not wait for a leader. The session
-    /// of the node ends with its last guard, which has the same effect.
+    /// [`leave`](super::ShardCoordinator::leave), the call does not wait for a leader, and the
+    /// release of the last guard returns when the process may exit.
     ///
     /// # Errors
     /// - [`Fenced`](leasehold_core::ErrorKind::Fenced) if the ownership had already ended.
@@ -163,6 +166,7 @@ impl ShardGuard {
 
 impl Drop for ShardGuard {
     fn drop(&mut self) {
+        self.gauge.add(-1);
         if self.release.is_some() {
             self.validity.end(EndReason::Released);
         }
@@ -182,4 +186,10 @@ impl fmt::Debug for ShardGuard {
 /// Returns the lease name of a shard, which its fenced records also contain.
 pub(super) fn lease_name(shard: ShardId) -> String {
     format!("shard-{shard}")
+}
+
+/// Registers the metric that counts the guards of a node.
+pub(super) fn guard_gauge(leases: &Leases) -> Gauge {
+    let (node, store) = (leases.node().name().to_owned(), leases.store().to_string());
+    metric!(Gauge, "leasehold_shards_owned", "node" => node.clone(), "store" => store.clone())
 }

@@ -8,7 +8,9 @@ mod coordinator;
 mod follower;
 mod node;
 mod records;
+mod releases;
 mod requests;
+mod routes;
 
 pub use coordinator::{JoinLeaderCoordinator, LeaderCoordinator};
 pub(super) use node::OWNER_LABEL;

@@ -2,21 +2,28 @@
 
 mod balancer;
 mod parking;
+mod release;
+mod rounds;
+mod routes;
+mod search;
 
 use std::{fmt, future::IntoFuture, sync::Arc, time::Duration};
 
 use balancer::Balancer;
 use futures_util::{StreamExt, TryStreamExt, future::BoxFuture, stream};
-use leasehold_core::{Result, Store, async_trait};
+use leasehold_core::{BoxStream, Result, Store, async_trait};
 
 use super::{
+    MAX_CONCURRENT_REQUESTS,
     assignments::{Assignments, ShardOwner},
     coordinator::{ShardCoordinator, already_owned, check_count, check_shard},
     events::ShardEvent,
     guard::{ShardGuard, lease_name},
     leader::remove_map,
+    routes::Routes,
     settings::Settings,
     shard::ShardId,
+    signal::Signal,
 };
 use crate::{
     LeaseState, Leases, Node, Token, Ttl, Wait,
@@ -25,8 +32,6 @@ use crate::{
     membership::{Members, NodeMetadata, Role, read_heartbeat},
     watch::DeadlineWaiter,
 };
-
-const MAX_CONCURRENT_READS: usize = 16;
 
 /// A request to join a cluster, created by [`LeaseCoordinator::join`]. Await it to get the
 /// coordinator.
@@ -84,8 +89,8 @@ impl JoinLeaseCoordinator {
     ///
     /// # Cost
     /// A node that holds no lease sends four heartbeats in three times to live. If it knows at most
-    /// 12 nodes, it reads their heartbeats instead of most lists. A node that lacks shards reads
-    /// all leases before it tries to acquire them.
+    /// 12 nodes, it reads their heartbeats instead of most lists. It neither polls nor writes the
+    /// key that announces changes, so a handover can take half the time to live.
     pub fn parking(mut self) -> Self {
         self.parks = true;
         self
@@ -108,11 +113,14 @@ impl IntoFuture for JoinLeaseCoordinator {
                 Members::join(store.clone(), node).ttl(ttl).role(role).metadata(settings.add_to(metadata));
             let members = Members::connect(store.clone()).await?;
             let members = if removes_dead { members.removing_dead() } else { members };
-            let member = settings.join_with(members, join.renewal_thread(leases.renewal_thread())).await?;
+            let member = settings.join(members, join.renewal_thread(leases.renewal_thread())).await?;
             remove_map(&store).await?;
-            let balancer = Arc::new(Balancer::new(leases, count, ttl, member, parks && takes_share));
+            let parks = parks && takes_share;
+            let signal = if parks { Signal::disabled(&leases, ttl) } else { Signal::start(&leases, ttl)? };
+            let balancer = Arc::new(Balancer::new(leases, count, ttl, member, signal, parks));
             if takes_share {
-                let task = balancer::run(Arc::downgrade(&balancer));
+                balancer.signal.notify();
+                let task = rounds::run(Arc::downgrade(&balancer));
                 balancer.leases.in_background(Box::pin(task))?;
             }
             Ok(LeaseCoordinator { balancer })
@@ -130,8 +138,11 @@ impl IntoFuture for JoinLeaseCoordinator {
 /// # Cost
 /// One put for each renewal of each shard, which is every 10 s or more often with the default time
 /// to live, and the heartbeats of a [member](crate::membership). Two lists of the members in each
-/// time to live, and a few more after a change. A node that lacks `n` shards lists them and tries
-/// to acquire up to `2 n + 16` leases, every tenth of the time to live.
+/// time to live, and one read of a shared key every second, which announces changes.
+///
+/// A node that lacks shards reads all leases after each change, and at growing intervals until it
+/// has its share. Above 4,096 shards, that delays a handover by more than a second. With many
+/// shards, a [`LeaderCoordinator`](super::LeaderCoordinator) is much cheaper.
 ///
 /// # Examples
 /// ```
@@ -181,7 +192,7 @@ impl LeaseCoordinator {
     /// Unlike [`owners`](super::owners), it leaves out expired leases, if the store reports the
     /// [age](leasehold_core::Metadata::age) of its values. A released shard may be
     /// [parked](ShardGuard::park_until), so it counts for its last owner while that node sends
-    /// heartbeats. Use the result only for display.
+    /// heartbeats, with [`is_released`](ShardOwner::is_released). Use the result only for display.
     ///
     /// # Errors
     /// Those of `owners`.
@@ -190,6 +201,7 @@ impl LeaseCoordinator {
     /// One list request, one read for each shard, and one more for each that is released.
     pub async fn live_owners(store: &Store) -> Result<Assignments> {
         let owner = |shard, Record { holder, token, state, ttl, .. }, age: Option<Duration>| async move {
+            let is_released = state == LeaseState::Released;
             let (state, age) = match state {
                 LeaseState::Released => match read_heartbeat(store, holder.name()).await? {
                     Some(heartbeat) => (LeaseState::Held, heartbeat.age),
@@ -198,7 +210,8 @@ impl LeaseCoordinator {
                 state => (state, age),
             };
             let is_live = age.unwrap_or_default() < ttl.takeover_delay();
-            Ok(shard_owner(shard, holder.name(), token, state).filter(|_| is_live))
+            let owner = shard_owner(shard, holder.name(), token, state).filter(|_| is_live);
+            Ok(owner.map(|owner| ShardOwner { is_released, ..owner }))
         };
         read_owners(store, owner).await
     }
@@ -210,7 +223,7 @@ impl LeaseCoordinator {
 
     async fn assignments(&self) -> Result<Assignments> {
         let reads = (0..self.balancer.count).map(|number| self.owner(ShardId::new(number)));
-        let owners: Vec<_> = stream::iter(reads).buffered(MAX_CONCURRENT_READS).try_collect().await?;
+        let owners: Vec<_> = stream::iter(reads).buffered(MAX_CONCURRENT_REQUESTS).try_collect().await?;
         Ok(Assignments { shards: owners.into_iter().flatten().collect() })
     }
 }
@@ -245,7 +258,11 @@ impl ShardCoordinator for LeaseCoordinator {
         };
         tokio::select! {
             biased;
-            lease = request => Ok(lease?.map(|lease| balancer.add_shard(shard, lease, true))),
+            lease = request => Ok(lease?.map(|lease| {
+                // No release precedes this change of the routes.
+                balancer.signal.notify();
+                balancer.add_shard(shard, lease, true)
+            })),
             () = is_assigned => Err(already_owned(shard)),
         }
     }
@@ -275,11 +292,21 @@ impl ShardCoordinator for LeaseCoordinator {
         }
     }
 
+    /// Returns the owners of all shards with their addresses, and again after each change.
+    ///
+    /// Costs one read for each shard after a change, and then at growing intervals. An idle node
+    /// finally sends one read in 4 s on average.
+    fn routes(&self) -> BoxStream<'_, Routes> {
+        routes::follow(&self.balancer)
+    }
+
     async fn leave(&self) -> Result<()> {
-        match self.balancer.stop() {
+        let left = match self.balancer.stop() {
             Some(member) => member.leave().await,
             None => Ok(()),
-        }
+        };
+        self.balancer.finish().await;
+        left
     }
 }
 
@@ -315,7 +342,7 @@ async fn read_owners<F: Future<Output = Result<Option<ShardOwner>>>>(
             };
             owner(shard, record, age).await
         })
-        .try_buffered(MAX_CONCURRENT_READS)
+        .try_buffered(MAX_CONCURRENT_REQUESTS)
         .try_filter_map(|owner| async move { Ok(owner) })
         .try_collect()
         .await?;
@@ -335,5 +362,5 @@ fn shard_owner(shard: ShardId, node: &str, token: Token, state: LeaseState) -> O
         LeaseState::Transferred { to } => Some(to),
         LeaseState::Held => None,
     };
-    Some(ShardOwner { shard, node: node.to_owned(), token, moving_to })
+    Some(ShardOwner { shard, node: node.to_owned(), token, moving_to, is_released: false })
 }

@@ -32,12 +32,7 @@ impl Settings {
     ///
     /// # Errors
     /// `InvalidInput` if a running node has other settings.
-    pub(super) async fn join(&self, store: &Store, join: Join) -> Result<Member> {
-        self.join_with(Members::connect(store.clone()).await?, join).await
-    }
-
-    /// Works like [`join`](Self::join), with a client that is connected already.
-    pub(super) async fn join_with(&self, members: Members, join: Join) -> Result<Member> {
+    pub(super) async fn join(&self, members: Members, join: Join) -> Result<Member> {
         // A node that is refused here has not caused any shard to move.
         self.check(&members).await?;
         let member = join.members(members.clone()).await?;

@@ -4,6 +4,7 @@
 mod ages;
 mod barriers;
 mod change_notifications;
+mod cluster;
 mod contention;
 mod deadlines;
 mod deferred;
@@ -21,6 +22,8 @@ mod paused_time;
 mod preflight;
 mod renewal;
 mod sessions;
+mod shard_progress;
+mod shard_router;
 mod shard_settings;
 mod shards;
 mod support;

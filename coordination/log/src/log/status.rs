@@ -80,6 +80,8 @@ pub struct GroupStatus {
     pub states: Vec<Option<String>>,
     /// The name of the member that has each partition.
     ///
+    /// A parked partition counts for its member only while no message waits in it.
+    ///
     /// Some stores do not report the age of a lease. There, a dead member stays until another one
     /// takes the partition over.
     pub owners: Vec<Option<String>>,
@@ -137,7 +139,7 @@ impl Log {
         let times = stream::iter(waiting).map(|position| self.waiting_since(position));
         let waiting_since = times.buffered(MAX_CONCURRENT_REQUESTS).try_collect().await?;
         let generation = unfinished.or(positions.last().map(|last| last.generation)).unwrap_or_default();
-        let owners = self.owners(&name, generation, &positions).await?;
+        let owners = self.owners(&name, generation, &positions, partitions).await?;
         Ok(GroupStatus { name, positions, lag, missed, ahead, states, owners, waiting_since })
     }
 
@@ -150,19 +152,23 @@ impl Log {
         }
     }
 
-    /// Returns the owner of each of `partitions`, for a group that works in `generation`.
+    /// Returns the owner of each of `partitions`, for a group at `positions` in `generation`.
     async fn owners(
         &self,
         group: &str,
         generation: u32,
-        partitions: &[Position],
+        positions: &[Position],
+        partitions: &[PartitionStatus],
     ) -> Result<Vec<Option<String>>> {
         let namespace = self.store.namespace(group_namespace(self, generation, group))?;
         let owners = retry(&self.store, || LeaseCoordinator::live_owners(&namespace)).await?.shards;
-        let owner = |position: &Position| {
-            let owner = owners.iter().find(|owner| owner.shard.get() == position.partition);
-            owner.filter(|_| position.generation == generation).map(|owner| owner.node.clone())
+        let owner = |(position, partition): (&Position, &PartitionStatus)| {
+            let owner = owners.iter().find(|owner| owner.shard.get() == position.partition)?;
+            // A released partition with waiting messages is not parked: no member works on it.
+            let is_waiting =
+                owner.is_released && position.offset.max(partition.first.offset) < partition.end.offset;
+            (position.generation == generation && !is_waiting).then(|| owner.node.clone())
         };
-        Ok(partitions.iter().map(owner).collect())
+        Ok(positions.iter().zip(partitions).map(owner).collect())
     }
 }

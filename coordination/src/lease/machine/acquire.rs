@@ -20,7 +20,6 @@ use super::{
 };
 use crate::{
     LeaseState, Node, Token, Ttl,
-    age::MAX_AGE_ERROR,
     call::{CALL_WITHIN, RETRY_FOR, may_recover},
     lease::record::Record,
 };
@@ -223,31 +222,17 @@ impl AcquireMachine {
 
     fn observe(&mut self, now: &Now, record: Record, version: Version, age: Option<Duration>) {
         self.max_token = self.max_token.max(record.token);
-        match &self.observed {
-            Some(observed) if observed.version == version => {}
-            _ => {
-                // The version is newer than the last one, which a previous request may have read.
-                let is_possible = |age: &Duration| {
-                    let max_age =
-                        |last: &ObservedRecord| now.monotonic.saturating_sub(last.since) + MAX_AGE_ERROR;
-                    self.observed.as_ref().is_none_or(|last| *age <= max_age(last))
-                };
-                let age = age.filter(|age| !self.has_read && is_possible(age));
-                self.observed = Some(ObservedRecord::new(now, record, version, age));
-                self.holder_ended = None;
-            }
+        if self.observed.as_ref().is_none_or(|observed| observed.version != version) {
+            self.holder_ended = None;
         }
+        let age = age.filter(|_| !self.has_read);
+        self.observed = Some(ObservedRecord::after(self.observed.take(), now, record, version, age));
         self.has_read = true;
     }
 
     /// Returns whether this node may acquire the lease without waiting for it to expire.
     fn is_free(&self, record: &Record) -> bool {
-        match &record.state {
-            _ if self.seizes => true,
-            LeaseState::Released => true,
-            LeaseState::Transferred { to } => to == self.node.name(),
-            LeaseState::Held => false,
-        }
+        self.seizes || record.is_free_for(&self.node)
     }
 
     /// Claims the lease if it is free. Otherwise finds out whether its holder is running.

@@ -25,8 +25,31 @@ impl ObservedRecord {
         Self { record, version, since: now.monotonic, age }
     }
 
+    /// Returns the result of a read that follows the one of `last`.
+    pub(crate) fn after(
+        last: Option<Self>,
+        now: &Now,
+        record: Record,
+        version: Version,
+        age: Option<Duration>,
+    ) -> Self {
+        match last {
+            Some(last) if last.version == version => last,
+            last => {
+                // The version is newer than the last one, which a previous request may have read.
+                let max_age = last.map(|last| now.monotonic.saturating_sub(last.since) + MAX_AGE_ERROR);
+                Self::new(now, record, version, age.filter(|age| max_age.is_none_or(|max| *age <= max)))
+            }
+        }
+    }
+
+    /// Returns the monotonic time at which the lease expires, unless it is renewed.
+    pub(crate) fn expires_at(&self) -> Duration {
+        (self.since + self.record.ttl.takeover_delay()).saturating_sub(self.age)
+    }
+
     /// Returns the time after which the lease may be taken over, unless it is renewed.
-    pub(super) fn remaining(&self, now: &Now, holder: ProcessStatus) -> Duration {
+    pub(crate) fn remaining(&self, now: &Now, holder: ProcessStatus) -> Duration {
         let mut unchanged_for = now.monotonic.saturating_sub(self.since);
         if holder == ProcessStatus::Unknown {
             unchanged_for += self.age;

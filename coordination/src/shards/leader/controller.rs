@@ -6,7 +6,9 @@ use std::{
     time::Duration,
 };
 
-use leasehold_core::{Change, Error, ErrorKind, Result};
+use futures_util::{StreamExt, stream};
+use leasehold_core::{Change, Environment, Error, ErrorKind, Key, Prefix, Result, WatchScope};
+use tokio::sync::watch;
 
 use super::{
     node::{ELECTION, ShardNode, owner_of_member},
@@ -14,25 +16,34 @@ use super::{
     requests::{self, LeaderRequest, LeaderResponse, RequestQueue},
 };
 use crate::{
-    FencedStore, Leadership, NodeName, Wait,
+    FencedStore, Leadership, NodeName,
     call::may_recover,
-    locks::session,
+    locks::session::{self, ExpiredSession},
     membership::{MemberState, MembershipView, Role},
-    shards::{candidate::Candidate, failures::Failures, map::ShardMap, planner::plan, shard::ShardId},
-    watch::DeadlineWaiter,
+    records::leader_key,
+    shards::{
+        MAX_CONCURRENT_REQUESTS, candidate::Candidate, failures::Failures, map::ShardMap, planner::plan,
+        shard::ShardId,
+    },
+    watch::ChangeWaiter,
 };
 
 /// The unreliability above which a node gets no new shards.
 const MAX_UNRELIABILITY: f64 = 0.5;
 
-/// Duration of one campaign. After it, the node checks whether the coordinator still exists.
-const CAMPAIGN_TIMEOUT: Duration = Duration::from_secs(5);
-
 /// Number of times to live after which a response is deleted that no caller has fetched.
 const RESPONSE_TTLS: u32 = 10;
 
 /// Campaigns and leads until the coordinator is dropped or leaves.
-pub(super) async fn run(node: Weak<ShardNode>) {
+pub(super) async fn run(node: Weak<ShardNode>, _running: watch::Receiver<()>) {
+    let Some((store, elections, ttl, mut left)) =
+        node.upgrade().map(|it| (it.store().clone(), it.elections.clone(), it.ttl, it.left.subscribe()))
+    else {
+        return;
+    };
+    let Ok(key) = Key::new(leader_key(ELECTION)) else { return };
+    let environment = store.environment().clone();
+    let mut changes = ChangeWaiter::new(store, WatchScope::Key(key));
     let mut failures = Failures::default();
     let mut report = |error: Error| {
         // The follower logs an outage.
@@ -40,15 +51,12 @@ pub(super) async fn run(node: Weak<ShardNode>) {
             failures.report(Err(error), &node.events);
         }
     };
-    loop {
-        let Some(strong) = node.upgrade().filter(|node| !node.has_left()) else { return };
-        let environment = strong.store().environment().clone();
-        let campaign = strong.elections.campaign(ELECTION).ttl(strong.ttl).within(CAMPAIGN_TIMEOUT);
-        let poll_interval = strong.ttl.poll();
-        // The task holds no strong reference while it waits, so that dropping the coordinator ends
-        // it.
-        drop(strong);
-        match campaign.await {
+    // The task holds no strong reference while it waits, so that dropping the coordinator ends it.
+    while node.upgrade().is_some_and(|node| !node.has_left()) {
+        let start = environment.clock.monotonic();
+        // A campaign that waits would have to be cancelled when the node leaves. Its write could
+        // then be applied after the exit, and the next leader would wait for the time to live.
+        match elections.campaign(ELECTION).ttl(ttl).try_now().await {
             Ok(Some(leadership)) => {
                 // After an error, the next leader continues from the stored map.
                 let result = lead(&node, &leadership).await;
@@ -58,19 +66,37 @@ pub(super) async fn run(node: Weak<ShardNode>) {
                 {
                     tracing::warn!(%error, "the leader cannot assign the shards; another election follows");
                     report(error);
-                    environment.clock.sleep(environment.jitter(poll_interval)).await;
+                    environment.clock.sleep(environment.jitter(ttl.poll())).await;
                 }
                 if let Some(node) = node.upgrade() {
                     node.publish_role(Role::Follower).await;
                 }
             }
             Ok(None) => {}
-            Err(error) => {
-                report(error);
-                environment.clock.sleep(environment.jitter(poll_interval)).await;
-            }
+            Err(error) => report(error),
+        }
+        let interval = until_next_round(elections.expires_at(ELECTION), start, ttl.poll(), &environment);
+        tokio::select! {
+            biased;
+            _ = left.wait_for(|left| *left) => {}
+            () = changes.pause(interval) => {}
         }
     }
+}
+
+/// Returns the time to wait for the next round, which must not be later than one of the `expiries`.
+///
+/// A lease can expire during a round. An expiry before its `start` was seen and did not apply,
+/// because the process of the holder is running.
+fn until_next_round(
+    expiries: impl IntoIterator<Item = Duration>,
+    start: Duration,
+    interval: Duration,
+    environment: &Environment,
+) -> Duration {
+    let now = environment.clock.monotonic();
+    let remaining = expiries.into_iter().filter(|time| *time > start).map(|time| time.saturating_sub(now));
+    remaining.fold(environment.jitter(interval), Ord::min)
 }
 
 /// Leads until the term ends, the node leaves, or a permanent error occurs.
@@ -83,27 +109,33 @@ async fn lead(node: &Weak<ShardNode>, leadership: &Leadership) -> Result<()> {
         requests: RequestQueue::new(store.clone()),
         topology: None,
         expired: BTreeSet::new(),
+        expiries: Vec::new(),
         watches_all_until: store.environment().clock.monotonic() + ttl.takeover_delay() * 2,
     };
-    let mut left = strong.left.subscribe();
+    let (mut left, mut signals) = (strong.left.subscribe(), strong.signal.subscribe());
     let mut map = controller.take_over_map(strong.count).await?;
     strong.publish_role(Role::Leader).await;
     drop(strong);
-    let mut new_requests =
-        DeadlineWaiter::of_prefix(&store, &format!("{}/", requests::PREFIX), Wait::Forever)?;
+    let requests = Prefix::new(format!("{}/", requests::PREFIX))?;
+    let mut new_requests = ChangeWaiter::new(store.clone(), WatchScope::Prefix(requests)).eager();
+    let (environment, mut member_changes) = (store.environment(), members.change_waiter());
     loop {
         let Some(strong) = node.upgrade().filter(|node| !node.has_left()) else { return Ok(()) };
+        let start = environment.clock.monotonic();
         let view = members.list().await?;
         let awaits_expiry = controller.update_map(&strong, &view, &mut map).await?;
         drop(strong);
+        members.remove_long_dead(&view).await;
         let interval = if awaits_expiry { ttl.poll() } else { ttl.renewal() };
+        let interval = until_next_round(controller.expiries.drain(..), start, interval, environment);
         tokio::select! {
             biased;
             _ = leadership.ended() => return Ok(()),
             // An error means that the coordinator was dropped, which the next round detects.
             _ = left.wait_for(|left| *left) => {}
-            _ = new_requests.pause(interval) => {}
-            _ = members.changed(view.generation, Wait::For(interval)) => {}
+            _ = signals.changed() => {}
+            () = new_requests.pause(interval) => {}
+            () = member_changes.pause(interval) => {}
         }
     }
 }
@@ -118,7 +150,9 @@ struct Controller<'a> {
     /// The owners whose sessions have expired, while they are still listed as members. The name of
     /// a session is never used again.
     expired: BTreeSet<NodeName>,
-    /// Until this time, the sessions of all owners are watched, because this leader has not seen
+    /// The monotonic times at which the sessions that this round has read expire without a renewal.
+    expiries: Vec<Duration>,
+    /// Until this time, the sessions of all nodes are watched, because this leader has not seen
     /// enough heartbeats yet.
     watches_all_until: Duration,
 }
@@ -144,35 +178,32 @@ impl Controller<'_> {
         map: &mut ShardMap,
     ) -> Result<bool> {
         let (mut candidates, silent) = self.listed_candidates(view);
-        let mut newly_expired = Vec::new();
+        let (mut awaits_expiry, mut newly_expired) = (false, Vec::new());
         // An owner that is silent or not listed keeps its shards until its session has expired. Its
         // session is watched from the first missed heartbeat, so that a dead node is replaced
         // without extra delay.
-        let mut awaits_expiry = false;
         let watches_all = node.store().environment().clock.monotonic() < self.watches_all_until;
-        let this_node = node.identity.lock().owner.clone();
-        for name in nodes_in_map(map) {
-            if name == this_node {
-                // The leader may miss its own heartbeats. It still serves its shards, so it must
-                // stay a candidate.
-                let weight = node.metadata.weight.unwrap_or(1);
-                let candidate = || Candidate::new(name.clone()).weight(weight).avoid(true);
-                candidates.entry(name.clone()).or_insert_with(candidate);
-                continue;
-            }
-            if self.expired.contains(&name)
-                || candidates.contains_key(&name) && !silent.contains(&name) && !watches_all
-            {
-                continue;
-            }
-            match session::fence(&node.leases, split_owner_name(name.as_str()).1, node.ttl).await {
+        let (mut watched, name) = (nodes_in_map(map), node.identity.lock().owner.clone());
+        if watched.remove(&name) {
+            // The leader may miss its own heartbeats. It still serves its shards, so it must
+            // stay a candidate.
+            let weight = node.metadata.weight.unwrap_or(1);
+            let candidate = || Candidate::new(name.clone()).weight(weight).avoid(true);
+            candidates.entry(name.clone()).or_insert_with(candidate);
+        }
+        // The record of a node that died under another leader looks new, and must get no shards.
+        watched.extend(candidates.keys().filter(|other| watches_all && **other != name).cloned());
+        watched.retain(|name| !self.expired.contains(name));
+        watched.retain(|name| watches_all || silent.contains(name) || !candidates.contains_key(name));
+        for (name, fenced) in fence_sessions(node, watched).await {
+            match fenced {
                 Ok(Some(session)) => {
                     candidates.remove(&name);
                     self.expired.insert(name);
                     newly_expired.push(session);
                     continue;
                 }
-                Ok(None) => {}
+                Ok(None) => self.expiries.extend(session::expires_at(&node.leases, session_of(&name))),
                 Err(error) if may_recover(&error) => {}
                 Err(error) => return Err(error),
             }
@@ -194,9 +225,7 @@ impl Controller<'_> {
                 return Ok(true);
             }
         }
-        for (id, response) in responses {
-            self.requests.respond(&id, response).await?;
-        }
+        self.requests.respond_all(responses).await?;
         for session in newly_expired {
             session.delete(&node.leases, ());
         }
@@ -217,7 +246,7 @@ impl Controller<'_> {
             let Some(name) = owner_of_member(member).filter(|name| !self.expired.contains(name)) else {
                 continue;
             };
-            if member.silent > member.ttl.renewal() * 2 {
+            if member.is_overdue() {
                 silent.insert(name.clone());
             }
             if member.state != MemberState::Dead {
@@ -247,6 +276,22 @@ impl Controller<'_> {
         }
         Ok(())
     }
+}
+
+/// Ends the sessions of those `owners` that have expired; see [`session::fence`].
+async fn fence_sessions(
+    node: &ShardNode,
+    owners: BTreeSet<NodeName>,
+) -> Vec<(NodeName, Result<Option<ExpiredSession>>)> {
+    let fence = |owner: NodeName| async move {
+        let fenced = session::fence(&node.leases, session_of(&owner), node.ttl).await;
+        (owner, fenced)
+    };
+    stream::iter(owners).map(fence).buffered(MAX_CONCURRENT_REQUESTS).collect().await
+}
+
+fn session_of(owner: &NodeName) -> &str {
+    split_owner_name(owner.as_str()).1
 }
 
 /// Replaces the map `current` by `next`. Returns the map that is stored afterwards.

@@ -3,7 +3,7 @@
 use std::{fmt, future::IntoFuture, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
-use leasehold_core::{Key, Result, Store, async_trait};
+use leasehold_core::{BoxStream, Key, Result, Store, async_trait};
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
@@ -12,6 +12,7 @@ use super::{
     node::{ELECTION, Identity, OWNER_LABEL, ShardNode},
     records::{MAP, Topology, assignments, owner_name, read_map, read_topology},
     requests::{LeaderRequest, LeaderResponse, send_request},
+    routes,
 };
 use crate::{
     Elections, Leases, Node, Ttl, Wait,
@@ -22,11 +23,13 @@ use crate::{
         assignments::{Assignments, ShardOwner},
         coordinator::{ShardCoordinator, already_owned, check_count, check_shard},
         events::{EventQueue, ShardEvent},
-        guard::ShardGuard,
+        guard::{ShardGuard, guard_gauge},
         map::ShardMap,
         plan::PlanOptions,
+        routes::Routes,
         settings::Settings,
         shard::ShardId,
+        signal::Signal,
     },
     watch::DeadlineWaiter,
 };
@@ -43,6 +46,7 @@ pub struct JoinLeaderCoordinator {
     role: Role,
     metadata: NodeMetadata,
     options: PlanOptions,
+    removes_dead: bool,
 }
 
 impl JoinLeaderCoordinator {
@@ -66,6 +70,16 @@ impl JoinLeaderCoordinator {
         self
     }
 
+    /// Removes the records of dead nodes while this node is the leader, for clusters whose nodes
+    /// get a new name at each start.
+    ///
+    /// A record is removed after ten times its time to live, and earlier if more than 100 nodes are
+    /// dead. A node that was only paused then stops taking part, and must join again.
+    pub fn remove_dead_nodes(mut self) -> Self {
+        self.removes_dead = true;
+        self
+    }
+
     /// Joins as an observer, which owns no shards and never becomes the leader. It can send
     /// requests.
     pub fn observer(mut self) -> Self {
@@ -80,7 +94,7 @@ impl IntoFuture for JoinLeaderCoordinator {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let Self { store, node, count, ttl, role, metadata, options } = self;
+            let Self { store, node, count, ttl, role, metadata, options, removes_dead } = self;
             check_count(count)?;
             let leases = Leases::connect(store.clone(), node.clone()).await?;
             crate::outdated::check_cluster(&store, "_cluster/elections/shards/leader").await?;
@@ -90,8 +104,12 @@ impl IntoFuture for JoinLeaderCoordinator {
             let metadata = settings.add_to(metadata);
             let published = metadata.clone().label(OWNER_LABEL, owner.as_str());
             let join = Members::join(store.clone(), node).ttl(ttl).role(role).metadata(published);
-            let member = settings.join(&store, join.renewal_thread(leases.renewal_thread())).await?;
+            let members = Members::connect(store).await?;
+            let members = if removes_dead { members.removing_dead() } else { members };
+            let member = settings.join(members, join.renewal_thread(leases.renewal_thread())).await?;
             let node = Arc::new(ShardNode {
+                signal: Signal::start(&leases, ttl)?,
+                gauge: guard_gauge(&leases),
                 elections: Elections::beside(&leases),
                 leases,
                 count,
@@ -106,11 +124,15 @@ impl IntoFuture for JoinLeaderCoordinator {
                 members: member.members().clone(),
                 member: tokio::sync::Mutex::new(Some(member)),
                 left: watch::Sender::new(false),
+                map: watch::Sender::new(None),
+                controller: watch::Sender::new(()),
+                follower: watch::Sender::new(()),
             });
             let weak = Arc::downgrade(&node);
-            node.leases.in_background(Box::pin(follower::run(weak.clone())))?;
+            node.leases.in_background(Box::pin(follower::run(weak.clone(), node.follower.subscribe())))?;
             if role != Role::Observer {
-                node.leases.in_background(Box::pin(controller::run(weak)))?;
+                node.signal.notify();
+                node.leases.in_background(Box::pin(controller::run(weak, node.controller.subscribe())))?;
             }
             Ok(LeaderCoordinator { node })
         })
@@ -142,9 +164,10 @@ impl IntoFuture for JoinLeaderCoordinator {
 /// # Cost
 /// - One write of the map for each change or group of changes.
 /// - For each node, the cost of [membership](crate::membership) and the renewals of one session.
-/// - For each node, one read of the map without content every tenth of the time to live. If the
-///   store reports changes, these reads are ten times rarer.
-/// - For the leader, a list of the requests and of the members every third of the time to live.
+/// - For each node, one read of the map and one of the election every tenth of the time to live.
+///   If the store reports changes, the map is read ten times less often.
+/// - For the leader, a list of the requests and of the members every third of the time to live,
+///   and one read of a shared key every second, which announces changes.
 #[derive(Clone)]
 pub struct LeaderCoordinator {
     node: Arc<ShardNode>,
@@ -170,6 +193,7 @@ impl LeaderCoordinator {
             role: Role::Follower,
             metadata: NodeMetadata::default(),
             options: PlanOptions::default(),
+            removes_dead: false,
         }
     }
 
@@ -217,7 +241,7 @@ impl LeaderCoordinator {
     /// - The store's error if it is permanent or lasts longer than 10 s.
     ///
     /// # Cost
-    /// One put and one delete, and one read every tenth of the time to live. If the store reports
+    /// Two puts and one delete, and one read every tenth of the time to live. If the store reports
     /// changes, the response is read as soon as it is written.
     pub async fn request(
         &self,
@@ -225,7 +249,8 @@ impl LeaderCoordinator {
         request: LeaderRequest,
         timeout: Duration,
     ) -> Result<LeaderResponse> {
-        send_request(self.node.store(), key, request, timeout, self.node.ttl.poll()).await
+        let node = &self.node;
+        send_request(node.store(), key, request, timeout, node.ttl.poll(), &|| node.signal.notify()).await
     }
 }
 
@@ -307,16 +332,29 @@ impl ShardCoordinator for LeaderCoordinator {
         }
     }
 
+    /// Returns the owners of all shards with their addresses, and again after each change.
+    ///
+    /// Costs a list of the members when the map has an unknown owner.
+    fn routes(&self) -> BoxStream<'_, Routes> {
+        routes::follow(&self.node)
+    }
+
     /// Leaves the cluster: this node gets no more shards, and all of its shards are revoked.
     ///
     /// The session stays open until all guards are released, so that the node can finish its work.
     async fn leave(&self) -> Result<()> {
-        let member = self.node.member.lock().await.take();
-        self.node.stop();
-        match member {
+        let node = &self.node;
+        let member = node.member.lock().await.take();
+        node.stop();
+        let left = match member {
             Some(member) => member.leave().await,
             None => Ok(()),
+        };
+        if !node.serves_shards() {
+            node.follower.closed().await;
         }
+        node.signal.send().await;
+        left
     }
 }
 

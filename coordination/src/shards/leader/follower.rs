@@ -1,15 +1,14 @@
-//! Follows the shard map: serves the shards that it assigns to this node, and returns revoked
-//! shards to the leader.
+//! Follows the shard map: serves the shards that it assigns to this node, and revokes the others.
 
 use std::sync::{Arc, Weak};
 
-use leasehold_core::{Error, ErrorKind, Key, Result, async_trait};
-use tokio::sync::{oneshot, watch};
+use leasehold_core::{Key, Result};
+use tokio::sync::watch;
 
 use super::{
-    node::{ELECTION, Identity, OWNER_LABEL, OwnedShard, OwnedState, ShardNode},
-    records::{MAP, owner_name, read_map, split_owner_name},
-    requests::{LeaderRequest, LeaderResponse, send_request},
+    node::{Identity, OWNER_LABEL, OwnedShard, OwnedState, ShardNode},
+    records::{MAP, owner_name, read_map},
+    releases::ShardRelease,
 };
 use crate::{
     EndReason, Token, Wait,
@@ -19,15 +18,15 @@ use crate::{
     shards::{
         events::ShardEvent,
         failures::Failures,
-        guard::{ReleaseHandle, ShardGuard, lease_name},
+        guard::ShardGuard,
         map::ShardMap,
-        shard::{Shard, ShardId, ShardState},
+        shard::{Shard, ShardState},
     },
     watch::DeadlineWaiter,
 };
 
 /// Follows the shard map until the coordinator is dropped, or has left and released all shards.
-pub(super) async fn run(node: Weak<ShardNode>) {
+pub(super) async fn run(node: Weak<ShardNode>, _running: watch::Receiver<()>) {
     let Some((store, changed, ttl)) =
         node.upgrade().map(|node| (node.store().clone(), node.changed.clone(), node.ttl))
     else {
@@ -46,18 +45,20 @@ pub(super) async fn run(node: Weak<ShardNode>) {
             strong.stop();
         }
         let renewed = strong.renew_session().await;
-        if let Ok(Some(map)) = &map {
-            strong.apply_map(map);
-        }
-        failures.report(map.and(renewed), &strong.events);
-        let is_confirmed = strong.report_releases().await;
-        if strong.has_left() && !strong.serves_shards() {
+        let applied = map.map(|map| {
+            map.iter().for_each(|map| strong.apply_map(map));
+            if *strong.map.borrow() != map {
+                strong.map.send_replace(map);
+            }
+        });
+        failures.report(applied.and(renewed), &strong.events);
+        if !strong.report_releases() {
             return strong.end_session().await;
         }
         drop(strong);
         // The task holds no strong reference while it waits, so that dropping the coordinator ends
         // it.
-        let interval = if map_changes.is_subscribed() && is_confirmed { ttl.poll() * 10 } else { ttl.poll() };
+        let interval = if map_changes.is_subscribed() { ttl.poll() * 10 } else { ttl.poll() };
         tokio::select! {
             biased;
             () = changed.notified() => {}
@@ -82,23 +83,17 @@ impl ShardNode {
         self.revoke_all();
         self.owned.lock().clear();
         *self.identity.lock() = Identity { session: Arc::new(session), owner };
+        self.signal.notify();
         Ok(())
-    }
-
-    /// Returns whether a guard of this node may still be valid.
-    fn serves_shards(&self) -> bool {
-        let owned = self.owned.lock();
-        owned
-            .values()
-            .any(|owned| matches!(owned.state, OwnedState::Served) && owned.validity.end_reason().is_none())
     }
 
     /// Releases all remaining shards by ending the session. This also works without a leader.
     async fn end_session(&self) {
         let session = self.identity.lock().session.clone();
         // After an error, the session ends with its time to live.
-        let _ = session.close().await;
-        self.complete_releases();
+        let _ = tokio::join!(biased; session.close(), self.controller.closed());
+        self.signal.send().await;
+        // This completes all calls of `release`.
         self.owned.lock().clear();
     }
 
@@ -108,6 +103,7 @@ impl ShardNode {
         if session.validity().end_reason().is_some() {
             return;
         }
+        let has_left = self.has_left();
         let mut assigned = Vec::new();
         let mut revoked = Vec::new();
         let mut owned = self.owned.lock();
@@ -117,14 +113,10 @@ impl ShardNode {
             if !is_owned {
                 let by = Token::new(map.shard(*shard).map_or(owned.epoch, Shard::epoch));
                 owned.validity.end(EndReason::Superseded { by });
-                // The map already contains the release, so the leader needs no report.
-                if let OwnedState::Released(reply) = &mut owned.state
-                    && let Some(reply) = reply.take()
-                {
-                    let _ = reply.send(Ok(()));
-                }
             }
-            is_owned
+            // Removing a shard completes its release. The last one of a node that leaves must wait
+            // for the end of the session.
+            is_owned || has_left && matches!(owned.state, OwnedState::Released { reply: Some(_), .. })
         });
         for shard in map.owned_by(owner.as_str()) {
             match (owned.get(&shard.id()), shard.state()) {
@@ -141,7 +133,7 @@ impl ShardNode {
                     let (revoke, _) = watch::channel(true);
                     let validity = Arc::new(Validity::within(session.validity().clone()));
                     validity.end(EndReason::Released);
-                    let state = OwnedState::Released(None);
+                    let state = OwnedState::Released { reply: None, is_reported: false };
                     owned.insert(shard.id(), OwnedShard { epoch: shard.epoch(), validity, revoke, state });
                 }
                 (Some(owned), ShardState::Moving { .. }) => {
@@ -157,16 +149,9 @@ impl ShardNode {
             self.events.push(ShardEvent::Revoked(shard));
         }
         for (shard, epoch, validity, revocation) in assigned {
-            let release = ShardRelease { node: Arc::downgrade(self), shard, epoch };
-            let poll_interval = self.ttl.poll();
-            let guard = ShardGuard::new(
-                shard,
-                Token::new(epoch),
-                validity,
-                poll_interval,
-                revocation,
-                Box::new(release),
-            );
+            let release = Box::new(ShardRelease { node: Arc::downgrade(self), shard, epoch });
+            let (token, gauge) = (Token::new(epoch), self.gauge.clone());
+            let guard = ShardGuard::new(shard, token, validity, self.ttl.poll(), revocation, gauge, release);
             match self.waiting.lock().remove(&shard) {
                 Some(caller) => {
                     // If the caller no longer waits, deliver the shard as an event.
@@ -177,122 +162,5 @@ impl ShardNode {
                 None => self.events.push(ShardEvent::Assigned(guard)),
             }
         }
-    }
-
-    /// Notifies the leader of released shards. Returns whether it has confirmed all of them.
-    async fn report_releases(&self) -> bool {
-        let owner = self.identity.lock().owner.to_string();
-        let released: Vec<_> = {
-            let owned = self.owned.lock();
-            let released = owned.iter().filter(|(_, owned)| matches!(owned.state, OwnedState::Released(_)));
-            released.map(|(shard, owned)| (*shard, owned.epoch)).collect()
-        };
-        if !released.is_empty() && self.has_left() && self.has_no_leader().await {
-            self.complete_releases();
-            return false;
-        }
-        let requests = released.into_iter().map(|(shard, epoch)| {
-            let request = LeaderRequest::Release { shard, epoch, owner: owner.clone() };
-            // The key is the same for every attempt, so the leader releases the shard once.
-            let key = format!("release-{shard}-{epoch}-{}", split_owner_name(&owner).1);
-            async move {
-                let response = send_request(self.store(), &key, request, self.ttl.get(), self.ttl.poll());
-                (shard, epoch, response.await)
-            }
-        });
-        let mut is_confirmed = true;
-        for (shard, epoch, response) in futures_util::future::join_all(requests).await {
-            let mut owned = self.owned.lock();
-            if let Ok(LeaderResponse::Refused(_)) = response {
-                // The map has changed already. The next read shows the new owner.
-                if owned.get(&shard).is_some_and(|owned| owned.epoch == epoch) {
-                    owned.remove(&shard);
-                }
-                continue;
-            }
-            let Some(owned) = owned.get_mut(&shard).filter(|owned| owned.epoch == epoch) else { continue };
-            match response {
-                Ok(LeaderResponse::Done) => {
-                    if let OwnedState::Released(Some(reply)) =
-                        std::mem::replace(&mut owned.state, OwnedState::Confirmed)
-                    {
-                        let _ = reply.send(Ok(()));
-                    }
-                }
-                // There is no leader at the moment. The next round tries again.
-                Ok(_) | Err(_) => is_confirmed = false,
-            }
-        }
-        if !is_confirmed && self.has_left() {
-            self.complete_releases();
-        }
-        is_confirmed
-    }
-
-    /// Returns `true` only if there is certainly no leader.
-    async fn has_no_leader(&self) -> bool {
-        let leader = self.elections.observe(ELECTION).await;
-        leader.is_ok_and(|leader| leader.is_none_or(|leader| !leader.is_led()))
-    }
-
-    /// Completes all calls of `release` without a confirmation of the leader.
-    ///
-    /// This is only correct if the node has left: its session ends with its last guard, which
-    /// releases all shards.
-    fn complete_releases(&self) {
-        for owned in self.owned.lock().values_mut() {
-            if let OwnedState::Released(reply) = &mut owned.state
-                && let Some(reply) = reply.take()
-            {
-                // It fails if the caller no longer waits.
-                let _ = reply.send(Ok(()));
-            }
-        }
-    }
-}
-
-/// Releases a shard of the map.
-struct ShardRelease {
-    node: Weak<ShardNode>,
-    shard: ShardId,
-    epoch: u64,
-}
-
-impl ShardRelease {
-    /// Marks the shard as released, so that the follower notifies the leader. Returns `false` if
-    /// the node no longer owned it.
-    fn mark_released(&self, reply: Option<oneshot::Sender<Result<()>>>) -> bool {
-        let Some(node) = self.node.upgrade() else { return false };
-        let mut owned = node.owned.lock();
-        let Some(owned) = owned.get_mut(&self.shard).filter(|owned| owned.epoch == self.epoch) else {
-            return false;
-        };
-        if matches!(owned.state, OwnedState::Served)
-            && owned.validity.end_reason().is_none_or(|reason| reason == EndReason::Released)
-        {
-            owned.validity.end(EndReason::Released);
-            owned.state = OwnedState::Released(reply);
-            node.changed.notify_one();
-            return true;
-        }
-        false
-    }
-}
-
-#[async_trait]
-impl ReleaseHandle for ShardRelease {
-    async fn release(self: Box<Self>) -> Result<()> {
-        let (reply, result) = oneshot::channel();
-        if !self.mark_released(Some(reply)) {
-            let message = format!("{} had already ended before it was released", lease_name(self.shard));
-            return Err(Error::new(ErrorKind::Fenced, message));
-        }
-        result.await.unwrap_or(Ok(()))
-    }
-}
-
-impl Drop for ShardRelease {
-    fn drop(&mut self) {
-        self.mark_released(None);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use leasehold_core::{Result, Store};
+use leasehold_core::{Store, metrics::Gauge};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot, watch};
 
@@ -14,8 +14,10 @@ use crate::{
     shards::{
         events::{EventQueue, ShardEvent},
         guard::ShardGuard,
+        map::ShardMap,
         plan::PlanOptions,
         shard::ShardId,
+        signal::Signal,
     },
 };
 
@@ -45,6 +47,14 @@ pub(super) struct ShardNode {
     /// `None` after the node has left.
     pub(super) member: tokio::sync::Mutex<Option<Member>>,
     pub(super) left: watch::Sender<bool>,
+    pub(super) signal: Signal,
+    pub(super) gauge: Gauge,
+    /// The last map that the follower has read.
+    pub(super) map: watch::Sender<Option<ShardMap>>,
+    /// Has a receiver until the controller has ended, and has resigned.
+    pub(super) controller: watch::Sender<()>,
+    /// Has a receiver until the follower has ended, and has closed the session.
+    pub(super) follower: watch::Sender<()>,
 }
 
 /// The session of this node. All of its shards are lost when the session ends.
@@ -66,11 +76,20 @@ pub(super) struct OwnedShard {
 pub(super) enum OwnedState {
     /// The application has the guard.
     Served,
-    /// The guard was released, and the leader has to be notified. The sender reports the result to
-    /// the caller of `release`, if there is one.
-    Released(Option<oneshot::Sender<Result<()>>>),
-    /// The leader has confirmed the release. The next map no longer contains this ownership.
-    Confirmed,
+    /// The guard was released, and the map does not show that yet.
+    Released {
+        /// Dropping it completes the call of `release`, if there is one.
+        reply: Option<oneshot::Sender<()>>,
+        /// Whether a task notifies the leader.
+        is_reported: bool,
+    },
+}
+
+impl OwnedShard {
+    /// Returns whether the guard of the shard may still be valid.
+    pub(super) fn is_served(&self) -> bool {
+        matches!(self.state, OwnedState::Served) && self.validity.end_reason().is_none()
+    }
 }
 
 impl ShardNode {
@@ -80,6 +99,11 @@ impl ShardNode {
 
     pub(super) fn has_left(&self) -> bool {
         *self.left.borrow()
+    }
+
+    /// Returns whether a guard of this node may still be valid.
+    pub(super) fn serves_shards(&self) -> bool {
+        self.owned.lock().values().any(OwnedShard::is_served)
     }
 
     /// Revokes all shards. The session stays open until the last guard is released.

@@ -79,6 +79,7 @@ pub(in crate::shards) fn assignments(map: &ShardMap) -> Assignments {
             node: node(shard.owner()?),
             token: Token::new(shard.epoch()),
             moving_to: shard.moving_to().map(node),
+            is_released: false,
         })
     };
     Assignments { shards: map.shards().iter().filter_map(owner).collect() }

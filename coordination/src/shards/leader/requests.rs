@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use futures_util::{StreamExt, TryStreamExt};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use leasehold_core::{Error, ErrorKind, Key, Result, Store, Version};
 use serde::{Deserialize, Serialize};
 
@@ -12,7 +12,7 @@ use crate::{
     call::{listed, remove, retry_transient},
     cas_record::{CasRecord, State, Transition},
     node::check_name,
-    shards::shard::ShardId,
+    shards::{MAX_CONCURRENT_REQUESTS, shard::ShardId},
     watch::DeadlineWaiter,
 };
 
@@ -80,7 +80,8 @@ fn request_record(store: &Store, id: &str) -> Result<CasRecord<RequestRecord>> {
 /// Sends a request to the leader and waits for the response.
 ///
 /// Calls with the same `id` send the same request, which the leader executes once. If the store
-/// does not report changes, the response is polled every `poll_interval`.
+/// does not report changes, the response is polled every `poll_interval`. `notify` is called once,
+/// when the request is stored.
 ///
 /// # Errors
 /// Returns an indeterminate `Timeout` if there was no response within `timeout`. The request
@@ -91,9 +92,11 @@ pub(super) async fn send_request(
     request: LeaderRequest,
     timeout: Duration,
     poll_interval: Duration,
+    notify: &(dyn Fn() + Sync),
 ) -> Result<LeaderResponse> {
     let record = request_record(store, id)?;
     let mut changes = DeadlineWaiter::of_key(store, record.key(), Wait::For(timeout));
+    let mut notify = Some(notify);
     loop {
         let send = || {
             record.change(|stored| match &stored.request {
@@ -109,15 +112,22 @@ pub(super) async fn send_request(
             })
         };
         if let Some(response) = changes.retry(send).await? {
-            // If this fails, the leader deletes the record later.
-            let _ = remove(store, record.key()).await;
+            withdraw_request(store, id).await;
             return Ok(response);
         }
+        notify.take().inspect(|notify| notify());
         if !changes.pause(poll_interval).await {
             let message =
                 format!("the leader did not respond within {timeout:?}; retry with the same request key");
             return Err(record.with_context(Error::new(ErrorKind::Timeout, message)).indeterminate());
         }
+    }
+}
+
+/// Deletes a request whose response is not needed. If that fails, the leader deletes it later.
+pub(super) async fn withdraw_request(store: &Store, id: &str) {
+    if let Ok(record) = request_record(store, id) {
+        let _ = remove(store, record.key()).await;
     }
 }
 
@@ -143,27 +153,30 @@ impl RequestQueue {
         })
         .await?;
         let now = environment.clock.monotonic();
-        let mut pending = Vec::new();
-        let mut completed = BTreeMap::new();
+        let (mut completed, mut unread, mut abandoned) = (BTreeMap::new(), Vec::new(), Vec::new());
         for entry in entries {
-            let Some(id) = entry.key.as_str().strip_prefix(&prefix) else { continue };
+            let Some(id) = entry.key.as_str().strip_prefix(&prefix).map(str::to_owned) else { continue };
             let version = entry.metadata.version;
-            if let Some((known, since)) = self.completed.get(id)
-                && *known == version
-            {
-                if now.saturating_sub(*since) >= response_ttl {
-                    // The sender is gone. If this fails, the next round deletes the record.
-                    let _ = remove(&self.store, &entry.key).await;
-                } else {
-                    completed.insert(id.to_owned(), (version, *since));
-                }
-                continue;
+            match self.completed.remove(&id).filter(|(known, _)| *known == version) {
+                Some((_, since)) if now.saturating_sub(since) >= response_ttl => abandoned.push(id),
+                Some(known) => drop(completed.insert(id, known)),
+                None => unread.push((id, version)),
             }
-            // Skip records that are not valid requests.
-            let Ok(record) = request_record(&self.store, id)?.read().await else { continue };
+        }
+        let store = &self.store;
+        let withdraw = |id: String| async move { withdraw_request(store, &id).await };
+        stream::iter(abandoned).for_each_concurrent(MAX_CONCURRENT_REQUESTS, withdraw).await;
+        // Records that are not valid requests are skipped.
+        let read = |(id, version): (String, Version)| async move {
+            Some((request_record(store, &id).ok()?.read().await.ok()?, id, version))
+        };
+        let records: Vec<_> =
+            stream::iter(unread).map(read).buffered(MAX_CONCURRENT_REQUESTS).collect().await;
+        let mut pending = Vec::new();
+        for (record, id, version) in records.into_iter().flatten() {
             match (record.request, record.response) {
-                (Some(request), None) => pending.push((id.to_owned(), request)),
-                (Some(_), Some(_)) => drop(completed.insert(id.to_owned(), (version, now))),
+                (Some(request), None) => pending.push((id, request)),
+                (Some(_), Some(_)) => drop(completed.insert(id, (version, now))),
                 (None, _) => {}
             }
         }
@@ -171,8 +184,14 @@ impl RequestQueue {
         Ok(pending)
     }
 
+    /// Writes the responses to the requests with these ids.
+    pub(super) async fn respond_all(&self, responses: Vec<(String, LeaderResponse)>) -> Result<()> {
+        let respond = |(id, response): (String, _)| async move { self.respond(&id, response).await };
+        stream::iter(responses).map(Ok).try_for_each_concurrent(MAX_CONCURRENT_REQUESTS, respond).await
+    }
+
     /// Writes the response to a request, unless it has one or was deleted.
-    pub(super) async fn respond(&self, id: &str, response: LeaderResponse) -> Result<()> {
+    async fn respond(&self, id: &str, response: LeaderResponse) -> Result<()> {
         request_record(&self.store, id)?
             .change(|stored| {
                 if stored.request.is_none() || stored.response.is_some() {

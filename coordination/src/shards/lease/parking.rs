@@ -6,11 +6,12 @@
 
 use std::{collections::HashMap, sync::Weak};
 
-use futures_util::{StreamExt, future::BoxFuture, stream};
+use futures_util::future::BoxFuture;
 
-use super::{MAX_CONCURRENT_READS, balancer::Balancer};
+use super::balancer::Balancer;
 use crate::{
-    LeaseState, Leases, Node, Token, Ttl,
+    Leases, Node, Token, Ttl,
+    lease::Availability,
     shards::{events::ShardEvent, guard::lease_name, shard::ShardId},
 };
 
@@ -48,33 +49,25 @@ async fn taken(leases: &Leases, ttl: Ttl, shard: ShardId, token: Token) {
     }
 }
 
-/// Returns `shards` without those that other nodes have parked within their `quotas`.
+/// Removes the leases that other nodes have parked within their `quotas`.
 ///
-/// `shards` are all that this node does not own. It takes the first ones of a node with too many.
-pub(super) async fn without_parked(
-    leases: &Leases,
-    shards: Vec<ShardId>,
+/// `leases` are all that `node` does not own. It takes the first ones of a node with too many.
+pub(super) fn remove_parked(
+    leases: &mut Vec<(ShardId, Availability)>,
+    node: &Node,
     quotas: &HashMap<&Node, usize>,
-) -> Vec<ShardId> {
-    // The attempt to acquire a lease reports the error of its record.
-    let read = |shard| async move { (shard, leases.observe(lease_name(shard)).await.ok().flatten()) };
-    let records: Vec<_> = stream::iter(shards).map(read).buffered(MAX_CONCURRENT_READS).collect().await;
-    let mut counts = HashMap::<&Node, usize>::new();
-    for view in records.iter().filter_map(|(_, view)| view.as_ref()) {
-        *counts.entry(&view.holder).or_default() += 1;
+) {
+    let mut counts = HashMap::<Node, usize>::new();
+    for holder in leases.iter().filter_map(|(_, lease)| lease.holder.clone()) {
+        *counts.entry(holder).or_default() += 1;
     }
-    let mut remaining = Vec::new();
-    for (shard, view) in &records {
-        if let Some(view) = view.as_ref().filter(|view| view.state == LeaseState::Released)
-            && view.holder != *leases.node()
-        {
-            let count = counts.entry(&view.holder).or_default();
-            if *count <= quotas.get(&view.holder).copied().unwrap_or(0) {
-                continue;
-            }
-            *count -= 1;
-        }
-        remaining.push(*shard);
-    }
-    remaining
+    leases.retain(|(_, lease)| {
+        let parked_by = lease.holder.as_ref().filter(|holder| lease.is_released && *holder != node);
+        let Some((holder, count)) = parked_by.and_then(|it| Some((it, counts.get_mut(it)?))) else {
+            return true;
+        };
+        let is_excess = *count > quotas.get(holder).copied().unwrap_or(0);
+        *count -= usize::from(is_excess);
+        is_excess
+    });
 }

@@ -23,6 +23,9 @@ pub(super) const DATA: &str = "data/";
 const MAP: &str = "_cluster/shard-map";
 const TOPOLOGY: &str = "_cluster/topology";
 
+/// The key that announces changes. No decision depends on it.
+const SIGNAL: &str = "_cluster/members/signal";
+
 /// The key prefixes of records that may be deleted, because no fencing token depends on them.
 const DELETABLE: [&str; 2] = ["_cluster/members/", "_cluster/requests/"];
 
@@ -262,7 +265,7 @@ impl Invariants {
         bytes: &Bytes,
         precondition: &Precondition,
     ) -> Result<(), String> {
-        if key.contains("/.preflight/") || key.starts_with(HEARTBEATS) {
+        if key.contains("/.preflight/") || key.starts_with(HEARTBEATS) || key == SIGNAL {
             return Ok(());
         }
         if *precondition == Precondition::None {

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{Leases, Node, testing::effort::rounds};
 
-/// The machines that run the workload. One more machine runs the final check.
+/// The machines that run the workload by default. One more machine runs the final check.
 pub(super) const MACHINES: usize = 3;
 
 /// The time for which faults are injected.
@@ -66,6 +66,11 @@ impl Scenario {
     ///
     /// `LEASEHOLD_SEED` selects a single seed, and `LEASEHOLD_SEEDS` another number of seeds.
     pub(super) fn run_seeds(self, first: u64, count: u64) -> RunStats {
+        self.run_seeds_on(MACHINES, first, count)
+    }
+
+    /// Works like [`run_seeds`](Self::run_seeds), with the workload on this number of machines.
+    pub(super) fn run_seeds_on(self, machines: usize, first: u64, count: u64) -> RunStats {
         let variable = |name| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
         let seeds = match variable("LEASEHOLD_SEED") {
             Some(seed) => seed..seed + 1,
@@ -73,7 +78,7 @@ impl Scenario {
         };
         let mut total = RunStats::default();
         for seed in seeds {
-            let (stats, _) = self.run(seed);
+            let (stats, _) = self.run_on(machines, seed);
             for (event, count) in stats.events {
                 *total.events.entry(event).or_default() += count;
             }
@@ -84,7 +89,11 @@ impl Scenario {
 
     /// Runs one seed. Returns its events and the end of its trace.
     pub(super) fn run(self, seed: u64) -> (RunStats, String) {
-        let simulation = Simulation::new(seed, MACHINES + 1, self.drift);
+        self.run_on(MACHINES, seed)
+    }
+
+    fn run_on(self, machines: usize, seed: u64) -> (RunStats, String) {
+        let simulation = Simulation::new(seed, machines + 1, self.drift);
         {
             let network = simulation.network();
             let mut network = network.lock();
@@ -95,7 +104,7 @@ impl Scenario {
                 [(seed / 6 % 3) as usize];
             network.has_faults = true;
         }
-        let root = direct(simulation.clone(), self);
+        let root = direct(simulation.clone(), self, machines);
         let time_limit = FAULT_PERIOD + 10 * MAX_RECOVERY;
         let result = catch_unwind(AssertUnwindSafe(|| simulation.run(time_limit, root)));
         let NetworkStats { unacknowledged_writes, .. } = simulation.network().lock().stats;
@@ -115,7 +124,7 @@ impl Scenario {
 
 /// Controls one run: starts the workloads, injects faults, repairs them, and starts the final
 /// check.
-async fn direct(simulation: Simulation, scenario: Scenario) {
+async fn direct(simulation: Simulation, scenario: Scenario, machines: usize) {
     if simulation.chance(90) {
         // Check the store before the faults start. In the other runs, the workloads do it.
         let store = simulation.store(DIRECTOR);
@@ -123,18 +132,18 @@ async fn direct(simulation: Simulation, scenario: Scenario) {
         let node = Node::with_random("director", &*random).expect("the name is valid");
         Leases::connect(store, node).await.expect("there are no faults yet");
     }
-    for machine in 1..=MACHINES {
+    for machine in 1..=machines {
         simulation.start_workload(machine, scenario.workload);
     }
     while simulation.now() < FAULT_PERIOD {
         simulation.sleep(100_000 + simulation.below(900_000)).await;
-        simulation.inject_fault(scenario.workload);
+        simulation.inject_fault(scenario.workload, machines);
     }
-    simulation.repair();
+    simulation.repair(machines);
     wait_for_workloads(&simulation).await;
     // Wait until all delayed requests have arrived.
     simulation.sleep(6_000_000).await;
-    let program = simulation.program(MACHINES + 1);
+    let program = simulation.program(machines + 1);
     let final_check = (scenario.final_check)(program.clone());
     program.spawn(final_check).await.expect("the last machine does not crash");
 }
@@ -162,8 +171,8 @@ async fn wait_for_workloads(simulation: &Simulation) {
 
 impl Simulation {
     /// Crashes, pauses or disconnects a random machine for a random time.
-    fn inject_fault(&self, workload: Workload) {
-        let machine = 1 + self.below(MACHINES as u64) as usize;
+    fn inject_fault(&self, workload: Workload, machines: usize) {
+        let machine = 1 + self.below(machines as u64) as usize;
         let duration = match self.below(4) {
             0 => self.below(6_000_000),
             1 => 1_000_000 + self.below(1_000_000),
@@ -213,10 +222,10 @@ impl Simulation {
     }
 
     /// Ends all faults and asks the workloads to finish.
-    fn repair(&self) {
+    fn repair(&self, machines: usize) {
         self.note("all faults are repaired");
         self.network().lock().has_faults = false;
-        for machine in 1..=MACHINES {
+        for machine in 1..=machines {
             self.network().lock().connect(machine);
             self.resume(machine);
         }

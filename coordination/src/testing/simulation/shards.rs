@@ -25,13 +25,13 @@ const SHARDS: u32 = 4;
 
 type Coordinator = Arc<dyn ShardCoordinator>;
 
-async fn join_with_leases(program: &Program) -> Result<Coordinator> {
-    let shards = LeaseCoordinator::join(program.store(), program.node(), SHARDS).ttl(ttl()).await?;
+async fn join_with_leases(program: &Program, count: u32) -> Result<Coordinator> {
+    let shards = LeaseCoordinator::join(program.store(), program.node(), count).ttl(ttl()).await?;
     Ok(Arc::new(shards))
 }
 
-async fn join_with_leader(program: &Program) -> Result<Coordinator> {
-    let shards = LeaderCoordinator::join(program.store(), program.node(), SHARDS).ttl(ttl()).await?;
+async fn join_with_leader(program: &Program, count: u32) -> Result<Coordinator> {
+    let shards = LeaderCoordinator::join(program.store(), program.node(), count).ttl(ttl()).await?;
     Ok(Arc::new(shards))
 }
 
@@ -72,7 +72,7 @@ async fn serve_assigned(program: Program, shards: Coordinator) {
 async fn serve_requested(program: Program, shards: Coordinator) {
     while !program.is_stopping() {
         program.sleep_up_to(4_000).await;
-        let shard = ShardId::new(program.simulation.below(u64::from(SHARDS)) as u32);
+        let shard = ShardId::new(program.simulation.below(u64::from(shards.count())) as u32);
         let request = shards.acquire(shard, random_wait(&program));
         // Without a limit, two nodes could wait for each other's shards permanently.
         let request = async {
@@ -154,7 +154,7 @@ async fn wait_for_assignments(program: &Program, shards: &dyn ShardCoordinator) 
             known = Some(assignments);
         }
         let is_complete = known.as_ref().is_some_and(|known| {
-            known.shards.len() == SHARDS as usize
+            known.shards.len() == shards.count() as usize
                 && known.shards.iter().all(|owner| program.is_workload_running(&owner.node))
         });
         if program.is_stopping() && is_complete {
@@ -170,7 +170,7 @@ async fn own_all_shards(program: Program, join: impl Future<Output = Result<Coor
     let start = simulation.now();
     let shards = join.await.expect("there are no faults");
     let mut tasks = BTreeMap::new();
-    while tasks.len() < SHARDS as usize {
+    while tasks.len() < shards.count() as usize {
         match shards.next_event().await.expect("it has not left") {
             ShardEvent::Assigned(guard) => {
                 tasks.insert(guard.shard(), program.spawn(serve_until_revoked(program.clone(), guard)));
@@ -198,25 +198,28 @@ async fn serve_until_revoked(program: Program, guard: ShardGuard) {
     guard.release().await.expect("there are no faults");
 }
 
-const LEASE_SCENARIO: Scenario = Scenario {
-    workload: |program| {
-        Box::pin(async move { run_node(program.clone(), || join_with_leases(&program)).await })
-    },
-    final_check: |program| {
-        Box::pin(async move { own_all_shards(program.clone(), join_with_leases(&program)).await })
-    },
-    drift: 0.01,
-};
+const fn with_leases<const COUNT: u32>() -> Scenario {
+    Scenario {
+        workload: |it| Box::pin(async move { run_node(it.clone(), || join_with_leases(&it, COUNT)).await }),
+        final_check: |it| {
+            Box::pin(async move { own_all_shards(it.clone(), join_with_leases(&it, COUNT)).await })
+        },
+        drift: 0.01,
+    }
+}
 
-const LEADER_SCENARIO: Scenario = Scenario {
-    workload: |program| {
-        Box::pin(async move { run_node(program.clone(), || join_with_leader(&program)).await })
-    },
-    final_check: |program| {
-        Box::pin(async move { own_all_shards(program.clone(), join_with_leader(&program)).await })
-    },
-    drift: 0.01,
-};
+const fn with_leader<const COUNT: u32>() -> Scenario {
+    Scenario {
+        workload: |it| Box::pin(async move { run_node(it.clone(), || join_with_leader(&it, COUNT)).await }),
+        final_check: |it| {
+            Box::pin(async move { own_all_shards(it.clone(), join_with_leader(&it, COUNT)).await })
+        },
+        drift: 0.01,
+    }
+}
+
+const LEASE_SCENARIO: Scenario = with_leases::<SHARDS>();
+const LEADER_SCENARIO: Scenario = with_leader::<SHARDS>();
 
 fn assert_all_happened(stats: &RunStats) {
     stats.assert_happened(&[
@@ -260,6 +263,24 @@ fn leader_coordinator_fences_old_owners_with_unbounded_drift() {
     assert_all_happened(&Scenario { drift: 0.7, ..LEADER_SCENARIO }.run_seeds(90_000, 300));
 }
 
+#[test]
+fn lease_coordinator_assigns_256_shards_to_10_nodes() {
+    with_leases::<256>().run_seeds_on(10, 100_000, 10);
+}
+
+#[test]
+fn leader_coordinator_assigns_256_shards_to_10_nodes() {
+    with_leader::<256>().run_seeds_on(10, 110_000, 10);
+}
+
+// A leader moves 16 shards at a time, and a node sends 128 requests at a time.
+#[test]
+fn coordinators_assign_all_shards_around_their_batch_limits() {
+    for scenario in [with_leases::<127>(), with_leases::<129>(), with_leader::<159>(), with_leader::<171>()] {
+        scenario.run_seeds(120_000, 10);
+    }
+}
+
 /// Keeps all assigned shards until they are revoked.
 async fn keep_assigned(shards: Coordinator) {
     let mut guards = BTreeMap::new();
@@ -282,7 +303,7 @@ fn leader_without_heartbeats_keeps_its_shards() {
             for machine in [1, 2] {
                 let program = simulation.program(machine);
                 let node = program.clone();
-                let join = async move { join_with_leader(&node).await.expect("there are no faults") };
+                let join = async move { join_with_leader(&node, SHARDS).await.expect("there are no faults") };
                 let shards = program.spawn(join).await.expect("the machine does not crash");
                 program.spawn(keep_assigned(shards.clone()));
                 nodes.push(shards);

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use leasehold_coordination::{
-    Node, Ttl,
-    shards::{LeaseCoordinator, ShardCoordinator, ShardEvent},
+    Node, Ttl, Wait,
+    shards::{LeaseCoordinator, ShardCoordinator, ShardEvent, ShardId},
 };
 use leasehold_core::ErrorKind;
 use tokio::{
@@ -169,6 +169,36 @@ async fn dead_idle_member_is_not_shown_as_owner() {
     assert_eq!(owners(&log).await, "a");
     client.cut_off(true);
     seconds(11).await;
+    assert_eq!(owners(&log).await, "-");
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_of_256_busy_partitions_gets_a_worker() {
+    let (_, log) = Bucket::with_log(256).await;
+    append_to_each(&log, "job").await;
+    let mut workers = JoinSet::new();
+    for name in ["a", "b", "c"] {
+        // The jobs fail, so no partition is parked.
+        let mut consumer = join(&log, name).retry_delay(TTL).await.unwrap();
+        workers.spawn(async move { while consumer.next().await.unwrap().is_some() {} });
+        seconds(20).await;
+    }
+    seconds(40).await;
+    let group = log.store().namespace(group_namespace(&log, 0, "group")).unwrap();
+    let held = leasehold_coordination::shards::owners(&group).await.unwrap();
+    assert_eq!(Vec::from_iter(held.per_node()), [("a", 86), ("b", 85), ("c", 85)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn released_partition_with_messages_shows_no_owner() {
+    let (_, log) = Bucket::with_log(1).await;
+    append_to_each(&log, "job").await;
+    let group = log.store().namespace(group_namespace(&log, 0, "group")).unwrap();
+    member(&log, "a").await.leave().await.unwrap();
+    let node = LeaseCoordinator::join(group, Node::new("b").unwrap(), 1).on_request_only().await.unwrap();
+    let guard = node.acquire(ShardId::new(0), Wait::Forever).await.unwrap().unwrap();
+    assert_eq!(owners(&log).await, "b");
+    guard.release().await.unwrap();
     assert_eq!(owners(&log).await, "-");
 }
 

@@ -1,0 +1,187 @@
+//! Compares the shards of a node with its share, and acquires free leases for the missing ones.
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeSet, HashMap, HashSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use futures_util::{StreamExt, stream};
+use leasehold_core::{Error, Result};
+
+use super::{balancer::Balancer, parking};
+use crate::{
+    Node, NodeName,
+    lease::Availability,
+    membership::MemberView,
+    shards::{
+        MAX_CONCURRENT_REQUESTS,
+        events::ShardEvent,
+        guard::lease_name,
+        quota::{NodeWeight, quotas},
+        rendezvous::WeightedNode,
+        shard::ShardId,
+    },
+};
+
+/// The attempt of a node to reach its share, for one list of the members.
+#[derive(Default)]
+pub(super) struct Search {
+    quota: usize,
+    /// The leases that other nodes hold, by the monotonic time of their expiry.
+    expiries: BTreeSet<(Duration, ShardId)>,
+    failure: Option<Error>,
+}
+
+impl Search {
+    /// Revokes excess shards, or reads all leases and acquires the missing ones.
+    pub(super) async fn start(balancer: &Arc<Balancer>, members: &[MemberView]) -> Self {
+        balancer.revoke_lost();
+        let (node, mut search) = (balancer.leases.node(), Self::default());
+        // A node that parks its shards can be alive without leases, and is silent for longer.
+        let is_trusted = |it: &MemberView| balancer.parks || it.node == *node;
+        // The wait for the leases of a silent node must start before it counts as dead. They stay
+        // with it if it renews them.
+        let mut sharing = Vec::from_iter(members.iter().filter(|it| it.is_available()));
+        sharing.retain(|it| is_trusted(it) || !it.is_overdue());
+        // The other nodes may know that an old record is dead, and release its share for this one.
+        let is_alive = |it: &MemberView| is_trusted(it) || balancer.members.has_heard_from(&it.node);
+        let mut leases = None;
+        if !sharing.iter().all(|it| is_alive(it)) {
+            let read = leases.insert(search.read(balancer, balancer.other_shards()).await);
+            let held = read.iter().filter(|(_, lease)| lease.expires_at.is_some());
+            let holders: HashSet<_> = held.filter_map(|(_, lease)| lease.holder.as_ref()).collect();
+            sharing.retain(|it| is_alive(it) || holders.contains(&it.node));
+        }
+        let quotas = quotas_of(&sharing, balancer.count);
+        search.quota = quotas.get(node).copied().unwrap_or(0);
+
+        let (own, others): (Vec<_>, Vec<_>) = sharing.into_iter().partition(|it| it.node == *node);
+        let this_node = WeightedNode::new(&NodeName::from(node), own.first().map_or(1, |it| weight(it)));
+        // Other nodes acquire an excess of parked shards without the help of this one.
+        let (_, held) = balancer.count_kept();
+        balancer.revoke(held.saturating_sub(search.quota), |shard| this_node.score(shard), false);
+        if search.missing(balancer) > 0 {
+            let mut leases = match leases {
+                Some(leases) => leases,
+                None => search.read(balancer, balancer.other_shards()).await,
+            };
+            sort_by_preference(&mut leases, balancer, this_node, &others);
+            if balancer.parks {
+                parking::remove_parked(&mut leases, node, &quotas);
+            }
+            search.acquire(balancer, leases).await;
+        }
+        search
+    }
+
+    /// Returns the number of shards that the node lacks.
+    pub(super) fn missing(&self, balancer: &Balancer) -> usize {
+        if balancer.has_left() { 0 } else { self.quota.saturating_sub(balancer.count_kept().0) }
+    }
+
+    /// Returns the next monotonic time at which [`resume`](Self::resume) may find a lease.
+    pub(super) fn next_expiry(&self) -> Option<Duration> {
+        self.expiries.first().map(|(time, _)| *time)
+    }
+
+    /// Acquires the leases that have expired since they were read.
+    pub(super) async fn resume(&mut self, balancer: &Arc<Balancer>) {
+        let now = balancer.leases.store().environment().clock.monotonic();
+        let due = self.expiries.extract_if(.., |(time, _)| *time <= now).map(|(_, shard)| shard).collect();
+        let mut leases = self.read(balancer, due).await;
+        // A lease that was released meanwhile may be parked.
+        leases.retain(|(_, lease)| !lease.is_released);
+        self.acquire(balancer, leases).await;
+    }
+
+    /// Returns the error of a shard. The other shards were tried nevertheless.
+    pub(super) fn result(&mut self) -> Result<()> {
+        self.failure.take().map_or(Ok(()), Err)
+    }
+
+    /// Reads the leases of `shards`, and keeps their order.
+    async fn read(&mut self, balancer: &Balancer, shards: Vec<ShardId>) -> Vec<(ShardId, Availability)> {
+        let read = |shard| async move { Ok((shard, balancer.leases.monitor(&lease_name(shard)).await?)) };
+        let reads: Vec<_> = stream::iter(shards).map(read).buffered(MAX_CONCURRENT_REQUESTS).collect().await;
+        reads.into_iter().filter_map(|read| self.value_of(read)).collect()
+    }
+
+    /// Acquires the first free leases, until none is left or the node has its share.
+    async fn acquire(&mut self, balancer: &Arc<Balancer>, leases: Vec<(ShardId, Availability)>) {
+        let mut free = self.free_shards(leases);
+        while !free.is_empty() && self.missing(balancer) > 0 {
+            let count = self.missing(balancer).min(free.len()).min(MAX_CONCURRENT_REQUESTS);
+            let attempts = free.drain(..count).map(|shard| try_acquire(balancer, shard));
+            let results = futures_util::future::join_all(attempts).await;
+            // Each further attempt would be retried for seconds.
+            let is_outage = results.iter().any(|result| result.as_ref().is_err_and(Error::is_outage));
+            let lost = results.into_iter().filter_map(|result| self.value_of(result)).filter(|won| !won);
+            let has_rivals = lost.count() > 0;
+            if is_outage {
+                break;
+            }
+            if has_rivals && self.missing(balancer) > 0 {
+                let leases = self.read(balancer, free).await;
+                free = self.free_shards(leases);
+            }
+        }
+        if self.missing(balancer) == 0 {
+            self.expiries.clear();
+        }
+    }
+
+    /// Returns the shards that are free, and records the expiry of the others.
+    fn free_shards(&mut self, leases: Vec<(ShardId, Availability)>) -> Vec<ShardId> {
+        self.expiries.extend(leases.iter().filter_map(|(shard, lease)| Some((lease.expires_at?, *shard))));
+        leases.into_iter().filter(|(_, lease)| lease.expires_at.is_none()).map(|(shard, _)| shard).collect()
+    }
+
+    /// Returns the value of `result`, or records its error.
+    fn value_of<T>(&mut self, result: Result<T>) -> Option<T> {
+        // A transient error does not hide a permanent one.
+        let may_replace = self.failure.as_ref().is_none_or(Error::is_outage);
+        result.map_err(|error| may_replace.then(|| self.failure = Some(error))).ok()
+    }
+}
+
+/// Acquires and assigns a shard. Returns `false` if another node was faster.
+async fn try_acquire(balancer: &Arc<Balancer>, shard: ShardId) -> Result<bool> {
+    let _write = balancer.writes.subscribe();
+    if balancer.has_left() {
+        return Ok(false);
+    }
+    let request = balancer.leases.acquire(lease_name(shard)).ttl(balancer.ttl).try_now();
+    let Some(lease) = request.await? else { return Ok(false) };
+    balancer.events.push(ShardEvent::Assigned(balancer.add_shard(shard, lease, false)));
+    Ok(true)
+}
+
+/// Returns the share of each member.
+fn quotas_of<'a>(members: &[&'a MemberView], count: u32) -> HashMap<&'a Node, usize> {
+    // All nodes must compute the same quotas, so these must not depend on what the nodes hold now.
+    let weights = members.iter().map(|it| NodeWeight { weight: weight(it), avoid: false, held: 0 });
+    members.iter().map(|it| &it.node).zip(quotas(count as usize, &Vec::from_iter(weights), 0)).collect()
+}
+
+/// Puts those leases first for which the node has the highest score of all nodes. The others follow
+/// in random order, so that two nodes seldom try the same.
+fn sort_by_preference(
+    leases: &mut [(ShardId, Availability)],
+    balancer: &Balancer,
+    this_node: WeightedNode,
+    others: &[&MemberView],
+) {
+    let weighted = |it: &&MemberView| WeightedNode::new(&NodeName::from(&it.node), weight(it));
+    let others: Vec<_> = others.iter().map(weighted).collect();
+    let random = &balancer.leases.store().environment().random;
+    leases.sort_by_cached_key(|(shard, _)| {
+        let score = this_node.score(*shard);
+        Reverse((others.iter().all(|node| node.score(*shard) < score), random.next_u64()))
+    });
+}
+
+fn weight(member: &MemberView) -> u32 {
+    member.metadata.weight.unwrap_or(1)
+}
