@@ -12,6 +12,8 @@ mod open;
 mod random_stacks;
 #[cfg(unix)]
 mod released;
+#[cfg(unix)]
+mod routed_service;
 #[cfg(all(unix, feature = "remote"))]
 mod sharded_service;
 mod stack_config;

@@ -1,0 +1,116 @@
+//! A protocol with one line for a request, and one for its response.
+//!
+//! A request is `count KEY`, or `forwarded KEY` between nodes. The response is `ok COUNT`,
+//! `unavailable` if nothing was counted, or `error MESSAGE` if the outcome is unknown.
+
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream::FuturesUnordered};
+use tokio::{
+    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
+    net::{TcpListener, TcpStream},
+    time::timeout,
+};
+
+pub(crate) type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
+
+const MAX_LINE_BYTES: u64 = 2048;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(40);
+
+pub(crate) struct Request {
+    pub(crate) key: String,
+    pub(crate) is_forwarded: bool,
+}
+
+pub(crate) struct Listener {
+    socket: TcpListener,
+    address: String,
+}
+
+impl Listener {
+    pub(crate) async fn bind(address: &str) -> Result<Self> {
+        let socket = TcpListener::bind(address).await?;
+        Ok(Self { address: socket.local_addr()?.to_string(), socket })
+    }
+
+    pub(crate) fn address(&self) -> &str {
+        &self.address
+    }
+
+    /// Accepts requests until `stop` completes, and then waits for the running ones.
+    pub(crate) async fn serve_until<T, F>(
+        self,
+        stop: impl Future<Output = T>,
+        count: impl Fn(Request) -> F,
+    ) -> T
+    where
+        F: Future<Output = Result<Option<i64>>>,
+    {
+        println!("listening on {}", self.address);
+        let (mut stop, mut running) = (Box::pin(stop), FuturesUnordered::new());
+        let stopped = loop {
+            tokio::select! {
+                stopped = &mut stop => break stopped,
+                accepted = self.socket.accept() => match accepted {
+                    Ok((connection, _)) => running.push(timeout(REQUEST_TIMEOUT, respond(connection, &count))),
+                    Err(error) => eprintln!("{error}"),
+                },
+                Some(_) = running.next() => {}
+            }
+        };
+        drop(self.socket);
+        running.count().await;
+        stopped
+    }
+}
+
+async fn respond<F>(mut connection: TcpStream, count: &impl Fn(Request) -> F) -> Result<()>
+where
+    F: Future<Output = Result<Option<i64>>>,
+{
+    let result = match read_line(&mut connection).await?.split_once(' ') {
+        Some((verb @ ("count" | "forwarded"), key)) => {
+            count(Request { key: key.into(), is_forwarded: verb == "forwarded" }).await
+        }
+        _ => Err("send: count KEY".into()),
+    };
+    let response = match result {
+        Ok(Some(count)) => format!("ok {count}\n"),
+        Ok(None) => "unavailable\n".into(),
+        Err(error) => format!("error {error}\n"),
+    };
+    Ok(connection.write_all(response.as_bytes()).await?)
+}
+
+/// Sends a request to another node. Returns `None` if it was certainly not executed.
+pub(crate) async fn forward(address: Option<&str>, key: &str) -> Result<Option<i64>> {
+    let connect = TcpStream::connect(address.ok_or("the owner has no address")?);
+    let Ok(Ok(mut connection)) = timeout(CONNECT_TIMEOUT, connect).await else { return Ok(None) };
+    connection.write_all(format!("forwarded {key}\n").as_bytes()).await?;
+    let response = read_line(&mut connection).await?;
+    match response.split_once(' ') {
+        Some(("ok", count)) => Ok(Some(count.parse()?)),
+        None if response == "unavailable" => Ok(None),
+        _ => Err(response.trim_start_matches("error ").into()),
+    }
+}
+
+async fn read_line(connection: &mut TcpStream) -> Result<String> {
+    let mut line = String::new();
+    BufReader::new(connection.take(MAX_LINE_BYTES)).read_line(&mut line).await?;
+    Ok(line.strip_suffix('\n').ok_or("the line is incomplete")?.trim_end().to_owned())
+}
+
+/// Returns a future that completes at the signal TERM.
+#[cfg(unix)]
+pub(crate) fn terminated() -> Result<impl Future<Output = ()>> {
+    let mut signal = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
+    Ok(async move { signal.recv().await.unwrap_or_default() })
+}
+
+/// Returns a future that completes at Ctrl-C.
+#[cfg(not(unix))]
+pub(crate) fn terminated() -> Result<impl Future<Output = ()>> {
+    Ok(async { tokio::signal::ctrl_c().await.unwrap_or_default() })
+}

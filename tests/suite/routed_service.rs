@@ -1,0 +1,126 @@
+//! Restarts and kills the processes of the example `routed_service` on a bucket, while clients count.
+
+#![allow(clippy::unwrap_used, reason = "these are tests")]
+
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeMap,
+    process::Stdio,
+    time::Duration,
+};
+
+use futures_util::{StreamExt, future::join_all, stream};
+use leasehold::{
+    Store,
+    coordination::shards::{ShardId, owners},
+    memory::Memory,
+};
+use leasehold_s3_server::{Credentials, S3Server};
+use tokio::{
+    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
+    net::TcpStream,
+    process::{Child, Command},
+    time::{sleep, timeout},
+};
+
+use crate::examples::example_path;
+
+const SECRET: &str = "a-secret-for-this-test";
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// Starts a process, and returns it with its address.
+async fn start(url: &str) -> (Child, String) {
+    let mut command = Command::new(example_path("routed_service"));
+    command.args([url, "127.0.0.1:0"]).env("AWS_ACCESS_KEY_ID", "key").env("AWS_SECRET_ACCESS_KEY", SECRET);
+    command.env("AWS_EC2_METADATA_DISABLED", "true").env_remove("AWS_SESSION_TOKEN");
+    let mut child = command.stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+    let line = BufReader::new(child.stdout.take().unwrap()).lines().next_line().await.unwrap().unwrap();
+    (child, line.strip_prefix("listening on ").unwrap().to_owned())
+}
+
+/// A client of one key, which checks that no count is lost or repeated.
+struct Client {
+    key: String,
+    last: u64,
+    /// The requests since the last success that may have been executed.
+    unknown: u64,
+}
+
+impl Client {
+    /// Sends requests to random nodes until one succeeds.
+    async fn count(&mut self, addresses: &RefCell<Vec<String>>) {
+        loop {
+            let address = fastrand::choice(addresses.borrow().iter()).unwrap().clone();
+            let mut response = String::new();
+            if let Ok(mut connection) = TcpStream::connect(address).await {
+                let _ = connection.write_all(format!("count {}\n", self.key).as_bytes()).await;
+                let _ = connection.read_to_string(&mut response).await;
+                if let Some(count) = response.strip_prefix("ok ") {
+                    let count = count.trim_end().parse().unwrap();
+                    let expected = self.last + 1..=self.last + 1 + self.unknown;
+                    assert!(expected.contains(&count), "{}: {count} is not in {expected:?}", self.key);
+                    // A request with an unknown outcome can still be executed.
+                    (self.last, self.unknown) = (count, expected.end() - count);
+                    return;
+                }
+                self.unknown += u64::from(response != "unavailable\n");
+            }
+            sleep(PAUSE).await;
+        }
+    }
+}
+
+/// Waits until each node owns shards.
+async fn wait_for_owners(store: &Store, addresses: &RefCell<Vec<String>>) {
+    loop {
+        let assignments = owners(store).await.unwrap();
+        if addresses.borrow().iter().all(|address| assignments.per_node().contains_key(&**address)) {
+            return;
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rolling_restart_and_kill_lose_no_count() {
+    let store = Store::new(Memory::new());
+    let server = S3Server::new(store.clone()).bucket("bucket").credentials(Credentials::new("key", SECRET));
+    let server = server.bind("127.0.0.1:0").await.unwrap();
+    let url = format!("s3://bucket?endpoint={}&region=us-east-1", server.url());
+    let (mut children, addresses): (Vec<_>, Vec<_>) =
+        join_all([(); 3].map(|()| start(&url))).await.into_iter().unzip();
+    let (addresses, has_ended) = (&RefCell::new(addresses), Cell::new(false));
+    let client = |key| Client { key, last: 0, unknown: 0 };
+    let keys =
+        (0..5000).map(|number| format!("user-{number}")).map(|key| (ShardId::of(&key, 256), client(key)));
+    let mut clients: BTreeMap<_, _> = keys.collect();
+    assert_eq!(clients.len(), 256);
+    let mut count_in_each_shard = async || {
+        stream::iter(clients.values_mut()).for_each_concurrent(16, |client| client.count(addresses)).await;
+    };
+    let operate = async {
+        wait_for_owners(&store, addresses).await;
+        for (index, child) in children.iter_mut().enumerate() {
+            let terminate =
+                Command::new("sh").arg("-c").arg(format!("kill {}", child.id().unwrap())).status();
+            assert!(terminate.await.unwrap().success() && child.wait().await.unwrap().success());
+            assert_eq!(store.list("_cluster/members/nodes/").await.unwrap().len(), 2);
+            let address;
+            (*child, address) = start(&url).await;
+            addresses.borrow_mut()[index] = address;
+            wait_for_owners(&store, addresses).await;
+        }
+        count_in_each_shard().await;
+        children[0].kill().await.unwrap();
+        count_in_each_shard().await;
+        has_ended.set(true);
+    };
+    let load = join_all((0..4).map(async |number| {
+        let mut client = client(format!("busy-{number}"));
+        while !has_ended.get() {
+            client.count(addresses).await;
+            sleep(PAUSE).await;
+        }
+    }));
+    timeout(Duration::from_secs(300), Box::pin(async { tokio::join!(operate, load) })).await.unwrap();
+}
