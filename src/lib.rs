@@ -228,6 +228,9 @@ mod documents {
     #[doc = include_str!("../docs/object-store.md")]
     struct ObjectStore;
 
+    #[doc = include_str!("../docs/shards.md")]
+    struct Shards;
+
     #[cfg(feature = "layers")]
     #[doc = include_str!("../docs/testing.md")]
     struct Testing;
