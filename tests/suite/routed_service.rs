@@ -14,6 +14,7 @@ use leasehold::{
     Store,
     coordination::shards::{ShardId, owners},
     memory::Memory,
+    s3::S3,
 };
 use leasehold_s3_server::{Credentials, S3Server};
 use tokio::{
@@ -26,7 +27,7 @@ use tokio::{
 use crate::examples::example_path;
 
 const SECRET: &str = "a-secret-for-this-test";
-const PAUSE: Duration = Duration::from_millis(50);
+const PAUSE: Duration = Duration::from_millis(200);
 
 /// Starts a process, and returns it with its address.
 async fn start(url: &str) -> (Child, String) {
@@ -83,9 +84,12 @@ async fn wait_for_owners(store: &Store, addresses: &RefCell<Vec<String>>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rolling_restart_and_kill_lose_no_count() {
-    let store = Store::new(Memory::new());
-    let server = S3Server::new(store.clone()).bucket("bucket").credentials(Credentials::new("key", SECRET));
+    let server = S3Server::new(Store::new(Memory::new()))
+        .bucket("bucket")
+        .credentials(Credentials::new("key", SECRET));
     let server = server.bind("127.0.0.1:0").await.unwrap();
+    let bucket = S3::bucket("bucket").region("us-east-1").endpoint(server.url()).access_key("key", SECRET);
+    let store = Store::new(bucket.await.unwrap());
     let url = format!("s3://bucket?endpoint={}&region=us-east-1", server.url());
     let (mut children, addresses): (Vec<_>, Vec<_>) =
         join_all([(); 3].map(|()| start(&url))).await.into_iter().unzip();
