@@ -33,8 +33,8 @@ async fn each_of_4096_shards_gets_an_owner() {
         let nodes = if kind == Kind::Lease || is_full_effort() { 3 } else { 1 };
         let mut cluster = Cluster::start(kind, Bucket::default(), 4096, nodes).await;
         cluster.join().await;
-        sleep(5 * SECOND).await;
         while cluster.nodes() > 1 {
+            sleep(5 * SECOND).await;
             cluster.stop(&cluster.pick(true).await).await;
         }
         let gap = cluster.settle().await;
