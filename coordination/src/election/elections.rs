@@ -10,7 +10,8 @@ use super::{
     keys::{LEADER, PREFIX, lease_name, proclamation_key},
 };
 use crate::{
-    FencedStore, LeaseState, LeaseView, Leases, Node, Token, Ttl, Wait, call::listed, watch::DeadlineWaiter,
+    FencedStore, LeaseState, LeaseView, Leases, Node, Token, Ttl, Wait, call::listed,
+    locks::session::view_of_lease, watch::DeadlineWaiter,
 };
 
 /// The elections of a store, for one node. Clones share one connection.
@@ -114,6 +115,26 @@ impl Elections {
         // The value may still be the one of an earlier leader.
         let proclaimed = stored.filter(|record| record.token == term).and_then(|record| record.value);
         Ok(Some(LeaderView { name: name.to_owned(), term, node, state, ttl, proclaimed }))
+    }
+
+    /// Reads the current leader. Returns `None` if there is none, or if it seems to have crashed.
+    ///
+    /// A leader seems to have crashed if its process has ended, or has not renewed the leadership
+    /// in time. Use the result to display the election, not to decide: only a campaign is certain.
+    ///
+    /// # Errors
+    /// As for [`observe`](Elections::observe).
+    ///
+    /// # Cost
+    /// Three reads.
+    pub async fn observe_alive(&self, name: impl AsRef<str> + Send) -> Result<Option<LeaderView>> {
+        let name = name.as_ref();
+        // In the other order, the renewals of a successor would count for a leader that has crashed.
+        let renewals = view_of_lease(&self.leases, &lease_name(name)?).await?;
+        if renewals.is_none_or(|renewals| renewals.seems_expired()) {
+            return Ok(None);
+        }
+        Ok(self.observe(name).await?.filter(LeaderView::is_led))
     }
 
     /// Waits until the election differs from `known`, and returns the new state.

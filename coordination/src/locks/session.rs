@@ -152,7 +152,12 @@ pub(crate) fn expires_at(leases: &Leases, id: &str) -> Option<Duration> {
 
 /// The state of the session `id`. `None` if it has ended and was deleted.
 pub(super) async fn view(leases: &Leases, id: &str) -> Result<Option<SessionView>> {
-    let Some((record, last_renewal)) = leases.record_internal(&name(id)).await? else { return Ok(None) };
+    view_of_lease(leases, &name(id)).await
+}
+
+/// Reads whether the holder of the lease `name` is alive. Returns `None` if it has no record.
+pub(crate) async fn view_of_lease(leases: &Leases, name: &str) -> Result<Option<SessionView>> {
+    let Some((record, last_renewal)) = leases.record_internal(name).await? else { return Ok(None) };
     let process = process_status(leases, record.process.as_deref()).await;
     Ok(Some(SessionView { ttl: record.ttl, last_renewal, process }))
 }
