@@ -125,7 +125,7 @@ impl Store {
     fn holders(&self, name: String, is_election: bool) -> PyResult<Call> {
         self.call(|connection| async move {
             if is_election {
-                let view = connection.elections().await?.observe(name).await?.filter(|view| view.is_led());
+                let view = connection.elections().await?.observe_alive(name).await?;
                 return Ok(Vec::from_iter(view.map(|view| (view.node.name().to_owned(), view.term.get()))));
             }
             let (locks, mut holders) = (connection.locks(Ttl::default()).await?, Vec::new());
