@@ -8,7 +8,7 @@ use leasehold::{
     coordination::{Elections, Locks, Node, Ttl},
     store_url::StoreUrl,
 };
-use tokio::sync::{OnceCell, watch};
+use tokio::sync::{OnceCell, SetOnce, watch};
 
 use crate::{process::Process, sessions::Sessions};
 
@@ -26,6 +26,7 @@ pub struct Connection {
     store: OnceCell<Store>,
     elections: OnceCell<Elections>,
     sessions: Arc<Sessions>,
+    closed: SetOnce<()>,
     dropped: watch::Sender<()>,
 }
 
@@ -36,8 +37,8 @@ impl Connection {
         node: Node,
         variables: HashMap<String, Option<String>>,
     ) -> Self {
-        let (store, elections, sessions, dropped) = Default::default();
-        Self { process, url, node, variables, store, elections, sessions, dropped }
+        let (store, elections, sessions, closed, dropped) = Default::default();
+        Self { process, url, node, variables, store, elections, sessions, closed, dropped }
     }
 
     /// Opens the store in the first process. `url` is the caller's spelling, which is checked for
@@ -83,9 +84,16 @@ impl Connection {
             .await
     }
 
-    /// Closes the unused sessions, and flushes pending writes.
+    /// Ends the waiting acquisitions, closes the unused sessions, and flushes pending writes.
     pub async fn close(&self) -> Result<()> {
+        // Fails if it was closed before.
+        let _ = self.closed.set(());
         close(&self.sessions, self.store.get().filter(|_| self.has_layers())).await
+    }
+
+    /// Waits until `close` is called.
+    pub async fn closed(&self) {
+        self.closed.wait().await;
     }
 
     /// Only layers have writes in the background.

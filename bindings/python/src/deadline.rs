@@ -1,4 +1,4 @@
-//! Keeps the timeout of an acquisition during an outage of the store.
+//! Ends an acquisition when the store is closed, or at its timeout, also during an outage.
 
 use std::{future::pending, time::Duration};
 
@@ -34,6 +34,7 @@ where
     };
     tokio::select! {
         biased;
+        () = connection.closed() => Err(Error::invalid_input("the store is closed; open it again")),
         result = wait.until_available(|| attempt(left())) => result,
         error = unresponsive_after(end, connection) => Err(error),
     }
