@@ -1,5 +1,6 @@
 """Locks, semaphores and elections, also beside the command."""
 
+import asyncio
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -7,8 +8,8 @@ from pathlib import Path
 import pytest
 
 import pyleasehold
-from pyleasehold import Conflict, Fenced, InvalidInput, Store, Timeout, UnknownOutcome
-from support import LONG_TTL, Program, command, is_free, stack_file, wait_until
+from pyleasehold import Conflict, Fenced, InvalidInput, Store, Timeout, UnknownOutcome, aio
+from support import LONG_TTL, Program, command, is_free, python, stack_file, wait_for_queue, wait_until
 
 
 def break_lock(url: str) -> None:
@@ -101,6 +102,9 @@ def test_failed_release_keeps_the_exception_of_the_block(url: str, store: Store)
     with pytest.raises(UnknownOutcome, match="also failed"), store.lock("job"):
         break_lock(url)
         raise UnknownOutcome
+    with pytest.raises(UnknownOutcome, match="also failed"), store.lock("job").acquire():
+        break_lock(url)
+        raise UnknownOutcome
 
 
 def test_dropped_store_closes_its_session(url: str, store: Store) -> None:
@@ -132,6 +136,21 @@ def test_holders_of_all_processes_are_visible(url: str, store: Store) -> None:
         assert not store.semaphore("d", 2).locked()
 
 
+def lead(url: str) -> None:
+    with pyleasehold.open(url, node="dead").election("job", ttl=2):
+        input("leads\n")
+
+
+def test_election_of_a_dead_leader_is_not_locked(url: str, store: Store) -> None:
+    election = store.election("job")
+    assert not election.locked()
+    with python(lead, url) as leader:
+        assert leader.read() == "leads"
+        wait_until(election.locked)
+    wait_until(lambda: not election.locked())
+    assert (election.holders(), store.leader("job")) == ([], ("dead", 1, None))
+
+
 def test_idle_store_closes_its_session(store: Store) -> None:
     with store.lock("held", ttl=2) as held:
         with store.lock("job", ttl=1):
@@ -154,3 +173,32 @@ def test_close_flushes_and_spares_held_locks(url: str, store: Store, tmp_path: P
         closed.close()
         assert held.valid and len(store.list("_locks/.sessions/")) == 1
     wait_until(lambda: not store.list("_locks/.sessions/"))
+
+
+def test_close_ends_a_waiting_acquire(url: str, store: Store) -> None:
+    closed = pyleasehold.open(url)
+    with ThreadPoolExecutor(2) as pool, store.lock("job"), store.election("job"):
+        locks = closed.election("job", ttl=LONG_TTL), closed.lock("job", ttl=LONG_TTL)
+        waiters = [pool.submit(lock.acquire) for lock in locks]
+        wait_for_queue(store, 1)
+        closed.close()
+        for waiter in waiters:
+            with pytest.raises(InvalidInput, match="closed"):
+                waiter.result(60)
+    store.lock("job").acquire(60).release()
+    assert is_free(store.election("job"))
+    wait_until(lambda: len(store.list("_locks/.sessions/")) <= 1)
+
+
+def test_store_is_closed_at_the_end_of_its_block(url: str, store: Store) -> None:
+    async def main() -> None:
+        async with await aio.open(url) as twin:
+            waiter = asyncio.create_task(twin.lock("job").acquire())
+            await asyncio.to_thread(wait_for_queue, store, 1)
+        with pytest.raises(InvalidInput, match="closed"):
+            await asyncio.wait_for(waiter, 60)
+
+    with pyleasehold.open(url) as closed, closed.lock("job"):
+        asyncio.run(main())
+    with pytest.raises(InvalidInput, match="closed"):
+        closed.get("key")

@@ -5,12 +5,13 @@ import operator
 import os
 import warnings
 from collections.abc import Callable
-from types import EllipsisType, FrameType
+from types import EllipsisType
 from typing import Any, Generic, NamedTuple, NoReturn, Self, TypeVar
 
 from . import _native, _process, _settings
-from ._holds import Hold, Holds, Index, frame_of_user
-from .errors import Error, InvalidInput, Timeout
+from ._holds import Hold, Holds, Index
+from ._origin import Origin, frame_of_user
+from .errors import Error, Fenced, InvalidInput, Timeout
 
 Request = Callable[[float | None], _native.Call[_native.Held | None]]
 Value = bytes | bytearray | memoryview
@@ -98,13 +99,14 @@ class BaseStore(Generic[L]):
 
     @property
     def _store(self) -> _native.Store:
-        if self._opened is None or self._opened.is_inherited():
+        # Read once, because another thread can close the store.
+        if (opened := self._opened) is None or opened.is_inherited():
             if self._is_closed:
                 raise InvalidInput("the store is closed; open it again")
             _process.register_exit()
             node = _settings.default_node() if self._node is None else self._node
-            self._opened = _native.Store(self._url, node, self._server | self._variables)
-        return self._opened
+            opened = self._opened = _native.Store(self._url, node, self._server | self._variables)
+        return opened
 
     def _close(self) -> _native.Call[object] | None:
         self._is_closed = True
@@ -138,8 +140,14 @@ class BaseLock:
         self._holds = Holds(store._holds, kind, name, capacity)
 
     def owned(self) -> bool:
-        """Returns whether the calling thread or task holds the lock through this object."""
-        return any(hold.native.is_valid() for hold in self._holds.owned_by(self._caller(), frame_of_user()))
+        """Returns whether the calling thread or task holds the lock through this object.
+
+        In `aio`, it is also true in a task that the holder has started under the lock, unless that
+        task has called `acquire` itself.
+        """
+        caller = self._caller()
+        holds = self._holds.owned_by(caller, frame_of_user()) or self._inherited(caller)
+        return any(hold.native.is_valid() for hold in holds)
 
     def __reduce__(self) -> NoReturn:
         raise TypeError("a lock cannot be pickled; pass its store and its name")
@@ -151,19 +159,22 @@ class BaseLock:
     def _caller() -> object:
         raise NotImplementedError
 
+    def _inherited(self, caller: object) -> list[Hold]:
+        return []
+
     def _start(
-        self, timeout: float | EllipsisType | None, blocking: bool, caller: object, frame: FrameType | None
+        self, timeout: float | EllipsisType | None, blocking: bool, caller: object
     ) -> _native.Call[_native.Held | None]:
         limit = (self._timeout if timeout is ... else timeout) if blocking else 0
-        if limit is None and self._holds.block_their_caller(caller, frame):
+        if limit is None and self._holds.is_blocked_by(lambda hold: hold.entry.encloses(caller)):
             raise RuntimeError(
-                f"this thread or task holds {self._name!r}, and would wait for itself; release it first, "
-                "or pass a timeout if another one releases it"
+                f"this thread or task is in a `with` block of {self._name!r}, and would wait for itself; "
+                "leave the block first, or pass a timeout if another one calls `held.release()`"
             )
         return self._request(limit)
 
-    def _timed_out(self, caller: object, frame: FrameType | None) -> Timeout:
-        if self._holds.block_their_caller(caller, frame):
+    def _timed_out(self, caller: object) -> Timeout:
+        if self._holds.is_blocked_by(lambda hold: hold.is_of_job(caller)):
             return Timeout(f"this thread or task holds {self._name!r} already; release it first")
         return Timeout(f"{self._name!r} has another holder; retry, or use a longer timeout")
 
@@ -172,13 +183,6 @@ class BaseLock:
 
     def _is_locked(self, holders: list[Holder]) -> bool:
         return len(holders) >= (self._holds.capacity if self._kind == "semaphore" else 1)
-
-    @staticmethod
-    def _report(failure: Error, raised: BaseException | None) -> None:
-        """Raises the failure of a release, unless that would hide an exception such as `UnknownOutcome`."""
-        if raised is None:
-            raise failure
-        raised.add_note(f"the release of the lock also failed: {failure}")
 
 
 class BaseHeld:
@@ -198,6 +202,12 @@ class BaseHeld:
     def __repr__(self) -> str:
         return f"<Held token={self.token} valid={self.valid}>"
 
+    def _enter(self, entry: Origin) -> Self:
+        if self._hold.is_released:
+            raise Fenced("the lock was released; acquire it again")
+        self._hold.entry = entry
+        return self
+
 
 class BaseTransaction:
     def __init__(self, transaction: _native.Transaction) -> None:
@@ -210,3 +220,10 @@ class BaseTransaction:
     def delete(self, key: str) -> None:
         """Deletes a value at the commit. The key does not have to exist."""
         self._transaction.delete(key)
+
+
+def report(failure: Error, raised: BaseException | None, action: str = "the release of the lock") -> None:
+    """Raises a failure at the end of `with`, unless that hides an exception such as `UnknownOutcome`."""
+    if raised is None:
+        raise failure
+    raised.add_note(f"{action} also failed: {failure}")

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import builtins
 import functools
-import inspect
 import os
 from collections.abc import Callable, Coroutine
-from types import EllipsisType, FrameType
-from typing import ParamSpec, TypeVar
+from types import EllipsisType
+from typing import ParamSpec, Self, TypeVar
 
 from . import _native, _settings
-from ._base import BaseHeld, BaseLock, BaseStore, BaseTransaction, Holder, Leader, Value
+from ._base import BaseHeld, BaseLock, BaseStore, BaseTransaction, Holder, Leader, Value, report
+from ._decorator import check_function, checked
 from ._gevent import current_caller, wait
-from ._holds import frame_of_user
+from ._origin import Origin, frame_of_user
 from .errors import Error
 
 P = ParamSpec("P")
@@ -56,9 +56,9 @@ class Lock(BaseLock):
 
         `timeout` replaces that of the lock, and `blocking=False` means `timeout=0`. If the wait is
         interrupted or cancelled, nothing is held. Raises `RuntimeError` if the caller would wait
-        for itself without a timeout.
+        for its own `with` block without a timeout.
         """
-        return self._acquire(timeout, blocking, frame_of_user(), False)
+        return self._acquire(timeout, blocking, Origin(current_caller(), False), False)
 
     def release(self) -> None:
         """Releases the caller's last acquisition, as `Held.release` does.
@@ -78,47 +78,52 @@ class Lock(BaseLock):
         return self._is_locked(self.holders())
 
     def __call__(self, function: Callable[P, T]) -> Callable[P, T]:
-        """Returns a function that holds the lock during each call of `function`."""
-        tests = inspect.iscoroutinefunction, inspect.isgeneratorfunction, inspect.isasyncgenfunction
-        if any(test(function) for test in tests):
-            raise TypeError("a coroutine or a generator would run after the release; use `with` in it")
+        """Returns a function that holds the lock during each call of `function`.
+
+        A call raises `TypeError` if its result would run after the release: a coroutine, a generator
+        or the manager of a `@contextmanager`.
+        """
+        check_function(function, is_awaited=False)
 
         @functools.wraps(function)
         def locked(*arguments: P.args, **keywords: P.kwargs) -> T:
             with self:
-                return function(*arguments, **keywords)
+                return checked(function(*arguments, **keywords))
 
         return locked
 
     def __enter__(self) -> Held:
-        return self._acquire(..., True, frame_of_user(), True)
+        return self._acquire(..., True, Origin(current_caller(), True), True)
 
     def __exit__(self, kind: object, raised: BaseException | None, traceback: object) -> None:
         try:
             if call := self._holds.end_block(current_caller(), frame_of_user()).release():
                 wait(call)
         except Error as failure:
-            self._report(failure, raised)
+            report(failure, raised)
 
     @staticmethod
     def _caller() -> object:
         return current_caller()
 
     def _acquire(
-        self, timeout: float | EllipsisType | None, blocking: bool, frame: FrameType, in_block: bool
+        self, timeout: float | EllipsisType | None, blocking: bool, origin: Origin, in_block: bool
     ) -> Held:
-        caller = current_caller()
+        caller = origin.caller
         try:
-            if held := wait(self._start(timeout, blocking, caller, frame)):
-                return Held(self._holds.add(held, caller, frame, in_block))
-            raise self._timed_out(caller, frame)
+            if held := wait(self._start(timeout, blocking, caller)):
+                return Held(self._holds.add(held, origin, in_block))
+            raise self._timed_out(caller)
         except BaseException:
             self._holds.add_failure(caller)
             raise
 
 
 class Held(BaseHeld):
-    """An acquired lock, permit or leadership. It is renewed in the background."""
+    """An acquired lock, permit or leadership. It is renewed in the background.
+
+    As a context manager, it is released at the end of the block.
+    """
 
     def fenced(self, namespace: str) -> FencedStore:
         """Returns the keys under `namespace/` as a fenced store.
@@ -142,6 +147,15 @@ class Held(BaseHeld):
         Returns `None` if it is still held after `timeout` seconds.
         """
         return wait(self._held.ended(timeout))
+
+    def __enter__(self) -> Self:
+        return self._enter(Origin(current_caller(), True))
+
+    def __exit__(self, kind: object, raised: BaseException | None, traceback: object) -> None:
+        try:
+            self.release()
+        except Error as failure:
+            report(failure, raised)
 
 
 class _Values:
@@ -239,12 +253,22 @@ class Store(BaseStore[Lock], _Values):
         return Leader(*leader) if leader else None
 
     def close(self) -> None:
-        """Flushes pending writes, and closes the connections. Later calls raise `InvalidInput`.
+        """Flushes pending writes, and closes the connections. The end of a `with` block calls this.
 
-        A lock that is held stays valid until it is released.
+        Later calls raise `InvalidInput`, and so does a waiting `acquire`. A lock that is held stays
+        valid until it is released.
         """
         if call := self._close():
             wait(call)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, kind: object, raised: BaseException | None, traceback: object) -> None:
+        try:
+            self.close()
+        except Error as failure:
+            report(failure, raised, "closing the store")
 
 
 class FencedStore(_Values):

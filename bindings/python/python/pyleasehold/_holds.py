@@ -1,15 +1,13 @@
 """Records to which caller, and to which `with` block, each acquisition of a lock belongs."""
 
-import inspect
-import sys
 import threading
 import weakref
+from collections.abc import Callable
 from dataclasses import dataclass
 from types import FrameType
 
 from . import _native, _process
-
-_GENERATOR = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
+from ._origin import GENERATOR, Origin
 
 
 @dataclass(eq=False, slots=True)
@@ -18,10 +16,10 @@ class Hold:
 
     native: _native.Held
     holds: "Holds"
-    caller: object
-    # The function that has acquired it, until the hold is forgotten.
-    frame: FrameType | None
-    # Whether a `with` block has acquired it, and has not ended yet.
+    origin: Origin
+    # The last `with held`, which another caller can run. Without one, this is `origin`.
+    entry: Origin
+    # Whether `with lock` has acquired it, and has not ended yet.
     in_block: bool
     is_released: bool = False
 
@@ -33,14 +31,12 @@ class Hold:
         _process.holders.pop(self.native, None)
         return self.native.release()
 
-    def is_below(self, frame: FrameType | None) -> bool:
-        """Returns whether the caller, which runs `frame`, still does the work that has this hold."""
-        # A thread of a pool can run another job while the generator with the hold is suspended.
-        if not isinstance(self.caller, threading.Thread) or self.caller is threading.main_thread():
-            return True
-        while frame and frame is not self.frame:
-            frame = frame.f_back
-        return frame is not None
+    def is_of_job(self, caller: object) -> bool:
+        """Returns whether `caller` has acquired it, and not for another job that is suspended."""
+        if self.origin.caller is not caller:
+            return False
+        can_be_in_pool = isinstance(caller, threading.Thread) and caller is not threading.main_thread()
+        return not can_be_in_pool or self.entry.encloses(caller) or not self.origin.is_suspended()
 
 
 # The holds of a store, by the kind and the name of the lock.
@@ -62,13 +58,13 @@ class Holds:
         self._list: list[Hold] = []
         self._failed: weakref.WeakSet[object] | None = None
 
-    def add(self, native: _native.Held, caller: object, frame: FrameType | None, in_block: bool) -> Hold:
-        hold = Hold(native, self, caller, frame, in_block)
+    def add(self, native: _native.Held, origin: Origin, in_block: bool) -> Hold:
+        hold = Hold(native, self, origin, origin, in_block)
         _process.holders[native] = threading.current_thread()
         self._list.append(hold)
         self._index.setdefault(self._key, []).append(hold)
         if self._failed:
-            self._failed.discard(caller)
+            self._failed.discard(origin.caller)
         return hold
 
     def add_failure(self, caller: object) -> None:
@@ -79,63 +75,64 @@ class Holds:
         self._failed.add(caller)
 
     def forget(self, hold: Hold) -> None:
-        hold.frame = None
+        hold.entry = hold.origin
+        hold.origin.clear()
         for holds in self._list, self._index.get(self._key, []):
             if hold in holds:
                 holds.remove(hold)
         if not self._index.get(self._key):
             self._index.pop(self._key, None)
 
+    def unreleased(self) -> list[Hold]:
+        return [hold for hold in self._list.copy() if not hold.is_released]
+
     def owned_by(self, caller: object, frame: FrameType) -> list[Hold]:
         """Returns the holds of `caller`, which runs `frame`. The last one is the first to release."""
-        holds = [hold for hold in self._list.copy() if not hold.is_released]
+        holds = self.unreleased()
         # A generator can continue in another thread or task.
-        if frame.f_code.co_flags & _GENERATOR and (own := [hold for hold in holds if hold.frame is frame]):
+        if frame.f_code.co_flags & GENERATOR and (own := [h for h in holds if h.origin.frame is frame]):
             return own
-        has_failed = caller in (self._failed or ())
-        return [hold for hold in holds if hold.caller is caller and (not has_failed or hold.is_below(frame))]
+        if caller in (self._failed or ()):
+            return [hold for hold in holds if hold.is_of_job(caller)]
+        return [hold for hold in holds if hold.origin.caller is caller]
 
-    def block_their_caller(self, caller: object, frame: FrameType | None) -> bool:
-        """Returns whether `caller` would wait for itself, also through another `Lock` of the store."""
+    def is_blocked_by(self, condition: Callable[[Hold], bool]) -> bool:
+        """Returns whether such holds alone block a request, also those of another `Lock` of the store."""
         if not (holds := self._index.get(self._key)):
             return False
-        own = [
-            hold.holds.capacity
-            for hold in holds.copy()
-            if hold.caller is caller and hold.native.is_valid() and hold.is_below(frame)
-            # A loop that acquires permits usually passes them to workers.
-            if hold.in_block or self._key[0] != "semaphore"
-        ]
-        return len(own) >= self.capacity or 1 in own
+        found = [hold.holds.capacity for hold in holds.copy() if condition(hold) and hold.native.is_valid()]
+        return len(found) >= self.capacity or 1 in found
 
     def of_caller(self, caller: object, frame: FrameType) -> Hold:
         """Returns the last hold of `caller`, or else the only one, which was handed over."""
         if own := self.owned_by(caller, frame):
             return own[-1]
-        holds = [hold for hold in self._list.copy() if not hold.is_released]
+        holds = self.unreleased()
         if len(holds) != 1 or caller in (self._failed or ()):
-            raise RuntimeError(f"this thread or task has not acquired {self._key[1]!r}")
+            raise RuntimeError(
+                f"this thread or task has not acquired {self._key[1]!r}; to release in another one, "
+                "keep the result of `acquire`, and call `held.release()`"
+            )
         return holds[0]
 
     def end_block(self, caller: object, frame: FrameType) -> Hold:
         """Returns the hold of the `with` block that ends in `frame`."""
         holds = self._list.copy()
-        own = [hold for hold in holds if hold.in_block and hold.frame is frame]
-        # A class that wraps the lock enters and leaves it in two methods.
-        own = own or [hold for hold in holds if hold.caller is caller] or [self.of_caller(caller, frame)]
-        block = own[-1]
+        own = [hold for hold in holds if hold.in_block and hold.origin.frame is frame]
+        block = own[-1] if own else self._of_wrapper(holds, caller, frame)
         block.in_block = False
         if not block.is_released:
             return block
         self.forget(block)
         # The block can have released the lock, and acquired it again.
-        later = [hold for hold in holds[holds.index(block) :] if hold.caller is caller and not hold.in_block]
+        later = [h for h in holds[holds.index(block) :] if h.origin.caller is caller and not h.in_block]
         return (later or [block])[-1]
 
-
-def frame_of_user() -> FrameType:
-    """Returns the frame that has called the caller of this function, also through an `ExitStack`."""
-    frame = sys._getframe(2)
-    while frame.f_back and frame.f_globals.get("__name__") == "contextlib":
-        frame = frame.f_back
-    return frame
+    def _of_wrapper(self, holds: list[Hold], caller: object, frame: FrameType) -> Hold:
+        """Returns the hold of a class or an `ExitStack` that enters and leaves in two functions."""
+        blocks = [hold for hold in holds if hold.in_block]
+        own = [hold for hold in blocks if hold.origin.block and hold.origin.block is frame.f_back]
+        if own := own or [hold for hold in holds if hold.origin.caller is caller]:
+            return own[-1]
+        handed_over = [hold for hold in blocks if not hold.origin.block]
+        return handed_over[0] if len(handed_over) == 1 else self.of_caller(caller, frame)

@@ -5,17 +5,19 @@ from __future__ import annotations
 import asyncio
 import builtins
 import functools
-import inspect
 import os
 import threading
+import weakref
 from collections.abc import Awaitable, Callable, Coroutine
-from types import EllipsisType, FrameType
-from typing import Any, ParamSpec, TypeVar
+from types import EllipsisType
+from typing import Any, ParamSpec, Self, TypeVar
 
-from . import _native, _settings
-from ._base import BaseHeld, BaseLock, BaseStore, BaseTransaction, Holder, Leader, Value
+from . import _native, _settings, _subtasks
+from ._base import BaseHeld, BaseLock, BaseStore, BaseTransaction, Holder, Leader, Value, report
+from ._decorator import check_function, checked
 from ._event_loop import run
-from ._holds import frame_of_user
+from ._holds import Hold
+from ._origin import Origin, frame_of_user
 from .errors import Error
 
 __all__ = ["FencedStore", "Held", "Lock", "Store", "Transaction", "open"]
@@ -55,6 +57,10 @@ async def open(
 class Lock(BaseLock):
     """A lock, a semaphore or an election. It is a context manager and a decorator, and not reentrant."""
 
+    def __init__(self, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self._requesters: weakref.WeakSet[object] = weakref.WeakSet()
+
     def acquire(
         self, timeout: float | EllipsisType | None = ..., *, blocking: bool = True
     ) -> Coroutine[Any, Any, Held]:
@@ -62,10 +68,13 @@ class Lock(BaseLock):
 
         `timeout` replaces that of the lock, and `blocking=False` means `timeout=0`. If the wait is
         interrupted or cancelled, nothing is held. Raises `RuntimeError` if the caller would wait
-        for itself without a timeout.
+        for its own `with` block without a timeout.
         """
         # The owner is the calling task, also if `wait_for` or `shield` runs the coroutine in another.
-        return self._acquire(timeout, blocking, self._caller(), frame_of_user(), False)
+        origin = self._record(Origin(self._caller(), False))
+        # It has failed until it succeeds, because a task can be cancelled before the coroutine starts.
+        self._holds.add_failure(origin.caller)
+        return self._acquire(timeout, blocking, origin, False)
 
     def release(self) -> Coroutine[Any, Any, None]:
         """Releases the caller's last acquisition, as `Held.release` does.
@@ -90,26 +99,29 @@ class Lock(BaseLock):
         return self._is_locked(await self.holders())
 
     def __call__(self, function: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
-        """Returns a function that holds the lock during each call of `function`."""
-        if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
-            raise TypeError("a generator would run after the release; use `async with` in it")
+        """Returns a function that holds the lock during each call of `function`.
+
+        A call raises `TypeError` if its result would run after the release: a coroutine, a generator
+        or the manager of a `@contextmanager`.
+        """
+        check_function(function, is_awaited=True)
 
         @functools.wraps(function)
         async def locked(*arguments: P.args, **keywords: P.kwargs) -> T:
             async with self:
-                return await function(*arguments, **keywords)
+                return checked(await function(*arguments, **keywords))
 
         return locked
 
     async def __aenter__(self) -> Held:
-        return await self._acquire(..., True, self._caller(), frame_of_user(), True)
+        return await self._acquire(..., True, self._record(Origin(self._caller(), True)), True)
 
     async def __aexit__(self, kind: object, raised: BaseException | None, traceback: object) -> None:
         try:
             if call := self._holds.end_block(self._caller(), frame_of_user()).release():
                 await run(call)
         except Error as failure:
-            self._report(failure, raised)
+            report(failure, raised)
 
     @staticmethod
     def _caller() -> object:
@@ -119,26 +131,35 @@ class Lock(BaseLock):
             # No loop runs yet in `asyncio.run(lock.acquire())`.
             return threading.current_thread()
 
+    def _record(self, origin: Origin) -> Origin:
+        self._requesters.add(origin.caller)
+        _subtasks.record(origin)
+        return origin
+
+    def _inherited(self, caller: object) -> builtins.list[Hold]:
+        # Otherwise `if lock.owned(): await lock.release()` could release the hold of another task.
+        if caller in self._requesters:
+            return []
+        return [hold for hold in self._holds.unreleased() if _subtasks.was_started_after(hold.origin)]
+
     async def _acquire(
-        self,
-        timeout: float | EllipsisType | None,
-        blocking: bool,
-        caller: object,
-        frame: FrameType,
-        in_block: bool,
+        self, timeout: float | EllipsisType | None, blocking: bool, origin: Origin, in_block: bool
     ) -> Held:
         try:
             # If another task waits for the caller, the caller can still release its own hold.
-            if held := await run(self._start(timeout, blocking, self._caller(), None)):
-                return Held(self._holds.add(held, caller, frame, in_block))
-            raise self._timed_out(caller, None)
+            if held := await run(self._start(timeout, blocking, self._caller())):
+                return Held(self._holds.add(held, origin, in_block))
+            raise self._timed_out(origin.caller)
         except BaseException:
-            self._holds.add_failure(caller)
+            self._holds.add_failure(origin.caller)
             raise
 
 
 class Held(BaseHeld):
-    """An acquired lock, permit or leadership. It is renewed in the background."""
+    """An acquired lock, permit or leadership. It is renewed in the background.
+
+    As a context manager, it is released at the end of the block.
+    """
 
     def fenced(self, namespace: str) -> FencedStore:
         """Returns the keys under `namespace/` as a fenced store.
@@ -162,6 +183,15 @@ class Held(BaseHeld):
         Returns `None` if it is still held after `timeout` seconds.
         """
         return await run(self._held.ended(timeout))
+
+    async def __aenter__(self) -> Self:
+        return self._enter(Origin(Lock._caller(), True))
+
+    async def __aexit__(self, kind: object, raised: BaseException | None, traceback: object) -> None:
+        try:
+            await self.release()
+        except Error as failure:
+            report(failure, raised)
 
 
 class _Values:
@@ -256,12 +286,22 @@ class Store(BaseStore[Lock], _Values):
         return Leader(*leader) if leader else None
 
     async def close(self) -> None:
-        """Flushes pending writes, and closes the connections. Later calls raise `InvalidInput`.
+        """Flushes pending writes, and closes the connections. The end of a `with` block calls this.
 
-        A lock that is held stays valid until it is released.
+        Later calls raise `InvalidInput`, and so does a waiting `acquire`. A lock that is held stays
+        valid until it is released.
         """
         if call := self._close():
             await run(call)
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, kind: object, raised: BaseException | None, traceback: object) -> None:
+        try:
+            await self.close()
+        except Error as failure:
+            report(failure, raised, "closing the store")
 
 
 class FencedStore(_Values):
