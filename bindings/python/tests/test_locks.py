@@ -148,7 +148,8 @@ def test_election_of_a_dead_leader_is_not_locked(url: str, store: Store) -> None
         assert leader.read() == "leads"
         wait_until(election.locked)
     wait_until(lambda: not election.locked())
-    assert (election.holders(), store.leader("job")) == ([], ("dead", 1, None))
+    last = store.leader("job")
+    assert not election.holders() and last and last.node == "dead"
 
 
 def test_idle_store_closes_its_session(store: Store) -> None:

@@ -175,7 +175,7 @@ class BaseLock:
 
     def _timed_out(self, caller: object) -> Timeout:
         if self._holds.is_blocked_by(lambda hold: hold.is_of_job(caller)):
-            return Timeout(f"this thread or task holds {self._name!r} already; release it first")
+            return Timeout(f"this thread or task holds {self._name!r} already; retry after its release")
         return Timeout(f"{self._name!r} has another holder; retry, or use a longer timeout")
 
     def _read_holders(self) -> _native.Call[list[tuple[str, int]]]:
