@@ -34,6 +34,9 @@ const MIN_PARALLEL_BYTES: u64 = 4 * RANGE_BYTES;
 /// The number of bytes between two failures that count as progress.
 const MIN_PROGRESS_BYTES: u64 = 4 << 10;
 
+/// The time after which a response that is not read is replaced. MinIO closes it after 30 s.
+const MAX_UNREAD_TIME: Duration = Duration::from_secs(5);
+
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(2));
 
 type Chunks = BoxStream<'static, Result<Bytes>>;
@@ -64,9 +67,9 @@ impl Link {
         let source =
             Arc::new(Source { link: self.clone(), version: metadata.version.clone(), read: Box::new(read) });
         let size = body.size();
-        let first = Reader { chunks: Some(body.into_stream()), ..Reader::new(source, range.clone()) };
+        let rest = Reader { chunks: Some(body.into_stream()), ..Reader::new(source, range.clone()) };
         let download =
-            Download { first, parallel: None, position: range.start, parallel_at: Some(range.start) };
+            Download { rest, parallel: None, position: range.start, parallel_at: Some(range.start) };
         let chunks = stream::try_unfold(download, async |mut download| match download.next().await {
             // A caller would mistake a conflict for the result of its own precondition.
             Err(error) if error.is_conflict() => Err(Error::new(ErrorKind::Unavailable, CHANGED)),
@@ -151,9 +154,9 @@ impl Reader {
 
 /// The body of a download.
 struct Download {
-    /// The first response. It stays open beside parallel ranges, because only it still has the
-    /// value after another process has replaced it.
-    first: Reader,
+    /// A response with all remaining bytes. It stays open beside parallel ranges, because only it
+    /// still has the value after another process has replaced it.
+    rest: Reader,
     parallel: Option<ParallelRanges>,
     /// The offset of the next byte for the caller.
     position: u64,
@@ -164,26 +167,51 @@ struct Download {
 impl Download {
     async fn next(&mut self) -> Result<Option<Bytes>> {
         if self.parallel_at.take_if(|start| self.position - *start >= SEQUENTIAL_BYTES).is_some() {
-            self.parallel = ParallelRanges::start(&self.first.source, self.first.unread.clone());
+            self.parallel = ParallelRanges::start(&self.rest.source, self.rest.unread.clone());
         }
-        if let Some(parallel) = &mut self.parallel {
-            match poll_fn(|context| parallel.poll_next(context)).await.transpose() {
-                // The value has changed, or the server has no ranges.
-                Err(error) if !error.is_retryable() => self.parallel = None,
-                result => {
-                    self.position += result.iter().flatten().map(|chunk| chunk.len() as u64).sum::<u64>();
-                    return result;
-                }
+        match self.next_of_ranges().await {
+            // The value has changed, or the server has no ranges.
+            Some(Err(error)) if !error.is_retryable() => self.parallel = None,
+            Some(result) => {
+                self.position += result.iter().flatten().map(|chunk| chunk.len() as u64).sum::<u64>();
+                return result;
             }
+            None => {}
         }
-        while let Some(chunk) = self.first.next().await? {
-            let new_bytes = self.first.unread.start.saturating_sub(self.position);
+        while let Some(chunk) = self.rest.next().await? {
+            let new_bytes = self.rest.unread.start.saturating_sub(self.position);
             if new_bytes > 0 {
                 self.position += new_bytes;
                 return Ok(Some(chunk.slice(chunk.len() - new_bytes as usize..)));
             }
         }
         Ok(None)
+    }
+
+    /// Reads from the parallel ranges, if there are any, and replaces `rest` when that is due.
+    async fn next_of_ranges(&mut self) -> Option<Result<Option<Bytes>>> {
+        let (parallel, unread) = (self.parallel.as_mut()?, self.position..self.rest.unread.end);
+        loop {
+            let next = poll_fn(|context| {
+                if !unread.is_empty() && parallel.renewal.poll_unpin(context).is_ready() {
+                    return Poll::Ready(None);
+                }
+                parallel.poll_next(context).map(Some)
+            });
+            if let Some(chunk) = next.await {
+                return Some(chunk.transpose());
+            }
+            let source = parallel.source.clone();
+            match source.open(unread.clone()).await {
+                Ok(chunks) => {
+                    self.rest = Reader { chunks: Some(chunks), ..Reader::new(source, unread.clone()) }
+                }
+                // The former response is still open, and the ranges report an outage.
+                Err(error) if error.is_retryable() => {}
+                Err(error) => return Some(Err(error)),
+            }
+            parallel.renewal = parallel.source.link.environment.clock.sleep(MAX_UNREAD_TIME);
+        }
     }
 }
 
@@ -195,6 +223,8 @@ struct ParallelRanges {
     not_started: Range<u64>,
     /// Each range in flight, with the chunks that have arrived.
     ranges: VecDeque<(Fuse<Chunks>, VecDeque<Result<Bytes>>)>,
+    /// Ends when the response beside the ranges must be replaced.
+    renewal: BoxFuture<'static, ()>,
 }
 
 impl ParallelRanges {
@@ -209,6 +239,7 @@ impl ParallelRanges {
             max_ranges,
             not_started: range,
             ranges: VecDeque::new(),
+            renewal: source.link.environment.clock.sleep(MAX_UNREAD_TIME),
         })
     }
 

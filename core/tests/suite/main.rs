@@ -1,5 +1,6 @@
 //! Tests of `Store` and of the gate, on a store in memory.
 
+mod download;
 mod folder;
 mod gate;
 mod list;

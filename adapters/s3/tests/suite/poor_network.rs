@@ -3,10 +3,13 @@
 use std::time::Duration;
 
 use futures_util::stream::TryStreamExt;
-use leasehold_core::{ErrorKind, Store};
+use leasehold_core::{Clock as _, ErrorKind, Store, SystemClock};
 use leasehold_fault_proxy::{ErrorResponse, Fault, RequestMatcher, SlowLink};
 use leasehold_s3::S3Builder;
-use leasehold_testkit::poor_network::{PoorNetwork, piped, random_value};
+use leasehold_testkit::{
+    TestClock,
+    poor_network::{PoorNetwork, piped, random_value},
+};
 
 use crate::support::{TestServer, bucket};
 
@@ -98,7 +101,10 @@ async fn failed_upload_is_aborted_before_put_returns() {
 
 #[tokio::test]
 async fn only_a_large_value_that_is_read_on_uses_ranges() {
-    let PoorNetwork { store, direct, server, link: _link } = start(|it| it).await;
+    // Without timers, a slow machine sends no further request for the rest of the value.
+    let clock = TestClock::manual().with_wall(|_| SystemClock.wall());
+    let PoorNetwork { store, direct, server, link: _link } =
+        start(|it| it.environment(clock.environment())).await;
     for (size, is_read_to_the_end, requests) in
         [(16 * MIB, true, 1), (32 * MIB, false, 1), (32 * MIB, true, 9)]
     {
