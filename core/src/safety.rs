@@ -9,6 +9,7 @@
 //! - [`check_outlasts`] keeps values out of stores that end with their process.
 //! - [`Gate`], the deletion guard, deletes and overwrites in one store because of another one.
 //! - [`InternalFolder`] defines the keys in which Leasehold stores its own state.
+//! - [`is_job_key`] defines the keys whose writes may be repeated.
 
 mod announcement;
 mod encoding;
@@ -19,6 +20,7 @@ mod generation;
 mod grace;
 mod identity;
 mod internal_folder;
+mod job_keys;
 mod lifetime;
 mod membership;
 mod origin;
@@ -34,6 +36,7 @@ pub use gate::{DEFAULT_GRACE, Evidence, Gate, GateOptions};
 pub use grace::{Deferred, Kept, KeptValues};
 pub use identity::{Identity, SNAPSHOT_CATALOG, SNAPSHOT_HISTORY, UNFINISHED_RESTORE};
 pub use internal_folder::InternalFolder;
+pub use job_keys::is_job_key;
 pub use lifetime::check_outlasts;
 pub use membership::{MARK_BYTES, MEMBER_RECORD, Membership, Phase, is_mark_content};
 pub use origin::Origin;

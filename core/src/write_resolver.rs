@@ -17,7 +17,8 @@
 //! request twice, and the response then belongs to the second copy.
 //!
 //! A write without a precondition is sent again only if the server reported that it did not apply
-//! it. Otherwise a late copy could overwrite a newer value.
+//! it. Otherwise a late copy could overwrite a newer value. The exception is a write that is
+//! [repeatable](WriteResolver::repeatable).
 
 use crate::{Error, ErrorKind, Precondition, Version};
 
@@ -142,6 +143,7 @@ pub struct WriteResolver {
     reads: u32,
     uncertainty: Uncertainty,
     is_slow: bool,
+    is_repeatable: bool,
     client_retries: bool,
     last_error: Option<Error>,
 }
@@ -158,6 +160,7 @@ impl WriteResolver {
             reads: 0,
             uncertainty: Uncertainty::None,
             is_slow: false,
+            is_repeatable: false,
             client_retries: false,
             last_error: None,
         }
@@ -169,6 +172,15 @@ impl WriteResolver {
     #[must_use]
     pub fn slow(mut self) -> Self {
         self.is_slow = true;
+        self
+    }
+
+    /// Declares that a second or a late copy of the write does no harm.
+    ///
+    /// A write without a precondition is then also sent again if its outcome is unknown.
+    #[must_use]
+    pub fn repeatable(mut self, is_repeatable: bool) -> Self {
+        self.is_repeatable = is_repeatable;
         self
     }
 
@@ -251,6 +263,7 @@ impl WriteResolver {
             ReadBack::Other if !self.conditional && self.uncertainty == Uncertainty::Unlikely => {
                 self.send_again()
             }
+            ReadBack::Other if !self.conditional && self.is_repeatable => self.send_again(),
             ReadBack::Other if self.conditional && self.uncertainty == Uncertainty::None => {
                 WriteStep::Done(Err(WriteError::Conflict))
             }

@@ -302,7 +302,12 @@ impl Gate {
                 options.if_match = Some(kept);
             }
         }
-        self.target().adapter().delete(key, options).await
+        let (target, is_conditional) = (self.target().adapter(), options.if_match.is_some());
+        let Err(error) = target.delete(key, options).await else { return Ok(()) };
+        // No store can show which delete has removed a value. A job only needs it to be gone.
+        let is_gone =
+            is_conditional && error.is_indeterminate() && matches!(target.head(key).await, Ok(None));
+        if is_gone { Ok(()) } else { Err(error) }
     }
 
     /// Writes a value of the target. Returns its version, or `None` in a dry run.

@@ -34,6 +34,22 @@ fn precondition_failed_other_value_conflicts() {
 }
 
 #[test]
+fn repeatable_write_is_resent_until_the_last_attempt() {
+    let mut write = plain().repeatable(true);
+    for outcome in [SendOutcome::NoResponse(error()), SendOutcome::ServerError(error())] {
+        write.sent(outcome);
+        assert!(matches!(write.read_back(ReadBack::Other), WriteStep::Send { .. }));
+    }
+    write.sent(SendOutcome::ServerError(error()));
+    assert!(unknown(write.read_back(ReadBack::Other)));
+
+    // Another value may have replaced a conditional write, and must stay.
+    let mut write = conditional().repeatable(true);
+    write.sent(SendOutcome::ServerError(error()));
+    assert!(!unknown(write.read_back(ReadBack::Other)));
+}
+
+#[test]
 fn precondition_failed_own_value_succeeds() {
     let mut write = conditional();
     write.sent(SendOutcome::PreconditionFailed);

@@ -303,3 +303,32 @@ async fn trash_in_a_store_that_delays_writes_has_the_value() {
     let kept = Vec::from_iter(content(stored).await.into_iter().filter(|(key, _)| key.contains("/kept/")));
     assert!(kept.len() == 2 && kept.iter().any(|(_, text)| text == "last copy"), "{kept:?}");
 }
+
+/// Loses the response to each delete, or already the request.
+struct LostDeletes {
+    is_applied: bool,
+}
+
+#[async_trait]
+impl Middleware for LostDeletes {
+    async fn delete(&self, inner: &dyn StorageAdapter, key: &Key, options: DeleteOptions) -> Result<()> {
+        if self.is_applied {
+            inner.delete(key, options).await?;
+        }
+        Err(leasehold_core::Error::new(ErrorKind::Unavailable, "no response").indeterminate())
+    }
+}
+
+#[tokio::test]
+async fn lost_conditional_delete_succeeds_if_the_key_is_gone() {
+    for (is_applied, is_conditional) in [(true, true), (false, true), (true, false)] {
+        let [decider, target] = stores();
+        let version = target.put("k", "v").await.unwrap();
+        let gate = open(&decider, &target.layer(LostDeletes { is_applied }.into_layer())).await.unwrap();
+        let options =
+            if is_conditional { DeleteOptions::matching(version) } else { DeleteOptions::default() };
+        let result = gate.delete(&key("k"), options, Evidence::Superseded).await;
+        let expected = if is_applied && is_conditional { Ok(()) } else { Err(true) };
+        assert_eq!(result.map_err(|error| error.is_indeterminate()), expected);
+    }
+}

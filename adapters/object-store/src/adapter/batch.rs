@@ -8,7 +8,7 @@ use futures_util::{
 };
 use leasehold_core::{
     BatchOptions, DeleteOptions, Error, ErrorKind, Key, Operation, Outcome, Result, StorageAdapter,
-    batch_by_key, validate_batch,
+    batch_by_key, safety::is_job_key, validate_batch,
 };
 use object_store::Error as ObjectStoreError;
 
@@ -77,7 +77,8 @@ async fn delete_keys(
 ) -> Vec<PositionedResult> {
     let (bulk, mut single): (Vec<_>, Vec<_>) = match deletes.len() {
         0 | 1 => (Vec::new(), deletes),
-        _ => deletes.into_iter().partition(|(_, key)| store.path(key).is_ok()),
+        // Only a single delete is repeated after a lost response.
+        _ => deletes.into_iter().partition(|(_, key)| store.path(key).is_ok() && !is_job_key(key)),
     };
     let mut pending: HashMap<Key, usize> = bulk.into_iter().map(|(position, key)| (key, position)).collect();
     let mut results = Vec::with_capacity(pending.len() + single.len());

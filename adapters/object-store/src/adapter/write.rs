@@ -5,6 +5,7 @@ use std::future::ready;
 use leasehold_core::{
     Attributes, Backoff, Body, Capability, DeleteOptions, Error, ErrorKind, Key, Part, PartReader,
     Precondition, PutOptions, ReadBack, Result, SendOutcome, Version, WriteResolver, WriteStep,
+    safety::is_job_key,
 };
 use object_store::{
     Attributes as ObjectAttributes, ObjectStoreExt, PutMode, PutOptions as PutRequest, PutPayload, PutResult,
@@ -24,6 +25,8 @@ pub(super) struct PendingWrite {
     pub(super) attributes: ObjectAttributes,
     /// The id that is stored with the value. `None` if the store has no attributes.
     id: Option<String>,
+    /// Whether a second copy of the write does no harm.
+    is_repeatable: bool,
 }
 
 impl ProfiledStore {
@@ -42,7 +45,7 @@ impl ProfiledStore {
                 })?)
             }
         };
-        let write = self.pending_write(path, mode, &attributes)?;
+        let write = self.pending_write(key, path, mode, &attributes)?;
         if precondition == Precondition::None {
             self.put_unconditionally(&write, body).await
         } else {
@@ -50,13 +53,19 @@ impl ProfiledStore {
         }
     }
 
-    fn pending_write(&self, path: Path, mode: PutMode, attributes: &Attributes) -> Result<PendingWrite> {
+    fn pending_write(
+        &self,
+        key: &Key,
+        path: Path,
+        mode: PutMode,
+        attributes: &Attributes,
+    ) -> Result<PendingWrite> {
         let id = self.profile.supports(Capability::Attributes).then(|| self.environment.random_id());
         let attributes = attributes::encode(attributes, id.as_deref(), self.profile.escapes_metadata_names)?;
         if self.profile.signs_metadata {
             attributes::check_signable(&attributes)?;
         }
-        Ok(PendingWrite { path, mode, attributes, id })
+        Ok(PendingWrite { path, mode, attributes, id, is_repeatable: is_job_key(key) })
     }
 
     /// Writes a value in one request, or in parts if it is long.
@@ -73,7 +82,8 @@ impl ProfiledStore {
         if first.is_last {
             let payload = payload(first);
             let send = || self.send(write, payload.clone());
-            let sent = self.send_while_overloaded(send, || self.find_own_write(write)).await;
+            let sent =
+                self.send_while_overloaded(write.is_repeatable, send, || self.find_own_write(write)).await;
             self.resolve_unconditional(write, sent).await
         } else {
             self.put_multipart(write, first, parts).await
@@ -146,9 +156,11 @@ impl ProfiledStore {
 
     /// Sends a write without a precondition, and sends it again while the service is overloaded.
     ///
-    /// `find_own` returns the result of the write if the key shows that it was applied.
+    /// A write that `is_repeatable` is also sent again if its outcome is unknown. `find_own` returns
+    /// the result of the write if the key shows that it was applied.
     async fn send_while_overloaded<T, S, F>(
         &self,
+        is_repeatable: bool,
         send: impl Fn() -> S,
         find_own: impl Fn() -> F,
     ) -> Result<T, WriteError>
@@ -159,7 +171,11 @@ impl ProfiledStore {
         let backoff = self.throttling_backoff();
         let mut sent = send().await;
         for attempt in 1..backoff.max_attempts {
-            let Err(WriteError::Overloaded(error)) = sent else { return sent };
+            let error = match sent {
+                Err(WriteError::Overloaded(error)) => error,
+                Err(WriteError::Indeterminate(error)) if is_repeatable => error,
+                sent => return sent,
+            };
             backoff.wait(attempt - 1, &self.environment).await;
             sent = match find_own().await {
                 Ok(Some(result)) => Ok(result),
@@ -296,7 +312,9 @@ impl ProfiledStore {
             }
         };
         // A delete leaves no id that could be read back.
-        self.send_while_overloaded(send, || ready(Ok(None))).await.map_err(WriteError::into_error)
+        self.send_while_overloaded(is_job_key(key), send, || ready(Ok(None)))
+            .await
+            .map_err(WriteError::into_error)
     }
 }
 

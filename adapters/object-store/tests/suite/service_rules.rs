@@ -94,6 +94,26 @@ async fn default_delays_outlast_the_second_of_google() {
 }
 
 #[tokio::test]
+async fn only_writes_of_jobs_are_repeated_after_status_500() {
+    let (_server, proxy, bucket) = imitate_google(SHORT_SECOND).await;
+    let store = Store::new(bucket.await.unwrap());
+    for (key, is_repeated) in [("_snapshots/data/1/2", true), ("k", false)] {
+        for method in ["PUT", "DELETE"] {
+            proxy.script(RequestMatcher::method(method), [Fault::Reject(ErrorResponse::internal_error())]);
+        }
+        let put = store.put(key, "v").await.map(drop);
+        assert_eq!(store.head(key).await.unwrap().is_some(), is_repeated);
+        for result in [put, store.delete(key).await] {
+            assert_eq!(
+                result.map_err(|error| error.is_indeterminate()),
+                is_repeated.then_some(()).ok_or(true)
+            );
+        }
+        assert!(store.head(key).await.unwrap().is_none());
+    }
+}
+
+#[tokio::test]
 async fn reads_are_repeated_but_end_without_progress() {
     let (_server, proxy, bucket) = imitate_google(SHORT_SECOND).await;
     let store = Store::new(bucket.clone().await.unwrap());
