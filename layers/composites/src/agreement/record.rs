@@ -237,7 +237,12 @@ pub(super) async fn update(
 
 /// Raises the format of the record in `store`, so that programs refuse it that know only format 1.
 pub(crate) async fn raise_format(store: &Store) -> Result<()> {
-    update(store, |stored| stored.filter(|record| record.format < OWNER_FORMAT).map(Record::raised)).await
+    let change = |stored: Option<Record>| stored.filter(|it| it.format < OWNER_FORMAT).map(Record::raised);
+    match update(store, change).await {
+        // The moves of one run race for this write. It does not matter which of them has won.
+        Err(error) if error.is_conflict() && error.is_indeterminate() => update(store, change).await,
+        result => result,
+    }
 }
 
 /// Returns the error for an underlying store without a record, in a combined store that exists
