@@ -6,12 +6,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::header::{DATE, ETAG, IF_MATCH, IF_NONE_MATCH, LAST_MODIFIED, RANGE};
 use http::request::Parts;
-use http::{HeaderValue, Method, Request, Response, StatusCode};
-use http_body_util::BodyExt;
+use http::{HeaderValue, Method, Response, StatusCode};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::relay_body::RelayBody;
 use crate::upstream::{NoResponse, ReusedConnection};
 
 /// The number of keys that a bug remembers. Beyond it, all are forgotten.
@@ -116,7 +114,7 @@ impl PlantedBug {
             Bug::IgnoresIfMatchUnlessSmall => body.len() >= 128,
             _ => true,
         };
-        let mut response = send(server, head.clone(), body.clone()).await?;
+        let mut response = server.exchange(head.clone(), body.clone()).await?;
         match (self.bug, response.status()) {
             (
                 Bug::IgnoresIfMatch
@@ -127,7 +125,7 @@ impl PlantedBug {
             ) if may_ignore_condition && self.strikes() => {
                 head.headers.remove(IF_MATCH);
                 head.headers.remove(IF_NONE_MATCH);
-                return send(server, head, body).await;
+                return server.exchange(head, body).await;
             }
             (Bug::ReadsStaleValue, StatusCode::OK) => {
                 if let Some(older) = self.earlier(head.uri.path(), &response).filter(|_| self.strikes()) {
@@ -221,9 +219,4 @@ impl PlantedBug {
         }
         (versions.len() == 2).then(|| versions[0].clone())
     }
-}
-
-async fn send(server: &ReusedConnection, head: Parts, body: Bytes) -> Result<Response<Bytes>, NoResponse> {
-    let (head, body) = server.send(Request::from_parts(head, RelayBody::buffered(body))).await?.into_parts();
-    Ok(Response::from_parts(head, body.collect().await.map_err(|_| NoResponse)?.to_bytes()))
 }

@@ -104,7 +104,10 @@ impl Relay {
 
     async fn imitate(&self, profile: &Profile, mut head: Parts, body: Incoming) -> RelayResult {
         match profile.admit(&mut head).await {
-            Ok(admitted) => admitted.respond(self.forward(head, body).await?).await,
+            Ok(admitted) => match admitted.list(&self.server).await {
+                Some(page) => Ok(page),
+                None => admitted.respond(self.forward(head, body).await?).await,
+            },
             Err(error) => reject(&head, body, &error).await,
         }
     }

@@ -7,6 +7,7 @@ mod aws;
 mod azure;
 mod google;
 mod r2;
+mod r2_keys;
 mod transcoding;
 mod writes;
 
@@ -21,7 +22,7 @@ use http::{Method, Response};
 use self::writes::{KeyWrites, Writes};
 use crate::error_response::ErrorResponse;
 use crate::relay_body::RelayBody;
-use crate::upstream::NoResponse;
+use crate::upstream::{NoResponse, ReusedConnection};
 
 /// One of this many requests fails with status 503. All four services tell clients to expect that.
 const REQUESTS_PER_OVERLOAD: u64 = 25;
@@ -33,6 +34,9 @@ const ARCHIVED_FOLDER: &str = "/archived/";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Service {
     /// Cloudflare R2, in front of an S3 server.
+    ///
+    /// The order of lists and the merged spellings of keys need a server that does not verify
+    /// signatures.
     R2 {
         /// The length of a second in the limit of one write per second and key.
         second: Duration,
@@ -75,6 +79,9 @@ impl Profile {
             || self.service == Service::Azure)
             && self.requests.fetch_add(1, Ordering::Relaxed) % REQUESTS_PER_OVERLOAD
                 == REQUESTS_PER_OVERLOAD - 1;
+        if matches!(self.service, Service::R2 { .. }) {
+            r2_keys::normalize(head);
+        }
         let original = head.clone();
         let write = if changes_value(head) { Some(self.writes.enter(head.uri.path()).await) } else { None };
         match self.service {
@@ -96,6 +103,12 @@ pub(crate) struct Admitted {
 }
 
 impl Admitted {
+    /// Returns the response to a list, if the service has another order than the server.
+    pub(crate) async fn list(&self, server: &ReusedConnection) -> Option<Response<RelayBody>> {
+        let Service::R2 { .. } = self.service else { return None };
+        Some(r2_keys::list(server, &self.request).await?.map(RelayBody::buffered))
+    }
+
     /// Converts the response of the server to that of the service.
     pub(crate) async fn respond(
         self,

@@ -3,7 +3,9 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use http::{Request, Response};
+use bytes::Bytes;
+use http::{Request, Response, request::Parts};
+use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
 use parking_lot::Mutex;
@@ -89,6 +91,13 @@ impl ReusedConnection {
         let mut sender = self.upstream.connect(StreamControl::default()).await?;
         let response = sender.send_request(request).await.map_err(|_| NoResponse)?;
         Ok(self.reuse(sender, response))
+    }
+
+    /// Sends a request, and reads the whole response.
+    pub(crate) async fn exchange(&self, head: Parts, body: Bytes) -> Result<Response<Bytes>, NoResponse> {
+        let (head, body) =
+            self.send(Request::from_parts(head, RelayBody::buffered(body))).await?.into_parts();
+        Ok(Response::from_parts(head, body.collect().await.map_err(|_| NoResponse)?.to_bytes()))
     }
 
     fn reuse(&self, sender: SendRequest<RelayBody>, response: Response<Incoming>) -> Response<Incoming> {

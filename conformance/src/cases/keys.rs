@@ -70,7 +70,6 @@ async fn similar_keys_store_separate_values(context: CaseContext) -> CaseResult 
         ["%41", "A"],
         ["a%2Fb", "a/b"],
         ["%2e", "."],
-        ["é", "e\u{301}"],
         ["ı", "i"],
         ["ẞ", "ß"],
         ["a", "a "],
@@ -79,6 +78,8 @@ async fn similar_keys_store_separate_values(context: CaseContext) -> CaseResult 
         ["x%20y", "x y"],
         ["a\\b", "a/b"],
         ["\u{fb01}", "fi"],
+        // R2 merges these, which must not hide another pair.
+        ["é", "e\u{301}"],
     ] {
         let mut keys = Vec::new();
         for key in pair.into_iter().filter(|key| *key != ".") {

@@ -59,7 +59,8 @@ pub(super) const UNUSUAL_KEYS: &[&str] = &[
     "%2E",
     "%c3%a4",
     "ä",
-    "a\u{308}",
+    // It has no composed spelling, so a store that merges spellings fails only the case for these.
+    "q\u{308}",
     "ß",
     "SS",
     "ı",
