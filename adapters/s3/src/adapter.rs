@@ -62,7 +62,7 @@ impl StorageAdapter for S3 {
 
     fn list(&self, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
         let store = self.clone();
-        list::list(self.client.clone(), options)
+        list::list(self, options)
             .map(move |entry| entry.map_err(|error| error.with_operation("list").with_store(&store)))
             .boxed()
     }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use http::Method;
-use leasehold_core::{Error, ErrorKind, Key, MAX_KEY_BYTES, Precondition, Result};
+use leasehold_core::{Error, ErrorKind, Key, MAX_KEY_BYTES, Precondition, Result, safety::is_job_key};
 use serde::Deserialize;
 
 use crate::{
@@ -70,7 +70,7 @@ pub(crate) async fn delete_objects(client: &S3Client, keys: &[Key]) -> Vec<Resul
             result => break result,
         }
     };
-    match result {
+    let mut results = match result {
         Ok(result) => {
             let mut results = results_by_key(&result, keys);
             // A limit for single keys. A single delete waits for it.
@@ -95,7 +95,17 @@ pub(crate) async fn delete_objects(client: &S3Client, keys: &[Key]) -> Vec<Resul
             };
             keys.iter().map(copy).collect()
         }
+    };
+    for (key, result) in keys.iter().zip(&mut results) {
+        if result.as_ref().is_err_and(Error::is_indeterminate) && is_job_key(key) {
+            *result = delete(client, key, &Precondition::None).await.map_err(Error::indeterminate);
+            // In an outage, each of the other keys would use up its attempts too.
+            if result.is_err() {
+                break;
+            }
+        }
     }
+    results
 }
 
 fn delete_request(keys: &[Key]) -> S3Request<'static> {
@@ -125,7 +135,10 @@ fn can_send_again(error: &SendError) -> bool {
         SendError::Rejected(response) => {
             matches!(
                 response.class(),
-                ErrorClass::RateLimited | ErrorClass::Throttled | ErrorClass::ConditionalRequestConflict
+                ErrorClass::RateLimited
+                    | ErrorClass::Throttled
+                    | ErrorClass::ConditionalRequestConflict
+                    | ErrorClass::Damaged
             )
         }
     }

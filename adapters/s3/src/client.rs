@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// The largest accepted XML document, such as an error or a page of a list.
-const MAX_DOCUMENT_BYTES: usize = 8 << 20;
+pub(crate) const MAX_DOCUMENT_BYTES: usize = 8 << 20;
 
 /// The largest body that is hashed on the calling thread.
 ///
@@ -204,7 +204,8 @@ impl S3Client {
         Ok(http_request)
     }
 
-    async fn send_and_buffer(
+    /// Sends a request once, and reads content of at most `max_buffered_bytes` into memory.
+    pub(crate) async fn send_and_buffer(
         &self,
         request: &S3Request<'_>,
         max_buffered_bytes: u64,
@@ -218,7 +219,13 @@ impl S3Client {
         let (head, body) = response.into_parts();
         let size = body.remaining();
         let content = if size.is_none_or(|size| size <= max_buffered_bytes) {
-            Content::Buffered(self.read_document(body).await?)
+            let document = self.read_document(body).await?;
+            // A server can send status 200 before it fails.
+            if !request.reads_value() && str::from_utf8(&document).is_ok_and(|it| xml::has_root(it, "Error"))
+            {
+                return Err(SendError::Rejected(ErrorResponse::from_success_body(&head.headers, &document)));
+            }
+            Content::Buffered(document)
         } else {
             Content::Streaming(body)
         };

@@ -3,10 +3,11 @@
 use http::Method;
 use leasehold_core::{
     Error, ErrorKind, Key, Precondition, ReadBack, Result, SendOutcome, Version, WriteError, WriteResolver,
+    safety::is_job_key,
 };
 
 use crate::{
-    client::S3Client,
+    client::{MAX_DOCUMENT_BYTES, S3Client},
     error_response::ErrorClass,
     headers,
     pending_write::insert_precondition,
@@ -25,7 +26,7 @@ struct PendingDelete<'a> {
 pub(crate) async fn delete(client: &S3Client, key: &Key, precondition: &Precondition) -> Result<()> {
     let mut request = S3Request::new(Method::DELETE, Some(key));
     insert_precondition(&mut request.headers, precondition)?;
-    let resolver = WriteResolver::new(precondition, client.retry.max_attempts);
+    let resolver = WriteResolver::new(precondition, client.retry.max_attempts).repeatable(is_job_key(key));
     match resolve(client, &PendingDelete { key, request, precondition }, resolver).await {
         Ok(_) => Ok(()),
         Err(WriteError::Conflict) => {
@@ -47,7 +48,8 @@ impl ResolvableWrite for PendingDelete<'_> {
     async fn send(&self, client: &S3Client) -> Attempt {
         // A delete has no version.
         let deleted = || SendOutcome::Applied(Version::new(""));
-        let Err(error) = client.send(&self.request).await else { return Attempt::Other(deleted()) };
+        let sent = client.send_and_buffer(&self.request, MAX_DOCUMENT_BYTES as u64).await;
+        let Err(error) = sent else { return Attempt::Other(deleted()) };
         let class = error.class();
         let has_no_response = matches!(error, SendError::NoResponse(_));
         let error = client.to_error(error);
@@ -57,6 +59,7 @@ impl ResolvableWrite for PendingDelete<'_> {
             Some(ErrorClass::ConditionalRequestConflict | ErrorClass::RateLimited) => {
                 return Attempt::Refused(error);
             }
+            Some(ErrorClass::Damaged) => SendOutcome::NotApplied(error),
             Some(ErrorClass::Throttled) => SendOutcome::Throttled(error),
             Some(ErrorClass::ServerError) => SendOutcome::ServerError(error),
             Some(ErrorClass::GatewayError) => SendOutcome::NoResponse(error),

@@ -52,6 +52,8 @@ pub(crate) enum ErrorClass {
     /// A proxy or gateway failed, or the server did not say what happened. The server may have
     /// acted on the request, and may still do so.
     GatewayError,
+    /// The request did not arrive intact, so the server did not act on it. Send it again.
+    Damaged,
     /// The credentials have expired.
     ExpiredCredentials,
     /// The request will never succeed as it is.
@@ -128,6 +130,10 @@ impl ErrorResponse {
                 | "ServiceUnavailable",
                 _,
             ) => ErrorClass::Throttled,
+            // https://developers.cloudflare.com/r2/api/error-codes
+            ("BadDigest" | "ClientDisconnect" | "IncompleteBody" | "XAmzContentSHA256Mismatch", ..500) => {
+                ErrorClass::Damaged
+            }
             ("NoSuchUpload", _) => ErrorClass::NoSuchUpload,
             // Without a code, a 404 usually means that the key is missing.
             ("NoSuchKey", _) | ("", 404) => ErrorClass::NoSuchKey,
@@ -163,6 +169,9 @@ impl ErrorResponse {
             ErrorClass::ServerError | ErrorClass::GatewayError => {
                 let message = format!("the server failed with status {}; try again", self.status.as_u16());
                 (ErrorKind::Unavailable, message)
+            }
+            ErrorClass::Damaged => {
+                (ErrorKind::Unavailable, "the request was damaged in transit; send it again".to_owned())
             }
             ErrorClass::NoSuchKey => (ErrorKind::Unexpected, "the key does not exist".to_owned()),
             ErrorClass::NoSuchUpload => {
@@ -247,9 +256,6 @@ impl ErrorResponse {
                 ErrorKind::Unsupported(Capability::ConditionalPut),
                 "the server does not implement this request; nothing was written".to_owned(),
             ),
-            ("BadDigest" | "XAmzContentSHA256Mismatch" | "IncompleteBody", _) => {
-                (ErrorKind::Unavailable, "the request was damaged in transit; send it again".to_owned())
-            }
             (_, 407) => (
                 ErrorKind::PermissionDenied,
                 "the proxy requires credentials; add them to HTTP_PROXY".to_owned(),
@@ -345,6 +351,7 @@ mod tests {
             (404, "NoSuchUpload", ErrorClass::NoSuchUpload),
             (404, "NoSuchBucket", ErrorClass::Permanent),
             (400, "ExpiredToken", ErrorClass::ExpiredCredentials),
+            (400, "ClientDisconnect", ErrorClass::Damaged),
             (403, "AccessDenied", ErrorClass::Permanent),
         ] {
             assert_eq!(response(status, code).class(), class, "{status} {code}");

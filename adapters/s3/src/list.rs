@@ -1,166 +1,166 @@
-//! Lists keys, and checks that the server returns them in the order of their bytes.
+//! Lists keys in the order of their bytes, also if the server returns some of them late.
+//!
+//! R2 lists `dump.sql` after `dump.sql.gz`. So outside of AWS, a key may arrive at any place among
+//! the keys that continue it, or directly after them. Any other order is an error.
 
-use std::{collections::VecDeque, sync::Arc};
+mod pages;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
 
 use futures_util::stream::{self, BoxStream, StreamExt};
-use http::Method;
-use leasehold_core::{Entry, Error, ErrorKind, Key, ListOptions, MAX_KEY_BYTES, Metadata, Result};
-use percent_encoding::percent_decode_str;
-use serde::Deserialize;
+use leasehold_core::{
+    Attributes, Entry, Error, ErrorKind, Key, ListOptions, MAX_KEY_BYTES, Metadata, Result,
+};
 
-use crate::{client::S3Client, headers, request::S3Request};
+use self::pages::Pages;
+use crate::{read, store::S3};
 
-/// One page of a list.
-#[derive(Deserialize, Default)]
-#[serde(default, rename_all = "PascalCase")]
-struct ListBucketResult {
-    is_truncated: bool,
-    next_continuation_token: Option<String>,
-    encoding_type: Option<String>,
-    contents: Vec<ListedObject>,
-}
+/// The number of entries that may wait for a late key. Beyond it, the key is looked up.
+const MAX_WAITING: usize = 1_000;
 
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct ListedObject {
-    key: String,
-    #[serde(rename = "ETag")]
-    etag: String,
-    size: u64,
-    #[serde(default)]
-    last_modified: String,
-}
+/// The number of keys that are looked up at the same time.
+const LOOKUPS_IN_FLIGHT: usize = 16;
 
 /// The state of a list between two entries.
 struct Listing {
-    client: Arc<S3Client>,
+    pages: Pages,
     options: ListOptions,
-    continuation_token: Option<String>,
-    /// The last name that the server returned, even if it is not a valid key.
-    last_name: Option<String>,
+    has_late_keys: bool,
+    max_waiting: usize,
+    /// The greatest name that the server has passed. A late key is a prefix of it.
+    greatest: Option<String>,
+    /// The name up to which all keys are known, or not wanted.
+    complete_until: String,
     /// The entries that were received and not yet returned.
-    entries: VecDeque<Entry>,
-    is_last_page: bool,
+    waiting: BTreeMap<Key, Metadata>,
 }
 
 /// Lists the keys of the bucket.
 ///
 /// Leaves out names with control characters, which are not valid keys.
-pub(crate) fn list(client: Arc<S3Client>, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
+pub(crate) fn list(store: &S3, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
     if options.prefix.as_str().len() > MAX_KEY_BYTES {
         return stream::empty().boxed();
     }
-    let listing = Listing {
-        client,
-        options,
-        continuation_token: None,
-        last_name: None,
-        entries: VecDeque::new(),
-        is_last_page: false,
-    };
-    stream::try_unfold(listing, |mut listing| async move {
+    stream::try_unfold(Listing::new(store, options), |mut listing| async move {
         Ok(listing.next().await?.map(|entry| (entry, listing)))
     })
     .boxed()
 }
 
 impl Listing {
+    fn new(store: &S3, options: ListOptions) -> Self {
+        let (has_late_keys, after) = (store.settings.has_late_keys, options.start_after.as_deref());
+        let start = match has_late_keys {
+            true => after.and_then(name_before).filter(|name| name.as_str() > options.prefix.as_str()),
+            false => after.map(str::to_owned),
+        };
+        Self {
+            pages: Pages::new(store.client.clone(), options.prefix.clone(), start.clone()),
+            has_late_keys,
+            max_waiting: MAX_WAITING,
+            greatest: start,
+            complete_until: after.unwrap_or_default().to_owned(),
+            waiting: BTreeMap::new(),
+            options,
+        }
+    }
+
     async fn next(&mut self) -> Result<Option<Entry>> {
         loop {
-            if let Some(entry) = self.entries.pop_front() {
-                return Ok(Some(entry));
-            }
-            if self.is_last_page {
-                return Ok(None);
-            }
-            self.fetch_page().await?;
-        }
-    }
-
-    async fn fetch_page(&mut self) -> Result<()> {
-        let mut request = S3Request::new(Method::GET, None);
-        if let Some(token) = &self.continuation_token {
-            request.query.push(("continuation-token", token));
-        }
-        request.query.extend([("encoding-type", "url"), ("list-type", "2"), ("max-keys", "1000")]);
-        request.query.push(("prefix", self.options.prefix.as_str()));
-        if let (None, Some(key)) = (&self.continuation_token, &self.options.start_after) {
-            request.query.push(("start-after", key.as_str()));
-        }
-        let page: ListBucketResult = self.client.send_xml(&request, "ListBucketResult").await?;
-        if page.encoding_type.as_deref() != Some("url") && !page.contents.is_empty() {
-            // XML parsers would remove white space at the ends of a name.
-            let message = "the server does not encode the keys of a list, so they may be wrong";
-            return Err(Error::new(ErrorKind::Unexpected, message));
-        }
-        for object in page.contents {
-            let name = decode_name(&object.key)?;
-            self.check_order(&name)?;
-            match Key::new(&name) {
-                Ok(key) => {
-                    let mut metadata = Metadata::new(headers::version_of_etag(&object.etag), object.size);
-                    metadata.modified = humantime::parse_rfc3339(&object.last_modified).ok();
-                    self.entries.push_back(Entry::new(key, metadata));
+            match self.waiting.keys().next().map(|first| (first.clone(), self.missing_before(first))) {
+                Some((first, missing)) if missing.is_empty() || self.waiting.len() > self.max_waiting => {
+                    if *self.complete_until < *first {
+                        first.as_str().clone_into(&mut self.complete_until);
+                    }
+                    if missing.is_empty() {
+                        return Ok(self.waiting.pop_first().map(|(key, metadata)| Entry::new(key, metadata)));
+                    }
+                    self.look_up(missing).await?;
                 }
-                Err(_) => self.options.report_omitted(1),
+                None if self.pages.has_ended => return Ok(None),
+                _ => self.receive_page().await?,
             }
-            self.last_name = Some(name);
         }
-        let next_token = page.next_continuation_token.filter(|_| page.is_truncated);
-        self.is_last_page = next_token.is_none();
-        let repeats_page = next_token.is_some() && next_token == self.continuation_token;
-        self.continuation_token = next_token;
-        if repeats_page || page.is_truncated && self.is_last_page {
-            return Err(Error::new(
-                ErrorKind::Unexpected,
-                "the server truncates the list and does not return the rest",
-            ));
+    }
+
+    async fn receive_page(&mut self) -> Result<()> {
+        for (name, metadata) in self.pages.next().await? {
+            match &self.greatest {
+                Some(greatest) if self.has_late_keys && name < *greatest && greatest.starts_with(&name) => {}
+                Some(greatest) if name <= *greatest => {
+                    let message =
+                        "the server does not list keys in the order of their bytes, so some may be missing";
+                    return Err(Error::new(ErrorKind::Unexpected, message));
+                }
+                _ => self.greatest = Some(name.clone()),
+            }
+            // Any other name is before the start, was looked up, or was created after its lookup.
+            if name > self.complete_until {
+                match Key::new(&name) {
+                    Ok(key) => drop(self.waiting.insert(key, metadata)),
+                    Err(_) => self.options.report_omitted(1),
+                }
+            }
         }
         Ok(())
     }
 
-    fn check_order(&self, name: &str) -> Result<()> {
-        if !name.starts_with(self.options.prefix.as_str()) {
-            let message = "the server lists keys that do not start with the requested prefix";
-            return Err(Error::new(ErrorKind::Unexpected, message));
+    /// Returns the keys before `first` that the server can still list.
+    fn missing_before(&self, first: &str) -> Vec<Key> {
+        let greatest = self.greatest.as_deref().filter(|_| self.has_late_keys && !self.pages.has_ended);
+        let prefixes = first.char_indices().rev().map(|(end, _)| &first[..end]);
+        prefixes
+            .take_while(|name| {
+                *name > &*self.complete_until && name.len() >= self.options.prefix.as_str().len()
+            })
+            .filter(|name| greatest.is_some_and(|greatest| greatest.starts_with(name)))
+            .filter_map(|name| Key::new(name).ok())
+            .collect()
+    }
+
+    /// Adds those of the keys that exist to the waiting entries.
+    async fn look_up(&mut self, keys: Vec<Key>) -> Result<()> {
+        let client = &self.pages.client;
+        let heads = stream::iter(keys).map(|key| async move { (read::head(client, &key).await, key) });
+        let (mut heads, mut unsure) = (heads.buffered(LOOKUPS_IN_FLIGHT), Vec::new());
+        while let Some((head, key)) = heads.next().await {
+            match head {
+                Ok(None) => {}
+                Ok(Some(mut metadata)) if metadata.size > 0 => {
+                    metadata.attributes = Attributes::new();
+                    self.waiting.insert(key, metadata);
+                }
+                // SeaweedFS shows a directory as an empty value, and the caller may only be allowed
+                // to list. So read ahead to the last place at which such a key can be.
+                Ok(Some(_)) | Err(_) => unsure.push(key),
+            }
         }
-        let previous = self.last_name.as_deref().or(self.options.start_after.as_deref());
-        if previous.is_some_and(|previous| previous >= name) {
-            let message = "the server does not list keys in the order of their bytes, so some may be missing";
-            return Err(Error::new(ErrorKind::Unexpected, message));
+        let mut ahead = self.pages.clone();
+        while !unsure.is_empty() && !ahead.has_ended {
+            for (name, metadata) in ahead.next().await? {
+                if let Some(index) = unsure.iter().position(|key| **key == *name) {
+                    self.waiting.insert(unsure.remove(index), metadata);
+                }
+                unsure.retain(|key| name.starts_with(key.as_str()) || key.starts_with(&name));
+            }
         }
         Ok(())
     }
 }
 
-/// Decodes the name of an object. Lists encode names like HTML forms, with `+` for a space.
-fn decode_name(text: &str) -> Result<String> {
-    let decoded = percent_decode_str(&text.replace('+', " ")).decode_utf8().map(|name| name.into_owned());
-    decoded.map_err(|source| {
-        let message = "the server lists a key that is not valid UTF-8; check the endpoint";
-        Error::new(ErrorKind::Unexpected, message).with_source(source)
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn list_page_is_parsed_and_decoded() {
-        let page: ListBucketResult = quick_xml::de::from_str(
-            "<?xml version=\"1.0\"?><ListBucketResult xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"><Name>b</Name>\
-             <EncodingType>url</EncodingType><IsTruncated>true</IsTruncated>\
-             <Contents><Key>+a%2Bb%C3%A9</Key><LastModified>2026-11-21T14:59:01.000Z</LastModified>\
-             <ETag>&quot;abc&quot;</ETag><Size>5</Size><StorageClass>STANDARD</StorageClass></Contents>\
-             <NextContinuationToken>t</NextContinuationToken></ListBucketResult>",
-        )
-        .unwrap();
-        assert!(page.is_truncated && page.next_continuation_token.as_deref() == Some("t"));
-        assert_eq!(decode_name(&page.contents[0].key).unwrap(), " a+bé");
-        assert_eq!(headers::version_of_etag(&page.contents[0].etag).as_str(), "abc");
-        let empty: ListBucketResult =
-            quick_xml::de::from_str("<ListBucketResult></ListBucketResult>").unwrap();
-        assert!(empty.contents.is_empty() && !empty.is_truncated);
+/// Returns a name shortly before `key` that neither continues a greater key nor is continued by one.
+///
+/// A server that starts after `key` itself can skip the keys that continue it.
+fn name_before(key: &str) -> Option<String> {
+    // No character of a key is less than a space.
+    let mut name = key.trim_end_matches(' ').to_owned();
+    let last = name.pop()?;
+    name.extend((' '..last).rfind(|it| !it.is_control()));
+    if name.len() + char::MAX.len_utf8() <= MAX_KEY_BYTES {
+        name.push(char::MAX);
     }
+    Some(name)
 }

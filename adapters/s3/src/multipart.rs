@@ -20,7 +20,7 @@ use tokio::runtime::Handle;
 
 use crate::{
     checksum::content_md5,
-    client::S3Client,
+    client::{MAX_DOCUMENT_BYTES, S3Client},
     headers,
     pending_write::{PendingWrite, insert_precondition},
     request::S3Request,
@@ -102,7 +102,7 @@ impl MultipartUpload {
             Error::new(ErrorKind::Unavailable, "the runtime is shutting down").with_source(source)
         })?;
         request.headers.extend([digest]);
-        let response = self.client.send_idempotent(&request, 0).await;
+        let response = self.client.send_idempotent(&request, MAX_DOCUMENT_BYTES as u64).await;
         let response = response.map_err(|error| self.client.to_error(error))?;
         let version = headers::version(&response.head.headers)?;
         Ok(version.as_str().to_owned())

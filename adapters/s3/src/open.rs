@@ -74,6 +74,7 @@ impl S3Builder {
                     .server
                     .host()
                     .is_some_and(|host| host.ends_with(".r2.cloudflarestorage.com")),
+                has_late_keys: !is_aws,
                 max_value_bytes: self.max_value_bytes,
                 conditional_delete: self.conditional_delete.unwrap_or(is_aws),
                 conditional_multipart: self.conditional_multipart.unwrap_or(is_aws),

@@ -8,7 +8,7 @@ use crc_fast::CrcAlgorithm;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 use leasehold_core::{
     Attributes, ErrorKind, Key, Precondition, ReadBack, Result, SendOutcome, Version, WriteError,
-    WriteResolver, transfer::Link,
+    WriteResolver, safety::is_job_key, transfer::Link,
 };
 use serde::Deserialize;
 
@@ -73,7 +73,7 @@ impl<'a> PendingWrite<'a> {
             true => WriteResolver::new(&Precondition::Absent, client.retry.max_attempts).slow(),
             false => WriteResolver::new(self.precondition, client.retry.max_attempts),
         };
-        resolve(client, self, resolver).await
+        resolve(client, self, resolver.repeatable(is_job_key(self.key))).await
     }
 
     async fn read_key(&self, client: &S3Client) -> ReadBack {
@@ -135,7 +135,7 @@ impl<'a> PendingWrite<'a> {
             // An earlier copy of the request may have completed the upload.
             Some(ErrorClass::ServerError | ErrorClass::NoSuchUpload) => SendOutcome::ServerError(error),
             Some(ErrorClass::GatewayError) => SendOutcome::NoResponse(error),
-            Some(_) if error.kind() == ErrorKind::Unavailable => SendOutcome::NotApplied(error),
+            Some(ErrorClass::Damaged) => SendOutcome::NotApplied(error),
             Some(_) => SendOutcome::Rejected(error),
             None if has_no_response => SendOutcome::NoResponse(error),
             None if matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Timeout) => {

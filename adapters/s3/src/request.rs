@@ -98,6 +98,7 @@ impl SendError {
                     | ErrorClass::Throttled
                     | ErrorClass::ServerError
                     | ErrorClass::GatewayError
+                    | ErrorClass::Damaged
                     | ErrorClass::ConditionalRequestConflict
             ),
         }

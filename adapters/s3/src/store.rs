@@ -26,7 +26,8 @@ pub(crate) const MAX_ATTRIBUTES_BYTES: usize = 1_536;
 ///   response the store reads the key back and looks for the id. It sends a conditional write again
 ///   only if the precondition still holds, and an unconditional one only if the server responded
 ///   that it did not apply it. If the outcome stays unknown, the error is
-///   [indeterminate](Error::is_indeterminate).
+///   [indeterminate](Error::is_indeterminate). Writes of keys that only Leasehold's own jobs use,
+///   such as the data of snapshots, are always sent again.
 /// - **Refused writes.** Status 429 and 409 mean that a write was not applied. The store sends it
 ///   again, or returns a conflict if another writer has changed the key. See
 ///   [`S3Builder::max_attempts`](crate::S3Builder::max_attempts) for the limits.
@@ -42,7 +43,8 @@ pub(crate) const MAX_ATTRIBUTES_BYTES: usize = 1_536;
 ///   store reads this as no content type.
 /// - **Encodings.** A value with the attribute `content-encoding` is returned as it was stored. On
 ///   a server that decompresses such values, such as R2, reading one needs a second request.
-/// - **Lists.** Names in the bucket that are not a valid [`Key`] are not listed.
+/// - **Lists.** Names in the bucket that are not a valid [`Key`] are not listed. Outside of AWS,
+///   the store also repairs the order of a server that lists a key after the keys that continue it.
 ///
 /// # Cost
 ///
@@ -51,14 +53,16 @@ pub(crate) const MAX_ATTRIBUTES_BYTES: usize = 1_536;
 /// | call | requests |
 /// |---|---|
 /// | get, head | 1; one more for the first `head` of a missing key |
-/// | get of more than 17 MiB | 1 for each 4 MiB |
+/// | get of more than 17 MiB | 1 for each 4 MiB, and 1 every 5 seconds |
 /// | put | 1; as a multipart upload 2 and one for each part |
 /// | delete | 1 |
 /// | increment | 2 |
 /// | list | 1 for every 1,000 keys |
 /// | batch | as above; deletes without a precondition 1 for every 1,000 |
 ///
-/// A put or delete whose precondition fails needs one more.
+/// A put or delete whose precondition fails needs one more. Outside of AWS, a list can read one
+/// page ahead. If more than 1,000 keys have a common prefix, it checks whether that is a key, with
+/// one `HEAD` for each character.
 #[derive(Clone)]
 pub struct S3 {
     pub(crate) client: Arc<S3Client>,
@@ -71,6 +75,8 @@ pub(crate) struct Settings {
     pub(crate) part_bytes: u64,
     /// Whether the server refuses an upload whose parts differ in size.
     pub(crate) needs_equal_parts: bool,
+    /// Whether the server may list a key after the keys that continue it.
+    pub(crate) has_late_keys: bool,
     pub(crate) max_value_bytes: u64,
     pub(crate) conditional_delete: bool,
     pub(crate) conditional_multipart: bool,

@@ -22,7 +22,7 @@ pub(crate) fn parse<T: DeserializeOwned>(document: &[u8], root: &str) -> Result<
 }
 
 /// Returns whether the root element has this name. serde does not check it.
-fn has_root(text: &str, root: &str) -> bool {
+pub(crate) fn has_root(text: &str, root: &str) -> bool {
     let mut reader = Reader::from_str(text);
     loop {
         match reader.read_event() {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use leasehold_core::{Attributes, ErrorKind, Store};
+use leasehold_core::{Attributes, BatchOptions, DeleteOptions, ErrorKind, Key, Operation, Store};
 use leasehold_fault_proxy::{ErrorResponse, Fault, FaultProxy, RecordedRequest, RequestMatcher, Service};
 use leasehold_memory::Memory;
 use leasehold_s3::S3Builder;
@@ -89,6 +89,67 @@ async fn writes_without_precondition_outlast_an_overload() {
             assert_eq!(proxy.count_of(&RequestMatcher::method(method)), 31, "{service:?} {method}");
         }
     }
+}
+
+#[tokio::test]
+async fn r2_lists_a_key_late_and_the_adapter_does_not() {
+    let backend = Store::new(Memory::new());
+    let server = S3Server::new(backend.clone()).anonymous().bucket("bucket");
+    let server = server.bind("127.0.0.1:0").await.unwrap();
+    let proxy = FaultProxy::start(server.address());
+    proxy.imitate(Service::R2 { second: Duration::ZERO });
+    let continued = (0..2_100).map(|number| format!("dump.{number:04}"));
+    let keys: Vec<_> = ["dump".to_owned()].into_iter().chain(continued).chain(["é +%".to_owned()]).collect();
+    for key in &keys {
+        backend.put(format!("bucket/{key}"), "v").await.unwrap();
+    }
+    let store = Store::new(bucket(proxy.url()).await.unwrap());
+    let listed = store.list("").await.unwrap();
+    assert_eq!(listed.iter().map(|entry| entry.key.as_str()).collect::<Vec<_>>(), keys);
+    // Only a key that the first two pages lack is looked up.
+    assert_eq!(proxy.requests().iter().filter(|request| request.path == "/bucket/dump").count(), 1);
+    assert_eq!(store.list("").start_after("dump").await.unwrap().len(), keys.len() - 1);
+}
+
+#[tokio::test]
+async fn r2_has_one_value_for_two_spellings() {
+    let (_server, _proxy, builder) = imitate(Service::R2 { second: Duration::ZERO }).await;
+    let store = Store::new(builder.await.unwrap());
+    store.put("a/café", "first").await.unwrap();
+    store.put("a/cafe\u{301}", "second").await.unwrap();
+    assert_eq!(store.get("a/café").await.unwrap().unwrap().text().await.unwrap(), "second");
+    assert_eq!(store.list("").await.unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn upload_outlasts_one_transient_error_of_each_request() {
+    let server = TestServer::start().await;
+    let store = Store::new(server.builder().part_bytes(PART_BYTES as u64).await.unwrap());
+    for (status, code) in
+        [(400, "IncompleteBody"), (400, "BadDigest"), (400, "ClientDisconnect"), (200, "InternalError")]
+    {
+        let fault = || Fault::Reject(ErrorResponse::new(status, code, "Try again."));
+        server.proxy.script(RequestMatcher::method("POST"), [fault(), Fault::Pass, fault()]);
+        server.proxy.script(RequestMatcher::method("PUT"), [fault()]);
+        store.put(code, vec![7; PART_BYTES + 1]).await.unwrap();
+        assert_eq!(store.head(code).await.unwrap().unwrap().size, PART_BYTES as u64 + 1);
+        assert_eq!(server.proxy.scripted_left(), 0);
+    }
+}
+
+#[tokio::test]
+async fn failed_bulk_delete_is_repeated_only_for_keys_of_jobs() {
+    let server = TestServer::start().await;
+    let store = server.store().await;
+    let keys = ["_snapshots/data/1/1", "k", "_snapshots/data/1/2"];
+    assert!(store.put_many(keys.map(|key| (key, "v"))).await.iter().all(Result::is_ok));
+    server.proxy.script(RequestMatcher::method("POST"), [Fault::Reject(ErrorResponse::internal_error())]);
+    let deletes = keys.map(|key| Operation::Delete(Key::new(key).unwrap(), DeleteOptions::default()));
+    let results = store.batch(deletes.into(), BatchOptions::default()).await;
+    let results: Vec<_> =
+        results.into_iter().map(|it| it.map(drop).map_err(|it| it.is_indeterminate())).collect();
+    assert_eq!(results, [Ok(()), Err(true), Ok(())]);
+    assert_eq!(store.list("").await.unwrap().len(), 1);
 }
 
 #[tokio::test]
