@@ -6,6 +6,7 @@ mod credentials;
 mod round_trips;
 #[cfg(feature = "sqlite")]
 mod sqlite;
+mod transient_errors;
 
 use std::fs;
 

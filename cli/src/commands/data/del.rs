@@ -1,12 +1,14 @@
 //! The command `del`.
 
+use std::time::Duration;
+
 use clap::Args;
 use futures_util::{
     StreamExt, TryStreamExt,
     stream::{self, BoxStream},
 };
 use leasehold::{
-    BatchOptions, DeleteOptions, Key, OmittedNames, Operation, Store, Version,
+    Backoff, BatchOptions, DeleteOptions, Error, Key, OmittedNames, Operation, Outcome, Store, Version,
     safety::{FOLDER, MEMBER_RECORD, Membership, Role},
 };
 use serde_json::json;
@@ -20,6 +22,10 @@ use crate::{
 
 /// The largest number of keys in memory.
 const MAX_BATCH: usize = 1000;
+/// The number of times that `--recursive` repeats a delete.
+const MAX_REPEATS: u32 = 3;
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
+
 /// An argument: a key, the keys below it, or both.
 struct Target {
     key: Key,
@@ -123,14 +129,8 @@ impl DelArgs {
                 }
                 continue;
             }
-            let mut options = DeleteOptions::default();
-            if let Some(version) = &self.if_match {
-                options = DeleteOptions::matching(Version::new(version));
-            }
-            let deletes = keys.iter().map(|key| Operation::Delete(key.clone(), options.clone())).collect();
-            let results = store.batch(deletes, BatchOptions::default()).await;
             let mut failed = None;
-            for (key, result) in keys.iter().zip(results) {
+            for (key, result) in keys.iter().zip(self.delete_batch(store, &keys).await) {
                 match result {
                     Ok(_) if self.json => require_printed(self.print(key, true))?,
                     Ok(_) => {}
@@ -148,6 +148,30 @@ impl DelArgs {
         refused.map_err(|error: CliError| {
             CliError::usage(format!("only keys that are not internal are deleted: {}", error.message))
         })
+    }
+
+    /// Deletes `keys`. With `--recursive`, repeats the deletes whose outcome is unknown.
+    async fn delete_batch(&self, store: &Store, keys: &[Key]) -> Vec<leasehold::Result<Outcome>> {
+        let version = self.if_match.as_ref().map(Version::new);
+        let options = version.map_or_else(DeleteOptions::default, DeleteOptions::matching);
+        let delete = |key: &Key| Operation::Delete(key.clone(), options.clone());
+        let mut results = store.batch(keys.iter().map(delete).collect(), BatchOptions::default()).await;
+        for attempt in 0..MAX_REPEATS {
+            let is_unknown = |index: &usize| results[*index].as_ref().is_err_and(Error::is_indeterminate);
+            let unknown: Vec<usize> = (0..results.len()).filter(is_unknown).collect();
+            if unknown.is_empty() || !self.recursive {
+                break;
+            }
+            BACKOFF.wait(attempt, store.environment()).await;
+            let deletes = unknown.iter().map(|index| delete(&keys[*index])).collect();
+            for (index, result) in
+                unknown.into_iter().zip(store.batch(deletes, BatchOptions::default()).await)
+            {
+                // A refusal of this attempt proves nothing about the first one.
+                results[index] = result.map_err(Error::indeterminate);
+            }
+        }
+        results
     }
 
     /// Returns the keys to delete. With `--recursive` or `--dry-run`, these are only existing ones.

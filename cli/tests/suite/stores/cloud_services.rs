@@ -6,9 +6,10 @@
 use std::{collections::BTreeSet, fs, thread, time::Duration};
 
 use leasehold::{Environment, Store};
-use leasehold_fault_proxy::{FaultProxy, Service};
+use leasehold_fault_proxy::{ErrorResponse, Fault, FaultProxy, Rates, Service};
 use leasehold_s3_server::{S3Server, ServerHandle};
 use leasehold_testkit::coordinators;
+use serde_json::Value;
 use tokio::runtime::Runtime;
 
 use crate::support::{Outcome, leasehold, log_faults, run};
@@ -115,8 +116,22 @@ impl Bucket {
         assert_eq!(self.run("contended", &["get", "counter"]).stdout.trim(), (processes * times).to_string());
     }
 
-    fn check_conformance(&self) {
-        self.run("conformance", &["conformance", "--effort", "light", "--timeout", "30m"]);
+    /// Runs the cases whose names contain `filter`. Only R2 fails one: it merges Unicode spellings.
+    fn check_conformance(&self, filter: &str) {
+        let arguments =
+            ["conformance", "--effort", "light", "--timeout", "30m", "--json", "--filter", filter];
+        let outcome = self.try_run("conformance", &arguments);
+        let report: Value = serde_json::from_str(&outcome.stdout).unwrap();
+        let is_failed = |case: &&Value| case["outcome"] != "passed" && case["outcome"] != "skipped";
+        let failed: Vec<_> = report["cases"].as_array().unwrap().iter().filter(is_failed).collect();
+        if self.url.starts_with("r2:") && "similar_keys_store_separate_values".contains(filter) {
+            assert!(
+                matches!(failed[..], [only] if only.to_string().contains("confuses [\\\"é")),
+                "{failed:#?}"
+            );
+        } else {
+            outcome.expect(0);
+        }
     }
 
     /// Opens the keys under `name` in this process.
@@ -161,9 +176,11 @@ impl Bucket {
         self.check_demo("3s");
     }
 
-    /// Passes a value through `migrate`, `mirror` and `snapshot`.
+    /// Passes values through the jobs. R2 lists the first key after the second one.
     fn check_copies(&self) {
-        self.run("old", &["put", "report", "42 orders"]);
+        for key in ["report", "report.gz"] {
+            self.run("old", &["put", key, "42 orders", "--if-absent"]);
+        }
         self.run("old", &["migrate", &self.url("old"), &self.url("new"), "--offline", "--verify"]);
 
         let directory = tempfile::tempdir().unwrap();
@@ -174,11 +191,47 @@ impl Bucket {
         self.run("new", &["mirror", "run", stack]);
         self.run("new", &["mirror", "verify", stack, "--contents"]);
 
-        self.run("new", &["snapshot", "create", &self.url("backup")]);
+        self.run("new", &["maintain", stack]);
+        self.run("new", &["check", stack]);
+        for _ in 0..2 {
+            self.run("new", &["snapshot", "create", &self.url("backup")]);
+        }
+        self.run("new", &["snapshot", "prune", &self.url("backup"), "--keep", "1"]);
         self.run("restored", &["snapshot", "restore", &self.url("backup")]);
         for name in ["copy", "restored"] {
             assert_eq!(self.run(name, &["get", "report"]).stdout, "42 orders");
         }
+        assert_eq!(self.run("restored", &["ls"]).stdout, "report\nreport.gz\n");
+        self.run("restored", &["del", "--recursive", "report", "report.gz"]);
+        assert_eq!(self.run("restored", &["ls"]).stdout, "");
+    }
+
+    /// Runs the commands of `real_bucket_passes_all_checks` more briefly, while 1 % of the requests
+    /// fail.
+    fn check_with_transient_errors(&self, seed: u64) {
+        let (_, proxy) = self.imitation.as_ref().unwrap();
+        // The suite must see each outcome of its own writes.
+        self.check_conformance("similar_keys");
+        self.check_conformance("list_returns_keys");
+        // An increment that loses the race to create the key would have an unknown outcome.
+        self.run("contended", &["incr", "counter", "0"]);
+        proxy.clear_requests();
+        let rates = Rates {
+            answer: 0.004,
+            answer_applied: 0.002,
+            reset: 0.002,
+            lose_reply: 0.002,
+            answers: vec![ErrorResponse::internal_error(), ErrorResponse::unavailable()],
+            ..Rates::default()
+        };
+        proxy.random(seed, rates);
+        self.check_lock(3, 2);
+        self.check_counter(3, 2);
+        self.check_demo("3s");
+        self.check_copies();
+        let errors = proxy.requests().iter().filter(|it| !matches!(it.fault, Fault::Pass)).count();
+        assert!(errors >= 5, "{errors} of {} requests have failed", proxy.count());
+        println!("{errors} of {} requests have failed", proxy.count());
     }
 }
 
@@ -197,6 +250,16 @@ const SHORT_SECOND: Duration = Duration::from_millis(20);
 #[test]
 fn lock_starts_on_a_new_bucket_of_r2() {
     Bucket::r2(Duration::from_secs(1)).check_lock(2, 1);
+}
+
+#[test]
+fn commands_outlast_transient_errors_on_r2() {
+    Bucket::r2(SHORT_SECOND).check_with_transient_errors(1);
+}
+
+#[test]
+fn commands_outlast_transient_errors_on_aws() {
+    Bucket::aws().check_with_transient_errors(2);
 }
 
 #[test]
@@ -226,8 +289,8 @@ fn six_processes_share_one_counter_on_r2() {
 #[test]
 #[ignore = "slow"]
 fn r2_and_aws_pass_conformance_suite() {
-    Bucket::r2(Duration::from_millis(2)).check_conformance();
-    Bucket::aws().check_conformance();
+    Bucket::r2(Duration::from_millis(2)).check_conformance("_");
+    Bucket::aws().check_conformance("_");
 }
 
 #[test]
@@ -238,13 +301,6 @@ fn coordinators_and_demo_work_on_r2_and_aws() {
         bucket.check_counter(4, 5);
         bucket.check_demo("2s");
     }
-}
-
-#[test]
-#[ignore = "slow"]
-fn values_are_copied_on_r2_and_aws() {
-    Bucket::r2(SHORT_SECOND).check_copies();
-    Bucket::aws().check_copies();
 }
 
 // The tests of `leasehold-object-store` run the coordinators on these two services.
@@ -279,5 +335,5 @@ fn real_bucket_passes_all_checks() {
     bucket.check_coordinators();
     bucket.check_demo("10s");
     bucket.check_copies();
-    bucket.check_conformance();
+    bucket.check_conformance("_");
 }
