@@ -6,6 +6,7 @@ mod release;
 mod rounds;
 mod routes;
 mod search;
+mod window;
 
 use std::{fmt, future::IntoFuture, sync::Arc, time::Duration};
 

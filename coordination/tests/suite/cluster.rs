@@ -2,7 +2,10 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
@@ -11,16 +14,16 @@ use leasehold_coordination::{
     shards::{LeaderCoordinator, LeaseCoordinator, ShardCoordinator, ShardEvent, ShardGuard},
 };
 use leasehold_core::{
-    Body, BoxStream, Entry, Error, ErrorKind, GetOptions, GetResult, Key, ListOptions, Metadata, PutOptions,
-    Result, StorageAdapter, Store, Version, async_trait,
+    Body, BoxStream, Entry, Environment, Error, ErrorKind, GetOptions, GetResult, Key, ListOptions, Metadata,
+    PutOptions, Result, StorageAdapter, Store, Version, async_trait,
 };
 use leasehold_layers::FaultInjection;
 use leasehold_memory::Memory;
-use leasehold_testkit::{Hooked, Hooks};
+use leasehold_testkit::{Hooked, Hooks, SeededRandom};
 use parking_lot::Mutex;
 use tokio::{
     task::{JoinHandle, JoinSet},
-    time::{Instant, sleep, timeout},
+    time::{Instant, sleep, sleep_until, timeout},
 };
 
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
@@ -45,6 +48,8 @@ pub(crate) struct Requests {
     pub(crate) gets: u32,
     pub(crate) puts: u32,
     pub(crate) lists: u32,
+    /// The longest time for which a request has waited for the server.
+    pub(crate) longest_wait: Duration,
 }
 
 /// A store in memory that counts requests, and can report ages.
@@ -53,6 +58,11 @@ pub(crate) struct Bucket {
     memory: Memory,
     has_ages: bool,
     loses_signals: bool,
+    /// The time for which each get or put occupies the server.
+    service_time: Duration,
+    busy_until: Arc<Mutex<Option<Instant>>>,
+    /// The number of connections, which is the seed of the last one.
+    connections: Arc<AtomicU64>,
     written: Arc<Mutex<HashMap<Key, Instant>>>,
     requests: Arc<Mutex<Requests>>,
 }
@@ -66,6 +76,22 @@ impl Bucket {
         Self { loses_signals: true, ..Self::default() }
     }
 
+    /// Creates a store that serves 250 requests in a second.
+    pub(crate) fn small() -> Self {
+        Self { service_time: Duration::from_millis(4), ..Self::default() }
+    }
+
+    async fn wait_for_server(&self) {
+        if !self.service_time.is_zero() {
+            let now = Instant::now();
+            let end = self.busy_until.lock().unwrap_or(now).max(now) + self.service_time;
+            *self.busy_until.lock() = Some(end);
+            let longest_wait = self.requests.lock().longest_wait.max(end - now);
+            self.requests.lock().longest_wait = longest_wait;
+            sleep_until(end).await;
+        }
+    }
+
     /// Returns the requests since the last call.
     pub(crate) fn take_requests(&self) -> Requests {
         std::mem::take(&mut *self.requests.lock())
@@ -73,7 +99,9 @@ impl Bucket {
 
     /// Returns the store of one process, and its network.
     pub(crate) fn connect(&self, clock: &TokioClock) -> (Store, FaultInjection) {
-        let store = Store::new(Hooked(self.clone())).with_clock(clock.clone());
+        let random = SeededRandom::new(self.connections.fetch_add(1, Ordering::Relaxed));
+        let environment = Environment { clock: Arc::new(clock.clone()), random };
+        let store = Store::new(Hooked(self.clone())).with_environment(environment);
         let network = FaultInjection::new().latency(LATENCY).without_notifications();
         let network = network.with_environment(store.environment().clone());
         (store.layer(network.clone()), network)
@@ -93,6 +121,7 @@ impl Hooks for Bucket {
 
     async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
         self.requests.lock().gets += 1;
+        self.wait_for_server().await;
         let mut result = self.memory.get(key, options).await?;
         if let GetResult::Found(object) = &mut result {
             object.metadata.age =
@@ -103,6 +132,7 @@ impl Hooks for Bucket {
 
     async fn put(&self, key: &Key, body: Body, options: PutOptions) -> Result<Version> {
         self.requests.lock().puts += 1;
+        self.wait_for_server().await;
         if self.loses_signals && key.ends_with("/signal") {
             return Err(Error::new(ErrorKind::Throttled, "one write a second"));
         }

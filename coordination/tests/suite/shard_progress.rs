@@ -57,7 +57,8 @@ async fn check_handovers(kind: Kind, shards: u32, nodes: u32, rounds: u32) {
     for (has_ages, kill) in [true, false].into_iter().zip(&mut kills) {
         let mut cluster = Cluster::start(kind, Bucket::with_ages(has_ages), shards, nodes).await;
         // The polls of an idle node are rare, and each event meets another phase of them.
-        let idle = || sleep(ttl / 2 + ttl.mul_f64(fastrand::f64() / 2.0));
+        let mut phases = fastrand::Rng::with_seed(shards.into());
+        let mut idle = || sleep(ttl / 2 + ttl.mul_f64(phases.f64() / 2.0));
         for round in 0..rounds {
             let is_leader = (round % 2 == 0) == has_ages;
             cluster.drain_time = Duration::from_millis(u64::from(round % 3) * 200);
@@ -147,14 +148,14 @@ async fn node_that_waits_for_a_stuck_shard_reads_seldom() {
 
 #[tokio::test(start_paused = true)]
 async fn idle_clusters_have_the_documented_price() {
-    let large = is_full_effort().then_some((10, 1024, [160.0, 1600.0]));
+    let large = is_full_effort().then_some((10, 1024, [145.0, 1600.0]));
     for (nodes, shards, limits) in [(3, 16, [55.0, 36.0]), (3, 256, [55.0, 395.0])].into_iter().chain(large) {
         for (kind, limit) in Kind::ALL.into_iter().zip(limits) {
             let cluster = Cluster::start(kind, Bucket::with_ages(true), shards, nodes).await;
             sleep(60 * SECOND).await;
             cluster.bucket.take_requests();
             sleep(300 * SECOND).await;
-            let Requests { gets, puts, lists } = cluster.bucket.take_requests();
+            let Requests { gets, puts, lists, .. } = cluster.bucket.take_requests();
             let price = (f64::from(puts + lists) * 5.0 + f64::from(gets) * 0.4) * 43_200.0 / 5e6;
             println!("{kind:?}, {shards} shards on {nodes} nodes: ${price:.2} a month");
             assert!(price <= limit, "{gets} gets, {puts} puts and {lists} lists in five minutes");

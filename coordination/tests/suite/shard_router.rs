@@ -127,6 +127,20 @@ async fn routes_recover_from_lost_signals() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn reads_of_leases_do_not_flood_a_small_server() {
+    let service = Service::new(Kind::Lease, 256, Bucket::small());
+    let mut routers = Vec::new();
+    for names in [&["a", "b", "c", "d", "e"][..], &["f", "g", "h"]] {
+        routers.extend(join_all(names.iter().map(|name| service.start(name))).await);
+        sleep(90 * SECOND).await;
+        assert_agree(&Vec::from_iter(routers.iter().map(|(router, _)| router))).await;
+    }
+    let wait = service.bucket.take_requests().longest_wait;
+    assert!(wait < SECOND * 3 / 2, "{wait:?}");
+    assert!(!service.calls.lock().iter().any(|call| call.ends_with("loses")));
+}
+
+#[tokio::test(start_paused = true)]
 async fn idle_router_of_leases_reads_seldom() {
     let service = Service::new(Kind::Lease, 16, Bucket::default());
     let _node = service.start("a").await;

@@ -8,7 +8,7 @@ use std::{
     },
 };
 
-use leasehold_core::metrics::Gauge;
+use leasehold_core::{Clock, metrics::Gauge};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
@@ -77,6 +77,10 @@ impl Balancer {
             changed: Arc::default(),
             member: Mutex::new(Some(member)),
         }
+    }
+
+    pub(super) fn clock(&self) -> &dyn Clock {
+        &*self.leases.store().environment().clock
     }
 
     pub(super) fn owns(&self, shard: ShardId) -> bool {

@@ -12,12 +12,11 @@ use futures_util::{StreamExt, stream};
 use leasehold_core::BoxStream;
 use tokio::sync::watch;
 
-use super::balancer::Balancer;
+use super::{balancer::Balancer, window::Window};
 use crate::{
     LeaseState, Node,
     membership::{MemberState, MemberView},
     shards::{
-        MAX_CONCURRENT_REQUESTS,
         guard::lease_name,
         routes::{Peer, Routes},
         shard::ShardId,
@@ -35,8 +34,9 @@ const POLLED_TTLS: u32 = 3;
 pub(super) fn follow(balancer: &Balancer) -> BoxStream<'_, Routes> {
     let mut signals = balancer.signal.subscribe();
     signals.mark_changed();
-    let (holders, failed, healthy, routes, changed_at, read_all_at) = Default::default();
-    let table = Table { balancer, signals, holders, failed, healthy, routes, changed_at, read_all_at };
+    let (holders, failed, healthy, routes, changed_at, read_all_at, pause_until) = Default::default();
+    let table =
+        Table { balancer, signals, holders, failed, healthy, routes, changed_at, read_all_at, pause_until };
     stream::unfold(table, async |mut table| Some((table.next().await, table))).boxed()
 }
 
@@ -53,14 +53,17 @@ struct Table<'a> {
     changed_at: Duration,
     /// The monotonic time at which all leases must be read again.
     read_all_at: Duration,
+    /// The monotonic time before which no lease is read.
+    pause_until: Duration,
 }
 
 impl Table<'_> {
     /// Waits until the routes have changed.
     async fn next(&mut self) -> Routes {
         let Balancer { members, ttl, .. } = self.balancer;
-        let clock = &members.store().environment().clock;
+        let clock = self.balancer.clock();
         loop {
+            clock.sleep(self.pause_until.saturating_sub(clock.monotonic())).await;
             let is_signalled = tokio::select! {
                 biased;
                 Ok(()) = self.signals.changed() => true,
@@ -112,9 +115,12 @@ impl Table<'_> {
     async fn read(&mut self, shards: Vec<ShardId>) {
         let leases = &self.balancer.leases;
         let read = |shard| async move { (shard, leases.observe(lease_name(shard)).await) };
-        let mut reads = stream::iter(shards).map(read).buffer_unordered(MAX_CONCURRENT_REQUESTS);
+        let (clock, start) = (self.balancer.clock(), self.balancer.clock().monotonic());
+        let reads = Window::default().send_all(clock, shards, read).await;
+        // On a slow store, routes must leave most of the time to the nodes that lack shards.
+        self.pause_until = clock.monotonic() + clock.monotonic().saturating_sub(start) * 2;
         self.failed.clear();
-        while let Some((shard, lease)) = reads.next().await {
+        for (shard, lease) in reads {
             match lease {
                 Ok(Some(lease)) if lease.state == LeaseState::Held => {
                     drop(self.holders.insert(shard, lease.holder))

@@ -2,15 +2,14 @@
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeSet, HashMap, HashSet},
+    collections::{BTreeSet, HashMap},
     sync::Arc,
     time::Duration,
 };
 
-use futures_util::{StreamExt, stream};
 use leasehold_core::{Error, Result};
 
-use super::{balancer::Balancer, parking};
+use super::{balancer::Balancer, parking, window::Window};
 use crate::{
     Node, NodeName,
     lease::Availability,
@@ -32,6 +31,7 @@ pub(super) struct Search {
     /// The leases that other nodes hold, by the monotonic time of their expiry.
     expiries: BTreeSet<(Duration, ShardId)>,
     failure: Option<Error>,
+    window: Window,
 }
 
 impl Search {
@@ -39,20 +39,11 @@ impl Search {
     pub(super) async fn start(balancer: &Arc<Balancer>, members: &[MemberView]) -> Self {
         balancer.revoke_lost();
         let (node, mut search) = (balancer.leases.node(), Self::default());
-        // A node that parks its shards can be alive without leases, and is silent for longer.
-        let is_trusted = |it: &MemberView| balancer.parks || it.node == *node;
-        // The wait for the leases of a silent node must start before it counts as dead. They stay
-        // with it if it renews them.
         let mut sharing = Vec::from_iter(members.iter().filter(|it| it.is_available()));
-        sharing.retain(|it| is_trusted(it) || !it.is_overdue());
-        // The other nodes may know that an old record is dead, and release its share for this one.
-        let is_alive = |it: &MemberView| is_trusted(it) || balancer.members.has_heard_from(&it.node);
         let mut leases = None;
-        if !sharing.iter().all(|it| is_alive(it)) {
-            let read = leases.insert(search.read(balancer, balancer.other_shards()).await);
-            let held = read.iter().filter(|(_, lease)| lease.expires_at.is_some());
-            let holders: HashSet<_> = held.filter_map(|(_, lease)| lease.holder.as_ref()).collect();
-            sharing.retain(|it| is_alive(it) || holders.contains(&it.node));
+        if sharing.iter().any(|member| may_be_dead(balancer, member)) {
+            let leases = leases.insert(search.read(balancer, balancer.other_shards()).await);
+            sharing.retain(|member| !may_be_dead(balancer, member) || keeps_share(member, leases));
         }
         let quotas = quotas_of(&sharing, balancer.count);
         search.quota = quotas.get(node).copied().unwrap_or(0);
@@ -88,7 +79,7 @@ impl Search {
 
     /// Acquires the leases that have expired since they were read.
     pub(super) async fn resume(&mut self, balancer: &Arc<Balancer>) {
-        let now = balancer.leases.store().environment().clock.monotonic();
+        let now = balancer.clock().monotonic();
         let due = self.expiries.extract_if(.., |(time, _)| *time <= now).map(|(_, shard)| shard).collect();
         let mut leases = self.read(balancer, due).await;
         // A lease that was released meanwhile may be parked.
@@ -101,10 +92,10 @@ impl Search {
         self.failure.take().map_or(Ok(()), Err)
     }
 
-    /// Reads the leases of `shards`, and keeps their order.
+    /// Reads the leases of `shards`, roughly in their order.
     async fn read(&mut self, balancer: &Balancer, shards: Vec<ShardId>) -> Vec<(ShardId, Availability)> {
         let read = |shard| async move { Ok((shard, balancer.leases.monitor(&lease_name(shard)).await?)) };
-        let reads: Vec<_> = stream::iter(shards).map(read).buffered(MAX_CONCURRENT_REQUESTS).collect().await;
+        let reads = self.window.send_all(balancer.clock(), shards, read).await;
         reads.into_iter().filter_map(|read| self.value_of(read)).collect()
     }
 
@@ -113,8 +104,8 @@ impl Search {
         let mut free = self.free_shards(leases);
         while !free.is_empty() && self.missing(balancer) > 0 {
             let count = self.missing(balancer).min(free.len()).min(MAX_CONCURRENT_REQUESTS);
-            let attempts = free.drain(..count).map(|shard| try_acquire(balancer, shard));
-            let results = futures_util::future::join_all(attempts).await;
+            let (shards, attempt) = (free.drain(..count).collect(), |shard| try_acquire(balancer, shard));
+            let results = self.window.send_all(balancer.clock(), shards, attempt).await;
             // Each further attempt would be retried for seconds.
             let is_outage = results.iter().any(|result| result.as_ref().is_err_and(Error::is_outage));
             let lost = results.into_iter().filter_map(|result| self.value_of(result)).filter(|won| !won);
@@ -156,6 +147,24 @@ async fn try_acquire(balancer: &Arc<Balancer>, shard: ShardId) -> Result<bool> {
     let Some(lease) = request.await? else { return Ok(false) };
     balancer.events.push(ShardEvent::Assigned(balancer.add_shard(shard, lease, false)));
     Ok(true)
+}
+
+/// Returns whether another member has missed a heartbeat, or has sent none since this node joined.
+///
+/// The other nodes may know that the latter is dead, and release its share for this one. Nodes that
+/// park shards send few heartbeats, so they wait until a member counts as dead.
+fn may_be_dead(balancer: &Balancer, member: &MemberView) -> bool {
+    let is_silent = member.is_overdue() || !balancer.members.has_heard_from(&member.node);
+    is_silent && !balancer.parks && member.node != *balancer.leases.node()
+}
+
+/// Returns whether a member that may be dead keeps its share, because of its leases.
+///
+/// Held leases do not count for an overdue member, because the wait for their expiry must start
+/// early. They stay with the member if it renews them. Released ones may be parked.
+fn keeps_share(member: &MemberView, leases: &[(ShardId, Availability)]) -> bool {
+    let mut own = leases.iter().filter(|(_, lease)| lease.holder.as_ref() == Some(&member.node));
+    own.any(|(_, lease)| lease.is_released || lease.expires_at.is_some() && !member.is_overdue())
 }
 
 /// Returns the share of each member.
