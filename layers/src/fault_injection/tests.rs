@@ -222,7 +222,7 @@ async fn shuffled_list_returns_all_keys_out_of_order() {
 
 #[tokio::test]
 async fn delayed_calls_succeed() {
-    let faults = FaultInjection::seeded(1).delay(1.0, std::time::Duration::from_micros(10));
+    let faults = FaultInjection::seeded(1).delay(1.0, Duration::from_micros(10));
     let store = Store::new(Memory::new()).layer(faults.clone());
     store.put("k", "v").await.unwrap();
     assert_eq!(store.list("").await.unwrap().len(), 1);
