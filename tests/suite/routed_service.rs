@@ -1,4 +1,4 @@
-//! Restarts and kills the processes of the example `routed_service` on a bucket, while clients count.
+//! Restarts and kills the example `routed_service` on a bucket, while clients count.
 
 #![allow(clippy::unwrap_used, reason = "these are tests")]
 

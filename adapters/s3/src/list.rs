@@ -151,7 +151,7 @@ impl Listing {
     }
 }
 
-/// Returns a name shortly before `key` that neither continues a greater key nor is continued by one.
+/// Returns a name shortly before `key` that continues no greater key, and is continued by none.
 ///
 /// A server that starts after `key` itself can skip the keys that continue it.
 fn name_before(key: &str) -> Option<String> {

@@ -129,7 +129,7 @@ impl Elections {
     /// Three reads.
     pub async fn observe_alive(&self, name: impl AsRef<str> + Send) -> Result<Option<LeaderView>> {
         let name = name.as_ref();
-        // In the other order, the renewals of a successor would count for a leader that has crashed.
+        // In the other order, the renewals of a successor would count for a crashed leader.
         let renewals = view_of_lease(&self.leases, &lease_name(name)?).await?;
         if renewals.is_none_or(|renewals| renewals.seems_expired()) {
             return Ok(None);

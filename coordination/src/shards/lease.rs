@@ -15,7 +15,6 @@ use futures_util::{StreamExt, TryStreamExt, future::BoxFuture, stream};
 use leasehold_core::{BoxStream, Result, Store, async_trait};
 
 use super::{
-    MAX_CONCURRENT_REQUESTS,
     assignments::{Assignments, ShardOwner},
     coordinator::{ShardCoordinator, already_owned, check_count, check_shard},
     events::ShardEvent,
@@ -33,6 +32,8 @@ use crate::{
     membership::{Members, NodeMetadata, Role, read_heartbeat},
     watch::DeadlineWaiter,
 };
+
+const MAX_CONCURRENT_READS: usize = 16;
 
 /// A request to join a cluster, created by [`LeaseCoordinator::join`]. Await it to get the
 /// coordinator.
@@ -224,7 +225,7 @@ impl LeaseCoordinator {
 
     async fn assignments(&self) -> Result<Assignments> {
         let reads = (0..self.balancer.count).map(|number| self.owner(ShardId::new(number)));
-        let owners: Vec<_> = stream::iter(reads).buffered(MAX_CONCURRENT_REQUESTS).try_collect().await?;
+        let owners: Vec<_> = stream::iter(reads).buffered(MAX_CONCURRENT_READS).try_collect().await?;
         Ok(Assignments { shards: owners.into_iter().flatten().collect() })
     }
 }
@@ -343,7 +344,7 @@ async fn read_owners<F: Future<Output = Result<Option<ShardOwner>>>>(
             };
             owner(shard, record, age).await
         })
-        .try_buffered(MAX_CONCURRENT_REQUESTS)
+        .try_buffered(MAX_CONCURRENT_READS)
         .try_filter_map(|owner| async move { Ok(owner) })
         .try_collect()
         .await?;

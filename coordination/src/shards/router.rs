@@ -152,7 +152,7 @@ pub struct StartShardRouter {
 }
 
 impl StartShardRouter {
-    /// Calls `hook` when this node has gained a shard. Requests for the shard wait until it returns.
+    /// Calls `hook` when this node has gained a shard. Its requests wait until the hook returns.
     ///
     /// Use it to load state, or to spawn a task that keeps the shard until it is
     /// [revoked](LocalShard::revoked).

@@ -122,7 +122,7 @@ impl Site {
         self.proxy.clear_requests();
     }
 
-    /// Returns what a job has left: each key without its ids, and the size of an application's value.
+    /// Returns what a job has left: each key without its ids, and the size of a user's value.
     fn result(&self) -> Vec<(String, Option<usize>)> {
         let shape = |(key, bytes, _): (Key, Bytes, _)| {
             let size = InternalFolder::of(&key).is_none().then_some(bytes.len());

@@ -13,7 +13,7 @@ const MIN_CONCURRENT_REQUESTS: usize = 8;
 /// The time of a response above which the store counts as congested.
 const MAX_RESPONSE_TIME: Duration = Duration::from_millis(250);
 
-/// The limit of the concurrent requests, which grows with fast responses and shrinks with slow ones.
+/// The limit of concurrent requests, which grows with fast responses and shrinks with slow ones.
 ///
 /// All nodes read after the same change. With a fixed limit, their reads would fill the queue of a
 /// small server, until renewals time out.
