@@ -100,7 +100,7 @@ async fn serve(program: Program, guard: ShardGuard, once: bool) {
     let store = guard.fenced(program.store());
     let (ended, revoked) = (guard.ended(), guard.revoked());
     // A stale owner neither checks its guard nor its clock, so its late writes reach the store.
-    let is_stale = simulation.chance(30);
+    let is_stale = simulation.chance(30) && !program.is_stopping();
     let store = if is_stale { store.without_local_expiry_check() } else { store };
     let guard = shared_guard(guard);
     simulation.add_holder(&name, &owner, 1, &guard, ShardGuard::remaining);
@@ -117,7 +117,9 @@ async fn serve(program: Program, guard: ShardGuard, once: bool) {
             loop {
                 update_data(&program, store.clone(), &name).await;
                 program.sleep_up_to(1_000).await;
-                if once || simulation.chance(10) || is_stale && program.is_stopping() {
+                // With releases after the repair, one of many shards would always lack an owner.
+                let is_done = if program.is_stopping() { is_stale } else { simulation.chance(10) };
+                if once || is_done {
                     break;
                 }
             }
