@@ -12,7 +12,6 @@
 
 mod command;
 mod containment;
-mod dead_holder;
 mod descendants;
 mod fork;
 mod held_resource;
@@ -35,7 +34,6 @@ use leasehold_operations::node_name;
 use rustix::process::Pid;
 
 pub(crate) use self::{
-    dead_holder::has_dead_holder,
     descendants::has_children,
     held_resource::HeldResource,
     holder::run,

@@ -20,6 +20,9 @@ pub(crate) const RETRY_FOR: Duration = Duration::from_secs(10);
 /// The time limit of one call to the store.
 pub(crate) const CALL_WITHIN: Duration = Duration::from_secs(5);
 
+/// The number of records that one task reads at a time.
+pub(crate) const MAX_CONCURRENT_READS: usize = 16;
+
 /// Awaits a read for at most `limit`, then returns a `Timeout`.
 pub(crate) async fn read_with_timeout<T>(
     clock: &dyn Clock,

@@ -16,6 +16,7 @@ mod inner;
 mod leases;
 pub(crate) mod machine;
 mod monitor;
+pub(crate) mod observation;
 pub(crate) mod record;
 pub(crate) mod renewal;
 pub(crate) mod validity;

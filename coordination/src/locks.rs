@@ -27,6 +27,7 @@ mod pace;
 mod release;
 mod request;
 pub(crate) mod session;
+mod session_checks;
 pub(crate) mod state;
 mod view;
 mod wait_for_graph;

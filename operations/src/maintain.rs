@@ -76,7 +76,8 @@ impl Maintenance {
             self.record_identities().await;
             // The parts are safe without the lease, which only avoids repeated work. And a full hot
             // store accepts no lease until a tier run has freed space.
-            match lease::acquire(&self.stack, &self.opened.store).await {
+            let turn = async { Ok(lease::acquire(&self.stack, &self.opened.store).await) };
+            match cx.until_interrupted(turn).await? {
                 Ok(Turn::Own(lease)) => return self.run_with_lease(cx, lease, emit).await.map(|()| None),
                 Ok(Turn::Taken(holder)) => return Ok(Some(holder)),
                 Ok(Turn::Unsupported) => {

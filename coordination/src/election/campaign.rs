@@ -53,6 +53,13 @@ impl<T> Campaign<T> {
         self
     }
 
+    /// Exceeds the time limit if that is necessary to replace a dead leader; see
+    /// [`Acquire::observe_holder`].
+    pub fn observe_holder(mut self) -> Self {
+        self.acquire = self.acquire.map(Acquire::observe_holder);
+        self
+    }
+
     /// Does not wait: returns `None` if another node leads.
     pub fn try_now(self) -> Campaign<Option<Leadership>> {
         self.wait(Wait::Try)

@@ -5,7 +5,13 @@ use std::{future::IntoFuture, marker::PhantomData, sync::Arc, time::Duration};
 use futures_util::future::BoxFuture;
 use leasehold_core::{Key, Result};
 
-use super::{acquire_task::AcquireTask, handle::Lease, inner::LeasesInner};
+use super::{
+    Leases,
+    acquire_task::AcquireTask,
+    handle::Lease,
+    inner::LeasesInner,
+    observation::{Observation, Suspects},
+};
 use crate::{Ttl, Wait, wait::without_limit};
 
 /// A request for a lease, created by [`Leases::acquire`](crate::Leases::acquire).
@@ -83,11 +89,13 @@ struct AcquireOptions {
     key: Result<(String, Key)>,
     ttl: Ttl,
     wait: Wait,
+    observes_holder: bool,
 }
 
 impl Acquire {
     pub(super) fn new(inner: Arc<LeasesInner>, key: Result<(String, Key)>) -> Self {
-        let options = AcquireOptions { inner, key, ttl: Ttl::default(), wait: Wait::Forever };
+        let options =
+            AcquireOptions { inner, key, ttl: Ttl::default(), wait: Wait::Forever, observes_holder: false };
         Self { options, returns: PhantomData }
     }
 }
@@ -96,6 +104,20 @@ impl<T> Acquire<T> {
     /// Sets how long the lease lasts without a renewal. The default is 10 s.
     pub fn ttl(mut self, ttl: Ttl) -> Self {
         self.options.ttl = ttl;
+        self
+    }
+
+    /// Exceeds the time limit if that is necessary to replace a dead holder.
+    ///
+    /// Use it in a process that makes one request and exits, such as the job of a timer. On a store
+    /// without [ages](leasehold_core::Metadata::age), a dead holder would block each of its runs.
+    ///
+    /// There, the request observes the record at its time limit. It returns `None` as soon as the
+    /// record changes, and acquires the lease after its time to live otherwise. After
+    /// [`within`](Self::within), it does that only if the renewal is overdue by the clocks of the
+    /// machines. Other stores need it only if their clock disagrees with those.
+    pub fn observe_holder(mut self) -> Self {
+        self.options.observes_holder = true;
         self
     }
 
@@ -137,9 +159,18 @@ impl IntoFuture for Acquire<Option<Lease>> {
 impl AcquireOptions {
     fn acquire(self) -> BoxFuture<'static, Result<Option<Lease>>> {
         Box::pin(async move {
-            let Self { inner, key, ttl, wait } = self;
+            let Self { inner, key, ttl, wait, observes_holder } = self;
             let (name, key) = key?;
-            AcquireTask::new(&inner, name, key, ttl, wait).run().await
+            let lease = AcquireTask::new(&inner, name.clone(), key.clone(), ttl, wait).run().await?;
+            if lease.is_some() || !observes_holder {
+                return Ok(lease);
+            }
+            let (leases, suspects) = (Leases { inner }, Suspects::after(wait));
+            let mut holder = Observation::start(&leases, vec![name.clone()], suspects, None).await?;
+            if holder.next_expired().await?.is_empty() {
+                return Ok(None);
+            }
+            AcquireTask::new(&leases.inner, name, key, ttl, Wait::Try).run().await
         })
     }
 }

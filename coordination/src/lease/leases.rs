@@ -3,7 +3,7 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
-use leasehold_core::{Error, Key, Result, Store};
+use leasehold_core::{Error, Key, ProcessStatus, Result, Store};
 
 use super::{
     PREFIX,
@@ -44,7 +44,7 @@ use crate::{Lease, Node, Token, Ttl, Wait, node::check_name, preflight::StoreChe
 /// ```
 #[derive(Clone)]
 pub struct Leases {
-    inner: Arc<LeasesInner>,
+    pub(super) inner: Arc<LeasesInner>,
 }
 
 impl Leases {
@@ -152,8 +152,22 @@ impl Leases {
 
     /// Reads when a lease can be acquired; see [`monitor`].
     pub(crate) async fn monitor(&self, name: &str) -> Result<Availability> {
-        let (name, key) = lease_key(self.inner.prefix, name)?;
-        Box::pin(monitor(&self.inner, &name, &self.inner.driver(&key))).await
+        lease_key(self.inner.prefix, name)?;
+        self.monitor_internal(name).await
+    }
+
+    /// Works like [`monitor`](Self::monitor) for a lease for internal use.
+    pub(super) async fn monitor_internal(&self, name: &str) -> Result<Availability> {
+        let key = Key::new(format!("{}/{name}", self.inner.prefix))?;
+        Box::pin(monitor(&self.inner, name, &self.inner.driver(&key))).await
+    }
+
+    /// Returns the state of the process that a record names, if the store knows it.
+    pub(crate) async fn process_status(&self, id: Option<&str>) -> ProcessStatus {
+        match (self.store().adapter().process_registry(), id) {
+            (Some(registry), Some(id)) => registry.status(id).await,
+            _ => ProcessStatus::Unknown,
+        }
     }
 
     /// Lets this process wait for the expiry of `count` further leases at the same time.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::{ProcessStatus, Result};
+use leasehold_core::{ProcessStatus, Result, Version};
 
 use super::{
     driver::Driver,
@@ -17,6 +17,7 @@ pub(crate) struct Availability {
     /// The last holder, or `None` if the lease was never acquired.
     pub(crate) holder: Option<Node>,
     pub(crate) is_released: bool,
+    pub(super) version: Option<Version>,
     /// The monotonic time at which the lease expires without a renewal. `None` if it can be
     /// acquired now.
     pub(crate) expires_at: Option<Duration>,
@@ -38,7 +39,7 @@ pub(super) async fn monitor(inner: &LeasesInner, name: &str, driver: &Driver) ->
     };
     inner.cache.put(name, observed.clone());
     let Some(observed) = observed else {
-        return Ok(Availability { holder: None, is_released: false, expires_at: None });
+        return Ok(Availability { holder: None, is_released: false, version: None, expires_at: None });
     };
     let mut status = ProcessStatus::Unknown;
     if let (LeaseState::Held, Some(id)) = (&observed.record.state, &observed.record.process)
@@ -52,6 +53,7 @@ pub(super) async fn monitor(inner: &LeasesInner, name: &str, driver: &Driver) ->
     Ok(Availability {
         holder: Some(observed.record.holder),
         is_released: observed.record.state == LeaseState::Released,
+        version: Some(observed.version),
         expires_at: (!is_free && !remaining.is_zero()).then(|| now.monotonic + remaining),
     })
 }

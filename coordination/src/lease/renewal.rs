@@ -2,7 +2,7 @@
 
 mod thread;
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use leasehold_core::{Error, ErrorKind, Result};
 pub(crate) use thread::RenewalThread;
@@ -136,7 +136,7 @@ impl RenewalTask {
         }
         let (reason, result) = match end {
             End::Released(record, version) => {
-                let (since, age) = (self.driver.now().monotonic, Duration::ZERO);
+                let (since, age) = (self.driver.now().monotonic, None);
                 self.cache.put(&self.name, Some(ObservedRecord { record: *record, version, since, age }));
                 (EndReason::Released, Ok(RecordAfterRelease::MayExist))
             }

@@ -16,7 +16,8 @@ use super::{
     owner::Owner,
     pace::Pace,
     release::HeldClaim,
-    session::{self, ExpiredSessions, Session},
+    session::Session,
+    session_checks::{SessionChecks, sessions},
     state::{Claim, ClaimStatus, LockState, MAX_CLAIMS, QueuePolicy},
 };
 use crate::{
@@ -37,6 +38,7 @@ pub(super) struct LockOptions {
     pub(super) mode: LockMode,
     pub(super) wait: Wait,
     pub(super) fair: bool,
+    pub(super) observes_holder: bool,
 }
 
 impl LockOptions {
@@ -70,8 +72,7 @@ struct LockAcquisition {
     claim: Claim,
     /// `true` if the claim may be in the record, or may still be written by a delayed request.
     claim_may_exist: bool,
-    /// Expired sessions of other processes whose claims are still in the record.
-    expired_sessions: ExpiredSessions,
+    checks: SessionChecks,
     /// Sessions of this process that ended while it waited.
     own_ended_sessions: Vec<String>,
     /// `true` if some of the owner's locks may name this lock as the one it waits for.
@@ -87,11 +88,14 @@ struct LockAcquisition {
 impl LockAcquisition {
     /// Returns `None` if the request does not wait, and its first read shows that the lock is held.
     async fn start(options: LockOptions) -> Result<Option<Self>> {
-        let LockOptions { inner, owner, name, mode, wait, fair } = options;
+        let LockOptions { inner, owner, name, mode, wait, fair, observes_holder } = options;
         let record = inner.record(&name)?;
         let store = inner.store();
+        let mut checks = SessionChecks::new(inner.clone(), wait, observes_holder);
         let mut waiter = DeadlineWaiter::of_key(store, record.key(), wait);
-        let Some(expired_sessions) = first_read(&inner, &record, mode, wait).await? else { return Ok(None) };
+        if !first_read(&inner, &record, mode, wait, &mut checks).await? {
+            return Ok(None);
+        }
         let session = waiter.retry(|| inner.session()).await?;
         let now = store.environment().clock.monotonic();
         let claim = Claim {
@@ -114,7 +118,7 @@ impl LockAcquisition {
             session,
             claim,
             claim_may_exist: false,
-            expired_sessions,
+            checks,
             own_ended_sessions: Vec::new(),
             wait_stored: false,
             wait_stored_completely: false,
@@ -160,13 +164,17 @@ impl LockAcquisition {
                 result => result?,
             };
             self.waiter.succeeded();
-            self.delete_expired_sessions();
+            self.checks.delete_expired();
             if let Some(token) = status.token() {
                 if self.session.validity().end_reason().is_some() {
                     // The reply arrived after the session had expired. The lock ended with it.
                     continue;
                 }
                 return Ok(Some(self.lock(token)));
+            }
+            if state.has_other_kind(self.mode.permits()) {
+                self.expect_dead_claim(&state).await?;
+                continue;
             }
             let poll = self.inner.ttl.poll();
             self.pace.update(state.token, status, self.now());
@@ -175,10 +183,13 @@ impl LockAcquisition {
             // However short the wait is, it checks once. Otherwise it would replace no dead holder.
             let is_last_round = self.waiter.is_over();
             let checks_sessions = is_last_round || self.now() >= self.next_session_check.max(first_check);
-            if checks_sessions && self.find_expired_sessions(&state).await? {
+            if checks_sessions && self.checks.check_awaited(&state, &self.claim).await? {
                 continue;
             }
-            let expiry = self.next_expiry(&state);
+            if is_last_round && self.checks.observe(&state, Some(&self.claim)).await? {
+                continue;
+            }
+            let expiry = self.checks.next_expiry(&state, &self.claim);
             if checks_sessions {
                 self.next_session_check = expiry.unwrap_or(Duration::MAX).min(self.now() + poll / 2);
             }
@@ -254,7 +265,7 @@ impl LockAcquisition {
         };
         let could_exist = std::mem::replace(&mut self.claim_may_exist, true);
         let (claim, permits) = (&self.claim, self.mode.permits());
-        let expired = self.expired_sessions.iter().map(|(session, _)| session);
+        let expired = self.checks.expired.iter().map(|(session, _)| session);
         let ended: Vec<&String> = expired.chain(&self.own_ended_sessions).collect();
         let changed = self
             .record
@@ -266,7 +277,10 @@ impl LockAcquisition {
                 for id in self.inner.dropped_claims.ids(self.record.key()) {
                     state.leave(&id);
                 }
-                let status = state.enter(claim, permits, queue_policy)?;
+                let status = match state.has_other_kind(permits) {
+                    true => ClaimStatus::Out,
+                    false => state.enter(claim, permits, queue_policy)?,
+                };
                 let output = (status, state.clone());
                 Ok(if *state == before { Transition::Keep(output) } else { Transition::Write(output) })
             })
@@ -280,32 +294,13 @@ impl LockAcquisition {
         Ok((status, state))
     }
 
-    /// Checks the sessions that this request waits for. Returns whether one of them has expired.
-    async fn find_expired_sessions(&mut self, state: &LockState) -> Result<bool> {
-        for session in state.awaited_by(&self.claim.id).map(|claim| &claim.session) {
-            if *session != self.session.id {
-                let (inner, expired) = (&self.inner, &mut self.expired_sessions);
-                session::collect_expired(&inner.leases, session, inner.ttl, expired).await?;
-            }
+    /// Fails unless one of the processes that use the lock as another kind is dead.
+    async fn expect_dead_claim(&mut self, state: &LockState) -> Result<()> {
+        let own = Some(&self.claim);
+        if self.checks.check(sessions(state.claims(), own)).await? || self.checks.observe(state, own).await? {
+            return Ok(());
         }
-        Ok(!self.expired_sessions.is_empty())
-    }
-
-    /// Returns the monotonic time at which the first of these sessions expires without a renewal.
-    fn next_expiry(&self, state: &LockState) -> Option<Duration> {
-        let now = self.now();
-        let sessions = state.awaited_by(&self.claim.id).map(|claim| &claim.session);
-        let others = sessions.filter(|session| **session != self.session.id);
-        let expiries = others.filter_map(|session| session::expires_at(&self.inner.leases, session));
-        // A past expiry belongs to a session whose check failed. It is checked again after a pause.
-        expiries.filter(|expiry| *expiry > now).min()
-    }
-
-    /// Deletes the records of expired sessions, whose claims are no longer in the lock.
-    fn delete_expired_sessions(&mut self) {
-        for (_, session) in std::mem::take(&mut self.expired_sessions) {
-            session.delete(&self.inner.leases, self.inner.pending_release());
-        }
+        Err(state.wrong_kind(self.mode.permits()))
     }
 
     /// Withdraws the claim after the time limit. Returns the lock if it was granted meanwhile.
@@ -373,7 +368,7 @@ impl LockAcquisition {
 
 impl Drop for LockAcquisition {
     fn drop(&mut self) {
-        self.delete_expired_sessions();
+        self.checks.delete_expired();
         let (claim_may_exist, wait_stored) = (self.claim_may_exist, self.wait_stored);
         if !claim_may_exist && !wait_stored {
             return;

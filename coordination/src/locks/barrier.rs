@@ -8,12 +8,11 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     inner::LocksInner,
-    session::{self, ExpiredSession, Session},
+    session::{self, ExpiredSessions, Session},
     state::MAX_CLAIMS,
 };
 use crate::{
     Wait,
-    call::may_recover,
     cas_record::{CasRecord, State, Transition},
     node::check_name,
     wait::without_limit,
@@ -209,7 +208,7 @@ struct BarrierTask {
     arrival: Arrival,
     parties: u32,
     /// Expired sessions of other processes whose arrivals are still in the record.
-    expired_sessions: Vec<ExpiredSession>,
+    expired_sessions: ExpiredSessions,
     /// The IDs of all sessions that have ended.
     ended_sessions: Vec<String>,
     /// `true` if the record may contain the arrival.
@@ -286,26 +285,17 @@ impl BarrierTask {
 
     /// Checks the sessions of the other parties.
     async fn find_expired_sessions(&mut self, barrier: &BarrierState) -> Result<()> {
-        for Arrival { session, .. } in &barrier.arrived {
-            if *session == self.session.id || self.ended_sessions.contains(session) {
-                continue;
-            }
-            match session::fence(&self.inner.leases, session, self.inner.ttl).await {
-                Ok(Some(expired)) => {
-                    self.ended_sessions.push(session.clone());
-                    self.expired_sessions.push(expired);
-                }
-                Ok(None) => {}
-                // The next round checks this session again.
-                Err(error) if may_recover(&error) => {}
-                Err(error) => return Err(error),
-            }
-        }
+        let sessions = barrier.arrived.iter().map(|arrival| arrival.session.clone());
+        let others =
+            sessions.filter(|id| *id != self.session.id && !self.ended_sessions.contains(id)).collect();
+        let (inner, known) = (&self.inner, self.expired_sessions.len());
+        session::collect_expired(&inner.leases, others, inner.ttl, &mut self.expired_sessions).await?;
+        self.ended_sessions.extend(self.expired_sessions[known..].iter().map(|(id, _)| id.clone()));
         Ok(())
     }
 
     fn delete_expired_sessions(&mut self) {
-        for session in std::mem::take(&mut self.expired_sessions) {
+        for (_, session) in std::mem::take(&mut self.expired_sessions) {
             session.delete(&self.inner.leases, self.inner.pending_release());
         }
     }

@@ -276,14 +276,17 @@ impl Locks {
     /// Lists the IDs of the sessions whose processes have ended without closing them.
     ///
     /// Such a record blocks nothing, but stays until [`remove_session`](Self::remove_session) or a
-    /// request for one of its locks removes it. Returns none if the store knows neither the age of
-    /// a record nor the state of a process.
+    /// request for one of its locks removes it.
+    ///
+    /// On a store without ages, this observes up to 2,048 overdue sessions for their time to live.
+    /// It omits those that would need more than five minutes.
     ///
     /// # Errors
     /// Any error of the store.
     ///
     /// # Cost
-    /// One list, and one read for each session.
+    /// One list, and one read for each session, or two on a store without ages. An overdue session
+    /// needs more.
     pub async fn abandoned_sessions(&self) -> Result<Vec<String>> {
         session::abandoned(&self.inner.leases).await
     }

@@ -6,31 +6,30 @@ use leasehold_core::Result;
 use super::{
     inner::LocksInner,
     mode::LockMode,
-    session::{self, ExpiredSessions},
+    session_checks::{SessionChecks, sessions},
     state::LockState,
 };
 use crate::{Wait, cas_record::CasRecord};
 
-/// Reads the lock if the store is not checked yet. Returns the expired sessions that it has found.
+/// Reads the lock if the store is not checked yet, and returns whether the request continues.
 ///
-/// Returns `None` if the lock is held and the request does not wait. Nothing was written then.
+/// Returns `false` if the lock is held and the request does not wait. Nothing was written then.
 pub(super) async fn first_read(
     inner: &LocksInner,
     record: &CasRecord<LockState>,
     mode: LockMode,
     wait: Wait,
-) -> Result<Option<ExpiredSessions>> {
-    let (check, mut expired) = (inner.leases.check(), ExpiredSessions::new());
+    checks: &mut SessionChecks,
+) -> Result<bool> {
+    let check = inner.leases.check();
     if check.has_passed() {
-        return Ok(Some(expired));
+        return Ok(true);
     }
     let (result, state) = Box::pin(join(check.read_result(inner.store()), record.prefetch())).await;
     let state = result.and(state)?;
     if wait != Wait::Try || !state.blocks(mode.permits(), mode == LockMode::Shared) {
-        return Ok(Some(expired));
+        return Ok(true);
     }
-    for holder in &state.holders {
-        session::collect_expired(&inner.leases, &holder.claim.session, inner.ttl, &mut expired).await?;
-    }
-    Ok((!expired.is_empty()).then_some(expired))
+    let holders = sessions(state.holders.iter().map(|holder| &holder.claim), None);
+    Ok(checks.check(holders).await? || checks.observe(&state, None).await?)
 }

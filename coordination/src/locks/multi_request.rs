@@ -53,11 +53,19 @@ struct MultiLockOptions {
     names: Vec<String>,
     wait: Wait,
     fair: bool,
+    observes_holder: bool,
 }
 
 impl MultiLockRequest {
     pub(super) fn new(inner: Arc<LocksInner>, owner: Arc<Owner>, names: Vec<String>) -> Self {
-        let options = MultiLockOptions { inner, owner, names, wait: Wait::Forever, fair: false };
+        let options = MultiLockOptions {
+            inner,
+            owner,
+            names,
+            wait: Wait::Forever,
+            fair: false,
+            observes_holder: false,
+        };
         Self { options, returns: PhantomData }
     }
 }
@@ -66,6 +74,13 @@ impl<T> MultiLockRequest<T> {
     /// Waits in the queue of each lock; see [`LockRequest::fair`](super::LockRequest::fair).
     pub fn fair(mut self) -> Self {
         self.options.fair = true;
+        self
+    }
+
+    /// Exceeds the time limit if that is necessary to replace a dead holder; see
+    /// [`Acquire::observe_holder`](crate::Acquire::observe_holder).
+    pub fn observe_holder(mut self) -> Self {
+        self.options.observes_holder = true;
         self
     }
 
@@ -125,8 +140,8 @@ impl MultiLockOptions {
                     wait => wait,
                 };
                 let (inner, owner) = (self.inner.clone(), self.owner.clone());
-                let options =
-                    LockOptions { inner, owner, name, mode: LockMode::Exclusive, wait, fair: self.fair };
+                let (mode, fair, observes_holder) = (LockMode::Exclusive, self.fair, self.observes_holder);
+                let options = LockOptions { inner, owner, name, mode, wait, fair, observes_holder };
                 match options.acquire().await {
                     Ok(Some(lock)) => locks.push(lock),
                     Ok(None) => {

@@ -22,15 +22,16 @@ use crate::{Wait, wait::without_limit};
 ///
 /// While it waits, this process checks the sessions of the holders and of the request ahead in the
 /// queue. If a session has not been renewed for its time to live plus a safety margin, this process
-/// removes it. It measures that time on its own monotonic clock.
+/// removes it. It measures that time on its own monotonic clock. On a store without ages, it also
+/// reads the other sessions ahead once, and again if one is overdue. So they expire together.
 ///
 /// A request can be granted the lock while its future is not polled. It then holds the lock until
 /// the future is polled or dropped.
 ///
 /// # Errors
 /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the name is not valid or is the
-///   name of a lease, or if the record has another format. Also if a semaphore is in use with
-///   another number of permits.
+///   name of a lease, or if the record has another format. Also if a running process uses the
+///   name with another number of permits.
 /// - [`Corrupt`](leasehold_core::ErrorKind::Corrupt) if the stored value is not the record of a
 ///   lock.
 /// - [`Conflict`](leasehold_core::ErrorKind::Conflict) with a [`Deadlock`](crate::Deadlock) if this
@@ -91,7 +92,7 @@ pub struct LockRequest<T = Lock> {
 impl LockRequest {
     pub(super) fn new(inner: Arc<LocksInner>, owner: Arc<Owner>, name: &str, mode: LockMode) -> Self {
         let (name, wait) = (name.to_owned(), Wait::Forever);
-        let options = LockOptions { inner, owner, name, mode, wait, fair: false };
+        let options = LockOptions { inner, owner, name, mode, wait, fair: false, observes_holder: false };
         Self { options, returns: PhantomData }
     }
 }
@@ -104,6 +105,13 @@ impl<T> LockRequest<T> {
     /// enter a queue at the same time delay the release of the lock.
     pub fn fair(mut self) -> Self {
         self.options.fair = true;
+        self
+    }
+
+    /// Exceeds the time limit if that is necessary to replace a dead holder; see
+    /// [`Acquire::observe_holder`](crate::Acquire::observe_holder).
+    pub fn observe_holder(mut self) -> Self {
+        self.options.observes_holder = true;
         self
     }
 

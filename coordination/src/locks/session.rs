@@ -1,6 +1,7 @@
 //! Sessions: one renewed lease for all locks of a process.
 
 use std::{
+    collections::BTreeSet,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -8,15 +9,19 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{TryStreamExt, future::BoxFuture};
+use futures_util::{StreamExt, TryStreamExt, future::BoxFuture, stream};
 use leasehold_core::{Capability, ErrorKind, Key, ProcessStatus, Result, Store};
 use parking_lot::Mutex;
 
 use super::view::SessionView;
 use crate::{
     Lease, Leases, Ttl,
-    call::{listed, may_recover, remove},
-    lease::{CountDeletion, validity::Validity},
+    call::{MAX_CONCURRENT_READS, listed, may_recover, remove},
+    lease::{
+        CountDeletion,
+        observation::{MAX_CLEANUP_WAIT, Observation, Suspects},
+        validity::Validity,
+    },
 };
 
 /// The number of times that the deletion of a closed session is retried. Each attempt retries for
@@ -125,21 +130,23 @@ pub(crate) async fn fence(leases: &Leases, id: &str, ttl: Ttl) -> Result<Option<
 /// Expired sessions with their IDs.
 pub(super) type ExpiredSessions = Vec<(String, ExpiredSession)>;
 
-/// Calls [`fence`], and adds the session `id` to `expired` if it has expired.
+/// Calls [`fence`] for each of `ids`, and adds the sessions that have expired to `expired`.
 pub(super) async fn collect_expired(
     leases: &Leases,
-    id: &str,
+    mut ids: BTreeSet<String>,
     ttl: Ttl,
     expired: &mut ExpiredSessions,
 ) -> Result<()> {
-    if expired.iter().any(|(known, _)| known == id) {
-        return Ok(());
-    }
-    match fence(leases, id, ttl).await {
-        Ok(session) => expired.extend(session.map(|session| (id.to_owned(), session))),
-        // The next round checks this session again.
-        Err(error) if may_recover(&error) => {}
-        Err(error) => return Err(error),
+    ids.retain(|id| expired.iter().all(|(known, _)| known != id));
+    let check = |id: String| async move { (fence(leases, &id, ttl).await, id) };
+    let mut checks = stream::iter(ids).map(check).buffer_unordered(MAX_CONCURRENT_READS);
+    while let Some((result, id)) = checks.next().await {
+        match result {
+            Ok(session) => expired.extend(session.map(|session| (id, session))),
+            // The next round checks this session again.
+            Err(error) if may_recover(&error) => {}
+            Err(error) => return Err(error),
+        }
     }
     Ok(())
 }
@@ -158,33 +165,39 @@ pub(super) async fn view(leases: &Leases, id: &str) -> Result<Option<SessionView
 /// Reads whether the holder of the lease `name` is alive. Returns `None` if it has no record.
 pub(crate) async fn view_of_lease(leases: &Leases, name: &str) -> Result<Option<SessionView>> {
     let Some((record, last_renewal)) = leases.record_internal(name).await? else { return Ok(None) };
-    let process = process_status(leases, record.process.as_deref()).await;
+    let process = leases.process_status(record.process.as_deref()).await;
     Ok(Some(SessionView { ttl: record.ttl, last_renewal, process }))
 }
 
 /// Returns the IDs of the sessions that seem to have expired.
 pub(super) async fn abandoned(leases: &Leases) -> Result<Vec<String>> {
     let prefix = format!("{}/{}", crate::lease::PREFIX, name(""));
-    let (mut entries, mut ids) = (listed(leases.store(), &prefix), Vec::new());
-    while let Some(entry) = entries.try_next().await? {
-        let id = &entry.key.as_str()[prefix.len()..];
-        if view(leases, id).await?.is_some_and(|session| session.seems_expired()) {
-            ids.push(id.to_owned());
+    let ids = listed(leases.store(), &prefix).map_ok(|entry| entry.key.as_str()[prefix.len()..].to_owned());
+    let read = |id: String| async move { view(leases, &id).await.map(|session| (id, session)) };
+    let mut sessions = ids.map_ok(read).try_buffered(MAX_CONCURRENT_READS).boxed();
+    let (mut abandoned, mut doubtful) = (BTreeSet::new(), Vec::new());
+    while let Some((id, session)) = sessions.try_next().await? {
+        let Some(session) = session else { continue };
+        // An age that is not confirmed does not suffice to remove the session.
+        if session.last_renewal.is_none() || session.seems_expired() {
+            doubtful.push(name(&id));
         }
+        abandoned.extend(session.seems_expired().then_some(id));
     }
-    Ok(ids)
+    let deadline = leases.store().environment().clock.monotonic() + MAX_CLEANUP_WAIT;
+    let mut observation = Observation::start(leases, doubtful, Suspects::Overdue, Some(deadline)).await?;
+    loop {
+        let expired = observation.next_expired().await?;
+        if expired.is_empty() {
+            return Ok(abandoned.into_iter().collect());
+        }
+        abandoned.extend(expired.iter().map(|lease| lease[name("").len()..].to_owned()));
+    }
 }
 
 pub(super) async fn remove_if_expired(leases: &Leases, id: &str, ttl: Ttl) -> Result<bool> {
     let Some(ExpiredSession(lease)) = fence(leases, id, ttl).await? else { return Ok(false) };
     delete_session(lease, leases.store().clone(), false).await.map(|()| true)
-}
-
-async fn process_status(leases: &Leases, id: Option<&str>) -> ProcessStatus {
-    match (leases.store().adapter().process_registry(), id) {
-        (Some(registry), Some(id)) => registry.status(id).await,
-        _ => ProcessStatus::Unknown,
-    }
 }
 
 /// A session of another process that was ended by this one.
@@ -225,7 +238,7 @@ impl SeizedSession {
     /// Returns whether the other process has ended, or knows that its session has ended.
     pub(super) async fn has_ended(&self) -> bool {
         self.leases.store().environment().clock.monotonic() >= self.ends_at
-            || process_status(&self.leases, self.process.as_deref()).await == ProcessStatus::Ended
+            || self.leases.process_status(self.process.as_deref()).await == ProcessStatus::Ended
     }
 
     /// Deletes the record of the session, as [`ExpiredSession::delete`] does.

@@ -114,6 +114,16 @@ impl LockState {
         self.holders.iter().map(|holder| &holder.claim).chain(ahead)
     }
 
+    /// Returns the claims of the holders, and then the queue.
+    pub(super) fn claims(&self) -> impl Iterator<Item = &Claim> {
+        self.holders.iter().map(|holder| &holder.claim).chain(&self.queue)
+    }
+
+    /// Returns whether the lock is in use with another number of permits.
+    pub(super) fn has_other_kind(&self, permits: u32) -> bool {
+        self.permits != permits && self.claims().next().is_some()
+    }
+
     /// Returns the number of releases that a waiting claim needs at least.
     pub(super) fn releases_before(&self, claim: &Claim) -> usize {
         let ClaimStatus::Queued(ahead) = self.status(&claim.id) else { return 1 };
@@ -143,12 +153,10 @@ impl LockState {
         if status != ClaimStatus::Out {
             return Ok(status);
         }
-        if self.permits != permits {
-            if !(self.holders.is_empty() && self.queue.is_empty()) {
-                return Err(self.wrong_kind(permits));
-            }
-            self.permits = permits;
+        if self.has_other_kind(permits) {
+            return Err(self.wrong_kind(permits));
         }
+        self.permits = permits;
         if self.queue.is_empty() && self.fits(claim.shared) {
             return Ok(ClaimStatus::Held(self.grant(claim.clone())));
         }
@@ -234,7 +242,7 @@ impl LockState {
         self.token
     }
 
-    fn wrong_kind(&self, permits: u32) -> Error {
+    pub(super) fn wrong_kind(&self, permits: u32) -> Error {
         let kind = |permits| match permits {
             0 => "a lock".to_owned(),
             permits => format!("a semaphore of {permits}"),

@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     Node, NodeName, Wait,
-    call::{listed, retry_transient},
+    call::{MAX_CONCURRENT_READS, listed, retry_transient},
     cas_record::Transition,
     node::check_node,
     outdated, preflight,
@@ -36,8 +36,6 @@ const MAX_NODES: usize = 10_000;
 
 /// The number of reads that cost as much as one list request on S3.
 const READS_PER_LIST: usize = 12;
-
-pub(super) const MAX_CONCURRENT_READS: usize = 16;
 
 /// The members of a cluster, stored in one [`Store`].
 ///

@@ -83,16 +83,30 @@ pub(super) fn new_heartbeat(environment: &Environment) -> String {
 /// The heartbeats of preview 3 and earlier have no time. The store alone decides their age, because
 /// their records could otherwise never be removed.
 pub(super) async fn read_confirmed_silence(store: &Store, node: &str) -> Result<Option<Duration>> {
-    let clock = &*store.environment().clock;
+    // A pause of this process after the response must not add to the age.
+    let now = store.environment().clock.wall();
+    let Some((stored, written)) = read_heartbeat_time(store, node).await? else { return Ok(None) };
+    Ok(written.map_or(stored.age, |written| confirmed_age(&stored, written, now)))
+}
+
+/// Returns `true` if the clocks of the machines show a silence of at least `limit`, or if no clock
+/// shows the age of the last heartbeat.
+pub(super) async fn may_be_silent_for(store: &Store, node: &str, limit: Duration) -> Result<bool> {
+    let now = unix_millis(store.environment().clock.wall());
+    let Some((stored, written)) = read_heartbeat_time(store, node).await? else { return Ok(true) };
+    let is_old = |written| Duration::from_millis(now.saturating_sub(written)) >= limit;
+    Ok(written.map_or(stored.age.is_none(), is_old))
+}
+
+/// Reads the last heartbeat of a node with the time in it, in milliseconds since 1970.
+async fn read_heartbeat_time(store: &Store, node: &str) -> Result<Option<(Metadata, Option<u64>)>> {
     let read = async {
-        let now = clock.wall();
         let Some(heartbeat) = store.get(heartbeat_key(node)?).await? else { return Ok(None) };
         let content = heartbeat.body.collect(MAX_HEARTBEAT_BYTES).await?;
         let written = String::from_utf8_lossy(&content).split(' ').nth(1).and_then(|time| time.parse().ok());
-        let stored = heartbeat.metadata;
-        Ok(written.map_or(stored.age, |written| confirmed_age(&stored, written, now)))
+        Ok(Some((heartbeat.metadata, written)))
     };
-    call::read_with_timeout(clock, call::CALL_WITHIN, Box::pin(read)).await
+    call::read_with_timeout(&*store.environment().clock, call::CALL_WITHIN, Box::pin(read)).await
 }
 
 /// Deletes the record and the heartbeat of a node.

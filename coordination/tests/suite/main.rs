@@ -6,6 +6,7 @@ mod barriers;
 mod change_notifications;
 mod cluster;
 mod contention;
+mod dead_holders;
 mod deadlines;
 mod deferred;
 mod elections;

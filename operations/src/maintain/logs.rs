@@ -6,7 +6,7 @@ use std::{
 };
 
 use futures_util::TryStreamExt;
-use leasehold_coordination::membership::{MemberState, Members};
+use leasehold_coordination::membership::Members;
 use leasehold_core::{Entry, Result, Store, safety::Membership};
 use leasehold_log::Log;
 
@@ -23,9 +23,6 @@ use crate::{
         remove::compact,
     },
 };
-
-/// The silence after which a worker is removed, in times to live. Running workers do the same.
-const LONG_DEAD: u32 = 10;
 
 /// The things that one list of all keys has found.
 #[derive(Default)]
@@ -135,8 +132,7 @@ async fn repair_blocks(cx: &Context, log: &Log, contested: &mut Contested) -> Re
 async fn remove_workers(cx: &Context, store: &Store, group: &str) -> Result<u64> {
     let members = Members::observe(store.namespace(group)?).await?;
     let members = if cx.is_dry_run() { members } else { members.verify_ages() };
-    let mut dead = members.list().await?.members;
-    dead.retain(|it| it.state == MemberState::Dead && it.silent >= it.ttl.get() * LONG_DEAD);
+    let dead = members.long_dead().await?;
     if !cx.is_dry_run() {
         for worker in &dead {
             members.remove(worker.node.name()).await?;

@@ -1,10 +1,7 @@
 //! The command `elect`.
 
 use clap::Args;
-use leasehold::{
-    Store,
-    coordination::{Elections, Leadership, Wait, records},
-};
+use leasehold::coordination::{Elections, Leadership, Wait};
 
 use crate::{
     exit::{CliError, EXIT_LOST, shutdown_with_timeout},
@@ -58,11 +55,8 @@ pub(crate) async fn run_elect(arguments: ElectArgs, url: String) -> Result<u8, C
         view.is_led().then(|| leader_sentence(&view))
     };
     let campaign = async || {
-        let request = || elections.campaign(&name).ttl(ttl).wait(deadline.remaining()).into_future();
-        let mut won = supervise::with_wait_message(request(), &leader).await?;
-        if won.is_none() && options.wait() == Wait::Try && has_dead_leader(&store, &elections, &name).await? {
-            won = request().await?;
-        }
+        let request = elections.campaign(&name).ttl(ttl).wait(deadline.remaining()).observe_holder();
+        let won = supervise::with_wait_message(request.into_future(), &leader).await?;
         if let Some(leadership) = won {
             return Ok(leadership);
         }
@@ -89,11 +83,6 @@ pub(crate) async fn run_elect(arguments: ElectArgs, url: String) -> Result<u8, C
             }
         }
     }
-}
-
-async fn has_dead_leader(store: &Store, elections: &Elections, name: &str) -> leasehold::Result<bool> {
-    let Some(leader) = elections.observe(name).await? else { return Ok(false) };
-    supervise::has_dead_holder(store, vec![(records::leader_key(name), leader.ttl)]).await
 }
 
 async fn resign(leadership: Leadership) {

@@ -8,9 +8,9 @@ use std::{
 use leasehold::{
     Store,
     coordination::{
-        Lock, Locks, Ttl, Wait,
+        Lock, Locks, Wait,
         locks::{LockView, Participant},
-        records::{self, PeriodicRun, RunStart},
+        records::{PeriodicRun, RunStart},
     },
     store_url::StoreUrl,
 };
@@ -50,7 +50,7 @@ pub(super) async fn run(request: LockRequest, options: SuperviseArgs, url: &str)
     let locks = Locks::connect(store.clone(), node).ttl(ttl).deferred().await?;
     let start = deadline.retry(async || {
         let reason = async || busy(&request.views(&locks).await.ok()?);
-        let acquisition = request.acquire(&store, &locks, deadline, &options);
+        let acquisition = request.acquire(&locks, deadline, &options);
         let held = supervise::with_wait_message(acquisition, reason).await?;
         let Some(period) = request.once_per else { return Ok(Some((held, None))) };
         let run = start_run(&store, &request.names[0], locks.node().name(), period).await?;
@@ -89,7 +89,6 @@ impl LockRequest {
     /// The name of the current holder, if the time limit has passed.
     async fn acquire(
         &self,
-        store: &Store,
         locks: &Locks,
         deadline: Deadline,
         options: &SuperviseArgs,
@@ -105,15 +104,7 @@ impl LockRequest {
         if let Some(held) = self.send(&owner, deadline.remaining()).await? {
             return Ok(held);
         }
-        let mut views = self.views(locks).await?;
-        if options.wait() == Wait::Try
-            && supervise::has_dead_holder(store, doubtful_sessions(locks, &views).await?).await?
-        {
-            if let Some(held) = self.send(&owner, Wait::Try).await? {
-                return Ok(held);
-            }
-            views = self.views(locks).await?;
-        }
+        let views = self.views(locks).await?;
         // The holder may have released the lock meanwhile.
         let reason =
             busy(&views).unwrap_or_else(|| format!("{:?} was held by another process", self.names[0]));
@@ -127,11 +118,11 @@ impl LockRequest {
             ([name], LockMode::Shared) => owner.shared(name),
             ([name], LockMode::Semaphore { permits }) => owner.semaphore(name, permits),
             (names, _) => {
-                let all = owner.all(names).wait(wait);
+                let all = owner.all(names).wait(wait).observe_holder();
                 return if self.fair { all.fair() } else { all }.await;
             }
         };
-        let request = request.wait(wait);
+        let request = request.wait(wait).observe_holder();
         let request = if self.fair { request.fair() } else { request };
         Ok(request.await?.map(|lock| vec![lock]))
     }
@@ -144,19 +135,6 @@ impl LockRequest {
         }
         Ok(views)
     }
-}
-
-/// Returns the key and the time to live of each holder and waiter that shows no recent renewal.
-async fn doubtful_sessions(locks: &Locks, views: &[LockView]) -> leasehold::Result<Vec<(String, Ttl)>> {
-    let mut sessions = Vec::new();
-    for holder in views.iter().flat_map(|view| view.holders.iter().chain(&view.queue)) {
-        if let Some(session) = locks.session(holder).await?
-            && session.last_renewal.is_none_or(|age| age > session.ttl.get())
-        {
-            sessions.push((records::session_key(&holder.session), session.ttl));
-        }
-    }
-    Ok(sessions)
 }
 
 /// Returns a sentence with the holders of the first lock that is not free.

@@ -13,9 +13,11 @@ use std::{
 use leasehold::{
     Clock, Store, SystemClock,
     coordination::{
-        Node, Wait,
+        Leases, Node, Wait,
+        membership::Members,
         shards::{LeaderCoordinator, LeaseCoordinator, ShardCoordinator, ShardEvent, ShardGuard},
     },
+    layers::FaultInjection,
 };
 use leasehold_testkit::{etcd::Cluster, postgres::Server};
 
@@ -210,6 +212,48 @@ async fn no_wait_replaces_dead_holder_without_store_clock() {
         holder.wait().expect(70);
         call(&url, &attempt).expect(0);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn timers_run_after_each_kill_without_store_clock() {
+    let Some((_cluster, url)) = etcd().await else { return };
+    let jobs = [
+        ("lock a", "lock a -n"),
+        ("lock b", "lock b -w 100ms"),
+        ("semaphore c --permits 1", "semaphore c --permits 1 -n"),
+        ("semaphore d --permits 2", "semaphore d --permits 3"),
+        ("lock e --once-per 1d", "lock e --once-per 1d -n"),
+        ("elect f", "elect f -w 100ms"),
+        // Nothing but `maintain` removes this session.
+        ("lock g", "lock h"),
+    ];
+    for (line, _) in jobs {
+        let holder = start(&url, &format!("{line} --ttl 4s"));
+        assert_eq!(holder.next_line(), "held");
+        send_signal(holder.supervisor(), "KILL");
+        holder.wait().expect(70);
+    }
+    // A process that loses its connection leaves the same records as one that is killed.
+    let network = FaultInjection::new();
+    let store = leasehold::open(&url).await.unwrap().layer(network.clone());
+    let (node, ttl) = (Node::new("dead").unwrap(), "1s".parse().unwrap());
+    let leases = Leases::connect(store.clone(), node.clone()).await.unwrap();
+    let _maintenance = leases.acquire("leasehold-maintain").ttl(ttl).await.unwrap();
+    call(&url, "log create jobs").expect(0);
+    let group = store.namespace("_cluster/logs/jobs/0/groups/mailer").unwrap();
+    let _worker = Members::join(group, node).ttl(ttl).await.unwrap();
+    network.set_disconnected(true);
+    // The worker is long dead after ten times to live.
+    tokio::time::sleep(Duration::from_secs(10)).await;
+
+    let runs = jobs.map(|(_, line)| Running::start(command(&url, &format!("{line} -- echo ran"))));
+    for run in runs {
+        assert_eq!(run.next_line(), "ran");
+        run.wait().expect(0);
+    }
+    call(&url, "maintain").expect(0);
+    let keys = call(&url, "ls --all").expect(0).stdout;
+    assert!(!keys.contains("/.sessions/") && !keys.contains("/members/"), "{keys}");
 }
 
 #[tokio::test]

@@ -14,14 +14,14 @@ pub(crate) struct ObservedRecord {
     pub(crate) version: Version,
     /// The monotonic time after the first read that returned this version.
     pub(crate) since: Duration,
-    /// The time for which the record had not changed before, according to its confirmed age.
-    pub(crate) age: Duration,
+    /// The time for which the record had not changed before, if it has a confirmed age.
+    pub(crate) age: Option<Duration>,
 }
 
 impl ObservedRecord {
     /// Returns the result of a read, at which the record had the confirmed `age`.
     pub(super) fn new(now: &Now, record: Record, version: Version, age: Option<Duration>) -> Self {
-        let age = age.unwrap_or_default().saturating_sub(MAX_AGE_ERROR);
+        let age = age.map(|age| age.saturating_sub(MAX_AGE_ERROR));
         Self { record, version, since: now.monotonic, age }
     }
 
@@ -45,14 +45,14 @@ impl ObservedRecord {
 
     /// Returns the monotonic time at which the lease expires, unless it is renewed.
     pub(crate) fn expires_at(&self) -> Duration {
-        (self.since + self.record.ttl.takeover_delay()).saturating_sub(self.age)
+        (self.since + self.record.ttl.takeover_delay()).saturating_sub(self.age.unwrap_or_default())
     }
 
     /// Returns the time after which the lease may be taken over, unless it is renewed.
     pub(crate) fn remaining(&self, now: &Now, holder: ProcessStatus) -> Duration {
         let mut unchanged_for = now.monotonic.saturating_sub(self.since);
         if holder == ProcessStatus::Unknown {
-            unchanged_for += self.age;
+            unchanged_for += self.age.unwrap_or_default();
         }
         self.record.ttl.takeover_delay().saturating_sub(unchanged_for)
     }

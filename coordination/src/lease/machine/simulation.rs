@@ -317,7 +317,7 @@ impl LeaseSimulation {
                         self.nodes[node].valid_until = 0.0;
                         let observed = match end {
                             End::Released(record, version) => {
-                                let (since, age) = (now.monotonic, Duration::ZERO);
+                                let (since, age) = (now.monotonic, None);
                                 Some(ObservedRecord { record: *record, version, since, age })
                             }
                             End::Superseded(_) => {

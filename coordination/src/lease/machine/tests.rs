@@ -209,7 +209,7 @@ fn tokens_continue_after_record_was_deleted() {
         record: *record(41, LeaseState::Released, "a"),
         version: Version::new("v1"),
         since: Duration::ZERO,
-        age: Duration::ZERO,
+        age: None,
     };
     let node = Node::new("me").unwrap();
     let mut machine = AcquireMachine::new(node, Ttl::new(TTL).unwrap(), WaitLimit::Forever, Some(observed));

@@ -226,12 +226,9 @@ impl LeaseModel {
             LeaseMachine::Holding { machine, .. } => match machine.step(&now, event) {
                 Command::Done(end) => {
                     let known = match end {
-                        End::Released(record, version) => Some(ObservedRecord {
-                            record: *record,
-                            version,
-                            since: clock,
-                            age: Duration::ZERO,
-                        }),
+                        End::Released(record, version) => {
+                            Some(ObservedRecord { record: *record, version, since: clock, age: None })
+                        }
                         _ => None,
                     };
                     state.nodes[index] =
