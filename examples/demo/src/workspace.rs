@@ -1,12 +1,16 @@
 //! The namespace in a store that belongs to one run.
 
-use std::path::Path;
+use std::{path::Path, time::Duration};
 
+use leasehold_coordination::Wait;
 use leasehold_core::{Environment, Result, Store};
 use leasehold_fs::Fs;
 use tempfile::TempDir;
 
 use crate::failed;
+
+/// The time for which the deletion of one key is retried.
+const MAX_OUTAGE: Duration = Duration::from_secs(10);
 
 /// The data of a run.
 #[derive(Debug)]
@@ -39,7 +43,8 @@ impl Workspace {
             return directory.close().map_err(failed);
         }
         for entry in self.store.list("").await? {
-            self.store.delete(entry.key).await?;
+            // All nodes have ended, so a delete with an unknown outcome can be repeated.
+            Wait::For(MAX_OUTAGE).until_available(|| self.store.delete(&entry.key)).await?;
         }
         Ok(())
     }
