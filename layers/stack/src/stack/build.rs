@@ -176,7 +176,7 @@ impl CompressSettings {
             self.min_size.is_some_and(|SizeText(bytes)| bytes < max_counter_bytes),
             "min-size must be at least \"64\"; smaller values can be counters, which are not compressed",
         )?;
-        let compress: Compress = self.codec.parse()?;
+        let compress = self.codec.as_deref().map_or_else(|| Ok(Compress::default()), str::parse)?;
         let compress = set(compress, self.min_size, |compress, SizeText(bytes)| {
             compress.min_size(usize::try_from(bytes).unwrap_or(usize::MAX))
         });

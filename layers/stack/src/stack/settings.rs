@@ -151,8 +151,9 @@ pub(super) struct CacheSettings {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) struct CompressSettings {
-    /// `zstd`, `gzip` or `lz4`. The first two can have a level, as in `zstd:3`.
-    pub(super) codec: String,
+    /// `zstd`, `gzip` or `lz4`. The first two can have a level, as in `zstd:3`. The default is
+    /// `zstd`.
+    pub(super) codec: Option<String>,
     /// The size up to which values are not compressed, at least 64 bytes. The default is 1 KiB.
     #[serde(alias = "above")]
     pub(super) min_size: Option<SizeText>,
