@@ -198,6 +198,9 @@ mod documents {
     #[doc = include_str!("../docs/adapter-guide.md")]
     struct AdapterGuide;
 
+    #[doc = include_str!("../docs/conformance.md")]
+    struct Conformance;
+
     #[doc = include_str!("../docs/coordination.md")]
     struct Coordination;
 
@@ -223,6 +226,9 @@ mod documents {
     #[cfg(all(feature = "maintenance", unix))]
     #[doc = include_str!("../docs/maintenance.md")]
     struct Maintenance;
+
+    #[doc = include_str!("../docs/namespaces.md")]
+    struct Namespaces;
 
     #[cfg(feature = "object-store")]
     #[doc = include_str!("../docs/object-store.md")]
