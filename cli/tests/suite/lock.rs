@@ -303,9 +303,10 @@ fn tree_holder(store: &TestStore, options: &[&str]) -> (Running, Vec<u32>) {
 fn descendants_of_stopped_holder_end_before_takeover() {
     let store = TestStore::new();
     let (first, processes) = tree_holder(&store, &["--ttl", "20s"]);
+    let token = store.run(["locks", "--json"]).expect(0).json()["token"].as_u64().unwrap();
     send_signal(first.supervisor(), "STOP");
     let second = Running::start(store.command(lock(&[], "echo $LEASEHOLD_TOKEN")));
-    assert!(second.next_line().parse::<u64>().unwrap() > 1);
+    assert!(second.next_line().parse::<u64>().unwrap() > token);
     for id in processes {
         assert!(!is_running(id), "process {id} runs after the takeover");
     }

@@ -165,9 +165,10 @@ fn waiter_follows_dead_holder() {
     for verb in [&["lock", "l"][..], &["lock", "l", "--fair"], &["semaphore", "l", "--permits", "1"]] {
         let store = TestStore::new();
         let dead = holder(&store, verb);
+        let token = lock_json(&store, "l")["token"].as_u64().unwrap();
         let next = waiter(&store, verb);
         send_signal(dead.supervisor(), "KILL");
-        assert!(next.next_line().parse::<u64>().unwrap() > 1);
+        assert!(next.next_line().parse::<u64>().unwrap() > token);
         dead.wait().expect(70);
         assert_eq!(lock_json(&store, "l")["holders"].as_array().unwrap().len(), 1);
         next.close().expect(0);

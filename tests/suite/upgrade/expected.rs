@@ -1,9 +1,9 @@
 //! Checks everything that `tests/samples/2d6a083/expected.txt` lists, and continues to write.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use leasehold::{
-    Bytes, Store,
+    BoxFuture, Bytes, Clock, Store, SystemClock,
     coordination::{
         Counter, Elections, FencedStore, IdAllocator, IdRange, Latch, LeaseState, Leases, Locks, Node,
         membership::{Members, NodeMetadata},
@@ -16,7 +16,32 @@ use super::sample::{attributes, encrypt};
 
 const EXPECTED: &str = include_str!("../../samples/2d6a083/expected.txt");
 
+/// A clock whose time of day stays in 1970.
+///
+/// A token is at least the time in milliseconds. Any later time would hide a lost token.
+#[derive(Debug)]
+pub(super) struct EpochClock;
+
+impl Clock for EpochClock {
+    fn monotonic(&self) -> Duration {
+        SystemClock.monotonic()
+    }
+
+    fn boottime(&self) -> Duration {
+        SystemClock.boottime()
+    }
+
+    fn wall(&self) -> SystemTime {
+        UNIX_EPOCH
+    }
+
+    fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
+        SystemClock.sleep(duration)
+    }
+}
+
 pub(super) async fn check(store: &Store) {
+    let store = &store.clone().with_clock(EpochClock);
     let all = async {
         check_values(store).await;
         check_fenced_values(store).await;
@@ -122,7 +147,7 @@ async fn check_leases(store: &Store) {
 
 async fn check_locks(store: &Store) {
     let locks = Locks::connect(store.clone(), node()).await.unwrap();
-    assert!(locks.exclusive("backup").await.unwrap().token().get() > 3);
+    assert_eq!(locks.exclusive("backup").await.unwrap().token().get(), 4);
     assert!(locks.exclusive("crashed-lock").await.unwrap().token().get() > 1);
     assert_eq!(locks.observe("deploy").await.unwrap().unwrap().permits, Some(2));
     assert!(locks.semaphore("deploy", 2).await.unwrap().token().get() > 1);

@@ -9,7 +9,7 @@ use leasehold::{
 use leasehold_s3_server::S3Server;
 
 use super::{
-    expected::{self, node},
+    expected::{self, EpochClock, node},
     sample::{self, content, encrypt},
 };
 
@@ -95,8 +95,9 @@ async fn records_are_converted_through_their_layers() {
     let report = upgrade(&store).await;
     assert_eq!((report.converted, report.skipped), (4, 0));
 
-    let lease = Leases::connect(stack.clone(), node()).await.unwrap().acquire("nightly").await.unwrap();
-    assert!(lease.token().get() > 3);
+    let leases = Leases::connect(stack.clone().with_clock(EpochClock), node()).await.unwrap();
+    let lease = leases.acquire("nightly").await.unwrap();
+    assert_eq!(lease.token().get(), 4);
     assert_eq!(lease.fenced(stack.clone()).get("report").await.unwrap().unwrap().len(), 10_008);
     assert_eq!(Members::observe(stack).await.unwrap().list().await.unwrap().members.len(), 1);
 }
