@@ -125,6 +125,18 @@ impl Identity {
         Records::without_id(store).await.origin().derive().await
     }
 
+    /// Returns a text that differs between `store` and its clones, and stays after an adoption.
+    ///
+    /// It names the file or directory of the store, or else has its URL. So another text does not
+    /// prove that this is another store.
+    pub fn place(store: &Store) -> String {
+        let capabilities = store.capabilities();
+        match capabilities.inode() {
+            Some(inode) => format!("{inode} {}", capabilities.birth_time().unwrap_or_default()),
+            None => store.to_string(),
+        }
+    }
+
     /// Returns the id, or `None` if the store has none yet.
     pub fn id(&self) -> Option<&StoreId> {
         self.id.as_ref()

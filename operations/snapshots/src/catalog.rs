@@ -169,7 +169,7 @@ impl Catalog {
 
     /// Returns a key that sorts snapshots from the oldest to the newest.
     pub(crate) fn age_order(snapshot: &Snapshot) -> (SystemTime, u64) {
-        (snapshot.started, snapshot.origin.as_ref().map_or(0, |origin| origin.generation))
+        (snapshot.started, snapshot.generation())
     }
 
     /// Stores the number of values of a snapshot whose data is damaged.

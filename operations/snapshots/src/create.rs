@@ -292,8 +292,10 @@ impl CreateSnapshot {
                 old.encodings().is_none_or(|old| old == encodings) && encodings.can_reuse(old.encodings());
             // A clone has the id of its original. Resuming the snapshot of the other one would mix
             // the values of both.
-            let is_clone = |it: &UnfinishedSnapshot| it.origin.as_ref().map(|origin| origin.is_clone);
-            is_clone(old) == is_clone(&new) && old.source_id() == new.source_id() && has_same_layers
+            let is_same_store = old.origin.as_ref().zip(new.origin.as_ref()).is_some_and(|(old, new)| {
+                old.is_clone == new.is_clone && old.instance.is_none_or(|old| Some(old) == new.instance)
+            });
+            is_same_store && old.source_id() == new.source_id() && has_same_layers
         };
         if let Some(same) = resumable.iter().rfind(is_same) {
             return Ok((catalog, same.clone()));

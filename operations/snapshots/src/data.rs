@@ -1,6 +1,10 @@
 //! Reads the data objects of snapshots.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::{
+    collections::{BTreeMap, HashSet},
+    future::ready,
+    ops::Range,
+};
 
 use futures_util::{
     future::join_all,
@@ -9,9 +13,10 @@ use futures_util::{
 use leasehold_core::{Body, Bytes, Capability, Entry, Error, ErrorKind, Result, Store};
 
 use crate::{
+    Snapshot,
     checksum::{Checksum, damaged},
     groups::{MAX_CONCURRENT_VALUES, MAX_SMALL_BYTES},
-    index::SavedValue,
+    index::{SavedValue, read_index},
     source::if_readable,
 };
 
@@ -53,13 +58,20 @@ impl StoredData {
         Ok(Self { objects, has_denied: false })
     }
 
-    /// Lists the objects with their sizes. An object that the layers cannot read has the size 0.
-    pub(crate) async fn list_with_sizes(repository: &Store) -> Result<Self> {
+    /// Lists at least the objects of `snapshot`, with their sizes.
+    ///
+    /// An object that the layers cannot read has the size 0.
+    pub(crate) async fn list_with_sizes(repository: &Store, snapshot: &Snapshot) -> Result<Self> {
         if repository.capabilities().supports(Capability::ExactListSizes) {
             return Self::list(repository).await;
         }
         let (mut objects, mut has_denied) = (Vec::new(), false);
-        let mut groups = repository.list(DATA).stream().chunks(MAX_CONCURRENT_VALUES);
+        // Each size costs a request, so those of other snapshots are left out.
+        let ids = read_index(repository, snapshot).try_filter_map(|value| ready(Ok(object_id(&value.data))));
+        let used: HashSet<u64> = ids.map_ok(|id| id as u64).try_collect().await?;
+        let is_used =
+            |entry: &Entry| ready(object_id(&entry.key).is_some_and(|id| used.contains(&(id as u64))));
+        let mut groups = repository.list(DATA).stream().try_filter(is_used).chunks(MAX_CONCURRENT_VALUES);
         while let Some(entries) = groups.next().await {
             let entries = entries.into_iter().collect::<Result<Vec<Entry>>>()?;
             let heads: Vec<_> = entries.iter().map(|entry| repository.head(entry.key.clone())).collect();

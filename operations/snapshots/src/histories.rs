@@ -1,17 +1,83 @@
 //! Sorts snapshots by the store from which they come. A name alone is no evidence.
 
-use std::{collections::HashSet, future::ready};
+use std::{collections::HashMap, future::ready};
 
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
     ErrorKind, Result, Store, pair_lists,
-    safety::{Encoding, MissingKey},
+    safety::{Encoding, Identity, MissingKey},
 };
 
 use crate::{
     Snapshot,
     index::{SavedValue, part_key, read_damaged, read_index},
+    origin::read_record,
+    parts::{original, parts},
 };
+
+/// The finished snapshots of each store, returned by
+/// [`SnapshotRepository::histories`](crate::SnapshotRepository::histories).
+///
+/// A store and its clones have one history. If they have taken turns in it, each has its own part.
+#[derive(Clone, Debug)]
+pub struct Histories {
+    pub(crate) parts: Vec<Vec<Snapshot>>,
+    /// The id of the newest snapshot in each part that has an original beside it.
+    passed_over: Vec<String>,
+}
+
+impl Histories {
+    pub(crate) async fn read(repository: &Store, snapshots: Vec<Snapshot>) -> Result<Self> {
+        let order: HashMap<_, _> =
+            snapshots.iter().map(|snapshot| snapshot.id.clone()).zip(0_usize..).collect();
+        let mut all = Self { parts: Vec::new(), passed_over: Vec::new() };
+        for history in histories(repository, snapshots).await? {
+            let mut parts = parts(history);
+            parts.iter_mut().for_each(|part| part.sort_by_key(|snapshot| order[&snapshot.id]));
+            if let Some(index) = original(&parts) {
+                all.parts.push(parts.remove(index));
+                all.passed_over.extend(parts.iter().filter_map(|part| Some(part.last()?.id.clone())));
+            }
+            all.parts.extend(parts);
+        }
+        all.parts.sort_by_key(|part| part.last().map(|newest| order[&newest.id]));
+        Ok(all)
+    }
+
+    /// Returns all parts, each from its oldest snapshot on. The newest snapshot is in the last one.
+    pub fn parts(&self) -> &[Vec<Snapshot>] {
+        &self.parts
+    }
+
+    /// Returns the parts that a store without a history chooses from.
+    ///
+    /// Of one history, this is only the part of the original, if at most one snapshot of its other
+    /// parts is newer.
+    pub fn current_parts(&self) -> Vec<&[Snapshot]> {
+        let is_current =
+            |part: &&[Snapshot]| part.last().is_some_and(|it| !self.passed_over.contains(&it.id));
+        self.parts.iter().map(Vec::as_slice).filter(is_current).collect()
+    }
+
+    /// Returns the part of `store`. Returns `None` if no snapshot [is of it](Snapshot::is_of).
+    ///
+    /// A clone that has not saved yet has the part of the store from which it was copied.
+    ///
+    /// # Errors
+    /// The errors of [`Store::get`].
+    pub async fn part_of(&self, store: &Store) -> Result<Option<&[Snapshot]>> {
+        let Some(record) = read_record(store).await? else { return Ok(None) };
+        let is_clone = Identity::is_clone(store).await.unwrap_or(false);
+        let evidence = |snapshot: &Snapshot| {
+            let origin = snapshot.origin.as_ref().filter(|origin| origin.id.as_ref() == Some(&record.id))?;
+            let is_own = record.descends_from(origin);
+            Some((!origin.is_undone, is_own, is_own || origin.is_clone == is_clone, origin.generation))
+        };
+        let rated =
+            self.parts.iter().filter_map(|part| Some((part.iter().filter_map(evidence).max()?, part)));
+        Ok(rated.max_by_key(|(evidence, _)| *evidence).map(|(_, part)| part.as_slice()))
+    }
+}
 
 /// Adds the failures that the catalog does not have: a missing key, and those of format 1.
 pub(crate) async fn with_failures(store: &Store, mut snapshots: Vec<Snapshot>) -> Result<Vec<Snapshot>> {
@@ -32,18 +98,13 @@ pub(crate) async fn with_failures(store: &Store, mut snapshots: Vec<Snapshot>) -
     Ok(snapshots)
 }
 
-/// Returns the snapshots of each store, from the oldest to the newest.
-///
-/// The store with the newest snapshot is the last one.
-pub(crate) async fn histories(store: &Store, snapshots: Vec<Snapshot>) -> Result<Vec<Vec<Snapshot>>> {
+/// Returns the snapshots of each store with its clones, from the oldest to the newest.
+async fn histories(store: &Store, snapshots: Vec<Snapshot>) -> Result<Vec<Vec<Snapshot>>> {
     // The newest snapshot comes first until all are sorted.
     let mut histories: Vec<Vec<Snapshot>> = Vec::new();
-    let in_use_twice: HashSet<_> = snapshots.iter().filter_map(Snapshot::id_in_use_twice).collect();
     'snapshots: for snapshot in with_failures(store, snapshots).await?.into_iter().rev() {
         for history in &mut histories {
-            let is_apart = snapshot.source_id().is_some_and(|id| in_use_twice.contains(id))
-                && snapshot.is_of_a_copy() != history[0].is_of_a_copy();
-            if !is_apart && precedes(store, &snapshot, history).await? {
+            if precedes(store, &snapshot, history).await? {
                 history.push(snapshot);
                 continue 'snapshots;
             }
@@ -51,7 +112,6 @@ pub(crate) async fn histories(store: &Store, snapshots: Vec<Snapshot>) -> Result
         histories.push(vec![snapshot]);
     }
     histories.iter_mut().for_each(|history| history.reverse());
-    histories.reverse();
     Ok(histories)
 }
 

@@ -19,6 +19,7 @@ mod limits;
 mod logs;
 mod origin;
 mod overwrite;
+mod parts;
 mod progress;
 mod prune;
 mod repair;
@@ -37,6 +38,7 @@ mod writer;
 
 pub use affected_keys::AffectedKeys;
 pub use create::CreateSnapshot;
+pub use histories::Histories;
 pub use keep_rules::{KeepReason, KeepRule};
 pub use progress::SnapshotProgress;
 pub use prune::{Prune, PruneReport};

@@ -2,8 +2,8 @@
 //!
 //! The name of the history is stored in the source. It is not the store id, because a history
 //! continues if the values migrate to another store. A clone has that record, too, and so continues
-//! the history. Each snapshot leaves a random stamp in its source. By these stamps, an original
-//! notices that a clone has saved the last snapshot.
+//! the history. Each snapshot leaves a random stamp in its source. By these stamps, a store
+//! recognises its own snapshots. An [`Instance`] distinguishes the stores that share a history.
 
 use futures_util::stream::TryStreamExt;
 use leasehold_coordination::SequenceRecord;
@@ -42,6 +42,9 @@ pub(crate) struct Origin {
     /// Whether the source was an original, and a clone had saved the snapshot before this one.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) follows_clone: bool,
+    /// `None` if release 0.1.2 or an earlier one has written the snapshot, or the catalog after it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) instance: Option<Instance>,
     /// `None` if a preview has written the snapshot, or the catalog after it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) encodings: Option<Encodings>,
@@ -51,6 +54,17 @@ pub(crate) struct Origin {
     /// Whether release 0.1.1 has seen the source go back behind this snapshot.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) is_undone: bool,
+}
+
+/// One of the stores that share a history: the first one, or a clone. An adoption does not end it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct Instance {
+    /// The stamp of its first snapshot.
+    pub(crate) id: u32,
+    /// The generation of that snapshot, which may be pruned.
+    pub(crate) since: u64,
+    /// The id of the instance from which it was copied.
+    pub(crate) parent: Option<u32>,
 }
 
 /// The layers through which the values of a snapshot were read and stored.
@@ -84,9 +98,32 @@ pub(crate) struct SourceRecord {
     /// The stamps of the last snapshots of this very store, the newest first. Previews drop them.
     #[serde(default, skip_serializing_if = "is_default")]
     stamps: Vec<u32>,
+    /// The store that has saved last. In a new clone, that is the store that it was copied from.
+    #[serde(default, skip_serializing_if = "is_default")]
+    saver: Option<Saver>,
+}
+
+/// An instance, with the facts by which it recognises itself.
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
+struct Saver {
+    instance: Instance,
+    /// The checksum of [`Identity::place`].
+    place: Checksum,
+    is_clone: bool,
 }
 
 impl SourceRecord {
+    /// Returns the instance that `source` is, or `None` if it has not saved since it was copied.
+    pub(crate) fn instance_of(&self, source: &Store, is_clone: bool) -> Option<Instance> {
+        let is_same = |saver: &Saver| saver.place == place(source) && (saver.is_clone || !is_clone);
+        self.saver.filter(is_same).map(|saver| saver.instance)
+    }
+
+    /// Returns `true` if this store has saved the snapshot, or one that it was copied from.
+    pub(crate) fn descends_from(&self, origin: &Origin) -> bool {
+        self.has_saved(origin) || self.saver.is_some_and(|saver| origin.instance == Some(saver.instance))
+    }
+
     /// Returns `true` if this store has been in the state that the snapshot with `origin` has saved.
     pub(crate) fn has_saved(&self, origin: &Origin) -> bool {
         origin.stamp.is_some_and(|stamp| self.stamps.contains(&stamp))
@@ -156,8 +193,12 @@ impl Origin {
             let stamp = source.environment().random.next_u64() as u32;
             record.stamps.insert(0, stamp);
             record.stamps.truncate(MAX_STAMPS);
-            (origin.id, origin.generation, origin.stamp) =
-                (Some(record.id.clone()), record.generation, Some(stamp));
+            let parent = record.saver.map(|saver| saver.instance.id);
+            let new = Instance { id: stamp, since: record.generation, parent };
+            let instance = record.instance_of(source, is_clone).unwrap_or(new);
+            record.saver = Some(Saver { instance, place: place(source), is_clone });
+            (origin.id, origin.generation, origin.stamp, origin.instance) =
+                (Some(record.id.clone()), record.generation, Some(stamp), Some(instance));
             Json(record).to_bytes().map(Change::Put)
         });
         advanced.await?;
@@ -226,6 +267,10 @@ pub(crate) async fn read_record(source: &Store) -> Result<Option<SourceRecord>> 
     if_readable(read.await).map(Option::flatten)
 }
 
+fn place(source: &Store) -> Checksum {
+    Checksum::of(Identity::place(source).as_bytes())
+}
+
 fn parse(stored: &[u8]) -> Result<SourceRecord> {
     versioned::decode(SOURCE, stored, FORMAT)
 }
@@ -245,7 +290,9 @@ mod tests {
         let Origin { id, stamp, .. } = Origin::advance(&source, |_| Some(&last)).await.unwrap();
         assert_eq!(id.unwrap(), "7f");
         let stored = source.get(SOURCE).await.unwrap().unwrap().text().await.unwrap();
-        let stamps = format!(r#""stamps":[{}]"#, stamp.unwrap());
-        assert_eq!(stored, sample(format!(r#""generation":4,"is_framed":false,{stamps}"#)));
+        let (stamp, place) = (stamp.unwrap(), place(&source));
+        let instance = format!(r#""instance":{{"id":{stamp},"since":4,"parent":null}}"#);
+        let saver = format!(r#""saver":{{{instance},"place":"{place}","is_clone":false}}"#);
+        assert_eq!(stored, sample(format!(r#""generation":4,"is_framed":false,"stamps":[{stamp}],{saver}"#)));
     }
 }

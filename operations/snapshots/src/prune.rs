@@ -9,9 +9,10 @@ use crate::{
     AffectedKeys, KeepReason, KeepRule, PruneStats, Snapshot, SnapshotProgress,
     catalog::Catalog,
     data::StoredData,
-    histories::histories,
+    histories::Histories,
     index::{SavedValue, read_index},
     keep_rules::Quotas,
+    origin::read_record,
     repair::read_current,
     sharing::check_is_readable,
     sweep::sweep,
@@ -21,7 +22,7 @@ use crate::{
 /// The number of attempts if other processes delete snapshots at the same time.
 const MAX_ATTEMPTS: u32 = 5;
 /// The time in which an original creates its next snapshot, even if it is saved only monthly.
-const MAX_FORMER_NAME_AGE: Duration = Duration::from_secs(35 * 24 * 60 * 60);
+const MAX_SILENCE: Duration = Duration::from_secs(35 * 24 * 60 * 60);
 
 /// The result of a [`Prune`]. After a dry run, it has what would happen.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -69,7 +70,8 @@ impl Prune {
     /// Lets [`keep`](Self::keep) and [`keep_by`](Self::keep_by) delete only snapshots
     /// [of `source`](Snapshot::is_of).
     ///
-    /// Use it in a clone or a restored store that shares the repository with its original.
+    /// Use it in a clone or a restored store that shares the repository with its original. A clone
+    /// also keeps the snapshots of each store before it, until that has saved nothing for 35 days.
     pub fn only_of(mut self, source: &Store) -> Self {
         self.source = Some(source.clone());
         self
@@ -152,18 +154,15 @@ impl Prune {
 
     async fn keep_in(&self, catalog: Catalog, rules: &[(KeepRule, usize)]) -> Result<PruneReport> {
         let stored = StoredData::list(&self.repository).await?;
-        let histories = histories(&self.repository, catalog.snapshots.clone()).await?;
-        let mut report = PruneReport { shared_names: shared_names(&histories), ..PruneReport::default() };
+        let histories = Histories::read(&self.repository, catalog.snapshots.clone()).await?;
+        let foreign = self.find_foreign(&histories).await?;
+        let mut report =
+            PruneReport { shared_names: shared_names(&histories.parts), ..PruneReport::default() };
         let (mut good, mut old) = (Vec::new(), Vec::new());
-        for history in histories {
-            if let Some((source, newest)) = self.source.as_ref().zip(history.last())
-                && !may_prune(source, newest).await?
-            {
-                report
-                    .kept
-                    .extend(history.into_iter().map(|snapshot| (snapshot, vec![KeepReason::OfOriginal])));
-                continue;
-            }
+        for part in histories.parts {
+            let (others, history): (Vec<_>, Vec<_>) =
+                part.into_iter().partition(|it| foreign.contains(&it.id));
+            report.kept.extend(others.into_iter().map(|snapshot| (snapshot, vec![KeepReason::OfOriginal])));
             let reasons = loop {
                 let reasons = self.choose(&history, rules, &stored, &mut report.damaged).await?;
                 match self.verify_successor(&history, &reasons).await? {
@@ -206,6 +205,38 @@ impl Prune {
             .kept
             .retain(|(snapshot, reasons)| !reasons.is_empty() && !report.deleted.contains(&snapshot.id));
         Ok(report)
+    }
+
+    /// Returns the ids of the snapshots that the rules must not delete through [`Self::source`].
+    async fn find_foreign(&self, histories: &Histories) -> Result<HashSet<String>> {
+        let Some(source) = &self.source else { return Ok(HashSet::new()) };
+        let is_clone = Identity::is_clone(source).await.unwrap_or(false);
+        let own_part = histories.part_of(source).await?.unwrap_or_default();
+        let record = read_record(source).await?;
+        let own = record.as_ref().and_then(|record| record.instance_of(source, is_clone));
+        let mut recent = Vec::from_iter(histories.parts.iter().flatten().filter(|it| self.is_recent(it)));
+        recent.retain(|it| it.source_id() == record.as_ref().map(|record| &*record.id));
+        // The source may be for staging, so a store before it may only be waiting for its timer.
+        let is_of_live_store = |old: &Snapshot| match old.is_of_a_copy() {
+            true => old.instance().is_some_and(|instance| {
+                Some(instance) != own && recent.iter().any(|it| it.instance() == Some(instance))
+            }),
+            false => recent.iter().any(|it| !it.is_of_a_copy()),
+        };
+        let mut foreign = HashSet::new();
+        for part in &histories.parts {
+            // A read-only clone gives its snapshots no identity.
+            let is_own = part.last() == own_part.last()
+                || is_clone && part.last().is_some_and(|it| it.is_of_a_copy() && it.source_id().is_none());
+            let others = part.iter().filter(|it| !is_own || is_clone && is_of_live_store(it));
+            foreign.extend(others.map(|snapshot| snapshot.id.clone()));
+        }
+        Ok(foreign)
+    }
+
+    fn is_recent(&self, snapshot: &Snapshot) -> bool {
+        let now = self.repository.environment().clock.wall();
+        now.duration_since(snapshot.started).unwrap_or_default() < MAX_SILENCE
     }
 
     /// Returns the reasons to keep each snapshot of one store. Only good ones count for a rule.
@@ -272,14 +303,12 @@ impl Prune {
     ///
     /// From there on, the snapshots may be of another store. Old changes are left out.
     fn recent_changes(&self, history: &[Snapshot]) -> Vec<(usize, KeepReason)> {
-        let now = self.repository.environment().clock.wall();
         let complete: Vec<_> = history.iter().enumerate().filter(|(_, it)| it.is_complete()).collect();
         let last = |is_change: fn([&Snapshot; 2]) -> bool, reason| {
             let before = complete.windows(2).rfind(|pair| is_change([pair[0].1, pair[1].1]))?[0].0;
             // Count from the snapshot before the change. Those after it are pruned, so counting
             // from the first of them would restart the period each time.
-            let age = now.duration_since(history[before].started).unwrap_or_default();
-            (age < MAX_FORMER_NAME_AGE).then_some((before + 1, reason))
+            self.is_recent(&history[before]).then_some((before + 1, reason))
         };
         let clone = last(|it| !it[0].is_of_a_copy() && it[1].is_of_a_copy(), KeepReason::LastBeforeClone);
         clone
@@ -351,15 +380,6 @@ impl Prune {
         report.remaining = after.snapshots.iter().filter(|snapshot| snapshot.is_complete()).count() as u64;
         Ok(report)
     }
-}
-
-/// Returns `true` if the history that ends with `newest` is that of `source`.
-async fn may_prune(source: &Store, newest: &Snapshot) -> Result<bool> {
-    if !Identity::is_clone(source).await.unwrap_or(false) {
-        return newest.is_of(source).await;
-    }
-    // A read-only clone gives its snapshots no identity.
-    Ok(newest.is_of_a_copy() && (newest.source_id().is_none() || newest.is_of(source).await?))
 }
 
 /// Returns the names that the newest snapshots of several stores have.

@@ -6,7 +6,7 @@ use crate::{
     AffectedKeys, CreateSnapshot, Prune, PruneStats, Restore, Snapshot, SnapshotProgress, UnfinishedSnapshot,
     catalog::Catalog,
     data::StoredData,
-    histories::{histories, with_failures},
+    histories::{Histories, with_failures},
     limits::find_unfit,
     repair::{read_current, repair},
     source::check_source,
@@ -125,12 +125,20 @@ impl SnapshotRepository {
     /// one, they must have the same name, and a key with the same version and content. A name from
     /// [`source_name`](CreateSnapshot::source_name) is enough.
     ///
-    /// A store and its clones count as one, unless the original has saved after a clone has.
+    /// A store and its clones count as one, unless they have taken turns.
     ///
     /// # Errors
     /// The errors of [`check_catalog`](Self::check_catalog).
     pub async fn by_source(&self) -> Result<Vec<Vec<Snapshot>>> {
-        histories(&self.0, read_current(&self.0).await?.snapshots).await
+        Ok(self.histories().await?.parts)
+    }
+
+    /// Works like [`by_source`](Self::by_source). The result also finds the snapshots of a store.
+    ///
+    /// # Errors
+    /// The errors of [`check_catalog`](Self::check_catalog).
+    pub async fn histories(&self) -> Result<Histories> {
+        Histories::read(&self.0, read_current(&self.0).await?.snapshots).await
     }
 
     /// Checks that the list of snapshots has all that are stored.
@@ -212,8 +220,10 @@ impl SnapshotRepository {
     /// # Cost
     /// A list of the repository. Takes 16 bytes of memory for each of its objects.
     pub async fn verify(&self, snapshot: &Snapshot) -> Result<AffectedKeys> {
-        let damaged = find_missing(&self.0, snapshot, &StoredData::list_with_sizes(&self.0).await?).await;
-        self.unless_deleted(snapshot, damaged).await
+        let find = async {
+            find_missing(&self.0, snapshot, &StoredData::list_with_sizes(&self.0, snapshot).await?).await
+        };
+        self.unless_deleted(snapshot, find.await).await
     }
 
     /// Returns the keys of the saved values whose size or attributes `store` does not accept.

@@ -12,7 +12,7 @@ use crate::{
     checksum::Checksum,
     format::{self, is_default},
     frames::may_repeat,
-    origin::{Encodings, Origin},
+    origin::{Encodings, Instance, Origin},
 };
 
 /// A snapshot whose creation has ended.
@@ -92,6 +92,13 @@ impl Snapshot {
         Some(self.frames.iter().filter_map(|frame| frame.key()).map(String::from).collect())
     }
 
+    /// Returns `true` if all data of the snapshot was stored with the current key of `repository`.
+    ///
+    /// Returns `false` if the layers have changed since, or were not recorded.
+    pub fn has_current_encoding(&self, repository: &Store) -> bool {
+        self.encodings().is_some_and(|saved| saved.repository == Encoding::of(repository))
+    }
+
     /// Returns the layers through which the source was read, if they were recorded.
     pub(crate) fn source_encoding(&self) -> Option<Encoding> {
         Some(self.encodings()?.source)
@@ -128,9 +135,12 @@ impl Snapshot {
         Ok(recovery != crate::origin::read_recovery(store).await?)
     }
 
-    /// Returns the identity of the source, if this snapshot shows that it and a clone are in use.
-    pub(crate) fn id_in_use_twice(&self) -> Option<String> {
-        self.origin.as_ref().filter(|origin| origin.follows_clone)?.id.clone()
+    pub(crate) fn instance(&self) -> Option<Instance> {
+        self.origin.as_ref()?.instance
+    }
+
+    pub(crate) fn generation(&self) -> u64 {
+        self.origin.as_ref().map_or(0, |origin| origin.generation)
     }
 
     fn recovery(&self) -> Option<Checksum> {

@@ -11,6 +11,7 @@ mod races;
 mod records;
 mod restore;
 mod sources;
+mod turns;
 
 use std::collections::BTreeMap;
 

@@ -15,6 +15,7 @@ use leasehold_core::{
     Key, ListOptions, Metadata, Operation, Outcome, PutOptions, Result, StorageAdapter, Store, Version,
     WatchScope, async_trait,
 };
+use leasehold_layers::Verify;
 use leasehold_memory::Memory;
 use leasehold_snapshots::SnapshotRepository;
 use leasehold_testkit::{Hooked, Hooks};
@@ -126,4 +127,20 @@ async fn key_written_near_the_last_snapshot_is_read_again() {
         repository.restore(&snapshot, &restored).await.unwrap();
         assert_eq!(restored.head("a").await.unwrap().unwrap().attributes, attributes);
     }
+}
+
+#[tokio::test]
+async fn verification_through_a_layer_skips_other_snapshots() {
+    let (source, target) = (Store::new(Memory::new()), Bucket::new());
+    let repository =
+        SnapshotRepository::new(Store::new(Hooked(target.clone())).layer(Verify::new())).unwrap();
+    source.put("key", "value").await.unwrap();
+    let mut costs = Vec::new();
+    for _ in 0..3 {
+        let snapshot = repository.create(&source).full().await.unwrap();
+        target.requests.store(0, Ordering::Relaxed);
+        assert_eq!(repository.verify(&snapshot).await.unwrap().count(), 0);
+        costs.push(target.requests.load(Ordering::Relaxed));
+    }
+    assert_eq!(costs, [costs[0]; 3]);
 }

@@ -3,10 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use futures_util::TryStreamExt;
-use leasehold_core::{
-    ByteRange, Entry, Error, ErrorKind, Result, Store,
-    safety::{Identity, InternalFolder},
-};
+use leasehold_core::{ByteRange, Entry, Error, ErrorKind, Result, Store, safety::InternalFolder};
 use leasehold_snapshots::{Snapshot, SnapshotProgress, SnapshotRepository};
 use leasehold_stack::Stack;
 
@@ -14,7 +11,7 @@ use super::report::CheckedPart;
 use crate::{
     Context, Progress,
     health::{self, times::MAX_CLOCK_DIFFERENCE},
-    snapshot::{repository::may_lack_cold_data, select::has_twin},
+    snapshot::repository::may_lack_cold_data,
     stores::{roles::is_replaced, traces::is_used},
     text::{count, first_keys, size, values},
 };
@@ -45,19 +42,15 @@ impl Backup {
         }
         let repository = SnapshotRepository::new(store.clone())?;
         let (mut snapshots, mut others) = (Vec::new(), 0);
-        let histories = repository.by_source().await?;
-        let is_clone = Identity::is_clone(source).await.unwrap_or(false);
-        for history in &histories {
-            let mut is_own = false;
-            // The newest snapshot lacks the identity if the store was read-only at that time.
-            if let Some(snapshot) = history.iter().rfind(|snapshot| snapshot.source_id().is_some()) {
-                // If a store and its clone are both in use, each has only its own snapshots.
-                let is_of_other = snapshot.is_of_a_copy() != is_clone && has_twin(&histories, snapshot);
-                is_own = !is_of_other && snapshot.is_of(source).await?;
-            } else if let Some(snapshot) = history.last() {
-                is_own =
-                    name == Some(snapshot.source.as_str()) && !snapshot.is_apart_from_store(source).await?;
-            }
+        let histories = repository.histories().await?;
+        let own = histories.part_of(source).await?;
+        for history in histories.parts() {
+            let is_own = match history.last() {
+                Some(snapshot) if history.iter().all(|it| it.source_id().is_none()) => {
+                    name == Some(snapshot.source.as_str()) && !snapshot.is_apart_from_store(source).await?
+                }
+                _ => own == Some(history.as_slice()),
+            };
             match is_own {
                 true => snapshots.extend_from_slice(history),
                 false => others += history.len() as u64,
@@ -108,7 +101,7 @@ impl Backup {
         let Some(snapshot @ Snapshot { id, values: saved, .. }) = self.newest_complete() else {
             return Ok(());
         };
-        let undecryptable = if self.is_encrypted { self.decrypt_all().await.err() } else { None };
+        let undecryptable = self.decrypt(snapshot, reads_all).await.err();
         let mut earlier = self.snapshots.iter().take_while(|earlier| earlier.id != *id);
         if let Some((old, key)) = earlier.find_map(|it| Some((&it.id, it.missing.encryption_key.as_ref()?))) {
             part.warning(
@@ -185,15 +178,23 @@ impl Backup {
         self.snapshots.iter().rfind(|snapshot| snapshot.is_complete())
     }
 
-    /// Reads the first byte of each object in the repository.
-    async fn decrypt_all(&self) -> Result<()> {
+    /// Reads the first byte of each object, unless the current key has encrypted all of `newest`.
+    ///
+    /// Then the indexes are enough to show a wrong file for the key of an older snapshot.
+    async fn decrypt(&self, newest: &Snapshot, reads_all: bool) -> Result<()> {
+        let is_current = |snapshot: &Snapshot| snapshot.has_current_encoding(&self.store);
+        let folder = match self.is_encrypted {
+            true if reads_all || !is_current(newest) => "",
+            true if !self.snapshots.iter().all(is_current) => "index/",
+            _ => return Ok(()),
+        };
         let read = |entry: Entry| async move {
             match self.store.get(&entry.key).range(ByteRange::Bounded(0, 1)).await? {
                 Some(object) => object.bytes().await.map(drop),
                 None => Ok(()),
             }
         };
-        let entries = self.store.list(format!("{}/", InternalFolder::Snapshots.name())).stream();
+        let entries = self.store.list(format!("{}/{folder}", InternalFolder::Snapshots.name())).stream();
         entries.try_for_each_concurrent(MAX_CONCURRENT_READS, read).await
     }
 }

@@ -1,10 +1,10 @@
 //! Finds the snapshot that an operation uses.
 
 use leasehold_core::{Error, Result};
-use leasehold_snapshots::{Snapshot, SnapshotRepository};
+use leasehold_snapshots::{Histories, Snapshot, SnapshotRepository};
 use leasehold_stack::Stack;
 
-use crate::Context;
+use crate::{Context, text::rfc3339};
 
 /// Returns the finished snapshot whose id starts with `id`.
 pub(super) async fn by_id(repository: &SnapshotRepository, id: &str) -> Result<Snapshot> {
@@ -22,9 +22,9 @@ pub(super) async fn for_restore(
     store: &Stack,
     overwrites: bool,
 ) -> Result<Snapshot> {
-    let mut histories = candidates(repository, Some(store)).await?;
-    let all = histories.clone();
-    histories.retain(|history| !history.iter().any(|it| it.is_of_a_copy() && has_twin(&all, it)));
+    let all = repository.histories().await?;
+    let own = own_part(&all, Some(store)).await;
+    let histories = own.map_or_else(|| all.current_parts(), |own| vec![own]);
     let newest_of_each = newest_of_each(cx, &histories)?;
     let newest = newest_of_each.last().expect("there is a complete snapshot");
     let is_same = |other: &Snapshot| {
@@ -35,18 +35,20 @@ pub(super) async fn for_restore(
                 && !other.is_apart_from(newest)
     };
     if !newest_of_each.iter().all(is_same) {
-        return Err(Error::invalid_input(
-            "the repository has snapshots of several stores; name one, as leasehold snapshot list shows it",
-        ));
+        let describe = |it: &Snapshot| format!("{} of {} from {}", it.id, it.source, rfc3339(it.started));
+        return Err(Error::invalid_input(format!(
+            "the repository has snapshots of several stores, and the newest of each are {}; name one",
+            Vec::from_iter(newest_of_each.iter().map(describe)).join(", ")
+        )));
     }
-    if newest.values == 0 && histories.iter().flatten().any(|snapshot| snapshot.values > 0) {
+    if newest.values == 0 && histories.iter().copied().flatten().any(|snapshot| snapshot.values > 0) {
         return Err(Error::invalid_input(format!(
             "the newest complete snapshot {} is empty, and others are not; name one, as leasehold snapshot list \
              shows it",
             newest.id
         )));
     }
-    if histories.len() < all.len() {
+    if own.is_none() && histories.len() < all.parts().len() {
         cx.note("passed over the snapshots of a clone; to restore one of them, name it");
     }
     Ok(newest.clone())
@@ -58,38 +60,21 @@ pub(super) async fn for_verify(
     repository: &SnapshotRepository,
     store: Option<&Stack>,
 ) -> Result<Vec<Snapshot>> {
-    newest_of_each(cx, &candidates(repository, store).await?)
-}
-
-/// Returns `true` if `snapshot` has the identity of two histories: of a store, and of its clone.
-pub(crate) fn has_twin(histories: &[Vec<Snapshot>], snapshot: &Snapshot) -> bool {
-    let is_twin = |other: &Snapshot| {
-        other.source_id().is_some_and(|id| Some(id) == snapshot.source_id())
-            && other.is_of_a_copy() != snapshot.is_of_a_copy()
-    };
-    histories.iter().any(|history| !history.contains(snapshot) && history.iter().any(is_twin))
-}
-
-/// Returns the histories with the identity of `store`, or all if it has none in the repository.
-async fn candidates(repository: &SnapshotRepository, store: Option<&Stack>) -> Result<Vec<Vec<Snapshot>>> {
-    let (histories, mut own) = (repository.by_source().await?, Vec::new());
-    // A store that is lost has no history.
-    if let Some(stack) = store
-        && let Ok(opened) = stack.open_existing().await
-    {
-        for history in &histories {
-            if let Some(snapshot) = history.iter().rfind(|snapshot| snapshot.source_id().is_some())
-                && snapshot.is_of(&opened.store).await.unwrap_or(false)
-            {
-                own.push(history.clone());
-            }
-        }
+    let all = repository.histories().await?;
+    match own_part(&all, store).await {
+        Some(own) => newest_of_each(cx, &[own]),
+        None => newest_of_each(cx, &Vec::from_iter(all.parts().iter().map(Vec::as_slice))),
     }
-    Ok(if own.iter().flatten().any(Snapshot::is_complete) { own } else { histories })
+}
+
+/// Returns the snapshots of `store`, if one of them is complete. A store that is lost has none.
+async fn own_part<'a>(histories: &'a Histories, store: Option<&Stack>) -> Option<&'a [Snapshot]> {
+    let store = store?.open_existing().await.ok()?.store;
+    histories.part_of(&store).await.ok()?.filter(|part| part.iter().any(Snapshot::is_complete))
 }
 
 /// Returns the newest complete snapshot of each history that has one. Fails if none has.
-fn newest_of_each(cx: &Context, histories: &[Vec<Snapshot>]) -> Result<Vec<Snapshot>> {
+fn newest_of_each(cx: &Context, histories: &[&[Snapshot]]) -> Result<Vec<Snapshot>> {
     let newest =
         Vec::from_iter(histories.iter().filter_map(|it| it.iter().rfind(|it| it.is_complete())).cloned());
     let (Some(used), Some(last)) = (newest.last(), histories.last().and_then(|history| history.last()))

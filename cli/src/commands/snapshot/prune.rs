@@ -19,7 +19,8 @@ Periods are in UTC, and weeks start on Monday. Except with --keep, N can be 0 or
 
 The rules count only complete snapshots whose data exists, and also keep the last one with values of a \
 store that is empty. Nothing is deleted if the catalog lacks a stored snapshot. If --store names a \
-store that was cloned or restored, as for staging, the rules delete only its own snapshots.
+store that was cloned or restored, as for staging, the rules delete only its own snapshots. Those \
+from before a clone count as its own after 35 days without a snapshot of their store, or after adopt.
 
 Exits with 4 if a snapshot is found to be damaged.
 

@@ -107,9 +107,52 @@ fn store_and_clone_in_use_are_pruned_separately() {
     assert_eq!(saved_values(&site), ["data1", "data2", "clone3", "clone4"]);
     let verify = VerifySnapshots { url: Some(site.url("lost")), ..site.at("backup").verify_newest() };
     assert_eq!(verify.succeeds().reports.len(), 2);
+    site.at("new").restore("backup").is_refused("several stores");
+    app.put("a", "data3").save("backup").succeeds();
+    clone.save("backup").succeeds();
     site.remove("data");
     app.restore("backup").succeeds().mentions("passed over");
-    assert_eq!(app.get("a"), "data2");
+    assert_eq!(app.get("a"), "data3");
+}
+
+#[test]
+fn moved_store_restores_its_own_after_a_late_old_timer() {
+    let (site, old) = saved(SINGLE, &[]);
+    let moved = site.clone_app();
+    save_and_prune(moved.put("a", "2"), 2);
+    let stale = old.save("backup").report();
+    site.remove("data");
+    for value in ["3", "4"] {
+        save_and_prune(moved.put("a", value), 2);
+    }
+    moved.check_with("backup").passes();
+    RestoreSnapshot { replace: true, ..moved.put("a", "mistake").restore("backup") }.succeeds();
+    assert_eq!(moved.get("a"), "4");
+    site.at("new").restore("backup").is_refused(&format!("{} of {} from ", stale.id, stale.source));
+    moved.adopt().succeeds();
+    moved.save("backup").succeeds();
+    site.at("new").restore("backup").succeeds();
+    assert_eq!(site.at("new").get("a"), "4");
+}
+
+#[test]
+fn moved_store_and_its_staging_have_their_own_parts() {
+    let (site, app) = saved(SINGLE, &[]);
+    site.copy("data", "moved").rename("moved", "data");
+    for value in ["data1", "data2"] {
+        save_and_prune(app.put("a", value), 2);
+    }
+    let staging = site.clone_app();
+    save_and_prune(staging.put("a", "clone1"), 1);
+    save_and_prune(app.put("a", "data3"), 3);
+    for value in ["clone2", "clone3"] {
+        save_and_prune(staging.put("a", value), 1);
+    }
+    assert_eq!(saved_values(&site), ["1", "data1", "data2", "data3", "clone3"]);
+    let own = site.at("backup").snapshots().remove(3).id;
+    assert!(format!("{:?}", app.check_with("backup").passes()).contains(&own));
+    assert_eq!(app.restore("backup").dry_run().report().snapshot.id, own);
+    site.at("new").restore("backup").is_refused("several stores");
 }
 
 #[test]

@@ -1,0 +1,210 @@
+//! Stores that take turns in one history: a move, a clone for staging, their timers and adoptions.
+
+use std::time::Duration;
+
+use leasehold_core::{Clock, Store, SystemClock, safety::Identity};
+use leasehold_memory::Memory;
+use leasehold_testkit::with_wall_time;
+
+use super::{copy, repository, stores};
+use crate::{
+    Histories, Snapshot, SnapshotRepository, UnfinishedSnapshot,
+    catalog::Catalog,
+    origin::{Origin, SOURCE},
+};
+
+/// The value without which a store is a clone.
+const WITNESS: &str = "_leasehold/origin";
+
+/// Returns an empty store with its own URL.
+fn store(name: &str) -> Store {
+    Store::new(Memory::new()).namespace(name).unwrap()
+}
+
+async fn clone_of(original: &Store, name: &str) -> Store {
+    let clone = store(name);
+    copy(original, &clone).await;
+    // Versions in memory repeat, so the copied witness could match its record.
+    clone.delete(WITNESS).await.unwrap();
+    clone
+}
+
+async fn save(repository: &SnapshotRepository, source: &Store, times: usize) {
+    source.put("key", "1").await.unwrap();
+    for _ in 0..times {
+        repository.create(source).await.unwrap();
+    }
+}
+
+/// Returns the last letter in the name of the store of each snapshot.
+fn letters(snapshots: &[Snapshot]) -> String {
+    snapshots.iter().map(|it| it.source.trim_end_matches('/').chars().next_back().unwrap()).collect()
+}
+
+async fn parts(repository: &SnapshotRepository) -> Vec<String> {
+    repository.by_source().await.unwrap().iter().map(|part| letters(part)).collect()
+}
+
+fn after_days(target: &Store, days: u64) -> SnapshotRepository {
+    let later = with_wall_time(move || SystemClock.wall() + Duration::from_secs(days * 24 * 3600));
+    repository(&target.clone().with_environment(later))
+}
+
+#[tokio::test]
+async fn clone_prunes_its_predecessor_only_after_35_days() {
+    for is_moved in [false, true] {
+        let [target, ..] = stores();
+        let (repository, mut production) = (repository(&target), store("o"));
+        save(&repository, &production, 1).await;
+        if is_moved {
+            production = clone_of(&production, "m").await;
+        }
+        save(&repository, &production, 10).await;
+        let staging = clone_of(&production, "s").await;
+        save(&repository, &staging, 3).await;
+        for (days, deleted) in [(0, 1), (34, 0), (36, 11)] {
+            let report = after_days(&target, days).pruning().only_of(&staging).keep(2).await.unwrap();
+            assert_eq!(report.deleted.len(), deleted, "after {days} days");
+        }
+    }
+}
+
+#[tokio::test]
+async fn pruned_snapshots_still_count_as_newer_and_as_turns() {
+    let (repository, old) = (repository(&stores()[0]), store("o"));
+    save(&repository, &old, 1).await;
+    let moved = clone_of(&old, "m").await;
+    for (source, times) in [(&moved, 1), (&old, 1), (&moved, 3)] {
+        save(&repository, source, times).await;
+    }
+    for _ in 0..2 {
+        repository.prune(1).await.unwrap();
+        assert_eq!(parts(&repository).await, ["o", "m"]);
+        assert_eq!(repository.histories().await.unwrap().current_parts().len(), 2);
+    }
+}
+
+#[tokio::test]
+async fn new_copies_for_staging_share_one_part() {
+    let (repository, production) = (repository(&stores()[0]), store("p"));
+    save(&repository, &production, 1).await;
+    for name in ["a", "b", "c"] {
+        save(&repository, &clone_of(&production, name).await, 1).await;
+        save(&repository, &production, 1).await;
+    }
+    assert_eq!(parts(&repository).await, ["abc", "pppp"]);
+}
+
+#[tokio::test]
+async fn snapshots_of_0_1_2_are_continued_by_their_stores() {
+    let [target, ..] = stores();
+    let (repository, old) = (repository(&target), store("o"));
+    // A process of that release drops the instances when it changes the catalog.
+    let drop_instances = |catalog: &mut Catalog| {
+        catalog.snapshots.iter_mut().for_each(|it| it.origin.as_mut().unwrap().instance = None);
+        Ok(true)
+    };
+    save(&repository, &old, 2).await;
+    Catalog::change(&target, drop_instances).await.unwrap();
+    save(&repository, &old, 1).await;
+    assert_eq!(parts(&repository).await, ["ooo"]);
+    let moved = clone_of(&old, "m").await;
+    for source in [&moved, &old, &moved] {
+        save(&repository, source, 1).await;
+    }
+    Catalog::change(&target, drop_instances).await.unwrap();
+    save(&repository, &moved, 1).await;
+    assert_eq!(parts(&repository).await, ["oooo", "mmm"]);
+    let histories = repository.histories().await.unwrap();
+    assert_eq!(letters(histories.part_of(&moved).await.unwrap().unwrap()), "mmm");
+    assert_eq!(histories.current_parts().len(), 2);
+}
+
+/// The original `o`, its copy `m` after a move, and the copy `s` of the newer one for staging.
+struct World {
+    stores: Vec<(char, Store)>,
+    /// Only their entries in a catalog, so that a step is fast.
+    snapshots: Vec<Snapshot>,
+    steps: Vec<String>,
+}
+
+impl World {
+    /// Checks the state, and those after all orders of `depth` further steps. Undoes each step.
+    async fn search(&mut self, depth: usize) {
+        self.check().await;
+        let Some(depth) = depth.checked_sub(1) else { return };
+        for (name, source) in self.stores.clone() {
+            let record = source.get(SOURCE).await.unwrap();
+            self.save(name, &source).await;
+            self.continue_after(format!("save {name}"), depth).await;
+            self.snapshots.pop();
+            source.put(SOURCE, record.unwrap().body).await.unwrap();
+            if name == 'm' && Identity::is_clone(&source).await.unwrap() {
+                Identity::adopt(&source).await.unwrap();
+                self.continue_after(format!("adopt {name}"), depth).await;
+                source.delete(WITNESS).await.unwrap();
+            }
+        }
+        for name in ['m', 's'] {
+            if self.stores.iter().all(|(other, _)| *other != name) {
+                let (_, production) = self.stores.iter().rfind(|(name, _)| *name != 's').unwrap();
+                self.stores.push((name, clone_of(production, &name.to_string()).await));
+                self.continue_after(format!("copy to {name}"), depth).await;
+                self.stores.pop();
+            }
+        }
+    }
+
+    async fn continue_after(&mut self, step: String, depth: usize) {
+        self.steps.push(step);
+        Box::pin(self.search(depth)).await;
+        self.steps.pop();
+    }
+
+    async fn save(&mut self, name: char, source: &Store) {
+        let last = self.snapshots.last().and_then(|last| last.origin.as_ref());
+        let origin = Some(Origin::advance(source, |_| last).await.unwrap());
+        let (id, started) = (self.snapshots.len().to_string(), SystemClock.wall());
+        let new = UnfinishedSnapshot { id, source: name.to_string(), started, base: None, origin };
+        self.snapshots.push(new.to_snapshot());
+    }
+
+    async fn check(&self) {
+        let histories = Histories::read(&self.stores[0].1, self.snapshots.clone()).await.unwrap();
+        let (all, parts) =
+            (letters(&self.snapshots), Vec::from_iter(histories.parts().iter().map(|it| letters(it))));
+        let state = format!("{:?} has {parts:?}", self.steps);
+        let is_around = |one: char, other: char| {
+            all.find(one).zip(all.rfind(one)).is_some_and(|(first, last)| all[first..last].contains(other))
+        };
+        let mut has_turns = false;
+        for (one, other) in [('o', 'm'), ('o', 's'), ('m', 's')] {
+            if is_around(one, other) || is_around(other, one) {
+                has_turns = true;
+                assert!(!parts.iter().any(|part| part.contains(one) && part.contains(other)), "{state}");
+            }
+        }
+        assert_eq!(parts.len() > 1, has_turns, "{state}");
+        for (name, source) in self.stores.iter().filter(|(name, _)| all.contains(*name)) {
+            let own = letters(histories.part_of(source).await.unwrap().unwrap());
+            assert_eq!(own.matches(*name).count(), all.matches(*name).count(), "{name} in {state}");
+        }
+        let is_usable = |part: &[Snapshot]| {
+            let newest = part.last().unwrap();
+            !newest.is_of_a_copy() && self.snapshots.iter().rev().take(2).any(|it| it == newest)
+        };
+        match histories.current_parts()[..] {
+            [part] => assert!(!has_turns || is_usable(part), "{state}"),
+            _ => assert!(!histories.parts().iter().any(|part| is_usable(part)), "{state}"),
+        }
+    }
+}
+
+#[tokio::test]
+async fn all_orders_of_eight_steps_follow_the_rule() {
+    let original = store("o");
+    Identity::record(&original).await.unwrap();
+    let mut world = World { stores: vec![('o', original.clone())], snapshots: Vec::new(), steps: Vec::new() };
+    world.save('o', &original).await;
+    world.search(8).await;
+}
