@@ -106,7 +106,7 @@ async fn clean_up(partition: &Partition, root: &Root) -> Result<()> {
             false => partition.delete(partition.slot_key(number)).await,
         }
     };
-    let numbers = existing_slots(partition, root.clean_from..root.floor.slot).await?;
+    let numbers = filled_slots(partition, root.clean_from..root.floor.slot).await?;
     stream::iter(numbers).map(Ok).try_for_each_concurrent(MAX_CONCURRENT_REQUESTS, clean).await
 }
 
@@ -115,7 +115,7 @@ pub(crate) async fn delete_recreated(partition: &Partition) -> Result<u64> {
     let (root, _) = partition.read_root().await?;
     clean_up(partition, &root).await?;
     let mut deleted = 0;
-    for number in existing_slots(partition, 0..root.clean_from).await? {
+    for number in filled_slots(partition, 0..root.clean_from).await? {
         // Each key that must stay was emptied before `clean_from` passed it.
         if partition.read_slot(number).await?.is_some_and(|bytes| !bytes.is_empty()) {
             partition.delete(partition.slot_key(number)).await?;
@@ -125,11 +125,15 @@ pub(crate) async fn delete_recreated(partition: &Partition) -> Result<u64> {
     Ok(deleted)
 }
 
-async fn existing_slots(partition: &Partition, numbers: Range<u64>) -> Result<Vec<u64>> {
+/// Lists the slots with these numbers, except those that the list shows to be empty.
+async fn filled_slots(partition: &Partition, numbers: Range<u64>) -> Result<Vec<u64>> {
     if numbers.is_empty() {
         return Ok(Vec::new());
     }
     let Range { start, end } = numbers;
-    let list = || partition.slots(start).try_take_while(move |number| ready(Ok(*number < end))).try_collect();
+    let list = || {
+        let slots = partition.slots_with_sizes(start).try_take_while(move |(it, _)| ready(Ok(*it < end)));
+        slots.try_filter_map(|(number, size)| ready(Ok((size > 0).then_some(number)))).try_collect()
+    };
     retry(&partition.store, list).await
 }

@@ -1,5 +1,6 @@
 //! [`Log`]: the handle of a log. The operations on a whole log are in the modules below.
 
+mod closed;
 mod copies;
 mod create;
 mod cut;

@@ -110,14 +110,21 @@ impl Partition {
 
     /// Lists the numbers of the slots from `first` on.
     pub(crate) fn slots(&self, first: u64) -> BoxStream<'static, Result<u64>> {
+        self.slots_with_sizes(first).map_ok(|(number, _)| number).boxed()
+    }
+
+    /// Works like [`slots`](Self::slots). Through a layer, an empty slot can have a size.
+    pub(crate) fn slots_with_sizes(&self, first: u64) -> BoxStream<'static, Result<(u64, u64)>> {
         let prefix = self.key("slots/");
         let mut list = self.store.list(&prefix);
         if let Some(before) = first.checked_sub(1) {
             list = list.start_after(self.slot_key(before));
         }
-        let number =
-            move |entry: Entry| entry.key[prefix.len()..].parse().ok().filter(|it| *it <= MAX_NUMBER);
-        list.stream().try_filter_map(move |entry| ready(Ok(number(entry)))).boxed()
+        let parse = move |entry: Entry| {
+            let number = entry.key[prefix.len()..].parse().ok().filter(|it| *it <= MAX_NUMBER)?;
+            Some((number, entry.metadata.size))
+        };
+        list.stream().try_filter_map(move |entry| ready(Ok(parse(entry)))).boxed()
     }
 
     pub(crate) async fn delete(&self, key: String) -> Result<()> {

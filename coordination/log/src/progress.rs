@@ -157,8 +157,12 @@ pub(crate) async fn read_group(log: &Log, settings: &Settings, group: &str) -> R
             places.extend(entry.key[prefix.len()..].parse::<u32>().ok().map(|it| (generation.number, it)));
         }
     }
+    read_offsets(log, group, places).await
+}
+
+async fn read_offsets(log: &Log, group: &str, places: Vec<(u32, u32)>) -> Result<Offsets> {
     let read = |place: (u32, u32)| async move {
-        let stored = FencedProgress::read(store, &progress_key(log, place.0, group, place.1)).await;
+        let stored = FencedProgress::read(log.store(), &progress_key(log, place.0, group, place.1)).await;
         stored.map(|stored| stored.map(|stored| (place, stored)))
     };
     let stored: Vec<_> =
@@ -170,12 +174,8 @@ pub(crate) async fn read_group(log: &Log, settings: &Settings, group: &str) -> R
 pub(crate) async fn read_groups(log: &Log, settings: &Settings) -> Result<BTreeMap<String, Offsets>> {
     let mut groups = BTreeMap::<String, Offsets>::new();
     for (name, places) in list_groups(log, settings).await? {
-        for place in places {
-            let key = progress_key(log, place.0, &name, place.1);
-            if let Some(stored) = FencedProgress::read(log.store(), &key).await? {
-                groups.entry(name.clone()).or_default().insert(place, stored);
-            }
-        }
+        let offsets = read_offsets(log, &name, places).await?;
+        groups.extend((!offsets.is_empty()).then_some((name, offsets)));
     }
     Ok(groups)
 }

@@ -196,6 +196,10 @@ async fn open(log: Log, next: Next, mut offsets: Offsets, follows: bool) -> Resu
             for position in positions {
                 offsets.entry(log.partition_at(&settings, *position)?.position(0)).or_insert(position.offset);
             }
+            // Positions from the status lack the empty generations, whose offset 0 may be removed.
+            let first = positions.iter().map(|position| position.generation).min().unwrap_or(0);
+            let first = first.min(generations[settings.empty_generations].number);
+            generations.retain(|generation| generation.number >= first);
         }
         Next::Generation(number) => generations.retain(|generation| generation.number >= *number),
     }

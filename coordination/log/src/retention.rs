@@ -39,6 +39,9 @@ impl Retention {
     }
 
     /// Removes a segment when the newer segments of its partition have at least this size.
+    ///
+    /// A log with [`Scaling`](crate::Scaling) also removes its oldest generations, so that it has
+    /// about this size for each of its `max_partitions`.
     #[must_use]
     pub fn with_max_bytes(self, bytes: u64) -> Self {
         Self { max_bytes: Some(bytes), ..self }
@@ -79,9 +82,11 @@ impl Retention {
     }
 
     /// Removes the messages of `partition` that exceed a limit, and those below `consumed`.
-    pub(crate) async fn apply(&self, partition: &Partition, consumed: u64) -> Result<()> {
+    ///
+    /// Returns their number.
+    pub(crate) async fn apply(&self, partition: &Partition, consumed: u64) -> Result<u64> {
         if *self == Self::default() {
-            return Ok(());
+            return Ok(0);
         }
         let (root, _) = partition.read_root().await?;
         let segments = list_segments(partition, root.floor.offset).await?;
@@ -97,10 +102,10 @@ impl Retention {
             }
         }
         if first == root.first && segments.iter().all(|(id, _)| id.offsets.end > first) {
-            return Ok(());
+            return Ok(0);
         }
         check_deletion(partition).await?;
-        remove_below(partition, first).await
+        remove_below(partition, first).await.map(|()| first - root.first)
     }
 
     /// Returns the offset from which the segments have the size to keep, or 0.

@@ -34,6 +34,12 @@ pub(crate) struct Settings {
     pub(crate) state: State,
     /// The generations, with consecutive numbers. All but the last one are closed.
     pub(crate) generations: Vec<Generation>,
+    /// The number of the first generations that have no message, and that no group owes.
+    ///
+    /// It only saves requests, so an earlier release may drop it. Each group has an offset in a
+    /// later generation.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(crate) empty_generations: usize,
     pub(crate) retention: Retention,
     /// The name of the backup from which the log was restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -70,6 +76,12 @@ impl Settings {
         *self.generations.last().expect("valid settings have a generation")
     }
 
+    /// Returns a view without the [empty generations](Self::empty_generations). Never store it.
+    pub(crate) fn without_empty(&self) -> Self {
+        let generations = self.generations[self.empty_generations..].to_vec();
+        Self { generations, empty_generations: 0, ..self.clone() }
+    }
+
     pub(crate) fn generation(&self, number: u32) -> Option<Generation> {
         self.generations.iter().copied().find(|generation| generation.number == number)
     }
@@ -79,6 +91,7 @@ impl Record for Settings {
     fn is_valid(&self) -> bool {
         let is_valid = |it: &Generation| PARTITIONS.contains(&it.partitions) && it.number < u32::MAX / 2;
         (1..=MAX_GENERATIONS).contains(&self.generations.len())
+            && self.empty_generations < self.generations.len()
             && self.generations.iter().all(is_valid)
             && self.generations.windows(2).all(|pair| pair[0].number + 1 == pair[1].number)
             && !matches!(self.state, State::Resizing(partitions) if !PARTITIONS.contains(&partitions))
@@ -92,6 +105,10 @@ impl Record for Settings {
             None => FORMAT,
         }
     }
+}
+
+fn is_zero(number: &usize) -> bool {
+    *number == 0
 }
 
 pub(crate) fn check_partitions(count: u32) -> Result<()> {

@@ -35,8 +35,9 @@ pub enum Start {
 impl Start {
     /// Stores this start in each partition in which `group` has none.
     pub(crate) async fn record(self, log: &Log, settings: &Settings, group: &str) -> Result<()> {
-        let offsets = read_group(log, settings, group).await?;
-        let mut partitions = log.all_partitions(settings);
+        let used = settings.without_empty();
+        let offsets = read_group(log, &used, group).await?;
+        let mut partitions = log.all_partitions(&used);
         partitions.retain(|partition| owed_offset(&offsets, partition.position(0)).is_none());
         if partitions.is_empty() {
             return Ok(());
@@ -45,7 +46,7 @@ impl Start {
         let is_new = offsets.values().all(|stored| stored.progress.owes_later);
         let mut positions = if is_new { self } else { Self::First }.find(log, settings, partitions).await?;
         // Another member may have started the group before a resize. It owes all that follows.
-        let offsets = read_group(log, settings, group).await?;
+        let offsets = read_group(log, &used, group).await?;
         positions.retain(|position| owed_offset(&offsets, *position).is_none());
         store_all(log, group, &positions, |old, new| old.unwrap_or(new)).await
     }

@@ -3,6 +3,7 @@
 mod backup;
 mod blocks;
 mod callers;
+mod closed;
 mod consumers;
 mod cost;
 mod damage;

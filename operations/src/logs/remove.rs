@@ -11,14 +11,6 @@ use crate::{
     Context, Emit, Mode, Operation, Plan, Report, Summary, stores::open::open_existing, text::messages,
 };
 
-/// Compacts `log`. Returns the number of messages that its retention has removed.
-pub async fn compact(log: &Log) -> Result<u64> {
-    let removed = |status: LogStatus| status.partitions.iter().map(|it| it.first.offset).sum::<u64>();
-    let before = removed(log.status().await?);
-    log.compact().await?;
-    Ok(removed(log.status().await?).saturating_sub(before))
-}
-
 /// The operation of `leasehold log trim`.
 pub struct Trim {
     /// The log, opened with all its stores.
@@ -95,6 +87,10 @@ impl Report for Trimmed {
 
 /// Returns the number of messages in a partition before `before`, and why they may still be needed.
 fn inspect(status: &LogStatus, before: Position) -> Result<(u64, Option<String>)> {
+    // The status lacks the first generations if they are empty.
+    if status.partitions.first().is_some_and(|first| before.generation < first.end.generation) {
+        return Ok((0, None));
+    }
     let index = status.partitions.iter().position(|partition| {
         (partition.end.generation, partition.end.partition) == (before.generation, before.partition)
             && before <= partition.end

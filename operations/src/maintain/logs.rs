@@ -20,7 +20,6 @@ use crate::{
     logs::{
         addresses::{opener, opener_without_writes},
         found::FoundLogs,
-        remove::compact,
     },
 };
 
@@ -100,9 +99,7 @@ async fn compact_and_repair(cx: &Context, log: &Log) -> Result<Work> {
     if cx.is_dry_run() {
         return Ok(Work::WouldCompact(log.status().await?.retention));
     }
-    let removed = compact(log).await?;
-    log.repair().await?;
-    Ok(Work::Compacted(removed))
+    log.maintain().await.map(Work::Compacted)
 }
 
 /// Returns `None` if the log has no scaling rules, or if another process has just applied them.

@@ -6,10 +6,7 @@ use bytesize::ByteSize;
 use clap::Args;
 use leasehold::log::{Log, Retention, Scaling};
 use leasehold_operations::{
-    Report, Summary,
-    logs::{remove::compact, scaling::describe_scaling},
-    maintain::Work,
-    text::describe_retention,
+    Report, Summary, logs::scaling::describe_scaling, maintain::Work, text::describe_retention,
 };
 use serde_json::json;
 
@@ -28,7 +25,8 @@ struct Limits {
     /// Remove messages this time after their append, such as 7d, also if a group needs them
     #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse_retention)]
     max_age: Option<Duration>,
-    /// Remove the oldest messages of a partition that has more than this size, such as 10GiB
+    /// Remove the oldest messages of a partition that has more than this size, such as 10GiB. A log
+    /// that resizes itself keeps about --max-partitions times this size in all
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     max_size: Option<u64>,
     /// Remove messages that all groups have committed. A log without a group keeps its messages
@@ -221,7 +219,7 @@ pub(super) struct CompactArgs {
 impl CompactArgs {
     pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
         let log = open_existing(url, &self.name).await?;
-        print_result(&Work::Compacted(compact(&log).await?).summary(context().mode()), self.json)?;
+        print_result(&Work::Compacted(log.maintain().await?).summary(context().mode()), self.json)?;
         blocks::require_healthy(&log).await
     }
 }

@@ -50,8 +50,8 @@ pub async fn export(
     // Damaged rules must not prevent a backup of the messages. Each plan reports them.
     let scaling = unless_damaged(log.scaling().await)?.flatten();
     // A resize may close the last generation at any time. The restored log does not continue it.
-    let start =
-        Frame::Start { settings: Some(Settings { state: State::Open, blocks: None, ..settings }), scaling };
+    let settings = Settings { state: State::Open, blocks: None, empty_generations: 0, ..settings };
+    let start = Frame::Start { settings: Some(settings), scaling };
     let partitions = stream::iter(partitions).then(move |partition| {
         let start = partition.position(0);
         let is_here =

@@ -43,7 +43,7 @@ impl Membership {
         let options @ Join { log, group, start, .. } = &context.options;
         let settings = log.settings().await?;
         Box::pin(start.record(log, &settings, group)).await?;
-        let mut backlog = Backlog::new(settings.generations[0]);
+        let mut backlog = Backlog::new(settings.generations[settings.empty_generations]);
         Box::pin(backlog.check(options)).await?;
         let coordinator = join_generation(options, backlog.generation).await?;
         Ok(Self { context, claims, backlog, coordinator, workers: JoinSet::new() })

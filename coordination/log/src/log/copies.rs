@@ -133,6 +133,6 @@ impl Log {
     async fn survey(&self, depth: Depth) -> Result<Option<BlockStatus>> {
         let settings = self.settings().await?;
         let (Some(blocks), Some(layout)) = (&self.blocks, &settings.blocks) else { return Ok(None) };
-        Survey::run(blocks, layout, self.all_partitions(&settings), depth).await.map(Some)
+        Survey::run(blocks, layout, self.all_partitions(&settings.without_empty()), depth).await.map(Some)
     }
 }

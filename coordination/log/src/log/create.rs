@@ -125,6 +125,7 @@ impl CreateLog {
                 exclusive: self.exclusive,
                 state: State::Open,
                 generations: vec![Generation { number, partitions: self.partitions.unwrap_or(1) }],
+                empty_generations: 0,
                 retention: self.retention.unwrap_or_default(),
                 restored_from: None,
                 restored_checksum: None,

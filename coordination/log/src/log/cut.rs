@@ -111,6 +111,8 @@ impl Log {
             cuts.extend((!cut.is_lossless || survey.has_old_root).then_some(cut));
         }
         if !is_dry_run {
+            // A recovery can return messages or offsets of a generation that was empty.
+            self.skip_generations(|_| 0).await?;
             self.finish_resize().await?;
         } else if is_outdated {
             let ends =

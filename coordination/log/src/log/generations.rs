@@ -118,6 +118,7 @@ impl Log {
             exclusive: false,
             state: State::Open,
             generations: vec![first],
+            empty_generations: 0,
             retention: Retention::default(),
             restored_from: None,
             restored_checksum: None,

@@ -1,12 +1,13 @@
 //! Compaction, retention, trimming and repair on request.
 
-use leasehold_core::Result;
+use futures_util::{StreamExt, stream};
+use leasehold_core::{Error, Result};
 
-use super::Log;
+use super::{Log, closed::shrink};
 use crate::{
     Position, Retention,
     compaction::{Goal, compact, delete_recreated},
-    partition::Partition,
+    partition::{MAX_CONCURRENT_REQUESTS, Partition},
     progress::consumed_offset,
     retention,
     scan::after_the_end,
@@ -31,14 +32,42 @@ impl Log {
     /// Writers do both for their partition after every 256 slots, or a quarter of its limit of the
     /// size. Call this from a timer if the log has a retention, and is idle or was resized. It is
     /// safe while other processes use the log.
+    ///
+    /// # Errors
+    /// A partition that fails stops no other one. The error names all failures.
     pub async fn compact(&self) -> Result<()> {
         self.check_store().await?;
-        let settings = self.settings().await?;
-        for partition in self.all_partitions(&settings) {
+        self.compact_all(false, Outcomes::default()).await.map(drop)
+    }
+
+    /// Does the work of [`compact`](Self::compact) and [`repair`](Self::repair) in one pass.
+    ///
+    /// Returns the number of messages that the retention has removed. It leaves out the generations
+    /// that an earlier pass has found empty.
+    ///
+    /// # Errors
+    /// A partition that fails stops no other one. The error names all failures.
+    pub async fn maintain(&self) -> Result<u64> {
+        self.check_store().await?;
+        let mut outcomes = Outcomes::default();
+        outcomes.errors.extend(self.finish_resize().await.err());
+        self.compact_all(true, outcomes).await
+    }
+
+    async fn compact_all(&self, repairs: bool, mut outcomes: Outcomes) -> Result<u64> {
+        let settings = self.settings().await?.without_empty();
+        let visit = |partition: Partition| async move {
             compact(&partition, Goal::Reach(Tail::at_end(&partition).await?.cursor)).await?;
-            self.apply_retention(&partition).await?;
+            let (_, removed) = self.apply_retention(&partition).await?;
+            if repairs { repair(partition).await.map(|_| removed) } else { Ok(removed) }
+        };
+        outcomes.add_all(self.all_partitions(&settings), visit).await;
+        match self.find_excess(&settings).await {
+            Ok(excess) => outcomes.add_all(excess, shrink).await,
+            Err(error) => outcomes.errors.push(error),
         }
-        Ok(())
+        let removed = outcomes.finish()?;
+        Box::pin(self.skip_empty(&settings)).await.map(|()| removed)
     }
 
     /// Removes the messages of a partition before `position`, permanently.
@@ -76,23 +105,55 @@ impl Log {
     /// Returns the number of these slots. They were never part of the log, so no message is
     /// removed. It is safe while other processes use the log.
     pub async fn repair(&self) -> Result<u64> {
-        let mut deleted = 0;
-        for partition in self.all_partitions(&self.finish_resize().await?) {
-            deleted += delete_recreated(&partition).await?;
-            retention::delete_segments(&partition, partition.read_root().await?.0.first).await?;
-        }
-        Ok(deleted)
+        let mut outcomes = Outcomes::default();
+        outcomes.add_all(self.all_partitions(&self.finish_resize().await?), repair).await;
+        outcomes.finish()
     }
 
     /// Applies the retention that is stored at this moment. A compaction can take a long time.
     ///
-    /// Returns that retention.
-    pub(crate) async fn apply_retention(&self, partition: &Partition) -> Result<Retention> {
-        let settings = self.settings().await?;
+    /// Returns that retention, and the number of removed messages.
+    pub(crate) async fn apply_retention(&self, partition: &Partition) -> Result<(Retention, u64)> {
+        let settings = self.settings().await?.without_empty();
         let consumed = match settings.retention.removes_consumed() {
             true => consumed_offset(self, &settings, partition.position(0)).await?,
             false => 0,
         };
-        settings.retention.apply(partition, consumed).await.map(|()| settings.retention)
+        settings.retention.apply(partition, consumed).await.map(|removed| (settings.retention, removed))
+    }
+}
+
+async fn repair(partition: Partition) -> Result<u64> {
+    let deleted = delete_recreated(&partition).await?;
+    retention::delete_segments(&partition, partition.read_root().await?.0.first).await.map(|()| deleted)
+}
+
+/// The results of work on many partitions.
+#[derive(Default)]
+struct Outcomes {
+    sum: u64,
+    errors: Vec<Error>,
+}
+
+impl Outcomes {
+    async fn add_all<T, F: Future<Output = Result<u64>>>(&mut self, items: Vec<T>, work: impl FnMut(T) -> F) {
+        let mut results = stream::iter(items).map(work).buffer_unordered(MAX_CONCURRENT_REQUESTS);
+        while let Some(result) = results.next().await {
+            match result {
+                Ok(count) => self.sum += count,
+                Err(error) => self.errors.push(error),
+            }
+        }
+    }
+
+    /// Returns the sum, or an error with each different message.
+    fn finish(mut self) -> Result<u64> {
+        self.errors.sort_by(|one, other| one.message().cmp(other.message()));
+        self.errors.dedup_by(|one, other| one.message() == other.message());
+        let Some(last) = self.errors.pop() else { return Ok(self.sum) };
+        Err(self.errors.into_iter().rfold(last, |later, error| {
+            let joined = Error::new(error.kind(), format!("{error}; also: {later}"));
+            if error.is_indeterminate() || later.is_indeterminate() { joined.indeterminate() } else { joined }
+        }))
     }
 }

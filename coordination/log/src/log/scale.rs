@@ -91,7 +91,7 @@ impl Log {
     ) -> Result<(u32, ScalingReason)> {
         let mut sizes = vec![0; now.ends.len()];
         if scaling.max_bytes.is_some() {
-            let all = stream::iter(self.all_partitions(settings)).map(stored_bytes);
+            let all = stream::iter(self.all_partitions(&settings.without_empty())).map(stored_bytes);
             sizes = all.buffered(MAX_CONCURRENT_REQUESTS).try_collect().await?;
         }
         let (closed, open) = sizes.split_at(sizes.len() - now.ends.len());
@@ -228,7 +228,7 @@ impl Sample {
 }
 
 /// Returns the size of the segments of a partition, and of its slots.
-async fn stored_bytes(partition: Partition) -> Result<u64> {
+pub(super) async fn stored_bytes(partition: Partition) -> Result<u64> {
     let (store, mut start, mut bytes) = (&partition.store, u64::MAX, 0);
     for (id, entry) in list_segments(&partition, u64::MAX).await?.iter().rev() {
         // Overlapping segments have the same messages, which count once.

@@ -23,6 +23,9 @@ pub struct LogStatus {
     /// The limits above which messages are removed.
     pub retention: Retention,
     /// The partitions of all generations, the oldest first.
+    ///
+    /// The first generations are left out once a [compaction](Log::compact) has found that they
+    /// have no message, and that no group has missed one there.
     pub partitions: Vec<PartitionStatus>,
     /// The consumer groups, in the order of their names.
     pub groups: Vec<GroupStatus>,
@@ -106,7 +109,7 @@ impl Log {
     /// adds one list, one get for each offset, up to two for each lease, and about five for each
     /// partition with a lag.
     pub async fn status(&self) -> Result<LogStatus> {
-        let settings = self.settings().await?;
+        let settings = self.settings().await?.without_empty();
         // The groups come first, so that none is ahead of the end of a partition.
         let groups = read_groups(self, &settings).await?;
         let partitions = stream::iter(self.all_partitions(&settings)).map(PartitionStatus::read);

@@ -12,7 +12,7 @@ use super::{
     network::{Network, Weather},
     numbers,
 };
-use crate::{Log, Message, slot::Slot};
+use crate::{Log, Message, Retention, Start, slot::Slot};
 
 #[tokio::test(start_paused = true)]
 async fn shared_slot_costs_a_put_and_a_get() {
@@ -198,4 +198,41 @@ async fn takeover_succeeds_while_the_owner_is_busy() {
     sleep(Duration::from_secs(1)).await;
     timeout(Duration::from_secs(10), log.take_over(0, Token::new(2))).await.unwrap().unwrap();
     assert_fails::<()>(busy.await.unwrap(), ErrorKind::Fenced, "token 2 has taken over");
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_log_of_256_partitions_is_maintained_in_20_s() {
+    let network = Network::new(0, u64::MAX);
+    let retention = Retention::default().with_max_age(Duration::from_secs(3600)).with_remove_consumed();
+    let log = Log::create(&network.store(), "log").partitions(256).retention(retention).await.unwrap();
+    log.move_group("workers", Start::First).await.unwrap();
+    let writer = log.writer();
+    try_join_all((0..256).map(|number| writer.append(Message::new("0")).partition(number).into_future()))
+        .await
+        .unwrap();
+    writer.close().await;
+    log.maintain().await.unwrap();
+    network.set_weather(Weather::Even);
+    let start = Instant::now();
+    log.maintain().await.unwrap();
+    // A request takes 20 ms here, and 50 ms on a bucket.
+    let on_bucket = start.elapsed() * 50 / 20;
+    assert!(on_bucket < Duration::from_secs(20), "{on_bucket:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn takeovers_add_no_request_to_later_maintenance() {
+    let mut costs = Vec::new();
+    for takeovers in [1, 50] {
+        let network = Network::new(0, u64::MAX);
+        let log = Log::create(&network.store(), "log").exclusive().await.unwrap();
+        for token in 1..=takeovers {
+            log.take_over(0, Token::new(token)).await.unwrap().close().await;
+            log.maintain().await.unwrap();
+        }
+        network.take_requests();
+        log.maintain().await.unwrap();
+        costs.push(network.take_requests().split(", ").next().unwrap().to_owned());
+    }
+    assert!(costs[0] == costs[1] && costs[0].ends_with("get"), "{costs:?}");
 }

@@ -95,3 +95,23 @@ async fn remove_consumed_keeps_what_any_group_needs() {
     let settings = log.store().get_json::<serde_json::Value>(format!("{FOLDER}settings")).await.unwrap();
     assert_eq!(settings.unwrap()["format"], 3);
 }
+
+#[tokio::test(start_paused = true)]
+async fn damaged_partitions_stop_the_retention_of_no_other() {
+    let retention = Retention::default().with_max_age(HOUR);
+    let log = Log::create(&store(), "log").partitions(40).retention(retention).await.unwrap();
+    let writer = log.writer();
+    for partition in 0..40 {
+        writer.append(Message::new("0")).partition(partition).await.unwrap();
+    }
+    for partition in [0, 20] {
+        log.store().put(log.partition(0, partition).slot_key(0), "damaged").await.unwrap();
+    }
+    sleep(2 * HOUR).await;
+    let error = log.maintain().await.unwrap_err().to_string();
+    assert!(error.contains("partition 0/0 ") && error.contains("partition 0/20 "), "{error}");
+    for partition in 0..40 {
+        let (root, _) = log.partition(0, partition).read_root().await.unwrap();
+        assert_eq!(root.first, u64::from(partition % 20 != 0));
+    }
+}
