@@ -42,6 +42,14 @@ impl Contested {
         }
     }
 
+    /// Adds the contested stores of `opened`, and sends the note about all of them.
+    pub(crate) async fn note_with(mut self, cx: &Context, opened: &OpenStack) {
+        self.add_stack(opened).await;
+        if let Some((fact, advice)) = self.note() {
+            cx.note(&format!("{fact}; {advice}"));
+        }
+    }
+
     /// Returns the fact and the next step, or `None` if no store is contested.
     pub(crate) fn note(&self) -> Option<(String, String)> {
         let names = self.names.join(", ");
@@ -49,8 +57,8 @@ impl Contested {
             0 => String::new(),
             bytes => format!(" ({} are kept so far)", size(bytes)),
         };
-        let advice = "after a move, run leasehold adopt --skip-ids 0; otherwise run leasehold adopt in the one that \
-                      stays";
+        let advice = "after a move, run leasehold adopt --skip-ids 0; for staging, run leasehold detach in the clone, \
+                      and then leasehold adopt in the original";
         (!self.names.is_empty()).then(|| {
             (
                 format!("A store and its clone may both use {names}, so nothing is removed there{kept}"),

@@ -149,10 +149,7 @@ impl Maintenance {
             let result = sync(cx, mirror, options).await.map(Work::Synced);
             emit(Task::Mirror.ended(name(mirror.store(), &opened.mirrors), result));
         }
-        contested.add_stack(opened).await;
-        if let Some((fact, advice)) = contested.note() {
-            cx.note(&format!("{fact}; {advice}"));
-        }
+        contested.note_with(cx, opened).await;
         if has_server(stack) {
             cx.note(&format!("not maintained: {BEHIND_SERVER}"));
         }

@@ -1,5 +1,6 @@
 //! Keeps the replicas of a store complete, and restores values from them.
 
+pub(crate) mod lacking;
 pub mod members;
 pub mod patterns;
 pub mod restore;

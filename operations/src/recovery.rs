@@ -15,11 +15,6 @@ use crate::{
     stores::{open::open_as_member, roles::refuse_uncombined, shape::inner_first},
 };
 
-/// The advice after a recovery, which knows only the namespaces whose records it has restored.
-pub(crate) const FURTHER_NAMESPACES: &str = "\
-ids in a further namespace may repeat if all its records were lost; if your programs use namespaces, \
-run `leasehold adopt --accept-older` with the stack file of each";
-
 /// Checks that `adopt` or `detach` can change all stores of `stack`.
 pub(crate) async fn check_can_change_owner(cx: &Context, stack: &Stack) -> Result<()> {
     // That layer would stop the operation halfway, after its steps in the underlying stores.

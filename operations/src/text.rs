@@ -48,7 +48,6 @@ pub fn rfc3339(time: SystemTime) -> String {
     humantime::format_rfc3339_seconds(time.clamp(UNIX_EPOCH, last)).to_string()
 }
 
-/// Describes the messages that a log keeps, such as "all messages".
 /// Returns which messages a log keeps, such as "all messages".
 pub fn describe_retention(retention: Retention) -> String {
     let age = retention.max_age().map(|age| format!("messages for {}", humantime::format_duration(age)));
@@ -62,6 +61,12 @@ pub fn describe_retention(retention: Retention) -> String {
         (None, true) => "messages until all groups have committed them".to_owned(),
         (limits, false) => limits.unwrap_or_else(|| "all messages".to_owned()),
     }
+}
+
+/// Quotes `text` for a shell, as one word of a command that a message suggests.
+pub fn shell_word(text: &str) -> String {
+    // Only a NUL cannot be quoted, and no command line can have one.
+    shlex::try_quote(text).map_or_else(|_| format!("{text:?}"), String::from)
 }
 
 /// Escapes control characters, because text from the store could otherwise control the terminal.

@@ -38,7 +38,7 @@ impl NodeBuilder {
              file of one of them, then start this member with a new `directory` and their addresses in \
              `peers`; if the others are no majority, use `leasehold node recover` with an intact one, or \
              restore a backup into a new cluster",
-            self.name
+            shlex::try_quote(&self.name).unwrap_or("NAME".into())
         )
     }
 

@@ -89,7 +89,8 @@ impl Group {
         {
             let name = &member.name;
             return Err(Error::invalid_input(format!(
-                "the cluster has a member {name:?} already; use another name, or first run `leasehold node remove FILE {name}`"
+                "the cluster has a member {name:?} already; use another name, or first run `leasehold node remove FILE {}`",
+                shlex::try_quote(name).unwrap_or("NAME".into())
             )));
         }
         match members.iter().find(|(known, _)| *known == id) {

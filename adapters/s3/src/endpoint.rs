@@ -73,7 +73,10 @@ impl Endpoint {
         if !["http", "https"].contains(&scheme.as_str()) {
             return Err(invalid("is neither http nor https"));
         }
-        if authority.as_str().contains('@') {
+        // A slash in a secret ends the authority, and the text before it is no port.
+        let has_bad_port = authority.host() != authority.as_str() && authority.port().is_none();
+        if authority.as_str().contains('@') || has_bad_port && custom_url.is_some_and(|url| url.contains('@'))
+        {
             return Err(invalid("holds credentials, which belong into the environment or a profile"));
         }
         if parts.path_and_query.as_ref().and_then(PathAndQuery::query).is_some() {
@@ -173,6 +176,13 @@ mod tests {
     fn url_of(endpoint: &Endpoint, key: &str) -> String {
         let server = endpoint.server.to_string();
         format!("{}{}", server.trim_end_matches('/'), endpoint.request_target(Some(key), &[]).unwrap())
+    }
+
+    #[test]
+    fn secret_with_a_slash_is_refused_and_not_repeated() {
+        let new = |url| Endpoint::new("photos", "", Some(url), AddressingStyle::Path);
+        assert!(!new("http://KEY:hunter/2@storage").unwrap_err().to_string().contains("hunter"));
+        new("http://storage:9000/a@b").unwrap();
     }
 
     #[test]

@@ -102,7 +102,10 @@ impl SharedConfig {
         }
         let names = Vec::from_iter(names);
         let advice = match names.len() {
-            0 => format!("create it with: aws configure --profile {name}"),
+            0 => format!(
+                "create it with: aws configure --profile {}",
+                shlex::try_quote(name).unwrap_or("NAME".into())
+            ),
             count if count > MAX_NAMES => {
                 format!("use one of: {} and {} more", names[..MAX_NAMES].join(", "), count - MAX_NAMES)
             }

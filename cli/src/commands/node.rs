@@ -11,7 +11,10 @@ use std::{
 use bytesize::ByteSize;
 use clap::{Args, Subcommand};
 use leasehold::raft::{Node, NodeClient, NodeStatus};
-use leasehold_operations::health::{Finding, Health};
+use leasehold_operations::{
+    health::{Finding, Health},
+    text::shell_word,
+};
 use serde_json::json;
 use tokio::time;
 
@@ -131,7 +134,7 @@ pub(crate) async fn run(arguments: NodeArgs) -> Result<u8, CliError> {
             read_settings(&file)?.create_group().await?;
             output::print_note(&format!(
                 "created a Raft cluster; now run: leasehold node run {}",
-                file.display()
+                shell_word(&file.to_string_lossy())
             ));
         }
         NodeCommand::Run { file, json, monitoring } => {

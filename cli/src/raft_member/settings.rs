@@ -92,6 +92,16 @@ impl Settings {
     }
 }
 
+/// Describes an error without the line or the value in `text`, which can be a secret.
+fn describe(error: &toml::de::Error, text: &str) -> String {
+    let line = error.span().map_or(1, |span| text[..span.start].matches('\n').count() + 1);
+    let message = error.message();
+    match message.split_once('"').zip(message.rsplit_once('"')) {
+        Some(((before, _), (_, after))) => format!("line {line}: {before}\"…\"{after}"),
+        None => format!("line {line}: {message}"),
+    }
+}
+
 /// Reads the settings of a member, with its access tokens and certificates.
 pub(crate) fn read_settings(file: &Path) -> Result<NodeBuilder, CliError> {
     let file = NodeFile::of_member(file)?;
@@ -110,7 +120,7 @@ impl NodeFile {
     pub(crate) fn read(path: &Path) -> Result<Self, CliError> {
         let in_file = |error: &dyn std::fmt::Display| CliError::usage(format!("{}: {error}", path.display()));
         let text = text_file::read(path).map_err(CliError::usage)?;
-        let settings: Settings = toml::from_str(&text).map_err(|error| in_file(&error))?;
+        let settings: Settings = toml::from_str(&text).map_err(|error| in_file(&describe(&error, &text)))?;
         let parent = path.parent().unwrap_or(Path::new(""));
         let is_member = settings.name.is_some() && settings.directory.is_some();
         if !is_member && settings.address.is_none() {

@@ -16,6 +16,7 @@ mod data;
 mod demo;
 mod detach;
 mod elect;
+mod error_texts;
 mod geo;
 mod ids;
 mod init;

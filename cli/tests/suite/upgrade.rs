@@ -36,7 +36,7 @@ fn old_directory_opens_only_after_the_upgrade() {
 #[test]
 fn upgrade_that_skips_a_value_exits_with_1() {
     let outcome = old_store().run(["upgrade"]).expect(1);
-    assert!(outcome.stderr.contains(r#"repeat with --lease "nightly""#), "{outcome:?}");
+    assert!(outcome.stderr.contains("repeat with --lease nightly"), "{outcome:?}");
 }
 
 #[test]

@@ -118,7 +118,8 @@ impl Pair {
         if current < seen.generation {
             let message = format!(
                 "{decider} is an old copy (generation {current}, but {target} has seen {}), so nothing was \
-                 deleted or overwritten; use the current store, or see `leasehold adopt --help`",
+                 deleted or overwritten; use the current store, or see `leasehold detach --help` for staging, \
+                 and `leasehold adopt --help` for a backup that replaces the store",
                 seen.generation
             );
             return Err(Error::invalid_input(message).with_refusal(Refusal::OldCopy));

@@ -10,6 +10,7 @@ use leasehold_stack::{CopiedStores, Stack};
 use serde_json::json;
 
 use super::{
+    lacking::{describe_lacking, find_lacking},
     members::{open_member, open_members, open_new_member, with_stand_ins},
     sync::sync,
 };
@@ -19,7 +20,7 @@ use crate::{
     error::failed,
     ids::SkipIds,
     logs::recovered::{adopt_all_blocks, cut_restored_logs},
-    recovery::{FURTHER_NAMESPACES, adopt_recovered, note_outer_store, previous::check_is_lost},
+    recovery::{adopt_recovered, note_outer_store, previous::check_is_lost},
     stores::{
         destination::{refuse_repeated_layer, warn_of_plain_text},
         traces::uses_atomic,
@@ -191,6 +192,9 @@ impl Plan for MirrorRestorePlan {
         if let Some(key) = &restore.first_change {
             steps.push(format!("plan: copy the changes of the new store, such as {key:?}, to the replicas"));
         }
+        steps.push(
+            "plan: cut each log at its first gap, if the replicas lack some of its messages".to_owned(),
+        );
         steps.extend(request.skip_ids.step().filter(|_| request.regions.is_empty()));
         steps
     }
@@ -228,7 +232,6 @@ impl Plan for MirrorRestorePlan {
         }
         if request.regions.is_empty() && !request.read_only {
             cx.note("if the old primary still exists, keep it; it can have writes that no replica received");
-            cx.note(FURTHER_NAMESPACES);
         }
         Ok(())
     }
@@ -267,6 +270,12 @@ impl MirrorRestorePlan {
             cx.note(
                 "the replicas also keep values that were deleted or overwritten; see leasehold mirror kept",
             );
+        }
+        // The adoption has ended the contest, so these values expire, and `check` never lists them.
+        if let Some((fact, command)) =
+            describe_lacking(&find_lacking(&mirror, true).await?, &self.request.url)
+        {
+            cx.warn(&format!("the restored store {fact}; a clone may have deleted them, and the next sync can remove them; {command}"));
         }
         note_outer_store(cx, mirror.store()).await;
         // The clock of the new store can be behind that of the lost one.

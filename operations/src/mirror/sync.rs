@@ -9,6 +9,7 @@ use serde_json::json;
 
 use crate::{
     Context, Emit, Mode, Operation, Plan, Progress, Report, Severity, Summary,
+    contested::Contested,
     error::failed,
     explain,
     ids::SkipIds,
@@ -35,6 +36,7 @@ pub struct SyncPlan {
     pub(super) options: MirrorOptions,
     /// The rule for the ids, if an older primary is accepted.
     recovery: Option<SkipIds>,
+    has_own_grace: bool,
 }
 
 #[async_trait(?Send)]
@@ -51,7 +53,8 @@ impl Operation for SyncMirrors {
             options = options.replace_foreign();
         }
         let options = self.grace.map_or(options, |grace| options.grace(grace));
-        Ok(SyncPlan { stack, opened, options, recovery: self.accept_older_home.then_some(self.skip_ids) })
+        let recovery = self.accept_older_home.then_some(self.skip_ids);
+        Ok(SyncPlan { stack, opened, options, recovery, has_own_grace: self.grace.is_some() })
     }
 }
 
@@ -66,6 +69,10 @@ impl Plan for SyncPlan {
     async fn execute(self, cx: &Context, emit: Emit<'_, MirrorStats>) -> Result<()> {
         for mirror in &self.opened.mirrors {
             emit(sync(cx, mirror, self.options).await?);
+        }
+        // No grace period ends in a contested store, not even one of 0.
+        if self.has_own_grace {
+            Contested::default().note_with(cx, &self.opened).await;
         }
         self.finish(cx).await
     }

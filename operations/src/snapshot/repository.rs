@@ -11,7 +11,7 @@ use crate::{
     Context, Progress,
     error::failed,
     stores::{open::open_existing, roles::is_replaced},
-    text::{first_keys, rfc3339},
+    text::{first_keys, rfc3339, shell_word},
 };
 
 /// Opens the repository at `url`.
@@ -61,7 +61,8 @@ pub(super) fn require_complete(snapshot: &Snapshot) -> Result<()> {
         ),
         Some(key) => &format!(
             "use the stack file of the programs, and check its encryption keys and layers with \
-             `leasehold get {key:?}` (if that key is of another store, move that store out of this one)"
+             `leasehold get {}` (if that key is of another store, move that store out of this one)",
+            shell_word(key)
         ),
         None if missing.encryption_key.is_some() => {
             "add this key at the end of `keys` in the stack file of the repository"

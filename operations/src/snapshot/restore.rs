@@ -206,11 +206,7 @@ impl RestoredSnapshot {
         if *skip_ids == SkipIds::NONE {
             return summary;
         }
-        let hint = "if a namespace got its first ids after the snapshot, run `leasehold adopt --accept-older` \
-                    with its stack file";
-        summary
-            .messages(Severity::Notice, describe_counters(&stats.counters, mode))
-            .messages(Severity::Hint, [hint.to_owned()])
+        summary.messages(Severity::Notice, describe_counters(&stats.counters, mode))
     }
 
     fn encoding_warning(&self) -> Option<String> {

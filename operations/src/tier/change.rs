@@ -13,7 +13,7 @@ use crate::{
     error::failed,
     ids::SkipIds,
     logs::recovered::{adopt_all_blocks, check_all_logs},
-    recovery::{FURTHER_NAMESPACES, adopt_recovered, note_outer_store, previous::check_is_lost},
+    recovery::{adopt_recovered, note_outer_store, previous::check_is_lost},
     stores::destination::{refuse_repeated_layer, warn_of_plain_text},
     text::{count, keys, size, values},
 };
@@ -191,7 +191,6 @@ impl RecoverTier {
         }
         let recovered = alone.as_ref().unwrap_or(stack);
         self.skip_ids.raise_in(cx, recovered).await?;
-        cx.note(FURTHER_NAMESPACES);
         if let Ok(OpenStack { store, .. }) = recovered.open_as_member().await {
             if !self.read_only {
                 note_outer_store(cx, &store).await;

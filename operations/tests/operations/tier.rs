@@ -102,7 +102,7 @@ fn recovered_member_returns_to_its_outer_store() {
 }
 
 #[test]
-fn recovery_reports_the_ids_of_other_namespaces() {
+fn adoption_after_a_recovery_raises_other_namespaces() {
     for store in [MIRROR, IDLE_TIERS] {
         let (site, app) = setup(store, &[NAMESPACE]);
         app.put("a", "1");
@@ -111,10 +111,10 @@ fn recovery_reports_the_ids_of_other_namespaces() {
         app.maintain().succeeds();
         if store == MIRROR {
             site.remove("data");
-            app.restore_mirror().succeeds().mentions("ids in a further namespace");
+            app.restore_mirror().succeeds();
         } else {
             site.copy("data", "image").rename("image", "data");
-            app.recover_tier().succeeds().mentions("ids in a further namespace");
+            app.recover_tier().succeeds();
         }
         other.adopt_older().succeeds();
         assert!(other.allocate() > used + 10);

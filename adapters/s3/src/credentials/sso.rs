@@ -91,7 +91,8 @@ impl SingleSignOn {
         endpoint: Option<&str>,
         now: SystemTime,
     ) -> Result<Credential, Failure> {
-        let advice = format!("run \"aws sso login --profile {}\"", self.profile);
+        let profile = shlex::try_quote(&self.profile).unwrap_or("NAME".into());
+        let advice = format!("run \"aws sso login --profile {profile}\"");
         let token = self.token(variables, now, &advice)?;
         let url = variables.get("AWS_SSO_ENDPOINT").unwrap_or_else(|| {
             let portal = format!("https://portal.sso.{}.{}", self.region, aws_host::domain(&self.region));

@@ -10,6 +10,7 @@ use leasehold::{
     Clock, Environment, SystemClock,
     remote::{Role, protocol::certificate_role},
 };
+use leasehold_operations::text::shell_word;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
     KeyPair, KeyUsagePurpose,
@@ -72,7 +73,8 @@ impl Authority {
         validity: Duration,
     ) -> Result<SystemTime, CliError> {
         let key = KeyPair::generate().map_err(cannot_sign)?;
-        let renew = format!("leasehold cert renew {} {}", pair.name, hosts.join(" "));
+        let renew = Vec::from_iter(hosts.iter().map(|host| shell_word(host))).join(" ");
+        let renew = format!("leasehold cert renew {} {renew}", shell_word(&pair.name));
         let advice = format!("use another name, or renew it with `{}`", renew.trim_end());
         let (certificate, end) = self.sign(pair, &key, role, hosts, validity)?;
         pair.create(&certificate, &key, &advice)?;

@@ -15,7 +15,10 @@ use clap::Args;
 use futures_util::{Stream, StreamExt, TryStreamExt};
 use indicatif::HumanBytes;
 use leasehold::{Error, ErrorKind, Object, Stack, coordination::Wait};
-use leasehold_operations::stores::paths::{databases, resolve};
+use leasehold_operations::{
+    stores::paths::{databases, resolve},
+    text::shell_word,
+};
 use serde_json::json;
 use tokio::{fs::File, io::AsyncReadExt};
 
@@ -137,7 +140,8 @@ impl TransferArgs {
             let (key, folder) = (format!("{prefix}a.txt"), format!("{prefix}/"));
             output::print_warning(&format!(
                 "the prefix has no slash at its end, so the file \"a.txt\" has the key {key:?}; for a \
-                 folder, use --prefix {folder:?}"
+                 folder, use --prefix {}",
+                shell_word(&folder)
             ));
         }
     }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use leasehold::raft::RecoverySummary;
-use leasehold_operations::Summary;
+use leasehold_operations::{Summary, text::shell_word};
 use serde_json::json;
 
 use crate::{
@@ -50,7 +50,7 @@ pub(super) async fn run(arguments: RecoverArgs) -> Result<u8, CliError> {
     recovery.finish().await?;
     output::print_note(&format!(
         "recovered the cluster; when the ttl of all locks has passed, run: leasehold node run {}",
-        file.display()
+        shell_word(&file.to_string_lossy())
     ));
     output::print_note("then start the other members with new directories, and restart all clients");
     Ok(if summary.unreadable_namespaces.is_empty() { 0 } else { EXIT_NEGATIVE })
@@ -70,9 +70,6 @@ fn describe(summary: &RecoverySummary) -> Summary {
         format!(
             "It raises each sequence of ids and each `Counter` of the library by {skipped_ids} (--skip-ids)."
         ),
-        "If a namespace got its first ids in a lost write, run `leasehold adopt --accept-older` with its URL \
-         before its clients start."
-            .to_owned(),
         "The numbers of `leasehold incr` and the positions in logs are not raised, so they can repeat."
             .to_owned(),
     ];

@@ -160,7 +160,7 @@ fn prefix_without_a_slash_is_used_with_a_warning() {
     let workspace = Workspace::new("mkdir site; echo 1 > site/a");
     for command in ["import site", "export out"] {
         let outcome = workspace.run(&format!("$LH --store data {command} --prefix www")).expect(0);
-        assert!(outcome.stderr.contains("use --prefix \"www/\""), "{outcome:?}");
+        assert!(outcome.stderr.contains("use --prefix www/"), "{outcome:?}");
     }
     assert_eq!(workspace.run("$LH --store data ls; ls out").expect(0).stdout, "wwwa\na\n");
     assert_eq!(workspace.run("$LH --store data import site --prefix www/").expect(0).stderr, "");

@@ -145,10 +145,13 @@ impl Link {
 
     /// Counts a sync in which no key failed. `is_complete` is `false` if the primary has names that
     /// are not keys.
-    pub(super) async fn count_pass(&self, is_complete: bool) -> Result<()> {
+    ///
+    /// A clone does not record its name, or a restore would take it for the lost primary.
+    pub(super) async fn count_pass(&self, is_complete: bool, is_clone: bool) -> Result<()> {
         let Some(object) = self.replica.get(self.record_key()).await? else { return Ok(()) };
         let version = object.version().clone();
-        let mut record = object.json::<PassRecord>().await?.seen_through(self);
+        let record = object.json::<PassRecord>().await?;
+        let mut record = if is_clone { record } else { record.seen_through(self) };
         record.passes += 1;
         if is_complete {
             let now = self.home.environment().clock.wall().duration_since(SystemTime::UNIX_EPOCH);

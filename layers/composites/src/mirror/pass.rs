@@ -115,7 +115,7 @@ impl Replica {
         result.and(stored)?;
         if report.failed == 0 && !gate.is_dry_run() {
             self.due.cover(overflows);
-            self.link.count_pass(report.omitted == 0).await?;
+            self.link.count_pass(report.omitted == 0, gate.is_clone()).await?;
         }
         let expired = gate.expire().await?;
         stats.lock().expired += expired;

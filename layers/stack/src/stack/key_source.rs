@@ -48,8 +48,11 @@ impl KeySource {
                     ))
                 })?;
                 let text = text.ok_or_else(|| {
+                    let file = file.to_string_lossy();
+                    let file = shlex::try_quote(&file).unwrap_or("FILE".into());
                     Error::invalid_input(format!(
-                        "every user of this machine can read the key in {path}; run: chmod 600 {path}"
+                        "every user of this machine can read the key in {path}; for a Kubernetes secret, set \
+                         `defaultMode: 0440` or use `env`, and otherwise run: chmod 600 {file}"
                     ))
                 })?;
                 (text, path.to_string())

@@ -58,7 +58,8 @@ impl Holders {
         }
         Err(Error::invalid_input(format!(
             "the value looks like an old fenced value, but this store has no old lease {lease:?} with fencing token \
-             {token}; if that lease is in another store, repeat with --lease {lease:?}"
+             {token}; if that lease is in another store, repeat with --lease {}",
+            shlex::try_quote(lease).unwrap_or("NAME".into())
         )))
     }
 }

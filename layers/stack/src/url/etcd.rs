@@ -65,8 +65,9 @@ fn user(
     let Some(name) = name.or(user.map(str::to_owned)) else { return Ok(None) };
     match user_password.or(password) {
         Some(password) => Ok(Some((name, password))),
+        // The message does not repeat the name, because the URL can have `NAME:PASSWORD` there.
         None => Err(Error::invalid_input(format!(
-            "the password of the user {name:?} is missing; set {PASSWORD} to it"
+            "the password of the user is missing; set {PASSWORD} to it, and put only the name into the URL"
         ))),
     }
 }
@@ -82,6 +83,11 @@ mod tests {
             Ok(None) => "none".into(),
             Err(error) => error.kind().to_string(),
         }
+    }
+
+    #[test]
+    fn password_in_the_name_is_not_repeated() {
+        assert!(!user(Some("app:hunter2".into()), None, None).unwrap_err().to_string().contains("hunter2"));
     }
 
     #[test]

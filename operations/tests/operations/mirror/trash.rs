@@ -83,3 +83,29 @@ fn recovered_value_without_its_key_replaces_no_readable_one() {
     site.stack("app.toml", MIRROR, &[&keys(&[2])]).recover_trash().fails();
     assert_eq!(app.get("b"), "new");
 }
+
+#[test]
+fn restore_after_a_sync_of_staging_names_its_deletes() {
+    let (site, app) = maintained(MIRROR, &[]);
+    site.clone_app().delete("a").maintain().succeeds().mentions("leasehold detach in the clone");
+    site.remove("data");
+    app.restore_mirror()
+        .succeeds()
+        .mentions("lacks 1 key that is in the trash: \"a\"")
+        .never_mentions("namespace");
+    app.recover_trash().succeeds();
+    assert_eq!(app.get("a"), "1");
+}
+
+#[test]
+fn contested_replica_is_named_by_a_sync_and_in_staging() {
+    let (site, app) = maintained(MIRROR, &[]);
+    let staging = site.clone_app();
+    staging.put("a", "2").maintain().succeeds();
+    app.sync_without_grace().succeeds().mentions("nothing is removed there");
+    staging.sync().is_refused("leasehold detach --help");
+    // The steps of the note end the contest.
+    staging.detach().succeeds();
+    app.adopt().succeeds();
+    app.sync_without_grace().succeeds().never_mentions("nothing is removed there");
+}

@@ -111,3 +111,22 @@ fn damage_makes_all_snapshots_with_that_data_incomplete() {
         assert_eq!(is_complete[..3], [true, false, false]);
     }
 }
+
+#[test]
+fn check_decrypts_old_data_only_on_request_or_with_a_new_key() {
+    let (site, app, _) = saved_in("<backup>", &[ENCRYPT]);
+    Damage::Overwrite(200).apply(&site.files("backup", "data%"));
+    Save { full: true, ..app.save("backup.toml") }.succeeds();
+    app.check_with("backup.toml").passes();
+    app.check_with("backup.toml").read().warns("snapshots", "cannot be decrypted");
+    site.stack("backup.toml", "<backup>", &[&keys(&[2, 1])]);
+    app.check_with("backup.toml").warns("snapshots", "cannot be decrypted");
+}
+
+#[test]
+fn advice_for_an_unreadable_key_is_quoted_for_a_shell() {
+    let (site, app) = saved(SINGLE, &[VERIFY]);
+    app.put("a $(b)", "1");
+    Damage::Overwrite(0).apply(&site.files("data", "(b"));
+    app.save("backup").fails().mentions("`leasehold get 'a $(b)'`");
+}
