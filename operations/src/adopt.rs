@@ -46,8 +46,9 @@ pub struct Adoption {
 
 /// The plan of [`Adopt`].
 pub struct AdoptPlan {
+    request: Adopt,
     adoption: Adoption,
-    /// `None` in a dry run with stores of different clones, which do not open together yet.
+    /// `None` for stores of different clones, which do not open together yet.
     takeover: Option<Takeover>,
 }
 
@@ -71,13 +72,18 @@ impl Operation for Adopt {
         if !self.force {
             check_has_all_replicas(&stack).await?;
         }
-        let accepts_older = self.accept_older;
-        if accepts_older && accept_mixed_clones(cx, &stack, self.force).await? && cx.is_dry_run() {
-            return Ok(AdoptPlan {
-                adoption: Adoption { accepts_older, ..Adoption::default() },
-                takeover: None,
-            });
+        if self.accept_older && accept_mixed_clones(cx, &stack, self.force, Mode::DryRun).await? {
+            let adoption = Adoption { accepts_older: true, ..Adoption::default() };
+            return Ok(AdoptPlan { request: self, adoption, takeover: None });
         }
+        self.plan_takeover(cx, stack).await
+    }
+}
+
+impl Adopt {
+    /// Plans the adoption of stores that open together.
+    async fn plan_takeover(self, cx: &Context, stack: Stack) -> Result<AdoptPlan> {
+        let accepts_older = self.accept_older;
         let opened = cx.register_complete(stack.open_as_member().await?)?;
         refuse_underlying_store(cx, &stack, &opened.store).await?;
         // This reports a missing layer, before a later check advises a flag that would not help.
@@ -102,7 +108,8 @@ impl Operation for Adopt {
             accepts_older,
             keeps_ids: skip_ids.is_none(),
         };
-        Ok(AdoptPlan { adoption, takeover: Some(Takeover { stack, opened, references, is_older, skip_ids }) })
+        let takeover = Some(Takeover { stack, opened, references, is_older, skip_ids });
+        Ok(AdoptPlan { request: self, adoption, takeover })
     }
 }
 
@@ -112,7 +119,9 @@ impl Plan for AdoptPlan {
 
     fn steps(&self, _: Mode) -> Vec<String> {
         let Some(Takeover { references, is_older, skip_ids, .. }) = &self.takeover else {
-            return vec!["plan: combine stores of different clones".to_owned()];
+            let combine =
+                "plan: combine stores of different clones, and take over the stores that they share";
+            return [combine.to_owned()].into_iter().chain(self.request.skip_ids.step()).collect();
         };
         let Adoption { clones, shared, .. } = &self.adoption;
         let mut steps =
@@ -133,7 +142,12 @@ impl Plan for AdoptPlan {
         steps
     }
 
-    async fn execute(self, cx: &Context, emit: Emit<'_, Adoption>) -> Result<()> {
+    async fn execute(mut self, cx: &Context, emit: Emit<'_, Adoption>) -> Result<()> {
+        if self.takeover.is_none() && !cx.is_dry_run() {
+            let stack = Stack::from_url(&self.request.url)?;
+            accept_mixed_clones(cx, &stack, self.request.force, Mode::Write).await?;
+            self = self.request.plan_takeover(cx, stack).await?;
+        }
         if let Some(takeover) = self.takeover.filter(|_| !cx.is_dry_run()) {
             takeover.apply(cx, self.adoption.accepts_older).await?;
         }

@@ -84,6 +84,12 @@ impl Operation for Migrate {
                  is mounted",
             ));
         }
+        if planned.has_ended && self.offline && planned.marks == 0 {
+            return Err(Error::conflict(
+                "the migration has ended before, so nothing was copied or compared; --verify without --offline \
+                 reports later changes of the old store",
+            ));
+        }
         Ok(MigratePlan { request: self, old, new_stack, new: exists.then_some(target), former_role, planned })
     }
 }
@@ -94,17 +100,11 @@ impl Plan for MigratePlan {
 
     async fn execute(self, cx: &Context, emit: Emit<'_, MigrationReport>) -> Result<()> {
         let Self { request, old, new_stack, new, former_role, planned } = self;
-        let MigrationPlan { has_started, has_ended: had_ended, marks, .. } = planned;
+        let MigrationPlan { has_started, has_ended: had_ended, .. } = planned;
         let mut report = MigrationReport::new(planned, request.finish || request.offline);
         if cx.is_dry_run() {
             emit(report);
             return Ok(());
-        }
-        if had_ended && request.offline && marks == 0 {
-            return Err(Error::conflict(
-                "the migration has ended before, so nothing was copied or compared; --verify without --offline \
-                 reports later changes of the old store",
-            ));
         }
         let new = if let Some(new) = new { new } else { open_or_create(cx, &new_stack).await? };
         let migration = request.migration(&old, new);

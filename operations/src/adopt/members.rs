@@ -8,7 +8,7 @@ use leasehold_core::{
 use leasehold_stack::{Stack, has_clone, members_in_use};
 
 use crate::{
-    Context,
+    Context, Mode,
     stores::{
         open::open_as_member,
         roles::is_trial,
@@ -19,7 +19,12 @@ use crate::{
 /// Makes stores that belong to different clones open together. Returns `true` if there are any.
 ///
 /// Unless `is_forced`, one of them must be a clone. Two originals can each be in use.
-pub(super) async fn accept_mixed_clones(cx: &Context, stack: &Stack, is_forced: bool) -> Result<bool> {
+pub(super) async fn accept_mixed_clones(
+    cx: &Context,
+    stack: &Stack,
+    is_forced: bool,
+    mode: Mode,
+) -> Result<bool> {
     let mut is_mixed = false;
     for combined in inner_first(stack) {
         let mut stores = Vec::new();
@@ -36,7 +41,7 @@ pub(super) async fn accept_mixed_clones(cx: &Context, stack: &Stack, is_forced: 
                     ));
                 }
                 // The combined stores around this one do not open yet.
-                if cx.is_dry_run() {
+                if mode.is_dry_run() {
                     return Ok(true);
                 }
                 is_mixed |= renew_clone_id(&stores, true).await?;

@@ -150,8 +150,11 @@ impl Report for Work {
             }
             Self::Compacted(number) => Summary::new(json!({"removed": number}))
                 .line(format!("compacted; the retention removed {}", messages(*number))),
-            Self::WouldCompact(retention) => Summary::new(json!({}))
-                .line(format!("would compact, and keep {}", describe_retention(*retention))),
+            Self::WouldCompact(retention) => {
+                let rest = if *retention == Retention::default() { "" } else { "; would remove all others" };
+                Summary::new(json!({}))
+                    .line(format!("would compact, and keep {}{rest}", describe_retention(*retention)))
+            }
             Self::Scaled(plan) => {
                 Summary::new(json!({"from": plan.from, "to": plan.to, "reason": plan.reason.to_string()}))
                     .line(format!("{} {plan}", mode.pick("decided to", "would")))

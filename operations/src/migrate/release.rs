@@ -62,18 +62,18 @@ impl Operation for ReleaseOldStore {
 impl Plan for ReleasePlan {
     type Report = ReleaseReport;
 
+    fn steps(&self, _: Mode) -> Vec<String> {
+        Vec::from_iter(self.skip_ids().and_then(SkipIds::step))
+    }
+
     async fn execute(self, cx: &Context, emit: Emit<'_, ReleaseReport>) -> Result<()> {
+        let skip_ids = self.skip_ids();
         let Self { request, old, release } = self;
         let (is_released, is_cancelled) = (release.is_some(), release.as_ref().is_some_and(Release::cancels));
         if let Some(release) = release.filter(|_| !cx.is_dry_run()) {
             release.apply().await?;
-            // Programs may have allocated ids in the new store.
-            if !is_cancelled || request.new_store_lost {
-                request.skip_ids.raise_in(cx, &Stack::from_url(&request.old)?).await?;
-                cx.note(
-                    "if a namespace got its first ids in the new store, run `leasehold adopt \
-                     --accept-older` with its stack file",
-                );
+            if let Some(skip_ids) = skip_ids {
+                skip_ids.raise_in(cx, &Stack::from_url(&request.old)?).await?;
             }
         }
         if is_cancelled && request.new.is_some() {
@@ -89,6 +89,13 @@ impl Plan for ReleasePlan {
         }
         emit(ReleaseReport { old: old.to_string(), is_released, is_cancelled });
         Ok(())
+    }
+}
+
+impl ReleasePlan {
+    /// Returns the rule for the ids, if the old store lacks those that the new store has allocated.
+    fn skip_ids(&self) -> Option<SkipIds> {
+        (!self.release.as_ref()?.cancels() || self.request.new_store_lost).then_some(self.request.skip_ids)
     }
 }
 

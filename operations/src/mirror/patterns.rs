@@ -65,13 +65,13 @@ impl Plan for PatternsPlan {
     async fn execute(self, cx: &Context, emit: Emit<'_, ChangedPatterns>) -> Result<()> {
         let mut report =
             ChangedPatterns { added: self.change.added, removed: self.change.removed, sync: None };
+        if report.removed > 0 && !self.allow_removal {
+            return Err(Error::invalid_input(
+                "the stack file lacks a pattern that has keys, so nothing was changed; compare it with those of the \
+                 other regions, and add --allow-removal if the pattern is meant to go",
+            ));
+        }
         if !cx.is_dry_run() {
-            if report.removed > 0 && !self.allow_removal {
-                return Err(Error::invalid_input(
-                    "the stack file lacks a pattern that has keys, so nothing was changed; compare it with those of \
-                     the other regions, and add --allow-removal if the pattern is meant to go",
-                ));
-            }
             let regions = self.change.run().await?;
             report.sync = Some(sync(cx, &regions, MirrorOptions::default().keep_trash()).await?);
         }

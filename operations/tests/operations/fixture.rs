@@ -26,7 +26,7 @@ pub(crate) use leasehold_operations::{
 pub(crate) use self::{
     damage::Damage,
     place::Place,
-    run::{Run, RunCheck, block_on},
+    run::{Run, RunCheck, block_on, context},
     site::Site,
 };
 

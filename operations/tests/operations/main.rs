@@ -8,6 +8,7 @@
 mod adopt;
 mod check;
 mod detach;
+mod dry_run;
 mod fixture;
 mod geo;
 mod log_repair;

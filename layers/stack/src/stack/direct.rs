@@ -108,7 +108,7 @@ pub fn for_observers(store: Store) -> Store {
 
 /// A layer that refuses writes with this message, as a store does for a client that may only read.
 #[derive(Clone, Debug)]
-pub(super) struct NoWrites(&'static str);
+pub(super) struct NoWrites(pub(super) &'static str);
 
 impl NoWrites {
     fn error(&self) -> Error {

@@ -1,4 +1,4 @@
-//! Lets a dry run open stores that are not combined yet, and leaves them as they are.
+//! Keeps all writes of a dry run out of its stores, also those that combine them.
 
 use std::{cell::RefCell, collections::HashMap};
 
@@ -8,6 +8,8 @@ use leasehold_core::{
 };
 use leasehold_memory::Memory;
 
+use super::direct::NoWrites;
+
 tokio::task_local! {
     /// The records that the current dry run has written, by the name of their store.
     static RECORDS: RefCell<HashMap<String, Store>>;
@@ -15,19 +17,22 @@ tokio::task_local! {
 
 /// Runs `work`. The stacks that it opens write their records below `_leasehold/` to memory.
 ///
-/// So it can use new combined stores, and other processes see no change of a role.
+/// So it can use new combined stores, and other processes see no change of a role. All other
+/// writes fail with [`PermissionDenied`](leasehold_core::ErrorKind::PermissionDenied).
 pub async fn dry_run<T>(work: impl Future<Output = T>) -> T {
     RECORDS.scope(RefCell::default(), work).await
 }
 
-/// Makes `store` write its records to memory, if the caller is in a [dry run](dry_run).
-pub(super) fn divert_records(store: Store) -> Store {
+/// Makes `store` at `url` accept only records, in memory, if the caller is in a [dry run](dry_run).
+pub(super) fn divert_records(url: &str, store: Store) -> Store {
     let find = |records: &RefCell<HashMap<_, _>>| {
         records.borrow_mut().entry(store.to_string()).or_insert_with(|| Store::new(Memory::new())).clone()
     };
     match RECORDS.try_with(find) {
-        // All stores in memory have the same name.
-        Ok(records) if !store.capabilities().is_volatile() => store.layer(Diverted(records).into_layer()),
+        // Each store in memory is new, and all have the same name.
+        Ok(records) if url != "mem:" => {
+            store.layer(NoWrites("a dry run cannot write").into_layer()).layer(Diverted(records).into_layer())
+        }
         _ => store,
     }
 }

@@ -152,7 +152,7 @@ async fn combine_members(
     let opened = match &stack.source {
         Source::Url(url) => {
             let store = crate::url::open_url(url, if_missing, &stack.variables).await?;
-            OpenStack::single(stack.restrict(divert_records(store)))
+            OpenStack::single(stack.restrict(divert_records(url, store)))
         }
         Source::Route(entries) => {
             let mut route = Route::new(stores.last().expect("a list has at least two stores").clone());
