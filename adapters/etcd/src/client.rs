@@ -1,10 +1,10 @@
 //! Sends requests to the members of a cluster, and changes to another member after a failure.
 
-use std::{fmt, time::Duration};
+use std::{collections::BTreeSet, fmt, time::Duration};
 
 use futures_util::{
     future,
-    stream::{self, StreamExt},
+    stream::{self, FuturesUnordered, StreamExt},
 };
 use http::uri::PathAndQuery;
 use leasehold_core::{Backoff, Environment, Error, ErrorKind, RetryTimer};
@@ -16,8 +16,8 @@ use tonic_prost::ProstCodec;
 use crate::{
     error::Failure,
     login::{Login, Token},
-    members::Members,
-    messages::{StatusRequest, WatchCreateRequest, WatchRequest, WatchResponse},
+    members::{Member, Members},
+    messages::{RangeRequest, StatusRequest, WatchCreateRequest, WatchRequest, WatchResponse},
     server_version,
 };
 
@@ -30,6 +30,8 @@ const BACKOFF: Backoff = Backoff {
 
 /// The largest accepted response. Only a long list of large values comes close to it.
 const MAX_RESPONSE_BYTES: usize = 512 << 20;
+/// The time before a member that has failed is tested again.
+const PROBE_DELAY: Duration = Duration::from_millis(100);
 
 /// A client of a cluster.
 pub(crate) struct Client {
@@ -107,13 +109,10 @@ impl Client {
     /// Connects to the first member that responds. Returns its version, or `None` if the member
     /// does not report it to this user.
     pub(crate) async fn connect(&self) -> Result<Option<String>, Failure> {
-        let mut result = self.server_version().await;
-        for _ in 1..self.members.count() {
-            if matches!(&result, Err(failure) if failure.is_transient()) {
-                result = self.server_version().await;
-            }
+        match self.server_version().await {
+            Err(failure) if failure.is_transient() && self.members.count() > 1 => self.server_version().await,
+            result => result,
         }
-        result
     }
 
     async fn server_version(&self) -> Result<Option<String>, Failure> {
@@ -128,7 +127,7 @@ impl Client {
 
     /// Returns the version that the current member reports without authentication.
     pub(crate) async fn public_version(&self) -> Option<String> {
-        let (_, channel) = self.members.current();
+        let channel = self.members.get(self.members.last_chosen()).channel.clone();
         tokio::time::timeout(self.timeout, server_version::request(channel)).await.ok().flatten()
     }
 
@@ -158,12 +157,22 @@ impl Client {
         token: Option<Token>,
         request: R,
     ) -> Result<R::Response, Failure> {
+        self.call_on(&self.member().await?, token, request).await
+    }
+
+    async fn call_on<R: Request>(
+        &self,
+        member: &Member,
+        token: Option<Token>,
+        request: R,
+    ) -> Result<R::Response, Failure> {
         let codec = ProstCodec::<R, R::Response>::default();
         let path = PathAndQuery::from_static(R::PATH);
         let request = with_metadata(request, token);
-        self.on_current_member(|mut member| async move {
-            Ok(member.unary(request, path, codec).await?.into_inner())
-        })
+        self.send(
+            member,
+            |mut member| async move { Ok(member.unary(request, path, codec).await?.into_inner()) },
+        )
         .await
     }
 
@@ -180,7 +189,7 @@ impl Client {
         let end = stream::once(dropped).filter_map(|_| future::ready(None));
         let requests = stream::iter([WatchRequest { create: Some(create) }]).chain(end);
         let request = with_metadata(requests, token);
-        self.on_current_member(|mut member| async move {
+        self.send(&self.member().await?, |mut member| async move {
             let mut responses = member.streaming(request, path, codec).await?.into_inner();
             match responses.message().await? {
                 Some(response) if response.created && !response.canceled => {
@@ -192,21 +201,59 @@ impl Client {
         .await
     }
 
-    /// Runs `send` with the current member, and changes to the next one if it does not respond.
-    async fn on_current_member<T, F>(&self, send: impl FnOnce(Grpc<Channel>) -> F) -> Result<T, Failure>
+    /// Returns the member that receives the requests.
+    async fn member(&self) -> Result<Member, Failure> {
+        match self.members.current() {
+            Some(member) => Ok(member),
+            None => Box::pin(self.choose_member()).await,
+        }
+    }
+
+    /// Tests all members at once, and chooses the first one that can read. The next one in the list
+    /// could hang, and a renewal has no time for another timeout.
+    async fn choose_member(&self) -> Result<Member, Failure> {
+        let probe = |index: usize, has_failed: bool| async move {
+            if has_failed {
+                tokio::time::sleep(PROBE_DELAY).await;
+            }
+            // As in `etcdctl endpoint health`, a missing permission also shows that a member works.
+            let read = RangeRequest { key: "health".into(), keys_only: true, ..RangeRequest::default() };
+            let member = self.members.get(index);
+            let failure = self.call_on(&member, None, read).await.err().filter(Failure::is_transient);
+            (index, member, failure)
+        };
+        let (count, last) = (self.members.count(), self.members.last_chosen());
+        let mut probes: FuturesUnordered<_> = (0..count).map(|index| probe(index, index == last)).collect();
+        let mut failed = BTreeSet::new();
+        loop {
+            let (index, member, failure) = probes.next().await.expect("each member has a probe");
+            let Some(failure) = failure else {
+                self.members.choose(index, member.clone());
+                return Ok(member);
+            };
+            failed.insert(index);
+            if failed.len() == count {
+                return Err(Failure::NotApplied(failure.into_error()));
+            }
+            // During an election, the members that work fail as well.
+            probes.push(probe(index, true));
+        }
+    }
+
+    /// Runs `send` with a member, and reports if it does not respond.
+    async fn send<T, F>(&self, member: &Member, send: impl FnOnce(Grpc<Channel>) -> F) -> Result<T, Failure>
     where
         F: Future<Output = Result<T, Failure>>,
     {
-        let (index, channel) = self.members.current();
-        let mut member = Grpc::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
+        let mut grpc = Grpc::new(member.channel.clone()).max_decoding_message_size(MAX_RESPONSE_BYTES);
         let attempt = async {
-            member.ready().await.map_err(|error| Status::from_error(error.into()))?;
-            send(member).await
+            grpc.ready().await.map_err(|error| Status::from_error(error.into()))?;
+            send(grpc).await
         };
-        let result = tokio::time::timeout(self.timeout, attempt).await;
+        let result = tokio::time::timeout(self.timeout, member.track(attempt)).await;
         let result = result.unwrap_or_else(|_| Err(self.timed_out()));
         if matches!(&result, Err(failure) if failure.is_transient()) {
-            self.members.skip(index);
+            self.members.report_failure(member);
         }
         result
     }

@@ -36,9 +36,10 @@
 //!
 //! # Time limits
 //!
-//! A request waits 3 seconds for a member, and is then sent to the next one. Reads, and writes that
-//! were not applied, are retried for 15 seconds. See [`timeout`](EtcdBuilder::timeout) and
-//! [`retry_time`](EtcdBuilder::retry_time).
+//! A request waits 3 seconds for a member. The client then tests all members, and continues with
+//! the first one that responds. It also does so if a caller cancels a request after a second
+//! without any response. Reads, and writes that were not applied, are retried for 15 seconds. See
+//! [`timeout`](EtcdBuilder::timeout) and [`retry_time`](EtcdBuilder::retry_time).
 //!
 //! # Cost
 //!

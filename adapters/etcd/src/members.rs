@@ -1,10 +1,11 @@
 //! The connections to the members of a cluster, and their certificates.
 
-use std::{fs, path::PathBuf, time::Duration};
+use std::{fs, path::PathBuf, sync::Arc, time::Duration};
 
 use leasehold_core::{Error, Result};
-use leasehold_grpc::Certificates;
+use leasehold_grpc::{Certificates, Connection, Reconnecting};
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 use tonic::transport::Channel;
 
 /// The port of an address without one.
@@ -14,6 +15,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time after which a silent connection is tested. By default, etcd closes a connection that is
 /// tested more often than every 5 seconds.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
+/// The time without a response after which a cancelled call counts against its connection. It is
+/// less than the third of a TTL of 5 seconds for which a renewal waits.
+const MAX_SILENCE: Duration = Duration::from_secs(1);
 
 /// A certificate or a private key.
 #[derive(Clone)]
@@ -63,7 +67,7 @@ impl MemberSettings {
     }
 
     /// Returns one channel for each member. Its first request connects.
-    fn channels(&self, loaded: &Loaded, timeout: Duration) -> Result<Vec<Channel>> {
+    fn channels(&self, loaded: &Loaded, timeout: Duration) -> Result<Vec<Reconnecting<Channel>>> {
         let mut certificates = Certificates::default();
         if let Some(ca) = &loaded.ca {
             certificates.set_ca(ca);
@@ -75,23 +79,32 @@ impl MemberSettings {
             let endpoint = certificates.endpoint(address, DEFAULT_PORT, self.tls)?;
             let endpoint =
                 endpoint.http2_keep_alive_interval(KEEP_ALIVE_INTERVAL).keep_alive_timeout(timeout);
-            Ok(leasehold_grpc::connect_lazy(&endpoint, CONNECT_TIMEOUT))
+            let connect = move || Ok(leasehold_grpc::connect_lazy(&endpoint, CONNECT_TIMEOUT));
+            // A request that reaches a short timeout must count, too.
+            Reconnecting::new(MAX_SILENCE.min(timeout / 2), connect)
         };
         self.addresses.iter().map(connect).collect()
     }
 }
 
+/// The connection to a member.
+pub(crate) type Member = Arc<Connection<Channel>>;
+
 /// The members of a cluster, of which one receives the requests.
 pub(crate) struct Members {
     settings: MemberSettings,
     timeout: Duration,
+    /// The runtime of the connections. A call can come from another one, which may end earlier.
+    runtime: Handle,
     state: Mutex<State>,
 }
 
 struct State {
     loaded: Loaded,
-    channels: Vec<Channel>,
-    current: usize,
+    channels: Vec<Reconnecting<Channel>>,
+    /// The member that has received the last requests, with its index.
+    chosen: (usize, Member),
+    has_failed: bool,
 }
 
 impl Members {
@@ -99,27 +112,47 @@ impl Members {
     pub(crate) fn new(settings: MemberSettings, timeout: Duration) -> Result<Self> {
         let loaded = settings.load()?;
         let channels = settings.channels(&loaded, timeout)?;
-        Ok(Self { settings, timeout, state: Mutex::new(State { loaded, channels, current: 0 }) })
+        let state = State { loaded, chosen: (0, channels[0].current()), channels, has_failed: false };
+        Ok(Self { settings, timeout, runtime: Handle::current(), state: Mutex::new(state) })
     }
 
     pub(crate) fn count(&self) -> usize {
         self.settings.addresses.len()
     }
 
-    /// Returns the index and the channel of the member that receives the requests.
-    pub(crate) fn current(&self) -> (usize, Channel) {
-        let state = self.state.lock();
-        (state.current, state.channels[state.current].clone())
+    /// Returns the member that receives the requests, or `None` if one has to be chosen.
+    pub(crate) fn current(&self) -> Option<Member> {
+        let State { channels, chosen: (_, member), has_failed, .. } = &mut *self.state.lock();
+        if let [only] = channels.as_slice() {
+            *member = only.current();
+        } else if *has_failed || member.is_silent() {
+            return None;
+        }
+        Some(member.clone())
     }
 
-    /// Changes to the member after `failed`. Connects again if a certificate has been replaced.
-    pub(crate) fn skip(&self, failed: usize) {
+    /// Returns the index of the member that was chosen last.
+    pub(crate) fn last_chosen(&self) -> usize {
+        self.state.lock().chosen.0
+    }
+
+    pub(crate) fn get(&self, index: usize) -> Member {
+        self.state.lock().channels[index].current()
+    }
+
+    /// Lets a member receive the next requests.
+    pub(crate) fn choose(&self, index: usize, member: Member) {
+        let mut state = self.state.lock();
+        (state.chosen, state.has_failed) = ((index, member), false);
+    }
+
+    /// Reports that a request has failed. Connects again if a certificate has been replaced.
+    pub(crate) fn report_failure(&self, member: &Member) {
         let loaded = self.settings.load();
         let mut state = self.state.lock();
         // Another request may have changed the member already.
-        if state.current == failed {
-            state.current = (failed + 1) % self.count();
-        }
+        state.has_failed |= Arc::ptr_eq(&state.chosen.1, member);
+        let _runtime = self.runtime.enter();
         // While the files are being replaced, they can be missing or not match each other.
         if let Ok(loaded) = loaded
             && loaded != state.loaded

@@ -46,7 +46,7 @@ impl Etcd {
     /// Connects to the cluster with these members. `.await` on the returned builder connects.
     ///
     /// A member is a host name or an IP address, with a port if it is not 2379. Requests are sent
-    /// to one member. If it does not respond, they are sent to the next one.
+    /// to one member. If it does not respond, they are sent to the first one that does.
     ///
     /// # Errors
     /// `.await` returns:

@@ -12,6 +12,7 @@ mod heartbeat;
 mod incoming;
 mod messages;
 mod pem;
+mod reconnecting;
 mod renewing;
 mod socket;
 
@@ -25,6 +26,7 @@ pub use failure::ConnectionFailure;
 #[cfg(feature = "server")]
 pub use incoming::{Answer, IncomingCall, Requests, Responses};
 pub use pem::without_byte_order_marks;
+pub use reconnecting::{Connection, Reconnecting};
 pub use renewing::RenewingChannel;
 pub use socket::{connect_lazy, set_low_latency};
 

@@ -2,6 +2,7 @@
 
 use std::{
     fmt,
+    pin::pin,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
@@ -11,7 +12,7 @@ use std::{
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use leasehold_core::{Backoff, Capabilities, Environment, Error, ErrorKind, Result, RetryTimer};
-use leasehold_grpc::{Calls, Request};
+use leasehold_grpc::{Calls, Reconnecting, Request};
 use parking_lot::Mutex;
 use tonic::Status;
 
@@ -58,7 +59,7 @@ pub(crate) struct Client {
 /// The connection to a server, and the session on it.
 pub(crate) struct Server {
     address: String,
-    calls: Calls,
+    connection: Reconnecting<Calls>,
     /// The session, and when it was used last.
     session: Mutex<Option<(Arc<Session>, Duration)>>,
     /// Whether it has reported its cluster, its zone and its capabilities.
@@ -66,8 +67,12 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    pub(crate) fn new(address: String, calls: Calls) -> Self {
-        Self { address, calls, session: Mutex::default(), is_known: false.into() }
+    pub(crate) fn new(address: String, connection: Reconnecting<Calls>) -> Self {
+        Self { address, connection, session: Mutex::default(), is_known: false.into() }
+    }
+
+    fn calls(&self) -> Calls {
+        self.connection.current().channel.clone()
     }
 }
 
@@ -108,7 +113,7 @@ impl Client {
                     // An earlier release does not compare the cluster that a call names.
                     self.introduce(server, false).await?;
                 }
-                Ok(call(self.servers[server].calls.clone()).await?)
+                Ok(call(self.servers[server].calls()).await?)
             };
             let error = match self.send_to(server, failed.is_none() && self.is_group(), call).await {
                 Ok(result) => return Ok(result),
@@ -168,7 +173,7 @@ impl Client {
                     failure => failure,
                 })?;
                 let id = write.insert(session.start_write()).id();
-                match (send(self.servers[server].calls.clone(), id), &last_failure) {
+                match (send(self.servers[server].calls(), id), &last_failure) {
                     (Some(call), _) => Ok(call.await?),
                     (None, Some((_, error))) => Err(Failure::Rejected(Error::clone(error))),
                     (None, None) => unreachable!("each write can be sent once"),
@@ -231,7 +236,7 @@ impl Client {
             if write.session().is_shared() {
                 server = self.choose_server(Some(server));
             }
-            let call = self.servers[server].calls.clone().unary(request);
+            let call = self.servers[server].calls().unary(request);
             match self.send_to(server, false, async { Ok(call.await?) }).await {
                 Ok(OutcomeResponse { applied, error }) => {
                     // The server has received only a part of the content.
@@ -262,12 +267,12 @@ impl Client {
 
     /// Asks a server for its properties. Returns the session if the server has started one.
     async fn introduce(&self, server: usize, needs_session: bool) -> Result<Option<Arc<Session>>, Failure> {
-        let Server { address, calls, session, is_known } = &self.servers[server];
+        let Server { address, session, is_known, .. } = &self.servers[server];
         let now = self.environment.clock.monotonic();
         // The read that follows waits for the writes of this client.
         let min_index = self.position.min_index().and(Some(0));
         let request = ConnectRequest { without_session: !needs_session, min_index };
-        let response = calls.clone().unary(request).await?;
+        let response = self.servers[server].calls().unary(request).await?;
         if *self.group.get_or_init(|| response.group) != response.group {
             let message = format!(
                 "the servers replicate different stores, and {address} has another one than this client has \
@@ -306,7 +311,7 @@ impl Client {
         }
     }
 
-    /// Waits for a call to a server, and reports its result to the router.
+    /// Waits for a call to a server, and reports its result to the connection and the router.
     ///
     /// If `is_limited`, waits at most [`FIRST_ATTEMPT_TIMEOUT`], unless too little retry time would
     /// remain.
@@ -316,6 +321,8 @@ impl Client {
         is_limited: bool,
         call: impl Future<Output = Result<T, Failure>>,
     ) -> Result<T, Failure> {
+        let connection = self.servers[server].connection.current();
+        let call = pin!(connection.track(call));
         if let [_] = self.servers.as_slice() {
             return call.await;
         }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use leasehold_core::{BoxFuture, Capability, Environment, Error, Result, is_loopback, transfer::Link};
-use leasehold_grpc::{Calls, Certificates, RenewingChannel, connect_lazy};
+use leasehold_grpc::{Calls, Certificates, Reconnecting, RenewingChannel, connect_lazy};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tonic::metadata::{Ascii, MetadataValue};
@@ -22,7 +22,7 @@ use crate::{
     client::{Client, Server},
     consistency::{Consistency, ReadPosition},
     group_id,
-    router::Router,
+    router::{Router, SLOW_FAILURE},
 };
 
 /// The port of an address without one.
@@ -185,36 +185,40 @@ impl RemoteBuilder {
             Ok(connect_lazy(&endpoint, CONNECT_TIMEOUT))
         };
         let renew = move |has_failed: bool| has_failed.then(|| files.read_again(&given)).flatten();
-        RenewingChannel::new(self.certificates.clone(), connect, renew)
+        // The files can have changed since the store was opened.
+        let certificates = self.files.read_again(&self.certificates);
+        RenewingChannel::new(certificates.unwrap_or_else(|| self.certificates.clone()), connect, renew)
+    }
+
+    /// Returns a new connection to `server`. Its calls name the cluster as soon as `group` has it.
+    fn calls(&self, server: &str, group: Arc<OnceLock<u64>>) -> Result<Calls> {
+        let token = self.token.as_deref().map(to_header).transpose()?;
+        // Only the first stream lacks the cluster, and it ends with the process that reports it.
+        let channel =
+            self.channel(server)?.map_request(move |mut request: http::Request<tonic::body::Body>| {
+                if let Some(group) = group.get() {
+                    group_id::add(request.headers_mut(), *group);
+                }
+                request
+            });
+        let calls = Calls::new(channel, MAX_MESSAGE_BYTES);
+        let calls = match token {
+            Some(token) => calls.with_metadata("authorization", token),
+            None => calls,
+        };
+        Ok(calls.with_shared_stream(KEEP_ALIVE_INTERVAL / 2))
     }
 
     async fn open(mut self) -> Result<Remote> {
-        let token = self.token.as_ref().map(|token| to_header(token)).transpose()?;
         self.certificates = self.files.read(&self.certificates)?;
         self.files.make_absolute();
-        let channels = self.servers.iter().map(|server| self.channel(server)).collect::<Result<Vec<_>>>()?;
         let (url, group) = (self.url(), Arc::new(OnceLock::new()));
-        let servers: Vec<_> = channels
-            .into_iter()
-            .zip(self.servers)
-            .map(|(channel, address)| {
-                let group = group.clone();
-                // Only the first stream lacks the cluster, and it ends with the process that
-                // reports it.
-                let channel = channel.map_request(move |mut request: http::Request<tonic::body::Body>| {
-                    if let Some(group) = group.get() {
-                        group_id::add(request.headers_mut(), *group);
-                    }
-                    request
-                });
-                let calls = Calls::new(channel, MAX_MESSAGE_BYTES);
-                let calls = match &token {
-                    Some(token) => calls.with_metadata("authorization", token.clone()),
-                    None => calls,
-                };
-                Server::new(address, calls.with_shared_stream(KEEP_ALIVE_INTERVAL / 2))
-            })
-            .collect();
+        let server = |address: &String| {
+            let (settings, server, group) = (self.clone(), address.clone(), group.clone());
+            let connection = Reconnecting::new(SLOW_FAILURE, move || settings.calls(&server, group.clone()))?;
+            Ok(Server::new(address.clone(), connection))
+        };
+        let servers = self.servers.iter().map(server).collect::<Result<Vec<_>>>()?;
         let router = Router::new(servers.len(), self.routing, self.zone);
         let link = Arc::new(Link::new(self.retry_time, self.environment.clone()));
         let client = Client {

@@ -10,7 +10,7 @@ const MAX_FAILURES: u32 = 5;
 const PAUSES: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
 /// A call that ends without a response after this time counts as many failures, because each
 /// further attempt would delay a call as long.
-const SLOW_FAILURE: Duration = Duration::from_secs(1);
+pub(crate) const SLOW_FAILURE: Duration = Duration::from_secs(1);
 const SLOW_FAILURE_COUNT: u32 = MAX_FAILURES + 4;
 /// After this time, a measured latency counts half.
 const HALF_LIFE: Duration = Duration::from_secs(10);

@@ -114,6 +114,12 @@ impl Cluster {
         process.wait().unwrap();
     }
 
+    /// Sends a signal to a member, such as `STOP` or `CONT`.
+    pub fn signal(&self, member: usize, signal: &str) {
+        let kill = format!("kill -s {signal} {}", self.members[member].process.id());
+        assert!(Command::new("sh").args(["-c", &kill]).status().unwrap().success());
+    }
+
     /// Starts a member again after it was killed.
     pub fn restart(&mut self, member: usize) {
         let member = &mut self.members[member];

@@ -1,5 +1,7 @@
 //! Checks of a store whose connections break before a request or its response arrives.
 
+use std::time::Duration;
+
 use leasehold_conformance::{increment_counters, sum_counters};
 use leasehold_core::Store;
 use leasehold_fault_proxy::{Cut, Gate, TcpRelay, Until};
@@ -49,6 +51,26 @@ impl<S> Relayed<S> {
         let (version, ()) = tokio::join!(self.store.put("k", "the value").if_absent(), applied);
         assert_eq!(self.direct.head("k").await.unwrap().unwrap().version, version.unwrap());
         assert_eq!(self.relay.cuts(), 1);
+    }
+
+    /// Checks that the call after a slow cancelled one does not use the same silent connection.
+    pub async fn check_silent_connection_is_replaced(&self) {
+        self.store.put("k", "before").await.unwrap();
+        let gate = Gate::new();
+        self.relay.script("the value", [Cut::LoseResponse(Until::Gate(gate.clone()))]);
+        // The renewal of a lease with a TTL of 5 s waits a little longer.
+        let limit = async {
+            gate.arrived(1).await;
+            tokio::time::sleep(Duration::from_millis(1_200)).await;
+        };
+        tokio::select! {
+            biased;
+            () = limit => {}
+            result = self.store.put("k", "the value").into_future() => panic!("not silent: {result:?}"),
+        }
+        // A keep-alive would need 10 s.
+        let next = tokio::time::timeout(Duration::from_secs(7), self.store.put("other", "after")).await;
+        next.expect("the call has another connection").unwrap();
     }
 
     /// Checks that a delayed copy of a put does not replace a later value.

@@ -3,6 +3,7 @@
 use futures_util::{FutureExt, StreamExt};
 use leasehold_core::{ChangeStream, Error, ErrorKind, Key, Result, Store, WatchScope};
 use leasehold_etcd::{Etcd, EtcdBuilder};
+use leasehold_fault_proxy::ReservedPort;
 use leasehold_testkit::etcd::{Cluster, call_json, connect};
 use rcgen::generate_simple_self_signed;
 use tempfile::TempDir;
@@ -171,7 +172,8 @@ async fn password_without_tls_is_sent_only_to_this_machine() {
 
 #[tokio::test]
 async fn server_that_is_not_there_is_reported_at_once() {
-    let error = open_error(Etcd::connect(["127.0.0.1:1", "127.0.0.1:2"])).await;
+    let ports = [(); 2].map(|()| ReservedPort::new().unwrap());
+    let error = open_error(Etcd::connect(ports.iter().map(|port| port.address().to_string()))).await;
     assert_eq!(error.kind(), ErrorKind::Unavailable);
     assert!(error.message().contains("cannot connect"), "{error}");
 }

@@ -10,6 +10,7 @@ mod conditions;
 mod conformance;
 mod failover;
 mod full;
+mod hangs;
 mod lost_responses;
 mod names;
 mod released;

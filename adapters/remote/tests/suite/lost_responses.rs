@@ -76,3 +76,8 @@ async fn put_with_lost_response_and_restarted_server_is_indeterminate() {
     // The client starts a new session.
     store.put("k", "another value").await.unwrap();
 }
+
+#[tokio::test]
+async fn silent_connection_is_replaced() {
+    start().await.check_silent_connection_is_replaced().await;
+}
