@@ -20,6 +20,16 @@ const MAX_PAGE_ENTRIES: i64 = 256;
 /// The number of bytes that a page should have. Each page contains the values, because etcd has no
 /// request for their sizes.
 const PAGE_BYTES: i64 = 2 << 20;
+/// The factor by which a page shrinks after a request without a response. Three steps lead from the
+/// largest page to one entry, within the default retry time.
+const SHRINK_FACTOR: i64 = 8;
+
+/// The next page of a list.
+struct Page {
+    request: RangeRequest,
+    /// Whether a page of this list had no response. Each later one then at most doubles.
+    has_failed: bool,
+}
 
 /// Lists the keys of a store.
 pub(crate) fn list(store: Etcd, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
@@ -29,7 +39,7 @@ pub(crate) fn list(store: Etcd, options: ListOptions) -> BoxStream<'static, Resu
     }
     let first_page =
         RangeRequest { key: start, range_end: end, limit: FIRST_PAGE_ENTRIES, revision: 0, keys_only: false };
-    let pages = stream::try_unfold(Some(first_page), move |page| {
+    let pages = stream::try_unfold(Some(Page { request: first_page, has_failed: false }), move |page| {
         let (store, options) = (store.clone(), options.clone());
         async move {
             let Some(page) = page else { return Result::<_>::Ok(None) };
@@ -46,13 +56,19 @@ impl Inner {
     /// Returns the entries of a page and the request for the next one.
     async fn page(
         &self,
-        mut page: RangeRequest,
+        Page { request: mut page, mut has_failed }: Page,
         options: &ListOptions,
-    ) -> Result<(Vec<Entry>, Option<RangeRequest>)> {
+    ) -> Result<(Vec<Entry>, Option<Page>)> {
+        let mut retry = self.client.retry();
         let response = loop {
-            match self.client.call_idempotent(page.clone()).await {
+            match self.client.call(page.clone()).await {
                 // The rest of the list is then newer than its beginning, which the contract allows.
                 Err(Failure::Compacted) if page.revision != 0 => page.revision = 0,
+                // The values can be too large to arrive in time.
+                Err(Failure::NoResponse(_)) if retry.wait().await => {
+                    (page.limit, has_failed) = ((page.limit / SHRINK_FACTOR).max(1), true);
+                }
+                Err(Failure::NotApplied(_)) if retry.wait().await => {}
                 result => break result.map_err(Failure::into_error)?,
             }
         };
@@ -63,12 +79,9 @@ impl Inner {
         let next_page = response.kvs.last().filter(|_| response.more).map(|last| {
             let bytes: usize = response.kvs.iter().map(|kv| kv.key.len() + kv.value.len()).sum();
             let average = bytes as i64 / page.limit + 1;
-            RangeRequest {
-                key: next_name(&last.key),
-                limit: (PAGE_BYTES / average).clamp(1, MAX_PAGE_ENTRIES),
-                revision,
-                ..page
-            }
+            let most = if has_failed { MAX_PAGE_ENTRIES.min(2 * page.limit) } else { MAX_PAGE_ENTRIES };
+            let limit = (PAGE_BYTES / average).clamp(1, most);
+            Page { request: RangeRequest { key: next_name(&last.key), limit, revision, ..page }, has_failed }
         });
         let mut entries = Vec::with_capacity(response.kvs.len());
         for kv in response.kvs {

@@ -14,4 +14,5 @@ mod hangs;
 mod lost_responses;
 mod names;
 mod released;
+mod slow_lists;
 mod watch;
