@@ -7,7 +7,7 @@ use leasehold_core::{
     Attributes, BatchOptions, BatchStep, Bytes, GetResult, Key, Operation, Outcome, Precondition, PutOptions,
     Result, StorageAdapter, all_or_none, validate_batch,
 };
-use tokio_postgres::{Client, Row, types::Type};
+use tokio_postgres::{Row, types::Type};
 use uuid::Uuid;
 
 use crate::{
@@ -15,7 +15,7 @@ use crate::{
     error::{Failure, from_postgres, is_rejected},
     pool::Connection,
     read::GetQuery,
-    session::Access,
+    session::{Access, Session},
     statements::{LOCK_TIMEOUT, Parameter, begin, write_result},
     store::{Inner, Postgres},
     write::{NewRow, conflict, parse_version, version},
@@ -106,7 +106,7 @@ impl Inner {
     /// response.
     async fn run_steps(
         &self,
-        client: &Client,
+        session: &Session,
         steps: &[Prepared],
         atomic: bool,
     ) -> Result<Vec<Result<Outcome>>, RolledBack> {
@@ -114,14 +114,14 @@ impl Inner {
         // The reads of an atomic batch must see the same state.
         let isolation = if atomic && reads { "REPEATABLE READ" } else { "READ COMMITTED" };
         let begin = begin(isolation, LOCK_TIMEOUT);
-        let begin = sent(client.batch_execute(&begin));
+        let begin = sent(session.batch_execute(&begin));
         // Two transactions that lock the same keys in the same order cannot block each other.
         let mut order: Vec<usize> = (0..steps.len()).collect();
         order.sort_by_key(|position| &steps[*position].0);
         let mut calls = Vec::with_capacity(steps.len());
         for position in order {
             let (key, step) = &steps[position];
-            calls.push((position, step.as_ref().map(|step| sent(self.call(client, key, step)))));
+            calls.push((position, step.as_ref().map(|step| sent(self.call(session, key, step)))));
         }
         output(begin).await?;
         let mut results = Vec::with_capacity(steps.len());
@@ -144,7 +144,7 @@ impl Inner {
     ) -> Result<Result<Vec<Result<Outcome>>, RolledBack>> {
         let (operation, started) = (self.new_id(), self.environment.clock.boottime());
         let parameters = [(&operation as _, Type::UUID)];
-        let record = connection.query_typed(&self.statements.record, &parameters);
+        let record = connection.run(&self.statements.record, &parameters);
         let committed = future::try_join(record, connection.batch_execute("COMMIT")).await;
         match committed {
             Ok(_) => {
@@ -163,24 +163,24 @@ impl Inner {
     /// Runs an operation in the current transaction.
     async fn call(
         &self,
-        client: &Client,
+        session: &Session,
         key: &Key,
         step: &BatchStep,
     ) -> Result<Result<Outcome>, RolledBack> {
         let id = self.new_id();
         let is_applied = async |statement: &str, parameters: &[Parameter<'_>]| {
             let first: [Parameter<'_>; 1] = [(&id, Type::UUID)];
-            let rows = client.query_typed(statement, &[&first, parameters].concat()).await?;
+            let rows = session.run(statement, &[&first, parameters].concat()).await?;
             Ok::<_, RolledBack>(write_result(&rows).map(|sum| sum.is_some()))
         };
         Ok(match step {
             BatchStep::Get(options) => {
                 if let Some(condition) = options.condition() {
-                    let locked = self.lock(client, key, &condition).await?;
+                    let locked = self.lock(session, key, &condition).await?;
                     return Ok(locked.map(|()| Outcome::Got(GetResult::NotModified)));
                 }
                 let query = GetQuery::new(key, options);
-                let rows = client.query_typed(query.statement(self), &query.parameters()).await?;
+                let rows = session.run(query.statement(self), &query.parameters()).await?;
                 query.result(&rows).map(Outcome::Got)
             }
             BatchStep::Put(content, PutOptions { attributes, precondition, .. }) => {
@@ -209,7 +209,7 @@ impl Inner {
     /// Checks a condition, and keeps other writers from the key until the transaction ends.
     async fn lock(
         &self,
-        client: &Client,
+        session: &Session,
         key: &Key,
         condition: &Precondition,
     ) -> Result<Result<()>, RolledBack> {
@@ -218,11 +218,11 @@ impl Inner {
                 Ok(expected) => {
                     let parameters: [Parameter<'_>; 2] =
                         [(&key.as_str(), Type::TEXT), (&expected, Type::UUID)];
-                    client.query_typed(&self.statements.lock, &parameters).await?
+                    session.run(&self.statements.lock, &parameters).await?
                 }
                 Err(error) => return Ok(Err(error)),
             },
-            Precondition::Absent | Precondition::None => self.lock_missing(client, key).await?,
+            Precondition::Absent | Precondition::None => self.lock_missing(session, key).await?,
         };
         Ok(write_result(&rows).and_then(|locked| locked.map(drop).ok_or_else(|| conflict(condition))))
     }
@@ -231,7 +231,7 @@ impl Inner {
     ///
     /// A missing key has no row to lock. But its entry in the primary key makes all other inserts
     /// wait, also those of older programs, which would not know an advisory lock.
-    async fn lock_missing(&self, client: &Client, key: &Key) -> Result<Vec<Row>, RolledBack> {
+    async fn lock_missing(&self, session: &Session, key: &Key) -> Result<Vec<Row>, RolledBack> {
         // `notify.sql` sends no notifications for this version.
         let version: Parameter<'_> = (&Uuid::nil(), Type::UUID);
         let empty = Bytes::new();
@@ -240,8 +240,8 @@ impl Inner {
         let put = [&[version.clone()][..], &row.parameters()].concat();
         let delete = [version.clone(), (&key.as_str(), Type::TEXT), version, (&false, Type::BOOL)];
         let (inserted, _) = future::try_join(
-            client.query_typed(&self.statements.put, &put),
-            client.query_typed(&self.statements.delete, &delete),
+            session.run(&self.statements.put, &put),
+            session.run(&self.statements.delete, &delete),
         )
         .await?;
         Ok(inserted)

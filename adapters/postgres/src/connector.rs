@@ -9,7 +9,9 @@ use crate::{
     alternatives::{combine, first_success},
     error::{from_postgres, standby},
     hosts::Host,
+    io_thread::IoThread,
     password_file::find_password,
+    prepared::PreparedStatements,
     session::{Established, Session},
     socket::{Address, SocketOptions},
     table::TableName,
@@ -43,6 +45,8 @@ pub(crate) struct Connector {
     connect_timeout: Duration,
     /// The time for which a call waits without progress.
     pub(crate) timeout: Duration,
+    /// Set if connections prepare their statements.
+    prepares: bool,
     environment: Environment,
 }
 
@@ -56,6 +60,7 @@ impl Connector {
         let tls = Arc::new(TlsSettings::parse(&mut parameters, hosts.iter().all(Host::is_local))?);
         let connect_timeout = parameters.take_seconds("connect_timeout")?.unwrap_or(CONNECT_TIMEOUT);
         let timeout = parameters.take_seconds("timeout")?.unwrap_or(TIMEOUT);
+        let prepares = parameters.take_flag("prepare")?;
         // The source could contain a part of the password.
         let parsed: Result<Config, _> = parameters.to_connection_string().parse();
         let mut config = parsed.map_err(|error| {
@@ -74,12 +79,13 @@ impl Connector {
             tls,
             connect_timeout,
             timeout,
+            prepares,
             environment,
         })
     }
 
-    /// Opens a connection to the first host that is a primary. It passes notifications to
-    /// `watches`.
+    /// Opens a connection to the first host that is a primary. It runs on `thread`, and passes
+    /// notifications to `watches`.
     ///
     /// Reads the files with passwords and certificates each time, so that they can be replaced.
     ///
@@ -87,9 +93,18 @@ impl Connector {
     /// - [`Unavailable`](ErrorKind::Unavailable) if no host can be reached, or none is a primary.
     /// - [`PermissionDenied`](ErrorKind::PermissionDenied) if the server rejects the user.
     /// - [`InvalidInput`](ErrorKind::InvalidInput) if the database does not exist.
-    pub(crate) async fn connect(&self, watches: Option<&Arc<WatchRegistry>>) -> Result<Session> {
-        let attempts = self.hosts.iter().map(|host| self.connect_to_host(host, watches)).collect();
-        first_success(self.in_order(attempts)).await
+    pub(crate) async fn connect(
+        &self,
+        thread: &IoThread,
+        watches: Option<Arc<WatchRegistry>>,
+    ) -> Result<Session> {
+        let this = self.clone();
+        let connect = async move {
+            let attempts =
+                this.hosts.iter().map(|host| this.connect_to_host(host, watches.as_ref())).collect();
+            first_success(this.in_order(attempts)).await
+        };
+        thread.run(Box::pin(connect)).await
     }
 
     /// Returns the URL of a table without the user and the password.
@@ -154,6 +169,7 @@ impl Connector {
         };
         let mut session = Session::start(established, self.timeout, watches.cloned());
         self.probe(&mut session).await?;
+        session.prepared = self.prepares.then(PreparedStatements::default);
         Ok(session)
     }
 

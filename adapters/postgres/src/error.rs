@@ -62,6 +62,7 @@ pub(crate) fn from_postgres(error: tokio_postgres::Error) -> Error {
         "57014" => (Timeout, "the server has cancelled the statement; check its statement_timeout"),
         "53100" => (StorageFull, "free some space on the server and try again"),
         "53300" => (Unavailable, "raise max_connections of the server, or lower max_connections in the URL"),
+        "26000" => (InvalidInput, "connect to the server without a pooler, or remove prepare=true"),
         "54000" | "22001" => (InvalidInput, "the value is too large"),
         "XX001" | "XX002" => (Corrupt, "the database is damaged; restore a backup"),
         _ if code.starts_with("08")

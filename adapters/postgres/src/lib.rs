@@ -56,6 +56,7 @@
 //! | `table=NAME` | Uses this table, for example `app.locks`. The default is `leasehold`. |
 //! | `notify=true` | Makes the server notify clients of changes. See [below](#notifications). |
 //! | `max_connections=N` | Limits the number of connections. The default is 10. |
+//! | `prepare=true` | Prepares statements, which saves CPU time of the server. See [below](#limitations). |
 //! | `timeout=SECONDS` | Limits the time without progress. The default is 15. |
 //! | `sslmode=MODE` | Sets the use of TLS, as in libpq. See [below](#tls). |
 //!
@@ -134,7 +135,9 @@
 //! - A list runs one query for each 1,000 keys.
 //! - A value is read and written as a whole, so it is in memory during the call. For a range of a
 //!   value over 1 MiB or of bytes, the server reads and sends only the range.
-//! - The store opens up to 10 connections, and another one for notifications.
+//! - The store opens up to 10 connections, and another one for notifications. All threads and
+//!   runtimes share them. Except for the last one, they close after 5 seconds without a call.
+//! - The connections run on a thread of the store, so a busy runtime does not block them.
 //!
 //! # Limitations
 //!
@@ -146,7 +149,8 @@
 //! - A role with `default_transaction_read_only` can read if the URL has one host. A server or a
 //!   database with this setting is refused, because it may be a former primary.
 //! - PgBouncer works in all modes except statement pooling. Notifications need a direct connection
-//!   or session pooling.
+//!   or session pooling. So does `prepare=true`, unless the pooler tracks prepared statements
+//!   (`max_prepared_statements`). Otherwise a call can run the statement of another client.
 //! - The server must be PostgreSQL 14 or newer, and the encoding of the database UTF-8.
 
 // The adapter: how a store is opened, and how its calls start.
@@ -169,7 +173,9 @@ mod url;
 mod alternatives;
 mod connector;
 mod error;
+mod io_thread;
 mod pool;
+mod prepared;
 mod session;
 mod socket;
 

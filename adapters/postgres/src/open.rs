@@ -7,6 +7,7 @@ use leasehold_core::{BoxFuture, Capabilities, Capability, Environment, Error, Er
 use crate::{
     connector::Connector,
     database::{Database, schema},
+    io_thread::IoThread,
     pool::Pool,
     statements::Statements,
     store::{Inner, Postgres},
@@ -110,7 +111,9 @@ impl PostgresBuilder {
         let Settings { table, connector, .. } = &settings;
         let statements = Statements::new(table);
         let environment = self.environment.clone();
-        let pool = Pool::new(connector.clone(), environment, &statements, settings.max_connections);
+        let thread = IoThread::start().await?;
+        let pool =
+            Pool::new(connector.clone(), thread.clone(), environment, &statements, settings.max_connections);
         let database = Database::inspect(&pool, table).await?;
         if !database.has_table && !self.create {
             return Err(Error::new(
@@ -118,7 +121,7 @@ impl PostgresBuilder {
                 "the table does not exist; check the URL, or create a store",
             ));
         }
-        let listener = settings.notify.then(|| Listener::new(connector.clone(), table.clone()));
+        let listener = settings.notify.then(|| Listener::new(connector.clone(), thread, table.clone()));
         if let Some(listener) = &listener {
             listener.check(&pool, &self.environment.random_id()).await?;
         }
@@ -197,11 +200,7 @@ impl Settings {
         let mut parameters = Parameters::parse(&builder.url, variable)?;
         parameters.set_default_user(|| whoami::username().ok(), variable("USER"))?;
         let table = TableName::new(parameters.take("table").as_deref().unwrap_or("leasehold"))?;
-        let notify = match parameters.take("notify").as_deref() {
-            None | Some("false") => false,
-            Some("true") => true,
-            Some(_) => return Err(Error::invalid_input("notify must be true or false")),
-        };
+        let notify = parameters.take_flag("notify")?;
         let max_connections = match parameters.take("max_connections") {
             None => MAX_CONNECTIONS,
             Some(text) => text

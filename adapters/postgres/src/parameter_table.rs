@@ -24,7 +24,7 @@ use Support::{Any, Implied, Only, Refused};
 
 const USE_PROXY: &str = "connect through a proxy that supports it, such as PgBouncer";
 
-/// All parameters. The first four are ours, and the others those of libpq.
+/// All parameters. The first five are ours, and the others those of libpq.
 ///
 /// Every variable of libpq that changes the destination or the security of a connection is here, so
 /// that none is ignored.
@@ -32,6 +32,7 @@ pub(crate) const PARAMETERS: &[Definition] = &[
     url_only("table"),
     url_only("notify"),
     url_only("max_connections"),
+    url_only("prepare"),
     url_only("timeout"),
     libpq("host", "PGHOST", Any),
     libpq("hostaddr", "PGHOSTADDR", Any),

@@ -4,8 +4,8 @@
 //!
 //! - They take a connection back when its caller is cancelled. Here it is closed, and counts
 //!   towards the limit until the server has ended its statement.
-//! - A connection works only while its runtime runs. Leases are renewed on another runtime than
-//!   that of the application, so each needs its own connections, within one limit.
+//! - They open a connection for each call of a short burst. Here the calls share the open ones
+//!   while one more is opened, because a server has few connections for all its clients.
 //! - A call waits for a connection for as long as other calls make progress, not for a fixed time.
 
 use std::{
@@ -18,12 +18,13 @@ use std::{
     time::Duration,
 };
 
-use futures_util::FutureExt;
+use futures_util::{FutureExt, future};
 use leasehold_core::{Environment, Error, ErrorKind, Key, Result, safety::InternalFolder};
 use parking_lot::Mutex;
 use tokio::{
-    runtime::{Handle, Id},
-    sync::{OwnedSemaphorePermit, Semaphore},
+    runtime::Handle,
+    sync::{Notify, OwnedSemaphorePermit, Semaphore},
+    task::JoinSet,
 };
 use tokio_postgres::types::Type;
 use uuid::Uuid;
@@ -31,12 +32,15 @@ use uuid::Uuid;
 use crate::{
     attempts::BACKOFF,
     connector::Connector,
+    io_thread::IoThread,
     session::{Access, Session},
     statements::{Parameter, Statements},
 };
 
-/// The time after which an idle connection is closed when another one becomes idle.
-const MAX_IDLE: Duration = Duration::from_secs(60);
+/// The time after which an idle connection is closed, unless it is the last one.
+const MAX_IDLE: Duration = Duration::from_secs(5);
+/// The time for which a call waits while another one opens a connection. That attempt can hang.
+const MAX_OPENING_WAIT: Duration = Duration::from_millis(250);
 /// The time for which opening a connection is retried, so that callers do not notice a short
 /// restart of the server.
 const RESTART_TIME: Duration = Duration::from_secs(2);
@@ -49,12 +53,19 @@ const DELETE_LOCK_TIMEOUT: Duration = Duration::from_millis(100);
 /// A limited number of connections. The most recently used one is reused first.
 pub(crate) struct Pool {
     connector: Connector,
+    thread: IoThread,
     environment: Environment,
     /// Deletes the records of finished writes.
     forget: String,
     /// Deletes the records that closed connections have left.
     clean: String,
-    idle: Mutex<Vec<Idle>>,
+    idle: Arc<Mutex<Vec<Idle>>>,
+    /// Locked while a call opens a connection.
+    opening: tokio::sync::Mutex<()>,
+    /// Notified when a connection becomes idle, and when a call has opened one.
+    changed: Notify,
+    /// Closes idle connections.
+    _closer: JoinSet<()>,
     permits: Arc<Semaphore>,
     /// Calls wait here first, except those for locks. These wait only for the next free connection.
     queue: tokio::sync::Mutex<()>,
@@ -70,8 +81,6 @@ struct Idle {
 /// A session of the pool.
 struct Pooled {
     session: Session,
-    /// The runtime whose task reads the responses.
-    runtime: Id,
     /// The writes of this connection whose results are known, and whose records are not deleted.
     finished: Vec<Uuid>,
 }
@@ -79,18 +88,25 @@ struct Pooled {
 impl Pool {
     pub(crate) fn new(
         connector: Connector,
+        thread: IoThread,
         environment: Environment,
         statements: &Statements,
         max_connections: usize,
     ) -> Self {
         let permits = Arc::new(Semaphore::new(max_connections));
         let (forget, clean) = (statements.forget.clone(), statements.clean.clone());
+        let (idle, mut closer) = (Arc::<Mutex<_>>::default(), JoinSet::new());
+        closer.spawn_on(close_idle(idle.clone(), environment.clone(), forget.clone()), &thread.runtime);
         Self {
             connector,
+            thread,
             environment,
             forget,
             clean,
-            idle: Mutex::default(),
+            idle,
+            opening: tokio::sync::Mutex::default(),
+            changed: Notify::new(),
+            _closer: closer,
             permits,
             queue: tokio::sync::Mutex::default(),
             is_failing: AtomicBool::new(false),
@@ -110,14 +126,15 @@ impl Pool {
 
     /// Works like [`get`](Self::get). A call for a record of locks or clusters overtakes others.
     pub(crate) async fn get_for(&self, key: Option<&Key>, access: Access) -> Result<Connection<'_>> {
-        let runtime = Handle::try_current()
-            .map_err(|_| Error::invalid_input("a PostgreSQL store needs a running Tokio runtime"))?
-            .id();
+        Handle::try_current()
+            .map_err(|_| Error::invalid_input("a PostgreSQL store needs a running Tokio runtime"))?;
         let permit = self.permit(key.is_some_and(|key| InternalFolder::is_coordination(key))).await?;
-        let pooled = match self.take_idle(runtime) {
+        let pooled = match self.take_idle() {
             Some(pooled) => pooled,
             None => {
-                self.open(runtime).await.inspect_err(|_| self.is_failing.store(true, Ordering::Relaxed))?
+                let pooled = Box::pin(self.take_or_open()).await;
+                self.changed.notify_waiters();
+                pooled.inspect_err(|_| self.is_failing.store(true, Ordering::Relaxed))?
             }
         };
         if access == Access::Write && pooled.session.is_read_only {
@@ -149,25 +166,58 @@ impl Pool {
         }
     }
 
-    fn take_idle(&self, runtime: Id) -> Option<Pooled> {
+    fn take_idle(&self) -> Option<Pooled> {
         let mut idle = self.idle.lock();
         idle.retain(|idle| !idle.pooled.session.is_closed());
-        let index = idle.iter().rposition(|idle| idle.pooled.runtime == runtime)?;
-        Some(idle.remove(index).pooled)
+        idle.pop().map(|idle| idle.pooled)
     }
 
-    async fn open(&self, runtime: Id) -> Result<Pooled> {
+    /// Returns the next connection that becomes idle, or opens one. The caller must have a permit.
+    async fn take_or_open(&self) -> Result<Pooled> {
+        let mut deadline = pin!(tokio::time::sleep(MAX_OPENING_WAIT));
+        let _opening = loop {
+            let changed = pin!(self.changed.notified());
+            if let Some(pooled) = self.take_idle() {
+                return Ok(pooled);
+            }
+            // Waiting for this lock could hand it to a call whose runtime is blocked.
+            match self.opening.try_lock() {
+                Err(_) if !deadline.is_elapsed() => _ = future::select(changed, &mut deadline).await,
+                opening => break opening.ok(),
+            }
+        };
         let mut retry = BACKOFF.timer(RESTART_TIME, &self.environment);
         let session = loop {
-            match self.connector.connect(None).await {
+            match self.connector.connect(&self.thread, None).await {
                 Err(error) if error.kind() == ErrorKind::Unavailable && retry.wait().await => {}
                 result => break result?,
+            }
+            // A server without free connections still serves the open ones.
+            if let Some(pooled) = self.take_idle() {
+                return Ok(pooled);
             }
         };
         if !session.is_read_only {
             delete_records(&session, &self.clean, &[]);
         }
-        Ok(Pooled { session, runtime, finished: Vec::new() })
+        Ok(Pooled { session, finished: Vec::new() })
+    }
+}
+
+/// Closes the connections that have been idle for [`MAX_IDLE`], except the last one. Runs until it
+/// is dropped.
+async fn close_idle(idle: Arc<Mutex<Vec<Idle>>>, environment: Environment, forget: String) {
+    loop {
+        tokio::time::sleep(MAX_IDLE / 5).await;
+        let (now, mut idle) = (environment.clock.monotonic(), idle.lock());
+        let older = idle.split_last().map_or(&[][..], |(_, older)| older);
+        let expired = older.partition_point(|idle| now.saturating_sub(idle.since) >= MAX_IDLE);
+        for Idle { pooled: Pooled { session, finished }, .. } in idle.drain(..expired) {
+            if !finished.is_empty() {
+                session.set_awaited(Some(Access::Write));
+                delete_records(&session, &forget, &[(&finished, Type::UUID_ARRAY)]);
+            }
+        }
     }
 }
 
@@ -189,13 +239,10 @@ impl Connection<'_> {
         let Some((pooled, permit)) = self.used.take() else { return };
         pooled.session.set_awaited(None);
         self.pool.is_failing.store(false, Ordering::Relaxed);
-        let now = self.pool.environment.clock.monotonic();
-        let mut idle = self.pool.idle.lock();
-        let expired = idle.iter().take_while(|idle| now.saturating_sub(idle.since) >= MAX_IDLE).count();
-        let expired: Vec<Idle> = idle.drain(..expired).collect();
-        idle.push(Idle { pooled, since: now });
-        drop(idle);
-        drop((permit, expired));
+        let since = self.pool.environment.clock.monotonic();
+        self.pool.idle.lock().push(Idle { pooled, since });
+        self.pool.changed.notify_waiters();
+        drop(permit);
     }
 
     /// Declares that the result of a write is known, so that its record can be deleted.

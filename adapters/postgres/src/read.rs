@@ -33,8 +33,13 @@ impl Inner {
         let mut attempts = Attempts::new(&self.environment);
         loop {
             let connection = self.pool.get_for(key, Access::Read).await?;
+            let result = match key {
+                Some(_) => connection.run(statement, parameters).await,
+                // The plan of a list depends on its bounds. A general one reads all earlier pages.
+                None => connection.query_typed(statement, parameters).await,
+            };
             // Dropping the connection closes it, so that the next one may lead to the primary.
-            let error = match connection.query_typed(statement, parameters).await {
+            let error = match result {
                 Ok(rows) if rows.first().is_none_or(|row| row.get(0)) => standby(),
                 Ok(rows) => {
                     connection.release();

@@ -10,6 +10,7 @@ use tokio_postgres::{AsyncMessage, Client, Connection, Row};
 
 use crate::{
     error::from_postgres,
+    prepared::PreparedStatements,
     socket::{Progress, Socket},
     statements::{LOCK_TIMEOUT, Parameter, begin},
     tls_stream::TlsStream,
@@ -47,6 +48,8 @@ pub(crate) struct Session {
     pub(crate) is_read_only: bool,
     /// Set if a statement outside of a transaction has the isolation level `READ COMMITTED`.
     pub(crate) is_read_committed: bool,
+    /// `None` if statements are not prepared.
+    pub(crate) prepared: Option<PreparedStatements>,
 }
 
 #[derive(Default)]
@@ -77,7 +80,7 @@ impl Session {
                 let _ = tokio::time::timeout(CANCEL_TIMEOUT, cancel).await;
             }
         });
-        Self { client, state, timeout, is_read_only: false, is_read_committed: true }
+        Self { client, state, timeout, is_read_only: false, is_read_committed: true, prepared: None }
     }
 
     /// Sets what the caller waits for. With `None`, the timeout does not apply.
@@ -107,6 +110,18 @@ impl Session {
         Error::new(ErrorKind::Timeout, message).with_source(error)
     }
 
+    /// Runs a statement that has a good plan for all parameters. The first poll sends it.
+    pub(crate) async fn run(
+        &self,
+        statement: &str,
+        parameters: &[Parameter<'_>],
+    ) -> Result<Vec<Row>, tokio_postgres::Error> {
+        match &self.prepared {
+            Some(prepared) => prepared.query(&self.client, statement, parameters).await,
+            None => self.query_typed(statement, parameters).await,
+        }
+    }
+
     /// Runs a statement that writes.
     pub(crate) async fn write(
         &self,
@@ -114,7 +129,7 @@ impl Session {
         parameters: &[Parameter<'_>],
     ) -> Result<Vec<Row>, tokio_postgres::Error> {
         if self.is_read_committed {
-            return self.query_typed(statement, parameters).await;
+            return self.run(statement, parameters).await;
         }
         // At a higher level, all but one of the concurrent writes of a key would fail.
         self.transaction(LOCK_TIMEOUT, statement, parameters).await

@@ -1,7 +1,7 @@
 //! The SQL of a store.
 //!
-//! All statements are unnamed, so that they work through a connection pooler that gives each
-//! transaction another session.
+//! By default, all statements are unnamed, so that they work through a connection pooler that gives
+//! each transaction another session.
 
 use std::time::Duration;
 

@@ -140,6 +140,12 @@ impl Parameters {
         self.0.remove(name)
     }
 
+    /// Removes a parameter that is `true` or `false`. Returns `false` if it is missing.
+    pub(crate) fn take_flag(&mut self, name: &str) -> Result<bool> {
+        let flag = self.take(name).map_or(Ok(false), |text| text.parse());
+        flag.map_err(|_| Error::invalid_input(format!("{name} must be true or false")))
+    }
+
     /// Removes a number. Returns `None` if it is missing or not positive, which selects the
     /// default.
     pub(crate) fn take_positive(&mut self, name: &str) -> Result<Option<u32>> {

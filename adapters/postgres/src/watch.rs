@@ -13,6 +13,7 @@ use tokio_postgres::types::Type;
 use crate::{
     connector::Connector,
     error::from_postgres,
+    io_thread::IoThread,
     pool::Pool,
     session::{Access, Session},
     table::TableName,
@@ -24,6 +25,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Receives the notifications of a table while there are watches.
 pub(crate) struct Listener {
     connector: Connector,
+    thread: IoThread,
     table: TableName,
     connection: Mutex<Option<Listening>>,
 }
@@ -36,8 +38,8 @@ struct Listening {
 }
 
 impl Listener {
-    pub(crate) fn new(connector: Connector, table: TableName) -> Self {
-        Self { connector, table, connection: Mutex::default() }
+    pub(crate) fn new(connector: Connector, thread: IoThread, table: TableName) -> Self {
+        Self { connector, thread, table, connection: Mutex::default() }
     }
 
     /// Subscribes to changes. Connects if there is no connection.
@@ -57,7 +59,7 @@ impl Listener {
 
     async fn connect(&self) -> Result<(Listening, Arc<WatchRegistry>)> {
         let watches = Arc::new(WatchRegistry::default());
-        let session = self.connector.connect(Some(&watches)).await?;
+        let session = self.connector.connect(&self.thread, Some(watches.clone())).await?;
         let listen = format!("LISTEN \"{}\"", self.table.as_str());
         session.batch_execute(&listen).await.map_err(|error| session.explain(error))?;
         session.set_awaited(None);

@@ -46,6 +46,8 @@ postgres://USER@HOST:PORT/DATABASE: a table of a PostgreSQL database. Several ho
 commas.
   table=NAME                 the table [default: leasehold]
   notify=true                let the server notify of changes, for faster locks
+  max_connections=N          the limit of connections of this process [default: 10]
+  prepare=true               prepare statements, for faster calls; not through a pooler
   timeout=SECONDS            how long a call waits without progress [default: 15]
   sslmode=MODE               the use of TLS, as for psql
                              [default for other machines: verify-full]

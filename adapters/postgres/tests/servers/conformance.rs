@@ -40,3 +40,9 @@ async fn table_passes_conformance_suite() {
 async fn table_with_notifications_passes_conformance_suite() {
     run_suite("&notify=true").await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "slow"]
+async fn table_with_prepared_statements_passes_conformance_suite() {
+    run_suite("&prepare=true").await;
+}

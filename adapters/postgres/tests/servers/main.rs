@@ -5,10 +5,12 @@
 
 mod conditions;
 mod conformance;
+mod connections;
 mod dumps;
 mod failover;
 mod filtered_rows;
 mod lost_responses;
+mod prepared;
 mod psql;
 mod released;
 mod tables;
