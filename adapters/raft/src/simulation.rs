@@ -203,21 +203,21 @@ fn restarted_leader_needs_a_new_election() {
 #[test]
 fn next_leader_completes_a_change_of_the_voters() {
     simulate(0, async {
-        let (world, recorder) = (World::new(0, MACHINES), Recorder::new());
-        let mut machines: Vec<_> =
-            (0..MACHINES).map(|number| Machine::new(&world, &recorder, number)).collect();
+        let (world, recorder) = (World::new(0, 5), Recorder::new());
+        let mut machines: Vec<_> = (0..5).map(|number| Machine::new(&world, &recorder, number)).collect();
         Machine::create_group(&mut machines).await;
         let leader = wait_for_leader(&world).await;
-        let (other, leaving) = ((leader + 1) % MACHINES, (leader + 2) % MACHINES);
+        let other = (leader + 1) % 5;
         let group = world.process(leader).expect("it leads");
         // The voters can change when the leader has committed an entry.
         machines[leader].store().put("key", "value").await.expect("the cluster works");
-        let removed = BTreeSet::from([world.process(leaving).expect("it runs").member]);
+        // The removal of only one voter needs only one step.
+        let removed = [2, 3].map(|step| world.process((leader + step) % 5).expect("it runs").member).into();
         {
             // The first call sends the first step. Without another one, there is no second step.
             let mut change = pin!(group.raft.change_members(MemberChange::RemoveVoters(removed)));
             assert!(poll_fn(|context| Poll::Ready(change.as_mut().poll(context).is_pending())).await);
-            wait_for_voters(&world, other, &[4, 3]).await;
+            wait_for_voters(&world, other, &[5, 3]).await;
         }
         machines[leader].stop().await;
         wait_for_voters(&world, other, &[3]).await;

@@ -10,7 +10,7 @@ use openraft::{
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{RPCOption, RaftNetworkFactory, v2::RaftNetworkV2},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+        AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
         TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
@@ -55,6 +55,16 @@ impl Connection {
         self.calls()?.unary(request).await.map_err(|status| to_error(&status))
     }
 
+    /// Sends a request whose response is useless after the time limit in `option`.
+    async fn unary_within<R: Request>(
+        &self,
+        request: R,
+        option: RPCOption,
+    ) -> Result<R::Response, RPCError<Types>> {
+        let response = tokio::time::timeout(option.hard_ttl(), self.unary(request)).await;
+        response.map_err(|elapsed| RPCError::Network(NetworkError::new(&elapsed)))?
+    }
+
     /// Reports a snapshot that the member has refused, and finds out whether the file is the cause.
     async fn snapshot_failure(&self, file: &SnapshotFile, status: Status) -> RPCError<Types> {
         // Only the errors of a member have details.
@@ -84,7 +94,8 @@ impl RaftNetworkV2<Types> for Connection {
         &mut self,
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
+        let (previous, last) = (request.prev_log_id, request.last_log_id());
         let has_entries = !request.entries.is_empty();
         let response = tokio::select! {
             biased;
@@ -94,24 +105,32 @@ impl RaftNetworkV2<Types> for Connection {
             }
         };
         self.peers.formats().set(self.id, response.format);
-        Ok(response.into())
+        match (response, previous) {
+            (AppendResponse { higher_vote: Some(vote), .. }, _) => {
+                Ok(Err(AppendError::HigherVote(vote.into())))
+            }
+            // A member stores all entries or none.
+            (AppendResponse { is_conflict: false, .. }, _) => Ok(Ok(last)),
+            (_, Some(log_id)) => Ok(Err(AppendError::Conflict { log_id, hint: None })),
+            (_, None) => Err(RPCError::Network(NetworkError::from_string("the first entry cannot conflict"))),
+        }
     }
 
     async fn vote(
         &mut self,
         request: VoteRequest<Types>,
-        _: RPCOption,
+        option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.unary(messages::VoteRequest::from(request)).await.map(Into::into)
+        self.unary_within(messages::VoteRequest::from(request), option).await.map(Into::into)
     }
 
     async fn pre_vote(
         &mut self,
         request: VoteRequest<Types>,
-        _: RPCOption,
+        option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let request = messages::VoteRequest { is_pre_vote: true, ..request.into() };
-        self.unary(request).await.map(Into::into)
+        self.unary_within(request, option).await.map(Into::into)
     }
 
     async fn full_snapshot(
@@ -149,7 +168,7 @@ impl RaftNetworkV2<Types> for Connection {
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest<Types>,
-        _: RPCOption,
+        option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
         let request = TransferRequest {
             from: Some((*request.from_leader()).into()),
@@ -157,7 +176,7 @@ impl RaftNetworkV2<Types> for Connection {
             last: request.last_log_id().map(|id| (*id).into()),
         };
         // If the member rejects it, the next election decides.
-        self.unary(request).await.map(|_| Ok(()))
+        self.unary_within(request, option).await.map(|_| Ok(()))
     }
 }
 
@@ -191,26 +210,13 @@ impl AppendRequest {
     }
 }
 
-impl From<AppendEntriesResponse<Types>> for AppendResponse {
-    fn from(response: AppendEntriesResponse<Types>) -> Self {
+impl From<AppendResult<Types>> for AppendResponse {
+    fn from(result: AppendResult<Types>) -> Self {
         let success = Self { higher_vote: None, is_conflict: false, format: format::SUPPORTED };
-        match response {
-            AppendEntriesResponse::Success => success,
-            AppendEntriesResponse::HigherVote(vote) => Self { higher_vote: Some(vote.into()), ..success },
-            // A member stores all entries or none.
-            AppendEntriesResponse::Conflict | AppendEntriesResponse::PartialSuccess(_) => {
-                Self { is_conflict: true, ..success }
-            }
-        }
-    }
-}
-
-impl From<AppendResponse> for AppendEntriesResponse<Types> {
-    fn from(response: AppendResponse) -> Self {
-        match response {
-            AppendResponse { higher_vote: Some(vote), .. } => Self::HigherVote(vote.into()),
-            AppendResponse { is_conflict: true, .. } => Self::Conflict,
-            AppendResponse { .. } => Self::Success,
+        match result {
+            Ok(_) => success,
+            Err(AppendError::HigherVote(vote)) => Self { higher_vote: Some(vote.into()), ..success },
+            Err(AppendError::Conflict { .. }) => Self { is_conflict: true, ..success },
         }
     }
 }
@@ -220,18 +226,24 @@ impl From<VoteRequest<Types>> for messages::VoteRequest {
         Self {
             vote: Some(request.vote.into()),
             last: request.last_log_id.map(Into::into),
-            is_transfer: request.leadership_transfer,
+            is_transfer: request.leadership_transfer_from.is_some(),
             is_pre_vote: false,
         }
     }
 }
 
-impl From<messages::VoteRequest> for VoteRequest<Types> {
-    fn from(request: messages::VoteRequest) -> Self {
-        Self {
-            vote: request.vote.unwrap_or_default().into(),
-            last_log_id: request.last.map(Into::into),
-            leadership_transfer: request.is_transfer,
+impl messages::VoteRequest {
+    /// Converts a request for a member whose current vote is `own`.
+    pub(super) fn into_request(self, own: Vote) -> VoteRequest<Types> {
+        let vote = Vote::from(self.vote.unwrap_or_default());
+        // The message does not name the leader that has asked for a transfer. It has led in the
+        // term before that of the candidate.
+        let is_from_own_leader =
+            self.is_transfer && vote.leader_id.term.checked_sub(1) == Some(own.leader_id.term);
+        VoteRequest {
+            vote,
+            last_log_id: self.last.map(Into::into),
+            leadership_transfer_from: is_from_own_leader.then_some(own),
         }
     }
 }

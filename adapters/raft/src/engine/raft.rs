@@ -8,10 +8,7 @@ use openraft::{
     ReadPolicy,
     async_runtime::WatchReceiver,
     errors::{ChangeMembershipError, ClientWriteError, RaftError},
-    raft::{
-        TransferLeaderRequest,
-        linearizable_read::{Linearizer, ReadLogId},
-    },
+    raft::{TransferLeaderRequest, linearizable_read::Linearizer},
     storage::RaftLogStorage,
 };
 use tonic::Status;
@@ -134,8 +131,9 @@ impl Raft {
 
     /// Waits until this member has applied a read index. Returns `false` if it has stopped.
     pub(crate) async fn wait_for_read_index(&self, index: ReadIndexResponse) -> bool {
-        let id = ReadLogId::from_log_id(index.index.unwrap_or_default().into());
-        Linearizer::new(index.leader, id, None).await_ready(&self.0).await.is_ok()
+        // The read index is the later one of the two entries that a linearizer waits for.
+        let id = index.index.unwrap_or_default().into();
+        Linearizer::new(index.leader, id, Some(id), None).await_ready(&self.0).await.is_ok()
     }
 
     /// Waits until this member has applied an entry. Returns `false` after `timeout`.
@@ -201,9 +199,10 @@ impl Raft {
     }
 
     pub(crate) async fn answer_vote(&self, request: VoteRequest) -> Result<VoteResponse, Status> {
+        let own = self.0.server_metrics().borrow_watched().vote;
         let response = match request.is_pre_vote {
-            true => self.0.pre_vote(request.into()).await,
-            false => self.0.vote(request.into()).await,
+            true => self.0.pre_vote(request.into_request(own)).await,
+            false => self.0.vote(request.into_request(own)).await,
         };
         response.map(Into::into).map_err(stopped)
     }
