@@ -181,6 +181,7 @@ impl NodeBuilder {
 
     /// Sets the number of log entries after which the member saves a snapshot of all values. The
     /// default is 50,000. A fifth of them remain in the log for members that were away.
+    /// More remain while a member receives a snapshot and catches up.
     ///
     /// The member also saves one when its log is larger than 32 MiB and than the last snapshot.
     #[must_use]

@@ -1,7 +1,11 @@
-//! Limits the size of the log. openraft itself limits only the number of its entries.
+//! Deletes the entries that a snapshot contains, and limits the size of the log.
 //!
-//! A member compacts its log when it is larger than the snapshot. If writes arrive faster than the
-//! member writes the next snapshot, they wait when the log has twice this size.
+//! openraft writes a snapshot after a number of entries. A member also compacts its log when it is
+//! larger than the snapshot. If writes arrive faster than the member writes the next snapshot, they
+//! wait when the log has twice this size.
+//!
+//! A leader keeps the entries that the receiver of a snapshot needs, up to halfway between both
+//! sizes.
 
 use std::{
     sync::{
@@ -13,10 +17,7 @@ use std::{
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::{
-    engine::{Log, LogStatus, Progress},
-    group::Group,
-};
+use crate::{engine::Progress, group::Group};
 
 /// The size that a log can always reach, in bytes.
 const MIN_LIMIT_BYTES: u64 = 32 << 20;
@@ -35,13 +36,16 @@ pub(crate) struct LogLimit {
     /// One permit for each byte of a command. Without them, any number of commands could pass the
     /// check of the size at once.
     in_flight: Semaphore,
+    /// The number of entries of a snapshot that remain in the log, for members that were away.
+    kept_entries: u64,
 }
 
-impl Default for LogLimit {
-    fn default() -> Self {
+impl LogLimit {
+    pub(crate) fn new(snapshot_interval: u64) -> Self {
         Self {
             max_bytes: AtomicU64::new(2 * MIN_LIMIT_BYTES),
             in_flight: Semaphore::new(MAX_IN_FLIGHT_BYTES),
+            kept_entries: snapshot_interval / 5,
         }
     }
 }
@@ -66,20 +70,27 @@ impl Group {
         self.log.bytes() > self.log_limit.max_bytes.load(Ordering::Relaxed)
     }
 
-    /// Replaces old entries with a snapshot whenever the log is too large. Runs until it is
-    /// dropped.
-    pub(crate) async fn compact_log(self: Arc<Self>, log: Log) {
+    /// Deletes old entries after each snapshot, and writes one whenever the log is too large. Runs
+    /// until it is dropped.
+    pub(crate) async fn compact_log(self: Arc<Self>) {
         let mut last_step = None;
         loop {
             self.environment.clock.sleep(INTERVAL).await;
-            if log.bytes() <= MIN_LIMIT_BYTES {
+            let progress = self.raft.progress();
+            let unneeded = self.peers.transfers().last_unneeded(&progress).unwrap_or(u64::MAX);
+            let old = progress.snapshot.saturating_sub(self.log_limit.kept_entries).min(unneeded);
+            if old > progress.purged {
+                self.raft.purge_log(old).await;
+            }
+            if self.log.bytes() <= MIN_LIMIT_BYTES {
                 continue;
             }
             // With a lower limit, snapshots would cause more writes to the disk than the log.
             let limit = self.snapshots.bytes().await.unwrap_or(0).max(MIN_LIMIT_BYTES);
-            let bytes = log.bytes();
+            let bytes = self.log.bytes();
             // The latest entries remain, so that a member with a small lag needs no snapshot.
-            let last = log.last_before(limit / 4).filter(|_| bytes > limit);
+            let last = self.log.last_before(limit / 4).filter(|_| bytes > limit);
+            let last = last.map(|last| if bytes < limit + limit / 2 { last.min(unneeded) } else { last });
             let step = last.and_then(|last| self.next_step(last));
             // If no entry can be deleted, waiting would never end.
             let max_bytes = if step.is_some() { 2 * limit } else { bytes.max(2 * limit) };

@@ -25,6 +25,7 @@ mod removal;
 mod service;
 mod start;
 mod status;
+mod transfers;
 
 // The state that all members have.
 mod capacity;

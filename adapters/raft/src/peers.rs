@@ -10,7 +10,7 @@ use tokio::{runtime::Handle, sync::Notify, time::Instant};
 use tonic::metadata::{Ascii, MetadataValue};
 use tower::ServiceExt;
 
-use crate::{format::MemberFormats, messages::Member};
+use crate::{format::MemberFormats, messages::Member, transfers::Transfers};
 
 /// The metadata with the id of the cluster. A member rejects calls for another cluster.
 pub(crate) const GROUP: &str = "leasehold-group";
@@ -55,6 +55,7 @@ struct Inner {
     /// The address that each member has announced last, and when.
     announced: Mutex<HashMap<u64, (String, Instant)>>,
     formats: MemberFormats,
+    transfers: Transfers,
     cancellation: Notify,
 }
 
@@ -69,6 +70,7 @@ impl Peers {
             calls: Mutex::default(),
             announced: Mutex::default(),
             formats: MemberFormats::default(),
+            transfers: Transfers::default(),
             cancellation: Notify::new(),
         }))
     }
@@ -76,6 +78,10 @@ impl Peers {
     /// Returns the formats that the members have reported.
     pub(crate) fn formats(&self) -> &MemberFormats {
         &self.0.formats
+    }
+
+    pub(crate) fn transfers(&self) -> &Transfers {
+        &self.0.transfers
     }
 
     /// Returns the last connection to a member. Only if there was none, uses the address in

@@ -116,6 +116,7 @@ impl Group {
         self: Arc<Self>,
         mut requests: Requests<SnapshotRequest>,
     ) -> Result<SnapshotResponse, Status> {
+        let _receiving = self.peers.transfers().start_receiving();
         let first = requests.message().await?.unwrap_or_default();
         let vote = first.vote.unwrap_or_default();
         let rest = requests.map(|request| {

@@ -19,6 +19,7 @@
 mod disk;
 mod link;
 mod machine;
+mod slow_snapshots;
 mod world;
 
 use std::{

@@ -124,8 +124,8 @@ impl NodeBuilder {
             name: self.name.clone(),
             raft,
             replica,
-            log: Arc::new(log.clone()),
-            log_limit: LogLimit::default(),
+            log: Arc::new(log),
+            log_limit: LogLimit::new(self.snapshot_interval),
             admission: Admission::default(),
             state,
             snapshots,
@@ -156,7 +156,7 @@ impl NodeBuilder {
         let mut tasks = JoinSet::new();
         tasks.spawn(group.clone().announce_address(member.address.clone(), self.peers));
         tasks.spawn(group.clone().update_members(member));
-        tasks.spawn(group.clone().compact_log(log));
+        tasks.spawn(group.clone().compact_log());
         tasks.spawn(group.clone().replace_lost_snapshot());
         tasks.spawn(group.clone().record_ages());
         tasks.spawn(group.clone().stop_after_removal());

@@ -25,7 +25,9 @@ pub(super) fn config(settings: &NodeBuilder) -> Config {
         election_timeout_max: timeout * 3 / 2,
         install_snapshot_timeout: 60_000,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(settings.snapshot_interval),
-        max_in_snapshot_log_to_keep: settings.snapshot_interval / 5,
+        // openraft would delete the entries that the receiver of a snapshot needs next.
+        // `compaction.rs` deletes entries instead.
+        max_in_snapshot_log_to_keep: u64::MAX,
         // A member that was cut off does not disturb the others when it returns.
         enable_pre_vote: Some(true),
         // After a power failure, a leader can lack entries that the others have stored already.

@@ -110,14 +110,6 @@ impl Log {
         self.records.read().stat().open_chunk.global_end
     }
 
-    /// Returns the number of the last entry in the files that at least `bytes` follow.
-    pub(crate) fn last_before(&self, bytes: u64) -> Option<u64> {
-        let files = self.records.read().stat();
-        let end = files.open_chunk.global_end;
-        let file = files.closed_chunks.iter().rfind(|file| file.global_end + bytes <= end)?;
-        file.log_state.last().map(|Stored(id)| id.index)
-    }
-
     /// Returns the last entry that was deleted because a snapshot contains it.
     pub(crate) fn purged(&self) -> Option<LogId> {
         self.records.read().log_state().purged().map(|Stored(id)| (*id).into())
@@ -175,10 +167,13 @@ fn cannot_lock(error: io::Error) -> Error {
 
 /// The facts about a log that the status of a member contains.
 ///
-/// No method waits for a stalled disk, on which a writer can keep the lock of the log.
+/// Only `last_before` waits for a stalled disk, on which a writer can keep the lock of the log.
 pub(crate) trait LogStatus: Debug + Send + Sync {
     /// Returns the size on disk, in bytes.
     fn bytes(&self) -> u64;
+
+    /// Returns the number of the last entry in the files that at least `bytes` follow.
+    fn last_before(&self, bytes: u64) -> Option<u64>;
 
     /// Returns the time of the first command after the entry `index`, in milliseconds since 1970.
     /// Returns `None` if the log has no such command, or if the disk is too busy.
@@ -194,6 +189,13 @@ impl LogStatus for Log {
             self.last_bytes.store(log.on_disk_size(), Ordering::Relaxed);
         }
         self.last_bytes.load(Ordering::Relaxed)
+    }
+
+    fn last_before(&self, bytes: u64) -> Option<u64> {
+        let files = self.records.read().stat();
+        let end = files.open_chunk.global_end;
+        let file = files.closed_chunks.iter().rfind(|file| file.global_end + bytes <= end)?;
+        file.log_state.last().map(|Stored(id)| id.index)
     }
 
     fn time_after(&self, index: u64) -> Option<u64> {

@@ -153,10 +153,15 @@ impl RaftNetworkV2<Types> for Connection {
             .map(|content| SnapshotRequest { content, ..SnapshotRequest::default() });
         let requests = stream::iter([first]).chain(rest);
         let call = self.calls()?.requests(requests);
+        let transfers = self.peers.transfers();
+        transfers.start_sending(self.id, snapshot.meta.last_log_id.map_or(0, |id| id.index));
         let send = async {
             match call.await {
                 Ok(response) => Ok(SnapshotResponse::new(response.vote.unwrap_or_default().into())),
-                Err(status) => Err(self.snapshot_failure(&file, status).await.into()),
+                Err(status) => {
+                    transfers.fail_sending(self.id);
+                    Err(self.snapshot_failure(&file, status).await.into())
+                }
             }
         };
         match future::select(Box::pin(send), Box::pin(cancel)).await {

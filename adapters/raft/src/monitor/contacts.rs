@@ -89,7 +89,9 @@ pub(super) async fn report(group: &Group, contacts: &Mutex<Contacts>) -> Infalli
             }
         }
         *group.unreached.lock() = new.unreached();
-        if new.has_leader && old.is_reached() && !new.is_reached() {
+        // On a slow network, heartbeats time out behind a snapshot.
+        let is_receiving = group.peers.transfers().is_receiving();
+        if new.has_leader && old.is_reached() && !new.is_reached() && !is_receiving {
             warn!("the leader does not reach this member; check its address, firewall and certificate");
         }
         if new.has_leader {

@@ -31,6 +31,8 @@ struct File {
     records: Vec<Record>,
     /// The number of records that survive in any case.
     synced: usize,
+    /// The size that the log reports for each entry.
+    entry_bytes: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -46,6 +48,11 @@ impl Disk {
     /// Returns a disk with the same records.
     pub(super) fn copy(&self) -> Self {
         Self(Arc::new(Mutex::new(self.0.lock().clone())))
+    }
+
+    /// Sets the size that the log reports for each entry. The default is 0.
+    pub(super) fn set_entry_bytes(&self, bytes: u64) {
+        self.0.lock().entry_bytes = bytes;
     }
 
     /// Ends the process that uses the disk. A random part of the unsynced records survives.
@@ -145,7 +152,12 @@ impl SimulatedLog {
 
 impl LogStatus for SimulatedLog {
     fn bytes(&self) -> u64 {
-        0
+        self.disk.0.lock().entry_bytes * self.content.lock().entries.len() as u64
+    }
+
+    fn last_before(&self, bytes: u64) -> Option<u64> {
+        let entries = bytes.checked_div(self.disk.0.lock().entry_bytes)?;
+        self.content.lock().entries.keys().nth_back(entries as usize).copied()
     }
 
     fn time_after(&self, _: u64) -> Option<u64> {

@@ -16,7 +16,10 @@ use tonic::{ConnectError, body::Body};
 use tower::{BoxError, Service};
 
 use super::world::World;
-use crate::{messages::WriteRequest, peers::MAX_MESSAGE_BYTES};
+use crate::{
+    messages::{SnapshotRequest, WriteRequest},
+    peers::MAX_MESSAGE_BYTES,
+};
 
 /// The longest time after which a sender notices that its connection is dead, as in `peers.rs`.
 const MAX_TIMEOUT_MILLIS: u64 = 2_000;
@@ -54,6 +57,10 @@ impl Link {
         }
         let (head, body) = request.into_parts();
         let content = body.collect().await?.to_bytes();
+        if head.uri.path() == SnapshotRequest::PATH {
+            let time = self.world.network().snapshot_time;
+            tokio::time::sleep(time).await;
+        }
         let (sender, response) = oneshot::channel();
         let copy = |content: Bytes| http::Request::from_parts(head.clone(), Body::new(Full::new(content)));
         let repeated = self.world.network().repeated;

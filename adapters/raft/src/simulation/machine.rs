@@ -145,7 +145,7 @@ impl Machine {
             raft,
             replica,
             log: Arc::new(log),
-            log_limit: LogLimit::default(),
+            log_limit: LogLimit::new(self.settings().snapshot_interval),
             admission: Admission::default(),
             state: self.snapshots.clone(),
             snapshots,
@@ -166,6 +166,7 @@ impl Machine {
         let mut tasks = JoinSet::new();
         self.world.spawn(&mut tasks, group.clone().update_members(self.member()));
         self.world.spawn(&mut tasks, group.clone().stop_after_divergence());
+        self.world.spawn(&mut tasks, group.clone().compact_log());
         self.process = Some(Process { group, is_running, client: JoinSet::new(), _tasks: tasks });
         self.start_client();
     }

@@ -39,6 +39,8 @@ pub(super) struct Network {
     pub(super) delayed: f64,
     /// The part of the requests that arrives twice.
     pub(super) repeated: f64,
+    /// The time that the transfer of a snapshot takes.
+    pub(super) snapshot_time: Duration,
 }
 
 impl Network {
