@@ -96,6 +96,7 @@ pub struct Capabilities {
     bits: u32,
     limits: Limits,
     is_volatile: bool,
+    has_single_puts: bool,
     encoding: Encoding,
     inode: Inode,
     /// The layer that removed each capability, by the number of the capability.
@@ -125,6 +126,7 @@ impl Capabilities {
             bits: 0,
             limits,
             is_volatile: false,
+            has_single_puts: false,
             encoding: Encoding::PLAIN,
             inode: NO_INODE,
             removed_by: [None; Capability::ALL.len()],
@@ -151,6 +153,19 @@ impl Capabilities {
     /// Returns `true` if the store loses values when its process ends.
     pub const fn is_volatile(&self) -> bool {
         self.is_volatile
+    }
+
+    /// Declares that each put and each conditional delete of a batch is a request of its own.
+    ///
+    /// A group commit then sends these writes immediately, because collecting them saves nothing.
+    #[must_use]
+    pub const fn with_single_puts(self) -> Self {
+        Self { has_single_puts: true, ..self }
+    }
+
+    /// Returns `true` if the store [sends each put alone](Self::with_single_puts), as buckets do.
+    pub const fn has_single_puts(&self) -> bool {
+        self.has_single_puts
     }
 
     /// Removes `capability`.
@@ -190,6 +205,7 @@ impl Capabilities {
             bits: self.bits & other.bits,
             limits: self.limits.min(other.limits),
             is_volatile: self.is_volatile || other.is_volatile,
+            has_single_puts: self.has_single_puts || other.has_single_puts,
             encoding: self.encoding.beside(other.encoding),
             inode: NO_INODE,
             removed_by: array::from_fn(|number| self.removed_by[number].or(other.removed_by[number])),

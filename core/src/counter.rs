@@ -111,7 +111,8 @@ async fn add_with_cas<A: StorageAdapter + ?Sized>(
         return Err(Error::unsupported(Capability::ConditionalPut));
     }
     for attempt in 0..backoff.max_attempts {
-        let (current, precondition, attributes) = match adapter.get(key, GetOptions::default()).await? {
+        let stored = adapter.get(key, GetOptions::default().latest()).await?;
+        let (current, precondition, attributes) = match stored {
             GetResult::Found(object) => {
                 let metadata = object.metadata;
                 // Do not read a value that is too long for a counter. Empty bytes fail below.

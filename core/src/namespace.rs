@@ -127,7 +127,8 @@ impl StorageAdapter for Namespaced {
         let skip_up_to = options.start_after.filter(|_| start_after.is_none());
         let omitted = options.omitted;
         let name = self.name.clone();
-        let inner_options = ListOptions { prefix, start_after, omitted: omitted.clone() };
+        let inner_options =
+            ListOptions { prefix, start_after, omitted: omitted.clone(), is_latest: options.is_latest };
         let entries = self.inner.list(inner_options).filter_map(move |entry| {
             let entry = match entry {
                 // Other programs mark a folder with a key that ends with a slash.

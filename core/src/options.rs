@@ -43,6 +43,10 @@ pub struct GetOptions {
     pub range: ByteRange,
     /// Reads the value only if its version differs from this one.
     pub if_none_match: Option<Version>,
+    /// Asks the store that decides the writes of the key, and no cache, replica or lagging member.
+    ///
+    /// It changes nothing in a [`Linearizable`](crate::Capability::Linearizable) store.
+    pub is_latest: bool,
     /// Whether the key must have the version `if_none_match`, or be missing if that is `None`.
     pub(crate) is_condition: bool,
 }
@@ -61,6 +65,13 @@ impl GetOptions {
     #[must_use]
     pub fn if_none_match(mut self, version: Version) -> Self {
         self.if_none_match = Some(version);
+        self
+    }
+
+    /// Reads the [latest](Self::is_latest) value.
+    #[must_use]
+    pub fn latest(mut self) -> Self {
+        self.is_latest = true;
         self
     }
 
@@ -148,6 +159,8 @@ pub struct ListOptions {
     pub start_after: Option<Key>,
     /// Counts the names that the list leaves out because they are not valid keys.
     pub omitted: Option<OmittedNames>,
+    /// Works like [`GetOptions::is_latest`].
+    pub is_latest: bool,
 }
 
 impl ListOptions {

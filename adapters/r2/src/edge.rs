@@ -49,8 +49,14 @@ impl EdgeClient {
     /// Reads a value through the cache.
     ///
     /// Returns `None` if the caller must read from the bucket: the Worker is not available or does
-    /// not accept the key, or the cache may be older than a write of this handle.
+    /// not accept the key, or the cache may be older than a write of this handle, or the
+    /// caller needs the latest value.
     pub(crate) async fn get(&self, key: &Key, options: GetOptions) -> Result<Option<GetResult>> {
+        if options.is_latest {
+            // The caller may learn that its value is old. Its next read must not return that again.
+            self.record_write(key);
+            return Ok(None);
+        }
         if !accepts(key) || self.was_written(key) {
             return Ok(None);
         }

@@ -64,9 +64,9 @@ impl GroupStore {
     }
 
     /// Waits until this member can answer a read.
-    async fn prepare_read(&self) -> Result<()> {
+    async fn prepare_read(&self, is_latest: bool) -> Result<()> {
         self.group.check_running()?;
-        match self.consistency {
+        match if is_latest { ReadConsistency::Latest } else { self.consistency } {
             ReadConsistency::Latest => self.group.catch_up().await,
             ReadConsistency::ReadYourWrites => {
                 self.group.wait_for(self.last_written.load(Ordering::Relaxed)).await
@@ -198,7 +198,7 @@ impl StorageAdapter for GroupStore {
     }
 
     async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
-        self.prepare_read().await.map_err(self.annotate("head", key))?;
+        self.prepare_read(false).await.map_err(self.annotate("head", key))?;
         let metadata = self.group.replica.current.read().values.head(key);
         Ok(metadata.map(|mut metadata| {
             metadata.age = self.group.age(&metadata);
@@ -208,7 +208,7 @@ impl StorageAdapter for GroupStore {
 
     async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
         let get = async {
-            self.prepare_read().await?;
+            self.prepare_read(options.is_latest).await?;
             let mut result = self.group.replica.current.read().values.get(key, &options);
             if let Ok(GetResult::Found(object)) = &mut result {
                 object.metadata.age = self.group.age(&object.metadata);
@@ -234,7 +234,7 @@ impl StorageAdapter for GroupStore {
             let store = store.clone();
             async move {
                 let (mut options, is_first) = next_page?;
-                if is_first && let Err(error) = store.prepare_read().await {
+                if is_first && let Err(error) = store.prepare_read(options.is_latest).await {
                     return Some((stream::iter(vec![Err(error.with_operation("list"))]), None));
                 }
                 let page = store.group.replica.current.read().values.page(&options, PAGE_ENTRIES);

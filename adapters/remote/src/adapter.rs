@@ -60,7 +60,7 @@ impl StorageAdapter for Remote {
     }
 
     async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
-        let request = HeadRequest { key: key.as_str().to_owned(), min_index: self.min_index() };
+        let request = HeadRequest { key: key.as_str().to_owned(), min_index: self.min_index(false) };
         let response = self.0.client.read(|calls| calls.unary(request.clone())).await;
         let metadata =
             response.and_then(|response| response.metadata.map(|found| found.into_metadata()).transpose());
@@ -170,13 +170,14 @@ impl StorageAdapter for Remote {
 impl Remote {
     /// Reads a value whose body ends if the connection breaks.
     async fn get_once(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
-        let request = GetRequest { min_index: self.min_index(), ..GetRequest::new(key, options) };
+        let (latest, min_index) = (options.is_latest, self.min_index(options.is_latest));
+        let request = GetRequest { min_index, latest, ..GetRequest::new(key, options) };
         let value = self.0.client.read(|calls| value::read(calls, request.clone())).await;
         value.and_then(ReceivedValue::into_result).map_err(self.annotate("get", key))
     }
 
-    pub(crate) fn min_index(&self) -> Option<u64> {
-        self.0.client.position.min_index()
+    pub(crate) fn min_index(&self, is_latest: bool) -> Option<u64> {
+        self.0.client.position.min_index().filter(|_| !is_latest)
     }
 
     /// Returns a function that adds the operation, the key and the store to an error.

@@ -74,7 +74,15 @@ impl GetRequest {
             _ => (None, None, None),
         };
         let if_none_match = options.if_none_match.map(|version| version.as_str().to_owned());
-        Self { key: key.as_str().to_owned(), if_none_match, start, end, suffix, min_index: None }
+        Self {
+            key: key.as_str().to_owned(),
+            if_none_match,
+            start,
+            end,
+            suffix,
+            min_index: None,
+            latest: false,
+        }
     }
 
     pub(crate) fn into_parts(self) -> Result<(Key, GetOptions)> {
@@ -86,6 +94,7 @@ impl GetRequest {
             (None, None, None) => ByteRange::Full,
         };
         options.if_none_match = self.if_none_match.map(Version::new);
+        options.is_latest = self.latest;
         Ok((Key::from_stored(self.key)?, options))
     }
 }

@@ -48,7 +48,9 @@ impl RunningList {
                     let start_after =
                         self.options.start_after.as_ref().map_or("", |key| key.as_str()).to_owned();
                     let prefix = self.options.prefix.as_str().to_owned();
-                    let request = ListRequest { prefix, start_after, min_index: self.remote.min_index() };
+                    let (latest, min_index) =
+                        (self.options.is_latest, self.remote.min_index(self.options.is_latest));
+                    let request = ListRequest { prefix, start_after, min_index, latest };
                     let responses =
                         self.remote.0.client.read(|calls| calls.responses(request.clone())).await?;
                     self.responses.insert(responses)

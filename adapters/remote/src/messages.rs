@@ -9,7 +9,7 @@
 //!
 //! Raft clusters store the public messages in their logs and snapshots. A new field in one of them
 //! also needs a new format of clusters, which `format.rs` in `leasehold-raft` describes. The
-//! fields `min_index` and `index` need none, because they are never set in a stored message.
+//! fields `min_index`, `latest` and `index` need none, because no stored message has them.
 
 use std::collections::BTreeMap;
 
@@ -143,6 +143,9 @@ pub struct GetRequest {
     /// Allows a local read at a member that has applied this log entry. Ignored in a batch.
     #[prost(uint64, optional, tag = "6")]
     pub min_index: Option<u64>,
+    /// Forbids the server to use a cache or a replica.
+    #[prost(bool, tag = "7")]
+    pub latest: bool,
 }
 
 /// The first response has the metadata if the value was read. Each has a part of the content.
@@ -352,6 +355,9 @@ pub(crate) struct ListRequest {
     /// Allows a local read at a member that has applied this log entry.
     #[prost(uint64, optional, tag = "3")]
     pub min_index: Option<u64>,
+    /// Forbids the server to use a replica.
+    #[prost(bool, tag = "4")]
+    pub latest: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]

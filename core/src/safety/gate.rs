@@ -3,6 +3,8 @@
 
 use std::time::{Duration, SystemTime};
 
+use futures_util::future::join;
+
 use super::{
     FOLDER, Identity, InternalFolder,
     generation::{Pair, Standing, addresses},
@@ -99,7 +101,7 @@ impl Gate {
     /// before, or old. The error has a [`Refusal`](super::Refusal).
     ///
     /// # Cost
-    /// Nine reads and two writes.
+    /// Nine reads and two writes. The checks take three round trips.
     pub async fn open(decider: &Store, target: &Store, name: &str, options: GateOptions) -> Result<Self> {
         let mut gate = Self::find(decider, target, name, options).await?;
         let standing = gate.check_pair().await?;
@@ -207,7 +209,8 @@ impl Gate {
     }
 
     async fn find(decider: &Store, target: &Store, name: &str, options: GateOptions) -> Result<Self> {
-        let (decider, target) = (Records::find(decider).await?, Records::find(target).await?);
+        let (decider, target) = Box::pin(join(Records::find(decider), Records::find(target))).await;
+        let (decider, target) = (decider?, target?);
         let kept = KeptValues::new(&target, name);
         let pair = Pair { decider, target, name: name.to_owned() };
         Ok(Self { pair, parts: Vec::new(), kept, options, is_new: true, is_clone: false, contest: None })

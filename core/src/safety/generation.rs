@@ -9,6 +9,7 @@
 
 use std::{sync::Arc, time::SystemTime};
 
+use futures_util::future::join3;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -60,15 +61,17 @@ impl Pair {
     ///
     /// Unless `is_dry_run` is set, a clone or an old original marks the target as contested.
     pub(super) async fn check(&self, is_dry_run: bool) -> Result<Standing> {
-        let (age, descent) = (self.check_age().await, self.descent().await?);
+        // The three checks are independent. Within each one, the order of the reads matters.
+        let (age, descent, mark) = Box::pin(join3(self.check_age(), self.descent(), self.find_mark())).await;
+        let descent = descent?;
         let is_clone = matches!(descent, Descent::Clone { .. });
         let is_old = age.as_ref().is_err_and(|error| Refusal::of(error) == Some(Refusal::OldCopy));
         // The newer store may be a clone for staging. Without the mark, its jobs would delete
         // values that this store still needs.
-        if is_old && !is_clone && !is_dry_run && self.find_mark().await?.is_none() {
+        if is_old && !is_clone && !is_dry_run && mark.clone()?.is_none() {
             self.mark().await?;
         }
-        let (seen, mut contest) = (age?, self.find_mark().await?);
+        let (seen, mut contest) = (age?, mark?);
         if is_clone && contest.is_none() {
             if !is_dry_run {
                 self.mark().await?;

@@ -101,6 +101,27 @@ impl KeptValues {
         self.notes(&self.deferred).map_ok(|(note, key, since)| Deferred { key, since, note }).boxed()
     }
 
+    /// Lists the notes of the [deferred](Self::deferred) values, without a read for each.
+    ///
+    /// A note is written when its grace period starts.
+    pub fn deferral_notes(&self) -> BoxStream<'static, Result<Entry>> {
+        self.store.list(&self.deferred).stream()
+    }
+
+    /// Returns the key of the note that `key` has if its deletion is deferred.
+    pub fn deferral_note(&self, key: &Key) -> String {
+        format!("{}{:032x}", self.deferred, fnv1a(key.as_bytes()))
+    }
+
+    /// Reads the note of a deferred value. Returns `None` if it does not exist.
+    ///
+    /// # Errors
+    /// Returns [`Corrupt`](crate::ErrorKind::Corrupt) for a damaged note, or the error of the store.
+    pub async fn read_deferred(&self, note: &str) -> Result<Option<Deferred>> {
+        let note = read_note(&self.store, Key::from_stored(note)?).await?;
+        Ok(note.map(|(note, key, since)| Deferred { key, since, note }))
+    }
+
     /// Returns the size of the trash in bytes.
     ///
     /// # Errors
@@ -144,11 +165,10 @@ impl KeptValues {
 
     /// Starts the grace period of `key`, unless it has started already.
     pub(super) async fn defer(&self, key: &Key) -> Result<()> {
-        let name = format!("{}{:032x}", self.deferred, fnv1a(key.as_bytes()));
         // Ignore a failed read, or the grace period of a damaged value would never start.
         let since = self.start_for(self.store.head(key).await.ok().flatten().and_then(|it| it.modified));
         let note = Note { format: FORMAT, key: key.as_str().to_owned(), since };
-        match self.store.put(name, Json(note)).if_absent().await {
+        match self.store.put(self.deferral_note(key), Json(note)).if_absent().await {
             Err(error) if !error.is_conflict() => Err(error),
             _ => Ok(()),
         }
@@ -193,14 +213,7 @@ impl KeptValues {
         let store = self.store.clone();
         let read = move |entry: Entry| {
             let store = store.clone();
-            async move {
-                if entry.key.ends_with(CONTENT) {
-                    return Ok(None);
-                }
-                let Some(object) = store.get(&entry.key).await? else { return Ok(None) };
-                let note: Note = parse(&object.bytes().await?, &entry.key)?;
-                Ok(Some((entry.key, Key::from_stored(note.key)?, time(note.since))))
-            }
+            async move { if entry.key.ends_with(CONTENT) { Ok(None) } else { read_note(&store, entry.key).await } }
         };
         self.store.list(prefix).stream().try_filter_map(read).boxed()
     }
@@ -211,6 +224,13 @@ impl KeptValues {
     fn start_for(&self, written: Option<SystemTime>) -> u64 {
         seconds(self.store.environment().clock.wall()).max(written.map_or(0, seconds))
     }
+}
+
+/// Returns the `name` of a note with the key and the time in it, or `None` if it does not exist.
+async fn read_note(store: &Store, name: Key) -> Result<Option<(Key, Key, SystemTime)>> {
+    let Some(object) = store.get(&name).await? else { return Ok(None) };
+    let note: Note = parse(&object.bytes().await?, &name)?;
+    Ok(Some((name, Key::from_stored(note.key)?, time(note.since))))
 }
 
 fn seconds(time: SystemTime) -> u64 {

@@ -79,7 +79,7 @@ impl Store {
     pub async fn delete_prefix(&self, prefix: impl AsRef<str> + Send) -> Result<u64> {
         let max_keys = MAX_DELETED_KEYS.min(self.capabilities().limits().max_batch_operations).max(1);
         let (mut batches, mut deleted) =
-            (self.list(prefix).without_internal().stream().try_chunks(max_keys), 0);
+            (self.list(prefix).latest().without_internal().stream().try_chunks(max_keys), 0);
         while let Some(entries) = batches.try_next().await.map_err(|failed| failed.1)? {
             let delete = |entry: Entry| Operation::Delete(entry.key, DeleteOptions::default());
             for result in self.batch(entries.into_iter().map(delete).collect(), BatchOptions::default()).await

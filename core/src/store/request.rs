@@ -46,6 +46,14 @@ impl<'a> Get<'a> {
         self
     }
 
+    /// Asks the store that decides the writes of the key, and no cache, replica or lagging member.
+    ///
+    /// Use it if a write depends on the result. The read fails while that store is unavailable.
+    pub fn latest(mut self) -> Self {
+        self.options.is_latest = true;
+        self
+    }
+
     /// Reads the value only if it still has `version`. Use it to read several ranges of one value.
     pub fn if_match(mut self, version: Version) -> Self {
         self.if_match = Some(version);
@@ -63,11 +71,12 @@ impl<'a> Get<'a> {
 
     async fn send(self) -> Result<GetResult> {
         let Self { adapter, key, options, if_match } = self;
-        let (key, known) = (key?, options.if_none_match.clone());
+        let (key, known, is_latest) = (key?, options.if_none_match.clone(), options.is_latest);
         let result = adapter.get(&key, options).await;
         let Some(expected) = if_match else { return result };
         let is_current = async |version: &Version| -> Result<bool> {
-            let options = GetOptions::default().range(0..0).if_none_match(version.clone());
+            let options = GetOptions { is_latest, ..GetOptions::default() };
+            let options = options.range(0..0).if_none_match(version.clone());
             Ok(matches!(adapter.get(&key, options).await?, GetResult::NotModified))
         };
         let found = match &result {
@@ -270,6 +279,12 @@ impl<'a> List<'a> {
     /// Leaves out the records of Leasehold, such as `_locks/`, in all namespaces.
     pub fn without_internal(mut self) -> Self {
         self.hides_internal = true;
+        self
+    }
+
+    /// Asks only the stores that decide the writes of the keys, like [`Get::latest`].
+    pub fn latest(mut self) -> Self {
+        self.options = self.options.map(|options| ListOptions { is_latest: true, ..options });
         self
     }
 

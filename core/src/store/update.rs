@@ -82,6 +82,7 @@ impl Store {
     ///
     /// Returns `true` if the value was replaced, and `false` if the stored value differs from
     /// `expected`. [`Value::ABSENT`] stands for a missing key. The attributes of the value remain.
+    /// It compares the [latest](crate::Get::latest) value, also if other reads can return an old one.
     ///
     /// ```
     /// # use leasehold_core::{Store, Value};
@@ -121,7 +122,7 @@ impl Store {
         Ok(is_expected)
     }
 
-    /// Reads a value, passes it to `change`, and writes the result.
+    /// Reads the [latest](crate::Get::latest) value, passes it to `change`, and writes the result.
     ///
     /// If another writer changes the value in the meantime, the update starts again with the new
     /// value. So no write is lost. `change` may therefore run many times and should have no side
@@ -259,7 +260,7 @@ impl Store {
     }
 
     async fn read(&self, key: &Key) -> Result<(Option<Bytes>, Option<Metadata>)> {
-        match self.adapter().get(key, GetOptions::default()).await?.found() {
+        match self.adapter().get(key, GetOptions::default().latest()).await?.found() {
             None => Ok((None, None)),
             Some(object) => {
                 let metadata = object.metadata.clone();

@@ -81,6 +81,11 @@ impl CacheAdapter {
         value.to_result(options).map_err(|error| error.with_context("get", key).with_store(self))
     }
 
+    /// Returns `true` if a get needs the latest value, and a cached one can be older.
+    fn must_bypass(&self, options: &GetOptions) -> bool {
+        options.is_latest && !self.capabilities().supports(Capability::Linearizable)
+    }
+
     pub(super) fn lookup(&self, key: &Key) -> Lookup {
         let Some(entry) = self.in_flight.entries.get(key) else { return Lookup::Miss };
         let is_fresh = self.in_flight.entries.is_fresh(&entry);
@@ -175,6 +180,11 @@ impl StorageAdapter for CacheAdapter {
     }
 
     async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
+        if self.must_bypass(&options) {
+            // The caller may learn that its value is old. Its next read must not return that again.
+            let _guard = self.in_flight.invalidate(key);
+            return self.inner().get(key, options).await;
+        }
         match self.lookup(key) {
             Lookup::Fresh(entry) => {
                 self.record_hit();
@@ -205,8 +215,9 @@ impl StorageAdapter for CacheAdapter {
     }
 
     async fn batch(&self, operations: Vec<Operation>, options: BatchOptions) -> Vec<Result<Outcome>> {
-        let writes = operations.iter().filter(|operation| !matches!(operation, Operation::Get(..)));
-        let guards: Vec<_> = writes.map(|operation| self.in_flight.invalidate(operation.key())).collect();
+        let uncached =
+            operations.iter().filter(|it| !matches!(it, Operation::Get(_, get) if !self.must_bypass(get)));
+        let guards: Vec<_> = uncached.map(|operation| self.in_flight.invalidate(operation.key())).collect();
         if guards.is_empty() {
             return self.get_many(operations, options).await;
         }

@@ -462,3 +462,28 @@ async fn bounded_staleness_does_not_support_watch() {
     assert!(!stale.capabilities().supports(Capability::Watch));
     assert!(stale.adapter().watch(&scope).await.unwrap().is_none());
 }
+
+#[tokio::test]
+async fn calls_that_write_decide_by_the_stored_value() {
+    let CacheSetup { inner, store, .. } = setup(Cache::bounded_staleness(CAPACITY, AGE));
+    let cache_and_replace = async |old: &'static str, new: &'static str| {
+        store.put("k", old).await.unwrap();
+        assert_eq!(text(&store, "k").await.unwrap(), old);
+        inner.put("k", new).await.unwrap();
+    };
+    cache_and_replace("old", "new").await;
+    assert!(store.compare_and_swap("k", "new", "newer").await.unwrap());
+
+    cache_and_replace("old", "new").await;
+    assert!(!store.compare_and_swap("k", "old", "newer").await.unwrap());
+    // A loop of reads and swaps would otherwise fail until the entry expires.
+    assert_eq!(text(&store, "k").await.unwrap(), "new");
+
+    cache_and_replace("old", "new").await;
+    assert_eq!(store.update("k", |_| leasehold_core::Change::Keep).await.unwrap().unwrap(), "new");
+
+    cache_and_replace("no number", "1").await;
+    let (key, backoff) = (Key::new("k").unwrap(), leasehold_core::Backoff::default());
+    let sum = leasehold_core::increment_with_cas(&**store.adapter(), &key, 1, &backoff, store.environment());
+    assert_eq!(sum.await.unwrap(), 2);
+}

@@ -37,7 +37,7 @@ impl<C: FrameCodec> FramedAdapter<C> {
     /// Returns the metadata of a value with its decoded size.
     pub(super) async fn read_metadata(&self, key: &Key) -> Result<Option<Metadata>> {
         for _ in 0..MAX_ATTEMPTS {
-            let (metadata, tail) = match self.read_tail(key, None).await? {
+            let (metadata, tail) = match self.read_tail(key, GetOptions::default()).await? {
                 TailRead::NotSent(_) => return Ok(None),
                 TailRead::Modified => continue,
                 TailRead::Tail(metadata, tail) => (metadata, tail),
@@ -61,7 +61,7 @@ impl<C: FrameCodec> FramedAdapter<C> {
     pub(super) async fn read_range(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
         let requested = options.range;
         for _ in 0..MAX_ATTEMPTS {
-            let (metadata, tail) = match self.read_tail(key, options.if_none_match.clone()).await? {
+            let (metadata, tail) = match self.read_tail(key, options.clone()).await? {
                 TailRead::NotSent(result) => return Ok(result),
                 TailRead::Modified => continue,
                 TailRead::Tail(metadata, tail) => (metadata, tail),
@@ -100,9 +100,8 @@ impl<C: FrameCodec> FramedAdapter<C> {
     }
 
     /// Reads the end of a value, and the index if it is a frame.
-    async fn read_tail(&self, key: &Key, if_none_match: Option<Version>) -> Result<TailRead<C>> {
-        let mut options = GetOptions::default().range(ByteRange::Suffix(TAIL_BYTES));
-        options.if_none_match = if_none_match;
+    async fn read_tail(&self, key: &Key, options: GetOptions) -> Result<TailRead<C>> {
+        let options = options.range(ByteRange::Suffix(TAIL_BYTES));
         let (metadata, tail) = match self.inner.get(key, options).await? {
             GetResult::Found(object) => (object.metadata, object.body.receive(TAIL_BYTES).await?),
             other => return Ok(TailRead::NotSent(other)),

@@ -40,6 +40,7 @@ fn commands_of_format_1_keep_their_bytes() {
         end: Some(2),
         suffix: Some(3),
         min_index: None,
+        latest: false,
     };
     let [get, put, delete] = [
         BatchOperationKind::Get(get),

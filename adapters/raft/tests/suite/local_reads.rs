@@ -67,6 +67,12 @@ async fn learner_behind_an_own_write_returns_no_value() {
     cluster.builders[1] = cluster.builders[1].clone().retry_time(Duration::from_millis(50));
     cluster.restart(1).await;
     assert_eq!(text(&local).await, "old");
+    // The learner cannot know that the value differs, or that there is nothing to delete.
+    for store in [&local, &cluster.node(1).store_with(leasehold_raft::ReadConsistency::Local)] {
+        let swapped = store.compare_and_swap("key", "third", "fourth").await;
+        assert_eq!(swapped.unwrap_err().kind(), ErrorKind::Unavailable);
+        assert_eq!(store.delete_prefix("new/").await.unwrap_err().kind(), ErrorKind::Unavailable);
+    }
     for store in [&writer, &interrupted] {
         assert_eq!(read_errors(store).await, [Some(ErrorKind::Unavailable); 4]);
     }

@@ -293,11 +293,12 @@ impl Call {
 
     pub(super) async fn list(
         self,
-        ListRequest { prefix, start_after, min_index }: ListRequest,
+        ListRequest { prefix, start_after, min_index, latest }: ListRequest,
     ) -> Result<Responses<ListResponse>, Status> {
         let options = || {
             self.caller.access.check_read(&prefix)?;
             let mut options = ListOptions::prefix(Prefix::new(prefix)?);
+            options.is_latest = latest;
             options.start_after = match start_after.as_str() {
                 "" => None,
                 key => Some(Key::from_stored(key)?),

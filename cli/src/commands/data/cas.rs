@@ -99,7 +99,7 @@ async fn read(input: Option<Input>) -> Result<Option<Bytes>, CliError> {
 /// Returns whether the stored value equals `old` except for newlines at the end.
 async fn differs_in_newlines(store: &Store, key: &Key, old: &[u8]) -> bool {
     const MAX_NEWLINES: u64 = 64;
-    let Ok(Some(object)) = store.get(key).await else { return false };
+    let Ok(Some(object)) = store.get(key).latest().await else { return false };
     if object.metadata.size > old.len() as u64 + MAX_NEWLINES {
         return false;
     }

@@ -8,7 +8,8 @@ use futures_util::{
     stream::{self, BoxStream},
 };
 use leasehold::{
-    Backoff, BatchOptions, DeleteOptions, Error, Key, OmittedNames, Operation, Outcome, Store, Version,
+    Backoff, BatchOptions, Capability, DeleteOptions, Error, Key, OmittedNames, Operation, Outcome, Store,
+    Version,
     safety::{FOLDER, MEMBER_RECORD, Membership, Role},
 };
 use serde_json::json;
@@ -99,7 +100,7 @@ impl DelArgs {
         if self.force.is_set() {
             return Ok(());
         }
-        let mut entries = store.list(format!("{folder}/")).stream();
+        let mut entries = store.list(format!("{folder}/")).latest().stream();
         while let Some(entry) = entries.try_next().await? {
             if let Some(member) = entry.key.strip_suffix(&format!("/{FOLDER}{MEMBER_RECORD}")) {
                 return Err(CliError::usage(format!(
@@ -185,9 +186,10 @@ impl DelArgs {
             return stream::iter(targets).map(|target| Ok(target.key)).boxed();
         }
         let existing = move |Target { key, has_key, has_keys_below }| {
-            let below = has_keys_below.then(|| store.list(format!("{key}/")).count_omitted(omitted).stream());
+            let below = has_keys_below
+                .then(|| store.list(format!("{key}/")).latest().count_omitted(omitted).stream());
             let below = stream::iter(below).flatten().map_ok(|entry| entry.key);
-            let exists = async move { Ok(if has_key { store.head(&key).await?.map(|_| key) } else { None }) };
+            let exists = async move { Ok((has_key && exists(store, &key).await?).then_some(key)) };
             stream::once(exists).try_filter_map(|key| async { Ok(key) }).chain(below)
         };
         stream::iter(targets).flat_map(existing).boxed()
@@ -199,6 +201,15 @@ impl DelArgs {
             true => output::print_json(&json!({"key": key.as_str(), "deleted": deleted})),
             false => output::print_line(key),
         }
+    }
+}
+
+/// Returns `true` if `key` exists in the store that decides its writes.
+async fn exists(store: &Store, key: &Key) -> leasehold::Result<bool> {
+    match store.capabilities().supports(Capability::Linearizable) {
+        // Unlike a get, this needs no cold store.
+        true => Ok(store.head(key).await?.is_some()),
+        false => Ok(store.get(key).range(0..0).latest().await?.is_some()),
     }
 }
 

@@ -159,7 +159,7 @@ impl ImportArgs {
                 Listed::Found(value) if listed::has_etag(path, value.clone()).await => return Ok(Some(true)),
                 Listed::Found(_) | Listed::Unknown => {}
             }
-            let Some(object) = store.get(key).await? else { return Ok(None) };
+            let Some(object) = store.get(key).latest().await? else { return Ok(None) };
             is_equal(path, object).await.map(Some)
         };
         let is_replaced = match compared.await {
