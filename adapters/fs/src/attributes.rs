@@ -4,10 +4,8 @@
 //! Both are set on the staged file before its content is written. So they become visible and
 //! durable together with the value.
 //!
-//! The sticky bit has no meaning on a regular file. Here it marks a file with attributes. Every
-//! read gets the mode from `fstat` anyway, so a value without attributes needs no further system
-//! call. Some copies keep the sticky bit and lose the extended attribute. Such a file is a value
-//! without attributes.
+//! Only the extended attribute decides whether a value has attributes, because `chmod` clears the
+//! sticky bit. Releases up to 0.1.2 read the attributes only of files with that bit.
 
 use std::os::fd::BorrowedFd;
 
@@ -40,6 +38,11 @@ pub(crate) fn are_marked(stat: &Stat) -> bool {
     Mode::from_raw_mode(stat.st_mode).contains(Mode::SVTX)
 }
 
+/// Returns `false` if an open file has no attributes. It is cheaper than [`read`].
+pub(crate) fn may_exist(file: BorrowedFd<'_>, stat: &Stat) -> bool {
+    are_marked(stat) || !matches!(system::get_xattr(file, NAME, 1), Err(Errno::NODATA | Errno::OPNOTSUPP))
+}
+
 /// Returns whether the filesystem can store attributes of the maximum size. Writes nothing.
 pub(crate) fn are_supported(directory: BorrowedFd<'_>) -> bool {
     // On ext2 to ext4 all extended attributes of a file share one block.
@@ -69,7 +72,7 @@ pub(crate) fn write(file: BorrowedFd<'_>, attributes: &Attributes) -> Result<()>
 
 /// Reads the attributes of an open file. `stat` is its metadata.
 pub(crate) fn read(file: BorrowedFd<'_>, stat: &Stat) -> Result<Attributes> {
-    if !are_marked(stat) {
+    if !may_exist(file, stat) {
         return Ok(Attributes::new());
     }
     match system::get_xattr(file, NAME, MAX_ENCODED_BYTES) {

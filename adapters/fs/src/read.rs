@@ -4,7 +4,8 @@
 //! [`get_cached`] and [`head_cached`] run on the caller's thread. They return `None` if a system
 //! call would have to wait for the device, and then the caller runs [`get`] or [`head`] on the
 //! blocking thread pool. The kernel cannot say whether reading attributes would wait, so a value
-//! with attributes is always read there, except on an in-memory filesystem.
+//! with attributes is always read there, except on an in-memory filesystem. The test for attributes
+//! runs on the caller's thread: for most files without any, the inode in memory has the result.
 
 use std::{
     ops::Range,
@@ -12,7 +13,7 @@ use std::{
 };
 
 use leasehold_core::{
-    Attributes, Body, Bytes, GetOptions, GetResult, MAX_COUNTER_BYTES, Metadata, Object, Result,
+    Attributes, Body, Bytes, ErrorKind, GetOptions, GetResult, MAX_COUNTER_BYTES, Metadata, Object, Result,
 };
 use rustix::{
     fs::{self, Stat},
@@ -45,7 +46,7 @@ pub(crate) fn get_cached(root: &Root, path: &str, options: &GetOptions) -> Optio
         Ok(None) => return Some(Ok(GetResult::NotModified)),
         Err(error) => return Some(Err(error)),
     };
-    if attributes::are_marked(&value.stat) {
+    if attributes::may_exist(value.file.as_fd(), &value.stat) {
         if !root.in_memory {
             return None;
         }
@@ -84,25 +85,39 @@ pub(crate) fn get(root: &Root, path: &str, options: &GetOptions) -> Result<GetRe
 /// Reads the metadata of a value without waiting for the device. Returns `None` if that is not
 /// possible.
 pub(crate) fn head_cached(root: &Root, path: &str) -> Option<Result<Option<Metadata>>> {
-    match stat_value(root, root.open_cached(path, OPEN_FOR_STAT)?) {
-        Ok(Some(stat)) if attributes::are_marked(&stat) => {
-            root.in_memory.then(|| head_with_attributes(root, path))
-        }
-        result => Some(result.map(|stat| stat.as_ref().map(metadata))),
+    let file = match root.open_cached(path, OPEN_VALUE)? {
+        Ok(file) => file,
+        Err(Errno::NOENT) => return Some(root.check_exists().map(|()| None)),
+        Err(_) => return None,
+    };
+    let stat = fs::fstat(&file).ok().filter(|stat| check_is_file(stat).is_ok())?;
+    match attributes::may_exist(file.as_fd(), &stat) {
+        true => root.in_memory.then(|| head_with_attributes(root, path)),
+        false => Some(Ok(Some(metadata(&stat)))),
     }
 }
 
 /// Reads the metadata of a value. Returns `None` if the value does not exist.
 pub(crate) fn head(root: &Root, path: &str) -> Result<Option<Metadata>> {
-    match stat(root, path)? {
-        Some(stat) if attributes::are_marked(&stat) => head_with_attributes(root, path),
-        stat => Ok(stat.as_ref().map(metadata)),
+    let Some(stat) = stat(root, path)? else { return Ok(None) };
+    match head_with_attributes(root, path) {
+        // The size and the version need no permission to read the value.
+        Err(error) if error.kind() == ErrorKind::PermissionDenied && !attributes::are_marked(&stat) => {
+            Ok(Some(metadata(&stat)))
+        }
+        result => result,
     }
 }
 
 /// Returns the metadata of a value's file. Returns `None` if the value does not exist.
 pub(crate) fn stat(root: &Root, path: &str) -> Result<Option<Stat>> {
-    stat_value(root, root.open_beneath(path, OPEN_FOR_STAT))
+    let file = match root.open_beneath(path, OPEN_FOR_STAT) {
+        Ok(file) => file,
+        Err(errno) => return not_found(root, errno).map(|()| None),
+    };
+    let stat = fs::fstat(&file).map_err(from_errno)?;
+    check_is_file(&stat)?;
+    Ok(Some(stat))
 }
 
 /// The value of a counter.
@@ -128,18 +143,7 @@ pub(crate) fn counter(root: &Root, path: &str) -> Result<Option<Counter>> {
     }))
 }
 
-fn stat_value(root: &Root, opened: Result<OwnedFd, Errno>) -> Result<Option<Stat>> {
-    match opened {
-        Ok(file) => {
-            let stat = fs::fstat(&file).map_err(from_errno)?;
-            check_is_file(&stat)?;
-            Ok(Some(stat))
-        }
-        Err(errno) => not_found(root, errno).map(|()| None),
-    }
-}
-
-/// Reads the metadata of a value with attributes.
+/// Reads the metadata of a value, including its attributes.
 ///
 /// A file that was opened with `O_PATH` does not return its attributes, so this opens the file
 /// again for reading. It may be a newer one, so the other metadata is read again as well.

@@ -77,10 +77,22 @@ async fn copy_without_xattr_has_no_attributes() {
     assert!(attributes(&store, "n").await.is_empty());
     assert_eq!(store.increment("n", 1).await.unwrap(), 2);
     assert!(!is_marked(&path));
-    // Without the sticky bit the extended attribute is not read.
-    store.put("n", "1").attributes(page()).await.unwrap();
-    fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).unwrap();
-    assert!(attributes(&store, "n").await.is_empty());
+}
+
+#[tokio::test]
+async fn attributes_survive_chmod() {
+    let root = tempfile::tempdir().unwrap();
+    let store = open(root.path()).await;
+    // A small value is read on the caller's thread, and a large one on the pool.
+    for (key, value) in [("n", b"1".to_vec()), ("large", vec![7; 200_000])] {
+        let version = store.put(key, value).attributes(page()).await.unwrap();
+        fs::set_permissions(root.path().join(key), fs::Permissions::from_mode(0o750)).unwrap();
+        assert!(!is_marked(&root.path().join(key)));
+        assert_eq!(attributes(&store, key).await, page());
+        assert_eq!(store.head(key).await.unwrap().unwrap().version, version);
+    }
+    store.increment("n", 1).await.unwrap();
+    assert_eq!((is_marked(&root.path().join("n")), attributes(&store, "n").await), (true, page()));
 }
 
 #[tokio::test]
