@@ -41,6 +41,9 @@ const MAX_IN_FLIGHT: usize = 4;
 /// returns, or earlier if there are 1,000 entries or 8 MiB, or if a write has waited 100 ms. In
 /// write-behind mode, each write is first held for 100 ms. All these limits can be changed.
 ///
+/// A bucket [needs a request for each put](leasehold_core::Capabilities::has_single_puts). There,
+/// group commit collects only deletes, and a put waits only for earlier writes of its key.
+///
 /// # Order of writes
 ///
 /// Collected writes to one key are stored in the order of their calls, and a batch contains at most
@@ -84,8 +87,9 @@ const MAX_IN_FLIGHT: usize = 4;
 ///
 /// # Position in a stack
 ///
-/// Inside of a [`Cache`](crate::Cache) and outside of [`Retry`](crate::Retry). The layer helps if a
-/// [`batch`](StorageAdapter::batch) of the store is cheaper than the same number of puts.
+/// Inside of a [`Cache`](crate::Cache) and outside of [`Retry`](crate::Retry). The layer helps on
+/// directories, databases and servers. On a bucket, it saves requests only for deletes, and with
+/// [`coalesce`](Batch::coalesce).
 ///
 /// # Examples
 ///
@@ -146,6 +150,7 @@ impl Batch {
             max_entries: 1_000,
             max_bytes: 8 << 20,
             max_in_flight: MAX_IN_FLIGHT,
+            has_single_puts: false,
         };
         Self {
             is_write_behind,

@@ -25,6 +25,7 @@ impl StorageAdapter for S3 {
             ..Limits::default()
         };
         let capabilities = Capabilities::none(limits)
+            .with_single_puts()
             .with(Capability::Linearizable)
             .with(Capability::ExactListSizes)
             .with(Capability::ConditionalPut)

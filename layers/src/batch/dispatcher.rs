@@ -16,7 +16,7 @@ use tracing::{Instrument, Span};
 
 use super::{
     overlay::Overlay,
-    queue::{BatchLimits, Queue, QueueSize, QueuedWrite, WriteRequest},
+    queue::{BatchLimits, Queue, QueueSize, QueuedWrite, Slot, WriteRequest},
 };
 use crate::shared_tasks::SharedTasks;
 
@@ -58,8 +58,11 @@ impl BatchDispatcher {
         environment: Environment,
         overlay: Option<Arc<Overlay>>,
     ) -> Arc<Self> {
-        let max_entries = limits.max_entries.min(inner.capabilities().limits().max_batch_operations).max(1);
-        let queue = Queue::new(BatchLimits { max_entries, ..limits }, coalesce);
+        let capabilities = inner.capabilities();
+        let max_entries = limits.max_entries.min(capabilities.limits().max_batch_operations).max(1);
+        // In write-behind mode, no caller waits, and batches limit the bytes in flight.
+        let has_single_puts = capabilities.has_single_puts() && overlay.is_none();
+        let queue = Queue::new(BatchLimits { max_entries, has_single_puts, ..limits }, coalesce);
         Arc::new(Self {
             state: Mutex::new(DispatcherState {
                 queue,
@@ -142,7 +145,7 @@ impl BatchDispatcher {
         state.has_several_runtimes |= previous.is_some_and(|previous| previous.id() != runtime.id());
         let has_several_runtimes = state.has_several_runtimes;
         let now = self.environment.clock.monotonic();
-        let batches: Vec<_> = std::iter::from_fn(|| state.queue.next_batch(now)).collect();
+        let batches: Vec<_> = std::iter::from_fn(|| state.queue.next_request(now)).collect();
         let deadline = state.queue.next_deadline();
         let sooner = deadline.filter(|deadline| state.timers.first().is_none_or(|set| deadline < set));
         state.timers.extend(sooner);
@@ -151,9 +154,9 @@ impl BatchDispatcher {
         // immediately, and dropping the task takes the lock.
         let sent_any = !batches.is_empty();
         self.tasks.adopt(&runtime);
-        for writes in batches {
+        for (writes, slot) in batches {
             self.tasks
-                .spawn(&runtime, InFlightBatch { dispatcher: self.clone(), writes, has_slot: true }.run());
+                .spawn(&runtime, InFlightBatch { dispatcher: self.clone(), writes, slot: Some(slot) }.run());
         }
         if let Some(deadline) = sooner {
             self.tasks.spawn(&runtime, FlushTimer { dispatcher: self.clone(), deadline }.run());
@@ -317,8 +320,8 @@ impl BatchDispatcher {
 struct InFlightBatch {
     dispatcher: Arc<BatchDispatcher>,
     writes: Vec<QueuedWrite<ResultSender>>,
-    /// `true` while the batch occupies one of the `max_in_flight` slots.
-    has_slot: bool,
+    /// The slot that the batch occupies, until it has released it.
+    slot: Option<Slot>,
 }
 
 impl InFlightBatch {
@@ -332,12 +335,15 @@ impl InFlightBatch {
             if count > 1 {
                 self.dispatcher.wait_for_followers(count).await;
             }
-            self.has_slot = false;
             let mut state = self.dispatcher.state.lock();
-            state.queue.release_slot();
-            match state.queue.next_batch(self.dispatcher.environment.clock.monotonic()) {
-                Some(writes) => (self.writes, self.has_slot) = (writes, true),
+            state.queue.release_slot(self.slot.take().expect("a batch in flight has a slot"));
+            match state.queue.next_request(self.dispatcher.environment.clock.monotonic()) {
+                Some((writes, slot)) => (self.writes, self.slot) = (writes, Some(slot)),
                 None => return self.dispatcher.dispatch(state),
+            }
+            // A batch of deletes can have blocked several single writes.
+            if matches!(self.slot, Some(Slot::Single)) {
+                self.dispatcher.dispatch(state);
             }
         }
     }
@@ -351,8 +357,8 @@ impl Drop for InFlightBatch {
             let results = writes.iter().map(|write| self.dispatcher.indeterminate(message, write)).collect();
             self.dispatcher.complete(writes, results);
         }
-        if self.has_slot {
-            self.dispatcher.state.lock().queue.release_slot();
+        if let Some(slot) = self.slot {
+            self.dispatcher.state.lock().queue.release_slot(slot);
             self.dispatcher.progress.notify_waiters();
             self.dispatcher.tasks_changed.notify_waiters();
         }

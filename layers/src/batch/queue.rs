@@ -9,6 +9,8 @@
 //!
 //! At most one write per key is ready or in flight. This keeps the writes to a key in order, and a
 //! batch never contains the same key twice.
+//!
+//! A *single* write is one that the store would send alone in any case. It waits for no batch.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, VecDeque},
@@ -26,6 +28,15 @@ pub(super) struct BatchLimits {
     pub(super) max_bytes: u64,
     /// The largest number of batches in flight.
     pub(super) max_in_flight: usize,
+    /// Whether puts and conditional deletes are single writes.
+    pub(super) has_single_puts: bool,
+}
+
+/// The place that a request occupies while it is in flight.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Slot {
+    Batch,
+    Single,
 }
 
 /// A put or a delete.
@@ -48,6 +59,10 @@ impl WriteRequest {
             Self::Put(bytes, options) => Operation::Put(key.clone(), bytes.clone().into(), options.clone()),
             Self::Delete(options) => Operation::Delete(key.clone(), options.clone()),
         }
+    }
+
+    fn is_plain_delete(&self) -> bool {
+        matches!(self, Self::Delete(options) if options.if_match.is_none())
     }
 
     fn is_plain_put(&self) -> bool {
@@ -74,6 +89,8 @@ pub(super) struct Queue<W> {
     last_number: u64,
     held: BTreeMap<(Duration, u64), QueuedWrite<W>>,
     ready: BTreeMap<u64, QueuedWrite<W>>,
+    /// The single writes that are about to be sent. Their keys count them as in flight.
+    singles: VecDeque<QueuedWrite<W>>,
     keys: HashMap<Key, KeyQueue<W>>,
     /// The numbers of all writes that are not complete.
     incomplete: BTreeSet<u64>,
@@ -82,6 +99,7 @@ pub(super) struct Queue<W> {
     held_size: QueueSize,
     ready_size: QueueSize,
     in_flight: usize,
+    singles_in_flight: usize,
 }
 
 /// The incomplete writes of one key.
@@ -132,12 +150,14 @@ impl<W> Queue<W> {
             last_number: 0,
             held: BTreeMap::new(),
             ready: BTreeMap::new(),
+            singles: VecDeque::new(),
             keys: HashMap::new(),
             incomplete: BTreeSet::new(),
             total_size: QueueSize::default(),
             held_size: QueueSize::default(),
             ready_size: QueueSize::default(),
             in_flight: 0,
+            singles_in_flight: 0,
         }
     }
 
@@ -230,6 +250,10 @@ impl<W> Queue<W> {
             key_queue.blocked.push_back(write);
             return;
         }
+        if self.limits.has_single_puts && !write.request.is_plain_delete() {
+            key_queue.in_flight = Some(write.number);
+            return self.singles.push_back(write);
+        }
         write.ready_since = now;
         key_queue.ready = Some(write.number);
         self.ready_size.add(write.request.bytes());
@@ -270,6 +294,21 @@ impl<W> Queue<W> {
         Some(writes)
     }
 
+    /// Returns the next single write or batch, with the slot that it occupies.
+    ///
+    /// As many single writes can be in flight as all batches could contain.
+    pub(super) fn next_request(&mut self, now: Duration) -> Option<(Vec<QueuedWrite<W>>, Slot)> {
+        self.release_due(now);
+        if self.singles_in_flight < self.limits.max_in_flight.saturating_mul(self.limits.max_entries)
+            && let Some(write) = self.singles.pop_front()
+        {
+            self.total_size.remove(write.request.bytes());
+            self.singles_in_flight += 1;
+            return Some((vec![write], Slot::Single));
+        }
+        self.next_batch(now).map(|writes| (writes, Slot::Batch))
+    }
+
     /// Removes the writes of a batch, whether they succeeded or failed.
     pub(super) fn complete<'a>(&mut self, writes: impl IntoIterator<Item = (&'a Key, u64)>, now: Duration) {
         for (key, number) in writes {
@@ -285,9 +324,12 @@ impl<W> Queue<W> {
         }
     }
 
-    /// Frees the slot of a batch.
-    pub(super) fn release_slot(&mut self) {
-        self.in_flight -= 1;
+    /// Frees the slot of a request.
+    pub(super) fn release_slot(&mut self, slot: Slot) {
+        match slot {
+            Slot::Batch => self.in_flight -= 1,
+            Slot::Single => self.singles_in_flight -= 1,
+        }
     }
 
     /// Returns when to call [`next_batch`](Queue::next_batch) again if nothing else happens.

@@ -1,3 +1,5 @@
+mod bucket;
+
 use std::{
     sync::{
         Arc,
@@ -19,7 +21,7 @@ use leasehold_testkit::{Hooked, Hooks, text};
 
 use super::{
     Batch,
-    queue::{BatchLimits, Queue, QueueSize, WriteRequest},
+    queue::{BatchLimits, Queue, QueueSize, Slot, WriteRequest},
 };
 use crate::{Fault, FaultInjection, Gate, Metrics, OperationKind};
 
@@ -506,8 +508,13 @@ async fn interval_of_matching_pattern_applies() {
 
 #[test]
 fn queue_size_follows_pushed_and_sent_writes() {
-    let limits =
-        BatchLimits { max_wait: Duration::from_secs(1), max_entries: 2, max_bytes: 100, max_in_flight: 2 };
+    let limits = BatchLimits {
+        max_wait: Duration::from_secs(1),
+        max_entries: 2,
+        max_bytes: 100,
+        max_in_flight: 2,
+        has_single_puts: false,
+    };
     let mut queue = Queue::new(limits, true);
     let put = |size: usize| WriteRequest::Put(Bytes::from(vec![0; size]), PutOptions::default());
     let (now, hold) = (Duration::ZERO, Duration::from_secs(5));
@@ -529,8 +536,13 @@ fn queue_size_follows_pushed_and_sent_writes() {
 
 #[test]
 fn blocked_writes_do_not_set_deadline() {
-    let limits =
-        BatchLimits { max_wait: Duration::from_secs(1), max_entries: 2, max_bytes: 100, max_in_flight: 4 };
+    let limits = BatchLimits {
+        max_wait: Duration::from_secs(1),
+        max_entries: 2,
+        max_bytes: 100,
+        max_in_flight: 4,
+        has_single_puts: false,
+    };
     let mut queue = Queue::new(limits, false);
     let put = || WriteRequest::Put(Bytes::new(), PutOptions::default());
     queue.push(key("a"), put(), (), Duration::ZERO, Duration::ZERO);
@@ -543,7 +555,7 @@ fn blocked_writes_do_not_set_deadline() {
     queue.push(key("b"), put(), (), second, Duration::ZERO);
     assert!(queue.next_batch(second).is_none(), "another key is neither late nor one of many");
     queue.complete(first.iter().map(|write| (&write.key, write.number)), second);
-    queue.release_slot();
+    queue.release_slot(Slot::Batch);
     let next: Vec<_> =
         queue.next_batch(second).unwrap().into_iter().map(|write| write.key.to_string()).collect();
     assert_eq!(next.len(), 2, "one of each key: {next:?}");

@@ -64,7 +64,7 @@ impl ProfiledStore {
     }
 
     pub(super) fn capabilities(&self) -> Capabilities {
-        self.profile.capabilities().with_limits(self.limits)
+        self.profile.capabilities().with_limits(self.limits).with_single_puts()
     }
 
     /// Returns the path of the object that stores the value of `key`.
