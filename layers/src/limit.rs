@@ -34,8 +34,10 @@ const COORDINATION_PERMITS: usize = 2;
 /// - The body of a get does not count while it is read.
 /// - A small call for a record of a lock or a cluster waits only behind others of its kind, so that
 ///   no load makes a lock expire. There are three kinds: renewals of sessions, other replacements
-///   of a record, and the rest. Such a call counts for the rate, which delays less urgent ones. Two
-///   of each kind can run in addition to the largest number of concurrent calls.
+///   of a record, and the rest. Two of each kind can run in addition to the largest number of
+///   concurrent calls.
+/// - These calls count for the rate, too. While less urgent calls wait, replacements get up to
+///   three quarters of it, and the rest, such as the calls of logs and waiters, half of what remains.
 ///
 /// The handle is cheap to clone. Stores that share a handle share its limits.
 ///
@@ -117,12 +119,24 @@ impl RateLimiter {
     }
 
     /// Takes the next start time in the queue of `priority`, and delays the less urgent queues.
+    ///
+    /// The normal queue contains all calls. If it ends later than this one, less urgent calls wait,
+    /// and this queue leaves them a gap. Otherwise their delay could grow without a limit.
     fn reserve(&self, now: Duration, calls: usize, priority: Priority) -> Reservation<'_> {
         let mut reservation = Reservation { rate: self, start: now, delays: Default::default() };
-        for (queue, next) in self.next.lock().iter_mut().enumerate().take(1 + priority as usize) {
+        let (mut next, own) = (self.next.lock(), priority as usize);
+        for (queue, next) in next.iter_mut().enumerate().take(1 + own) {
             (reservation.start, *next) = self.schedule(*next, now, calls);
             reservation.delays[queue] = next.saturating_sub(reservation.start);
         }
+        let max_gap = match priority {
+            Priority::Normal | Priority::Session => Duration::ZERO,
+            Priority::Record => reservation.delays[own],
+            Priority::Update => reservation.delays[own] / 3,
+        };
+        let gap = next[Priority::Normal as usize].saturating_sub(next[own]).min(max_gap);
+        next[own] += gap;
+        reservation.delays[own] += gap;
         reservation
     }
 }

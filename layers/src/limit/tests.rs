@@ -125,3 +125,44 @@ async fn renewals_do_not_wait_behind_requests_for_locks() {
         assert_eq!(store.put(key, "third").if_match(version).await.unwrap_err().kind(), ErrorKind::Throttled);
     }
 }
+
+/// Repeats a kind of call on each key for two minutes, at 20 calls per second in all.
+///
+/// Returns the number of calls for each key. No call may be refused.
+async fn calls_in_two_minutes(loads: &[(&str, Priority)]) -> Vec<u32> {
+    let environment = leasehold_testkit::TestClock::paused().environment();
+    let limit = Limit::new().per_second(20, 1).max_wait(Duration::from_secs(2));
+    let inner = Store::new(Memory::new());
+    let store = inner.clone().layer(limit.with_environment(environment.clone()));
+    let repeat = async |&(key, priority): &(&str, Priority)| {
+        let (mut version, mut calls) = (inner.put(key, "").await.unwrap(), 0);
+        while environment.clock.monotonic() < Duration::from_secs(120) {
+            match priority {
+                Priority::Normal | Priority::Record => drop(store.head(key).await.unwrap()),
+                _ => version = store.put(key, "").if_match(version).await.unwrap(),
+            }
+            calls += 1;
+        }
+        calls
+    };
+    let calls = join_all(loads.iter().map(repeat)).await;
+    assert!((2_300..2_450).contains(&calls.iter().sum::<u32>()), "{calls:?}");
+    calls
+}
+
+#[tokio::test(start_paused = true)]
+async fn busy_logs_and_locks_starve_no_other_call() {
+    let (get, log) = (("k", Priority::Normal), ("_cluster/logs/a/0/0/slots/1", Priority::Record));
+    let lease = ("_locks/a", Priority::Update);
+    for (loads, least) in [
+        (&[get, log, log][..], &[800, 500, 500][..]),
+        (&[get, lease], &[500, 1_700]),
+        (&[get, log, lease], &[250, 250, 1_700]),
+        // Alone, each kind has the whole rate.
+        (&[log], &[2_300]),
+        (&[lease], &[2_300]),
+    ] {
+        let calls = calls_in_two_minutes(loads).await;
+        assert!(calls.iter().zip(least).all(|(calls, least)| calls >= least), "{loads:?}: {calls:?}");
+    }
+}
