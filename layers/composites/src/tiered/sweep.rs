@@ -3,10 +3,7 @@
 use std::collections::HashSet;
 
 use futures_util::stream::TryStreamExt;
-use leasehold_core::{
-    Capability, Entry, Key, ListOptions, Result,
-    safety::{Deferred, Gate},
-};
+use leasehold_core::{Capability, Entry, Key, ListOptions, Result, safety::Gate};
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
@@ -32,13 +29,23 @@ pub(super) struct Sweep<'a> {
     gate: Gate,
     /// The hashes of cold keys that had a grace period before this run, and whether it has ended.
     settled: Mutex<HashSet<(u64, bool)>>,
+    /// The hashes of the notes that were not read, because their grace period cannot have ended.
+    unread: Mutex<HashSet<u64>>,
     /// The prefixes of other stores. They are listed at the first unused value.
     nested: OnceCell<Result<Vec<String>>>,
 }
 
 impl<'a> Sweep<'a> {
     pub(super) fn new(tiers: &'a Tiers, log: &'a PassLog, tally: &'a Tally, gate: Gate) -> Self {
-        Self { tiers, log, tally, gate, settled: Mutex::default(), nested: OnceCell::new() }
+        Self {
+            tiers,
+            log,
+            tally,
+            gate,
+            settled: Mutex::default(),
+            unread: Mutex::default(),
+            nested: OnceCell::new(),
+        }
     }
 
     /// Deletes the values whose grace period has ended, and starts that of other unused ones.
@@ -53,11 +60,26 @@ impl<'a> Sweep<'a> {
     }
 
     async fn settle_all(&self) -> Result<()> {
-        let settle = async |deferred: Deferred| self.log.count_failure(self.settle(&deferred).await);
-        visit_all(self.gate.kept().deferred(), settle).await
+        let settle = async |note: Entry| match self.skips(&note) {
+            true => Ok(()),
+            false => self.log.count_failure(self.settle(&note.key).await),
+        };
+        visit_all(self.gate.kept().deferral_notes(), settle).await
     }
 
-    async fn settle(&self, deferred: &Deferred) -> Result<()> {
+    /// Remembers a note and returns `true` if its time in the list is within the grace period.
+    fn skips(&self, note: &Entry) -> bool {
+        let now = self.tiers.cold_store.environment().clock.wall();
+        let age = note.metadata.modified.map(|written| now.duration_since(written).unwrap_or_default());
+        let mut unread = self.unread.lock();
+        age.is_some_and(|age| age < self.tiers.policy.grace)
+            && unread.len() < MAX_REMEMBERED
+            && unread.insert(hash(note.key.as_str()))
+    }
+
+    /// Deletes the value of a note if its grace period has ended, or the note if it is needed.
+    async fn settle(&self, note: &str) -> Result<()> {
+        let Some(deferred) = &self.gate.kept().read_deferred(note).await? else { return Ok(()) };
         let Some((key, name)) = ColdName::split(&deferred.key) else { return Ok(()) };
         let is_needed =
             self.tiers.needs(&self.tiers.slot(&key).await?, &name) || self.is_nested(&deferred.key).await?;
@@ -77,8 +99,12 @@ impl<'a> Sweep<'a> {
         if name.owner().is_some_and(|owner| owner != self.tiers.owner) {
             return Ok(());
         }
-        let slot = self.tiers.slot(&key).await?;
+        let (slot, note) = (self.tiers.slot(&key).await?, self.gate.kept().deferral_note(cold_key));
+        let is_unread = self.unread.lock().contains(&hash(note.as_str()));
         if self.tiers.needs(&slot, &name) {
+            if is_unread {
+                self.settle(&note).await?;
+            }
             // A value of another size leaves the tally unbalanced, so that its stub is checked.
             let has_sizes = self.tiers.cold.capabilities().supports(Capability::ExactListSizes);
             if matches!(slot, Slot::Mark(mark, _) if !has_sizes || mark.size == entry.metadata.size) {
@@ -91,7 +117,7 @@ impl<'a> Sweep<'a> {
         if was(true) {
             return Ok(());
         }
-        if !was(false) {
+        if !was(false) && !is_unread {
             let is_nested = self.is_nested(cold_key).await?;
             let is_included = includes_unowned && !is_nested;
             if name.owner().is_none() && !is_included {

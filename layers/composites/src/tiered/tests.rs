@@ -318,3 +318,34 @@ async fn clock_that_is_behind_starts_no_grace_before_the_write() {
     let mut deferred = KeptValues::open(&cold, "tier").await.unwrap().deferred();
     assert!(deferred.try_next().await.unwrap().unwrap().since + Duration::from_secs(1) > written);
 }
+
+#[tokio::test]
+async fn idle_run_reads_no_note_within_the_grace_period() {
+    let mut requests = Vec::new();
+    for values in [1, 200] {
+        let (hot, cold, calls) = (memory(), memory(), leasehold_layers::Metrics::new());
+        let tiered = eager(&hot, &cold.clone().layer(calls.clone())).open().await.unwrap();
+        assert!(
+            tiered
+                .store()
+                .put_many((0..values).map(|key| (format!("k/{key}"), "v")))
+                .await
+                .iter()
+                .all(Result::is_ok)
+        );
+        tiered.run().await.unwrap();
+        let stub = hot.get("k/0").await.unwrap().unwrap();
+        tiered.store().delete_prefix("k/").await.unwrap();
+        tiered.run().await.unwrap();
+        let before = calls.snapshot();
+        assert_eq!(tiered.run().await.unwrap().kept, values);
+        requests.push(calls.snapshot().since(&before).total());
+
+        // A value that is needed again loses its note, so its next grace period is a whole one.
+        hot.put("k/0", stub.body).attributes(stub.metadata.attributes).await.unwrap();
+        tiered.run().await.unwrap();
+        assert_eq!(cold.list("_leasehold/deferred/").await.unwrap().len() as u64, values - 1);
+    }
+    println!("an idle run sends {requests:?} requests to the cold store");
+    assert_eq!(requests[0], requests[1]);
+}
