@@ -1,16 +1,16 @@
 //! [`Context`]: connects an operation with the program that runs it.
 
-use std::{mem, sync::Mutex, time::Duration};
+use std::{mem, pin::pin, sync::Mutex, time::Duration};
 
 use futures_util::future::join_all;
-use leasehold_composites::TieredStore;
+use leasehold_composites::{MirrorStore, TieredStore};
 use leasehold_core::{BoxFuture, Capability, Error, ErrorKind, Result, Store};
 use leasehold_stack::OpenStack;
 use tokio::time;
 
 use crate::Severity;
 
-/// The time limit for a flush. A mirror waits 5 s for its replicas.
+/// The time limit for a flush. It is extended while a mirror copies to its replicas.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(6);
 /// The interval at which a [`Meter`] is called.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
@@ -71,7 +71,7 @@ pub struct Context {
     mode: Mode,
     observer: Box<dyn Observer>,
     counts_reads: bool,
-    unflushed: Mutex<Vec<Store>>,
+    unflushed: Mutex<Vec<(Store, Vec<MirrorStore>)>>,
 }
 
 impl Context {
@@ -98,7 +98,10 @@ impl Context {
         // A store without layers delays no write. Its flush could only wait for a server that is
         // down.
         if !matches!(&*stack.levels, [only] if only.members.is_empty()) {
-            self.unflushed.lock().expect("no thread panics with the lock").push(stack.store.clone());
+            self.unflushed
+                .lock()
+                .expect("no thread panics with the lock")
+                .push((stack.store.clone(), stack.mirrors.clone()));
         }
         stack
     }
@@ -163,8 +166,13 @@ impl Context {
     }
 }
 
-async fn flush(store: &Store) -> Result<()> {
-    let result = time::timeout(FLUSH_TIMEOUT, store.flush()).await.unwrap_or_else(|_| {
+async fn flush((store, mirrors): &(Store, Vec<MirrorStore>)) -> Result<()> {
+    let mut flush = pin!(store.flush());
+    let mut result = time::timeout(FLUSH_TIMEOUT, &mut flush).await;
+    while result.is_err() && mirrors.iter().any(MirrorStore::is_copying) {
+        result = time::timeout(FLUSH_TIMEOUT, &mut flush).await;
+    }
+    let result = result.unwrap_or_else(|_| {
         let message = "the last writes may not be stored; read them before you write again";
         Err(Error::new(ErrorKind::Timeout, message).with_store(store).indeterminate())
     });

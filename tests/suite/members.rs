@@ -214,6 +214,28 @@ async fn copy_in_a_database_that_is_down_does_not_stop_home() {
     assert!(opened.mirrors[0].run().await.unwrap_err().to_string().contains("postgres://"));
 }
 
+#[cfg(all(feature = "s3", feature = "remote"))]
+#[tokio::test]
+async fn silent_replica_or_region_does_not_stop_a_start() {
+    // The system accepts connections to this socket, and no program responds.
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = silent.local_addr().unwrap();
+    let bucket = format!("s3://bucket?endpoint=http://{address}&region=us-east-1&anonymous=true");
+    for url in [bucket, format!("leasehold://{address}")] {
+        for stack in [MIRROR, GEO] {
+            let host = Host::new();
+            host.open(stack).await.store.put("a/k", "v").await.unwrap();
+            let stack =
+                stack.replace("fs:b?durable=false", &url).replacen("{ ", r#"{ read-timeout = "1s", "#, 1);
+            fs::write(host.path("stack.toml"), stack).unwrap();
+            let stack = Stack::load(host.path("stack.toml")).unwrap();
+            // The client of a bucket alone would try for almost a minute.
+            let opened = tokio::time::timeout(std::time::Duration::from_secs(20), stack.create()).await;
+            assert_eq!(text(&opened.unwrap().unwrap().store, "a/k").await.unwrap(), "v");
+        }
+    }
+}
+
 #[tokio::test]
 async fn hot_store_alone_returns_no_mark() {
     let host = Host::new();

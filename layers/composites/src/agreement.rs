@@ -13,13 +13,17 @@ mod record;
 #[cfg(test)]
 mod tests;
 
-use std::future::ready;
+use std::{future::ready, time::Duration};
 
-use futures_util::stream::{Stream, TryStreamExt};
+use futures_util::{
+    future::join_all,
+    stream::{Stream, TryStreamExt},
+};
 use leasehold_core::{
     Error, ErrorKind, Key, ListOptions, Result, Store,
     safety::{Gate, Kind, Membership, Phase, Role, find_record},
 };
+use leasehold_layers::Timeout;
 
 use crate::{
     deferred::Deferred,
@@ -97,6 +101,46 @@ pub(crate) async fn agree_without_hiding(
     Found::read(members).await?.agree(members, settings, Some(is_hidden)).await
 }
 
+/// Works like [`agree_without_hiding`] for stores that have copies of each other's values.
+///
+/// If the combined store exists, a store that is silent for its `timeout` counts as failed.
+///
+/// # Cost
+/// One round trip if the combined store exists.
+pub(crate) async fn agree_on_copies(
+    members: &[Member<'_>],
+    settings: &str,
+    is_hidden: IsHidden<'_>,
+    timeout: &(dyn Fn(usize) -> Option<Duration> + Sync),
+) -> Result<(ReservedKeys, Vec<Store>)> {
+    let read = members.iter().enumerate().map(async |(index, Member { store, .. })| {
+        let Some(timeout) = timeout(index) else { return locate(store).await };
+        let timeout = Timeout::after(timeout).with_environment(store.environment().clone());
+        locate(&(*store).clone().layer(timeout)).await
+    });
+    let mut located = join_all(read).await;
+    // While another process creates or changes the stores, the order of the reads matters.
+    if !is_settled(&located) {
+        for (member, located) in members.iter().zip(&mut located) {
+            if !located.1.as_ref().is_err_and(|error| error.kind() != ErrorKind::Timeout) {
+                *located = locate(member.store).await;
+            }
+        }
+    }
+    Found::new(members, located).await?.agree(members, settings, Some(is_hidden)).await
+}
+
+/// Returns `true` if some stores have responded, and all of them are active parts of one clone.
+fn is_settled(located: &[Located]) -> bool {
+    let mut records = located.iter().filter_map(|(_, record)| record.as_ref().ok()).peekable();
+    let Some(Some(first)) = records.peek().copied() else { return false };
+    records.all(|record| {
+        record.as_ref().is_some_and(|record| {
+            record.phase == Phase::Active && record.id == first.id && !record.is_other_clone(first)
+        })
+    })
+}
+
 /// Returns `true` if `store` has keys and does not belong to a combined store. If it joined one,
 /// its values would be hidden, or hide others.
 pub(crate) async fn has_unrelated_keys(store: &Store) -> Result<bool> {
@@ -108,6 +152,9 @@ pub(crate) async fn has_unrelated_keys(store: &Store) -> Result<bool> {
 pub(crate) async fn has_keys(store: &Store) -> Result<bool> {
     Ok(caller_keys(store).try_next().await?.is_some())
 }
+
+/// The key of the record in an underlying store, and the result of reading it.
+type Located = (Key, Result<Option<Record>>);
 
 /// The records of all underlying stores, as they were before anything was written.
 struct Found {
@@ -121,14 +168,21 @@ struct Found {
 
 impl Found {
     async fn read(members: &[Member<'_>]) -> Result<Self> {
+        let mut located = Vec::new();
+        for member in members {
+            located.push(locate(member.store).await);
+        }
+        Self::new(members, located).await
+    }
+
+    async fn new(members: &[Member<'_>], located: Vec<Located>) -> Result<Self> {
         let mut found = Self {
             reserved: ReservedKeys::default(),
             records: Vec::new(),
             failures: Vec::new(),
             ended: Vec::new(),
         };
-        for member in members {
-            let (key, record) = locate(member.store).await;
+        for (key, record) in located {
             found.reserved.include(&key);
             let (record, failure) = match record {
                 Ok(mut record) => {

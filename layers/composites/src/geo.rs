@@ -18,7 +18,7 @@ use leasehold_core::{
 };
 
 use crate::{
-    agreement::{Member, Record, agree_without_hiding},
+    agreement::{Member, Record, agree_on_copies},
     anywhere::{AnywhereAdapter, MissingReads, Regions, Replication},
     mirror::{
         LayersAbove, MirrorSettings, MirrorStore, READ_TIMEOUT, ReadSettings, RestorePlan, Scope, connect,
@@ -44,9 +44,10 @@ pub use pattern_change::GeoPatternChange;
 /// such as the region of a user for the keys of this user.
 ///
 /// - **Reads** use the store in the region of the process. Keys that it does not have yet, and
-///   lists, are read from their primary region.
-/// - **Writes**, conditions and counters use the primary region of the key. There they are exact,
-///   also if processes in several regions write the same key.
+///   lists, are read from their primary region. If a writer has ended before it copied a value,
+///   reads return the old one until the next sync.
+/// - **Writes**, conditions, updates and counters use the primary region of the key. There they are
+///   exact, also if processes in several regions write the same key.
 /// - If a region fails, its keys can still be read in the other regions, but not written.
 ///   [`plan_restore`](Geo::plan_restore) replaces a region that is lost permanently.
 /// - Keys that match a [`write_anywhere`](Geo::write_anywhere) pattern are multi-primary. Every
@@ -184,6 +185,8 @@ impl Geo {
     }
 
     /// Sets the time after which a read asks the next region. The default is 2 s.
+    ///
+    /// [`open`](Geo::open) waits no longer for a region, unless the regions are new.
     pub fn read_timeout(mut self, timeout: Duration) -> Self {
         self.read_timeout = timeout;
         self
@@ -232,7 +235,8 @@ impl Geo {
         };
         let now = |member: &Member<'_>| member.store.environment().clock.boottime();
         let started: Vec<_> = members.iter().map(now).collect();
-        let (reserved, stores) = agree_without_hiding(&members, &settings, &is_hidden).await?;
+        let (reserved, stores) =
+            agree_on_copies(&members, &settings, &is_hidden, &|_| Some(self.read_timeout)).await?;
         let guard = |(store, started)| PatternGuard::wrap(store, self.anywhere.clone(), started);
         self.combine(&stores.into_iter().zip(started).map(guard).collect::<Vec<_>>(), reserved)
     }

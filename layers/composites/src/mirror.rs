@@ -1,5 +1,6 @@
 //! [`Mirror`]: keeps replicas of a store in other stores.
 
+mod activity;
 mod adapter;
 mod circuit_breaker;
 mod contents;
@@ -44,7 +45,7 @@ use leasehold_core::{
 };
 
 use crate::{
-    agreement::{Member, agree_without_hiding},
+    agreement::{Member, agree_on_copies},
     reserved_attributes::ReservedAttributes,
     reserved_keys::ReservedKeys,
 };
@@ -115,7 +116,7 @@ const SETTINGS: &str = Kind::Mirror.as_str();
 ///
 /// Nothing for reads. A write first reads the metadata of its key if the primary has unique
 /// versions. Then it costs three requests to each replica and to the primary in the background, and
-/// two more if the versions of the replica are not unique, as on S3. Before a process copies its
+/// one more if the versions of the replica are not unique, as on S3. Before a process copies its
 /// first write, it checks the primary with about ten reads.
 ///
 /// The root of a log and the catalog of a repository also cost a list of their data in both stores.
@@ -150,6 +151,9 @@ pub struct Mirror {
 }
 
 impl Mirror {
+    /// The default of [`read_timeout`](Self::read_timeout).
+    pub const DEFAULT_READ_TIMEOUT: Duration = READ_TIMEOUT;
+
     /// Creates a mirror of `home`.
     pub fn new(home: Store) -> Self {
         Self {
@@ -224,6 +228,7 @@ impl Mirror {
     /// [`failover_reads`](Mirror::failover_reads). The default is 2 s.
     ///
     /// It applies to the start of the response, not to the time for the whole value.
+    /// [`open`](Mirror::open) waits no longer for a replica of an existing mirror.
     pub fn read_timeout(mut self, timeout: Duration) -> Self {
         self.read_timeout = timeout;
         self
@@ -255,8 +260,9 @@ impl Mirror {
     /// # Cost
     /// One read for each store.
     pub async fn open(self) -> Result<MirrorStore> {
+        let timeout = |index| (index > 0 || self.failover_reads).then_some(self.read_timeout);
         let (reserved, stores) =
-            agree_without_hiding(&self.members()?, SETTINGS, &|index, _| index > 0).await?;
+            agree_on_copies(&self.members()?, SETTINGS, &|index, _| index > 0, &timeout).await?;
         let (mut scope, quorum) = (self.scope(reserved), self.quorum.unwrap_or(self.replicas.len()));
         if (1..self.replicas.len()).contains(&quorum) {
             scope.peers = stores[1..].to_vec();

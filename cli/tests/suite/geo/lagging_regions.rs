@@ -23,3 +23,21 @@ fn restore_and_import_in_a_lagging_region_replace_values() {
         assert_eq!(workspace.run("$LH --store us.toml get a").stdout, "old");
     }
 }
+
+#[test]
+fn commands_that_write_decide_by_the_primary_region() {
+    for command in ["cas a new newer", "update a -- sed s/new/newer/"] {
+        let workspace = lagging_region("", "a");
+        assert_eq!(workspace.run("$LH get a").stdout, "old");
+        workspace.run(&format!("$LH {command}")).expect(0);
+        assert_eq!(workspace.run("$LH --store us.toml get a").stdout, "newer");
+    }
+}
+
+#[test]
+fn recursive_delete_finds_a_key_that_the_region_lacks() {
+    let workspace = lagging_region("", "a");
+    workspace.run("$LH del a; mv eu away; $LH --store us.toml put a new; mv away eu").expect(0);
+    workspace.run("$LH del -r a").expect(0);
+    workspace.run("$LH --store us.toml get a").expect(1);
+}

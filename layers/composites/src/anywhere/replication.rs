@@ -1,9 +1,9 @@
 //! Sends the writes of this process to the other regions in the background.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use futures_util::{
-    future::{FutureExt, join, join_all, select},
+    future::{FutureExt, join, join_all},
     stream::{self, StreamExt},
 };
 use leasehold_core::{Key, Result};
@@ -13,8 +13,6 @@ use tokio::{runtime::Handle, task::JoinSet};
 use super::{record::Record, region::Region, regions::Regions, replicas::Replicas};
 use crate::{mirror::MirrorStats, pass::MAX_CONCURRENT_KEYS};
 
-/// The longest time for which a flush waits for other regions.
-const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time between two attempts of a sync that finds forgotten keys.
 const PASS_PAUSE: Duration = Duration::from_secs(60);
 
@@ -60,9 +58,19 @@ impl Replication {
         let local = &self.regions.local;
         let mut sends = Vec::new();
         for region in self.regions.others() {
-            sends.push(send_untried_keys(local, region).boxed());
+            sends.push(
+                region
+                    .due
+                    .activity
+                    .flush(&*local.environment.clock, send_untried_keys(local, region).boxed()),
+            );
         }
-        select(pin!(join_all(sends)), local.environment.clock.sleep(FLUSH_TIMEOUT)).await;
+        join_all(sends).await;
+    }
+
+    /// Returns `true` if the replication to a region has made progress lately.
+    pub(crate) fn is_copying(&self, now: Duration) -> bool {
+        self.regions.others().any(|region| region.due.activity.is_recent(now))
     }
 
     /// Without a runtime, the next sync replicates the key.
@@ -91,7 +99,8 @@ impl Replication {
 async fn exchange(key: Key, local: &Arc<Region>, other: &Arc<Region>) -> bool {
     let mut replicas = Replicas::read(key, vec![local.clone(), other.clone()]).await;
     replicas.merge().await;
-    replicas.check().inspect_err(|error| tracing::debug!(%error, "a key was not merged")).is_ok()
+    let merged = replicas.check().inspect_err(|error| tracing::debug!(%error, "a key was not merged"));
+    merged.inspect(|_| other.due.activity.advance(local.environment.clock.monotonic())).is_ok()
 }
 
 async fn send_untried_keys(local: &Arc<Region>, region: &Arc<Region>) {
@@ -113,11 +122,13 @@ async fn send_due_keys(local: &Arc<Region>, region: &Arc<Region>) {
 async fn send_forgotten_keys(regions: &Regions, region: &Region) {
     loop {
         region.due.wait_until_pass_is_needed().await;
+        let mut last_failed = 0;
         while region.due.has_overflowed() {
             let (overflows, stats) = (region.due.overflows(), Mutex::<MirrorStats>::default());
             match Box::pin(regions.run_pass(false, &stats)).await {
-                Ok(()) if stats.lock().is_complete() => region.due.cover(overflows),
-                Ok(()) => {}
+                // Keys that fail in each sync must not start another one.
+                Ok(()) if [0, last_failed].contains(&stats.lock().failed) => region.due.cover(overflows),
+                Ok(()) => last_failed = stats.lock().failed,
                 Err(error) => tracing::warn!(%error, "a sync of the regions has failed"),
             }
             if region.due.has_overflowed() {

@@ -141,3 +141,34 @@ async fn lost_region_is_restored_from_the_others() {
         assert_eq!(returned.open().await.unwrap_err().kind(), ErrorKind::InvalidInput);
     }
 }
+
+#[tokio::test]
+async fn calls_that_write_decide_by_the_primary_region() {
+    let (eu, us, far) = (memory(), memory(), FaultInjection::new());
+    let in_us = open("us", &eu.clone().layer(far.clone()), &us).await;
+    let store = in_us.store().clone().layer(leasehold_layers::Verify::new());
+    // This writer ends before it has copied its values.
+    let in_eu = eu.clone().layer(leasehold_layers::Verify::new());
+    for (key, old, new) in [("swap", "1", "2"), ("keep", "1", "2"), ("count", "text", "2")] {
+        in_eu.put(key, old).await.unwrap();
+        in_us.run().await.unwrap();
+        in_eu.put(key, new).await.unwrap();
+        assert_eq!(text(&store, key).await.unwrap(), old);
+        let start = store.get(key).range(0..1).latest().await.unwrap().unwrap();
+        assert_eq!(start.text().await.unwrap(), new);
+        match key {
+            "swap" => assert!(store.compare_and_swap(key, new, "3").await.unwrap()),
+            "keep" => {
+                assert_eq!(store.update(key, |_| leasehold_core::Change::Keep).await.unwrap().unwrap(), new)
+            }
+            _ => assert_eq!(store.increment(key, 1).await.unwrap(), 3),
+        }
+    }
+    // A replica cannot show that a value differs, or that nothing is left to delete.
+    in_eu.put("new/a", "1").await.unwrap();
+    far.set_disconnected(true);
+    assert_eq!(store.compare_and_swap("keep", "0", "1").await.unwrap_err().kind(), ErrorKind::Unavailable);
+    assert!(store.list("new/").await.unwrap().is_empty());
+    let tenant = store.namespace("new").unwrap();
+    assert_eq!(tenant.delete_prefix("").await.unwrap_err().kind(), ErrorKind::Unavailable);
+}

@@ -1,9 +1,9 @@
 //! The adapter of a mirror: writes to the primary, and remembers which keys must be copied.
 
-use std::{fmt, future::ready, pin::pin, sync::Arc, time::Duration};
+use std::{fmt, future::ready, sync::Arc};
 
 use futures_util::{
-    future::{Either, join_all, select, try_join_all},
+    future::{join_all, try_join_all},
     stream::{self, StreamExt},
 };
 use leasehold_core::{
@@ -14,17 +14,14 @@ use leasehold_core::{
 };
 
 use super::{
-    copy_task::CopyTask, own_write::OwnWrite, quorum::copy_to_quorum, read_order::ReadOrder,
-    read_replica::ReadRequest, write_once::is_write_once,
+    activity::FLUSH_TIMEOUT, copy_task::CopyTask, own_write::OwnWrite, quorum::copy_to_quorum,
+    read_order::ReadOrder, read_replica::ReadRequest, write_once::is_write_once,
 };
 use crate::{
     pass::MAX_CONCURRENT_KEYS,
     reserved_attributes::{ATTRIBUTE_BYTES, ReservedAttributes},
     reserved_keys::{FOLDER, ReservedKeys},
 };
-
-/// The longest time for which a flush waits for replicas.
-pub(super) const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) struct MirrorAdapter {
     pub(super) home: Arc<dyn StorageAdapter>,
@@ -138,9 +135,27 @@ impl MirrorAdapter {
     }
 
     fn read<'a>(&'a self, key: &'a Key, options: GetOptions) -> BoxFuture<'a, Result<GetResult>> {
-        match &self.reads {
+        match self.reads.as_ref().filter(|_| !options.is_latest) {
             None => self.home.get(key, options),
             Some(order) => Box::pin(order.read(key, ReadRequest::Get(options))),
+        }
+    }
+
+    /// Tries once to copy the keys that are due in one replica.
+    async fn flush_replica(&self, task @ CopyTask { replica, .. }: &CopyTask) {
+        let keys = stream::iter(if task.catch_up().await { Vec::new() } else { replica.due.untried() });
+        let keys = keys.map(async |(key, own_write)| {
+            let is_copied = replica.copy_key(&key, own_write).await.is_ok();
+            // The value can be visible while the write of the background task is in flight. A
+            // nested mirror would not flush it yet.
+            if is_copied && self.reserved.folder() != FOLDER {
+                replica.due.wait_until_unclaimed(&key).await;
+            }
+        });
+        keys.buffer_unordered(MAX_CONCURRENT_KEYS).collect::<()>().await;
+        // The replica can be a mirror itself, which copies in the background, too.
+        if replica.gate.is_open() {
+            _ = replica.store.flush().await;
         }
     }
 
@@ -240,7 +255,7 @@ impl StorageAdapter for MirrorAdapter {
             Ok(entry) => !reserved.hides(&entry.key, &prefix),
             Err(_) => true,
         };
-        let entries = match &self.reads {
+        let entries = match self.reads.as_ref().filter(|_| !options.is_latest) {
             None => self.home.list(options),
             Some(order) => order.list(options),
         };
@@ -269,6 +284,12 @@ impl StorageAdapter for MirrorAdapter {
         let reads_singly = self.reads.is_some() || operations.iter().any(|it| self.is_unconfirmed(it.key()));
         if reads_singly && !options.atomic && keys.iter().all(Option::is_none) {
             return batch_by_key(self, operations, options, MAX_CONCURRENT_KEYS).await;
+        }
+        // A sync would take the deletes that this process has forgotten for lost values.
+        if operations.iter().any(|operation| matches!(operation, Operation::Delete(..))) {
+            for CopyTask { replica, .. } in self.replicas.iter() {
+                replica.due.wait_for_capacity(keys.len(), &*self.environment.clock).await;
+            }
         }
         let prepare = |(key, if_absent): (Key, bool)| self.prepare(key, if_absent);
         let written: Vec<_> = keys.iter().flatten().cloned().collect();
@@ -303,26 +324,15 @@ impl StorageAdapter for MirrorAdapter {
     async fn flush(&self) -> Result<()> {
         self.home.flush().await?;
         // The values are stored in the primary, so a failure is no error.
-        let copied = self.replicas.iter().map(async |task @ CopyTask { replica, .. }| {
-            let keys = stream::iter(if task.catch_up().await { Vec::new() } else { replica.due.untried() });
-            let keys = keys.map(async |(key, own_write)| {
-                let is_copied = replica.copy_key(&key, own_write).await.is_ok();
-                // The value can be visible while the write of the background task is in flight. A
-                // nested mirror would not flush it yet.
-                if is_copied && self.reserved.folder() != FOLDER {
-                    replica.due.wait_until_unclaimed(&key).await;
-                }
-            });
-            keys.buffer_unordered(MAX_CONCURRENT_KEYS).collect::<()>().await;
-            // The replica can be a mirror itself, which copies in the background, too.
-            if replica.gate.is_open() {
-                _ = replica.store.flush().await;
-            }
-        });
-        let timeout = self.environment.clock.sleep(FLUSH_TIMEOUT);
-        if let Either::Right(_) = select(pin!(join_all(copied)), timeout).await {
+        let mut flushes = Vec::new();
+        for task in self.replicas.iter() {
+            flushes.push(
+                task.replica.due.activity.flush(&*self.environment.clock, Box::pin(self.flush_replica(task))),
+            );
+        }
+        if join_all(flushes).await.contains(&false) {
             tracing::warn!(
-                "a replica has not received all writes within {FLUSH_TIMEOUT:?}; run a sync of {self}"
+                "a replica lacks writes, and has made no progress for {FLUSH_TIMEOUT:?}; run a sync of {self}"
             );
         }
         Ok(())

@@ -6,6 +6,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use futures_util::future::{FutureExt, join};
 use leasehold_core::{
     Capability, Environment, Error, ErrorKind, GetOptions, GetResult, Key, Metadata, Object, PatternMap,
     Precondition, PutOptions, Result, StorageAdapter, Store,
@@ -23,7 +24,7 @@ use super::{
     own_write::OwnWrite,
     references::UsedData,
     shared_gate::SharedGate,
-    source_mark::{Stored, copy_attributes, with_absent_at},
+    source_mark::{Stored, copy_attributes, with_absent_at, with_read_time},
 };
 use crate::{marks::mark_body, reserved_attributes::ReservedAttributes, reserved_keys::ReservedKeys};
 
@@ -100,7 +101,7 @@ pub(super) struct CopyRules<'a> {
     pub(super) is_repair: bool,
     /// Whether a value can be replaced that was not copied from the primary. It goes to the trash.
     pub(super) replaces_foreign: bool,
-    /// The time at which the read of the primary began, if a tombstone must record it.
+    /// The time at which the read of the primary began, if the replica must record it.
     pub(super) read_at: Option<SystemTime>,
 }
 
@@ -184,7 +185,13 @@ impl Replica {
     /// # Errors
     /// Those of [`copy_with`](Self::copy_with), and the refusal of the deletion guard.
     pub(super) async fn copy_key(&self, key: &Key, own_write: Option<OwnWrite>) -> Result<()> {
-        let gate = &*self.gate.get(&self.link).await?;
+        let last_write = self.due.last_write();
+        let gate = self.gate.get(&self.link).map(|gate| (gate, self.due.start_copy(key) != last_write));
+        // This saves the first write of a process a round trip.
+        let ((gate, has_new_writes), stored) = join(gate, self.store.head(key)).await;
+        let gate = &*gate?;
+        // This call also copies the writes during that wait, so it must read the replica after them.
+        let stored = if has_new_writes { self.store.head(key).await? } else { stored? };
         let rules = CopyRules {
             gate,
             own_write,
@@ -193,17 +200,19 @@ impl Replica {
             replaces_foreign: false,
             read_at: None,
         };
-        self.copy_with(key, rules).await.map(drop)
+        self.copy_with(key, stored, rules).await?;
+        self.due.activity.advance(self.environment.clock.monotonic());
+        Ok(())
     }
 
     /// Copies a key for a sync or a repair.
     pub(super) async fn copy_unless_older(&self, key: &Key, rules: CopyRules<'_>) -> Result<Copied> {
         let rules = || CopyRules { own_write: self.due.own_write(key).filter(|_| !rules.is_repair), ..rules };
-        let mut copied = self.copy_with(key, rules()).await?;
+        let mut copied = self.copy_with(key, self.store.head(key).await?, rules()).await?;
         if copied == Copied::HomeIsOlder {
             // The times of two concurrent writes can be in the wrong order.
             self.environment.clock.sleep(WRITER_DELAY).await;
-            copied = self.copy_with(key, rules()).await?;
+            copied = self.copy_with(key, self.store.head(key).await?, rules()).await?;
         }
         if copied != Copied::Unchanged {
             tracing::debug!(%key, copy = %self, effect = ?copied, "a key differed");
@@ -211,7 +220,7 @@ impl Replica {
         Ok(copied)
     }
 
-    /// Brings the copy of one key up to date.
+    /// Brings the copy of one key up to date. The caller has just read its metadata, `stored`.
     ///
     /// Any number of processes can copy the same key, and their calls can arrive late: the replica
     /// never returns to an older value. If its versions are not unique, a late call can restore
@@ -220,13 +229,21 @@ impl Replica {
     /// # Errors
     /// Returns [`InvalidInput`](ErrorKind::InvalidInput) if the replica has a value that was not
     /// copied from the primary.
-    async fn copy_with(&self, key: &Key, rules: CopyRules<'_>) -> Result<Copied> {
+    async fn copy_with(
+        &self,
+        key: &Key,
+        mut stored: Option<Metadata>,
+        rules: CopyRules<'_>,
+    ) -> Result<Copied> {
         let (mut conflicts, mut written) = (0, None);
-        for _ in 0..MAX_ATTEMPTS {
+        for attempt in 0..MAX_ATTEMPTS {
+            if attempt > 0 {
+                stored = self.store.head(key).await?;
+            }
             let so_far = written.unwrap_or(Copied::Unchanged);
             // The replica must be read first. If the write below succeeds, the replica has not
             // changed since, so the value that was read from the primary is at least as new.
-            let (condition, replaced) = match self.store.head(key).await? {
+            let (condition, replaced) = match stored.take() {
                 None => (Precondition::Absent, Replaced::Nothing),
                 Some(metadata) => {
                     let condition = Precondition::Matches(metadata.version.clone());
@@ -251,7 +268,8 @@ impl Replica {
             };
             let read_at = (!self.scope.peers.is_empty()).then(|| self.environment.clock.wall());
             let rules = CopyRules { read_at, ..rules };
-            let home = match self.read_home(key, trusted).await? {
+            let expects_change = attempt == 0 && rules.own_write.is_some();
+            let home = match self.read_home(key, trusted, expects_change).await? {
                 GetResult::NotModified => return Ok(so_far),
                 GetResult::NotFound if written.is_some() && replaced == Replaced::Nothing => {
                     return Ok(so_far);
@@ -263,12 +281,15 @@ impl Replica {
             let read = home.as_ref().map(|home| home.metadata.clone());
             match self.replace(key, condition, replaced, home, rules).await {
                 Err(error) if error.is_conflict() && !error.is_indeterminate() => conflicts += 1,
-                Err(_) if self.has_changed_while_waiting(key, read).await => {}
+                Err(_) if self.has_changed_while_waiting(key, read.as_ref()).await => {}
                 Ok(Copied::HomeIsOlder) => return Ok(Copied::HomeIsOlder),
                 // Others may have copied a newer value, and then one that equals the first one. It
-                // had the expected version, so compare the replica with the primary again.
+                // had the expected version, so check that the primary still has the copied value.
                 Ok(effect) if can_replace_newer && !rules.gate.is_dry_run() => {
-                    written.get_or_insert(effect);
+                    let effect = *written.get_or_insert(effect);
+                    if self.home.head(key).await? == read {
+                        return Ok(effect);
+                    }
                 }
                 result => return result,
             }
@@ -291,6 +312,7 @@ impl Replica {
         mut home: Option<Object>,
         rules: CopyRules<'_>,
     ) -> Result<Copied> {
+        let read_time = rules.read_at.map(|start| start..=self.environment.clock.wall().max(start));
         let evidence = match (&replaced, &mut home) {
             (Replaced::Copy(copied), Some(home)) => {
                 match Box::pin(self.evidence(key, copied, home, rules)).await? {
@@ -329,7 +351,10 @@ impl Replica {
         }
         let (effect, body, attributes) = match home {
             Some(home) => {
-                (Copied::Written { is_kept }, home.body, copy_attributes(home.metadata, &self.attributes)?)
+                let read_time = read_time.filter(|_| home.metadata.modified.is_none());
+                let attributes = copy_attributes(home.metadata, &self.attributes)?;
+                let body = self.due.activity.observe(home.body, &self.environment.clock);
+                (Copied::Written { is_kept }, body, with_read_time(attributes, read_time, &self.attributes)?)
             }
             // A new tombstone is needed even if the key has one or does not exist: it changes the
             // version, so that a late call with an older value fails.
@@ -356,15 +381,23 @@ impl Replica {
     }
 
     /// Reads the value in the primary unless it is the one that was `copied`.
-    async fn read_home(&self, key: &Key, copied: Option<Metadata>) -> Result<GetResult> {
+    async fn read_home(
+        &self,
+        key: &Key,
+        copied: Option<Metadata>,
+        expects_change: bool,
+    ) -> Result<GetResult> {
         let Some(copied) = copied else { return self.home.get(key, GetOptions::default()).await };
         if self.has_unique_versions() {
             return self.home.get(key, GetOptions::default().if_none_match(copied.version)).await;
         }
         // The version can be derived from the content alone. The attributes may have changed.
-        match self.head_at_home(key).await? {
-            Some(metadata) if metadata == copied => Ok(GetResult::NotModified),
-            _ => self.home.get(key, GetOptions::default()).await,
+        if !expects_change && self.head_at_home(key).await?.as_ref() == Some(&copied) {
+            return Ok(GetResult::NotModified);
+        }
+        match self.home.get(key, GetOptions::default()).await? {
+            GetResult::Found(object) if object.metadata == copied => Ok(GetResult::NotModified),
+            result => Ok(result),
         }
     }
 

@@ -3,7 +3,10 @@
 use std::{
     collections::{BTreeMap, HashMap},
     fmt,
-    sync::atomic::{AtomicBool, Ordering},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -12,7 +15,7 @@ use leasehold_core::{Backoff, Clock, Key};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::own_write::OwnWrite;
+use super::{activity::Activity, own_write::OwnWrite};
 
 /// The largest number of keys that are remembered.
 const MAX_KEYS: usize = if cfg!(test) { 1_000 } else { 100_000 };
@@ -33,6 +36,7 @@ pub(crate) struct DueKeys {
     finished: Notify,
     /// Notified when keys were forgotten, and most of the others are copied.
     needs_pass: Notify,
+    pub(crate) activity: Activity,
 }
 
 #[derive(Default)]
@@ -52,6 +56,8 @@ struct DueKey {
     /// Identifies the last write. A copy that started before it does not contain it.
     number: u64,
     is_queued: bool,
+    /// The claim of a call that still waits for the deletion guard, if there is one.
+    waiting: Weak<()>,
     failures: u32,
     /// Whether copying has failed since the last write.
     is_tried: bool,
@@ -65,6 +71,8 @@ struct DueKey {
 pub(crate) struct Claim {
     pub(crate) key: Key,
     number: u64,
+    /// Shows that the call was not dropped, as it is with its runtime.
+    _alive: Arc<()>,
 }
 
 /// The state of the set at one moment.
@@ -97,16 +105,26 @@ impl DueKeys {
         self.insert_into(state, key, own_write, now);
         let due = state.keys.get_mut(key).filter(|_| is_new)?;
         due.is_queued = false;
-        state.queue.remove(&(now, due.number)).map(|key| Claim { key, number: due.number })
+        state.queue.remove(&(now, due.number)).map(|key| Claim {
+            key,
+            number: due.number,
+            _alive: Arc::default(),
+        })
     }
 
     fn insert_into(&self, state: &mut State, key: &Key, own_write: Option<OwnWrite>, now: Duration) {
+        // The time until the first progress counts from the first key.
+        if state.keys.is_empty() {
+            self.activity.advance(now)
+        } else {
+            self.activity.resume()
+        }
         state.last_number += 1;
         let number = state.last_number;
         let is_full = state.keys.len() >= MAX_KEYS;
         match state.keys.get_mut(key) {
-            // The copying has not started yet, and will read the new value.
-            Some(due) if due.is_queued => {
+            // The copying will read the new value. A running call has its evidence already.
+            Some(due) if due.is_queued || due.waiting.strong_count() > 0 && due.own_write.is_some() => {
                 due.own_write = due.own_write.or(own_write);
                 due.is_tried = false;
                 return;
@@ -124,8 +142,15 @@ impl DueKeys {
                 return;
             }
             None => {
-                let due =
-                    DueKey { since: now, number, is_queued: true, failures: 0, is_tried: false, own_write };
+                let due = DueKey {
+                    since: now,
+                    number,
+                    is_queued: true,
+                    waiting: Weak::new(),
+                    failures: 0,
+                    is_tried: false,
+                    own_write,
+                };
                 state.keys.insert(key.clone(), due);
             }
         }
@@ -174,6 +199,39 @@ impl DueKeys {
         }
     }
 
+    /// Returns the number of the last write of any key.
+    pub(super) fn last_write(&self) -> u64 {
+        self.state.lock().last_number
+    }
+
+    /// Records that the deletion guard is open, and returns the [last write](Self::last_write).
+    ///
+    /// A later write needs another copy of `key`.
+    pub(super) fn start_copy(&self, key: &Key) -> u64 {
+        let mut state = self.state.lock();
+        if let Some(due) = state.keys.get_mut(key) {
+            due.waiting = Weak::new();
+        }
+        state.last_number
+    }
+
+    /// Waits until `count` more keys can be remembered, or until the replica makes no progress.
+    pub(super) async fn wait_for_capacity(&self, count: usize, clock: &dyn Clock) {
+        let is_full = || self.state.lock().keys.len() + count.min(MAX_KEYS) > MAX_KEYS;
+        let has_capacity = async {
+            loop {
+                let finished = self.finished.notified();
+                if !is_full() {
+                    return;
+                }
+                finished.await;
+            }
+        };
+        if is_full() {
+            self.activity.wait(clock, Duration::ZERO, has_capacity).await;
+        }
+    }
+
     /// Lets the keys start now that were written again during the pause after a failure.
     pub(super) fn end_pauses(&self, now: Duration) {
         let mut state = self.state.lock();
@@ -214,12 +272,14 @@ impl DueKeys {
             return Err(Some(start.saturating_sub(now)));
         }
         let key = entry.remove();
-        state.keys.get_mut(&key).expect("each queued key is in the map").is_queued = false;
-        Ok(Claim { key, number })
+        let due = state.keys.get_mut(&key).expect("each queued key is in the map");
+        let alive = Arc::default();
+        (due.is_queued, due.waiting) = (false, Arc::downgrade(&alive));
+        Ok(Claim { key, number, _alive: alive })
     }
 
     /// Removes a key after it was copied. After a failure, the key is due again after a pause.
-    pub(crate) fn finish(&self, Claim { key, number }: Claim, is_copied: bool, now: Duration) {
+    pub(crate) fn finish(&self, Claim { key, number, .. }: Claim, is_copied: bool, now: Duration) {
         let mut state = self.state.lock();
         let state = &mut *state;
         self.finished.notify_waiters();

@@ -167,7 +167,7 @@ impl Replica {
 
     /// Returns `true` if `read` describes a value that had to be read again, and the primary has
     /// another one by now.
-    pub(super) async fn has_changed_while_waiting(&self, key: &Key, read: Option<Metadata>) -> bool {
+    pub(super) async fn has_changed_while_waiting(&self, key: &Key, read: Option<&Metadata>) -> bool {
         let Some(read) = read.filter(|read| read.size > MAX_BUFFERED_BYTES) else { return false };
         self.home.head(key).await.is_ok_and(|home| home.is_none_or(|home| home.version != read.version))
     }

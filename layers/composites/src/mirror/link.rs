@@ -2,13 +2,14 @@
 
 use std::time::{Duration, SystemTime};
 
+use futures_util::future::{FutureExt, try_join};
 use leasehold_core::{
     Change, Error, Json, Result, Store,
     safety::{Frame, Gate, GateOptions, Identity, KeptValues, Refusal, StoreId},
 };
 use serde::{Deserialize, Serialize};
 
-use super::options::MirrorOptions;
+use super::{options::MirrorOptions, report::PassReport};
 use crate::gates::PartGates;
 
 /// The next step if the primary has gone back in time.
@@ -37,6 +38,9 @@ pub(super) struct PassRecord {
     pub(super) home: String,
     /// The number of syncs in which no key failed.
     pub(super) passes: u64,
+    /// The number of syncs that have compared all keys, and could not copy some.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    partial: Option<u64>,
     /// The end of the last sync that missed nothing, in seconds since 1970, or 0.
     last: u64,
     /// The name that the primary had in the last sync. A restore looks there for a primary that is
@@ -50,6 +54,13 @@ impl PassRecord {
     pub(super) fn last_pass(&self) -> Option<SystemTime> {
         let last = SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(self.last));
         last.filter(|_| self.passes > 0 && self.last > 0)
+    }
+
+    /// Returns the number of syncs that have compared all keys. It is the clock of tombstones.
+    ///
+    /// Releases up to 0.1.2 count only `passes`. With the lower number, tombstones stay longer.
+    pub(super) fn scans(&self) -> u64 {
+        self.passes.saturating_add(self.partial.unwrap_or(0))
     }
 
     /// Returns this record with the current name of the primary of `link`.
@@ -123,8 +134,11 @@ impl Link {
     /// # Errors
     /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if it names another one.
     pub(super) async fn check_home(&self) -> Result<bool> {
-        match self.pass_record().await? {
+        let (record, early_id) = Box::pin(try_join(self.pass_record(), self.home_id().map(Ok))).await?;
+        match record {
             None => Ok(false),
+            Some(record) if Some(&record.home) == early_id?.as_ref() => Ok(true),
+            // Another process may have written the id and the record since the first read.
             Some(record) if Some(&record.home) == self.home_id().await?.as_ref() => Ok(true),
             Some(_) => {
                 let message = "the replica has the values of another primary, so nothing was changed; check \
@@ -143,17 +157,16 @@ impl Link {
         }
     }
 
-    /// Counts a sync in which no key failed. `is_complete` is `false` if the primary has names that
-    /// are not keys.
+    /// Counts a sync that has compared all keys.
     ///
     /// A clone does not record its name, or a restore would take it for the lost primary.
-    pub(super) async fn count_pass(&self, is_complete: bool, is_clone: bool) -> Result<()> {
+    pub(super) async fn count_pass(&self, report: &PassReport, is_clone: bool) -> Result<()> {
         let Some(object) = self.replica.get(self.record_key()).await? else { return Ok(()) };
         let version = object.version().clone();
         let record = object.json::<PassRecord>().await?;
         let mut record = if is_clone { record } else { record.seen_through(self) };
-        record.passes += 1;
-        if is_complete {
+        *(if report.failed == 0 { &mut record.passes } else { record.partial.get_or_insert(0) }) += 1;
+        if report.missed().is_none() {
             let now = self.home.environment().clock.wall().duration_since(SystemTime::UNIX_EPOCH);
             record.last = now.unwrap_or_default().as_secs();
         }
@@ -298,5 +311,13 @@ mod tests {
         );
         assert_eq!(Json(&record).to_bytes().unwrap(), r#"{"home":"7f","passes":2,"last":1700000000}"#);
         assert_eq!(PassRecord { passes: 0, ..record }.last_pass(), None);
+    }
+
+    #[test]
+    fn record_with_partial_syncs_matches_the_sample() {
+        let sample = r#"{"home":"7f","passes":0,"partial":3,"last":0}"#;
+        let record: PassRecord = Json::from_bytes(sample.as_bytes()).unwrap();
+        assert_eq!((record.scans(), record.last_pass()), (3, None));
+        assert_eq!(Json(&record).to_bytes().unwrap(), sample);
     }
 }

@@ -18,6 +18,7 @@ use super::{
     index::{Index, fingerprint, seconds},
     options::MirrorOptions,
     pairs::{Pair, visit_pairs},
+    references::may_be_final,
     report::PassReport,
     source_mark::{Stored, absent_at, found_tombstone, with_absent_at},
 };
@@ -61,8 +62,8 @@ struct Pass<'a> {
     replica: &'a Arc<Replica>,
     rules: CopyRules<'a>,
     clock: HomeClock<'a>,
-    /// The number of counted syncs before this one.
-    passes: u64,
+    /// The number of syncs before this one that have compared all keys.
+    scans: u64,
     /// The counters of the syncs over all replicas.
     stats: &'a Mutex<MirrorStats>,
     report: Mutex<PassReport>,
@@ -85,14 +86,14 @@ impl Replica {
         stats: &Mutex<MirrorStats>,
     ) -> Result<()> {
         let gate = self.link.open_gate_of_sync(options).await.inspect_err(|_| self.gate.close())?;
-        let passes = self.link.pass_record().await?.map_or(0, |record| record.passes);
+        let record = self.link.pass_record().await?.unwrap_or_default();
         let previous = self.link.report().await?.index;
         let (overflows, omitted) = (self.due.overflows(), OmittedNames::default());
         let pass = Pass {
             replica: &self,
             rules: CopyRules::of_pass(&gate, options),
             clock: HomeClock::read(&self.link).await?,
-            passes,
+            scans: record.scans(),
             stats,
             report: Mutex::new(PassReport { failed: unmerged, ..PassReport::default() }),
             has_failed_peer: AtomicBool::new(false),
@@ -105,7 +106,7 @@ impl Replica {
         let result = result.await;
         stats.lock().omitted += omitted.count();
         let report = PassReport {
-            passes,
+            passes: record.passes,
             omitted: omitted.count(),
             error: result.as_ref().err().map(ToString::to_string),
             index: if result.is_ok() { index.next } else { previous },
@@ -113,9 +114,9 @@ impl Replica {
         };
         let stored = if gate.is_dry_run() { Ok(()) } else { self.link.put_report(&report).await };
         result.and(stored)?;
-        if report.failed == 0 && !gate.is_dry_run() {
+        if !gate.is_dry_run() {
             self.due.cover(overflows);
-            self.link.count_pass(report.omitted == 0, gate.is_clone()).await?;
+            self.link.count_pass(&report, gate.is_clone()).await?;
         }
         let expired = gate.expire().await?;
         stats.lock().expired += expired;
@@ -131,7 +132,9 @@ impl Pass<'_> {
             self.report.lock().keys += batch.iter().filter(|pair| pair.home.is_some()).count() as u64;
             let (mut equal, mut unknown) = (Vec::new(), Vec::new());
             for pair in batch {
-                match pair.stored.as_ref().map(|stored| self.fingerprint(&pair, stored)) {
+                // The index of an earlier release also has the tombstones that can be deleted.
+                let stored = pair.stored.as_ref().filter(|_| pair.home.is_some() || !may_be_final(&pair.key));
+                match stored.map(|stored| self.fingerprint(&pair, stored)) {
                     Some(listed) if index.contains(&pair.key, listed).await? => equal.push(listed),
                     _ => unknown.push(pair),
                 }
@@ -167,6 +170,10 @@ impl Pass<'_> {
                 tracing::warn!(%error, "a key was not copied");
                 stats.failed += 1;
                 self.report.lock().failed += 1;
+                // The key may be a forgotten one. It is retried alone, and needs no further sync.
+                if self.replica.due.has_overflowed() && !self.rules.gate.is_dry_run() {
+                    self.replica.add_due(&pair.key, None);
+                }
             }
         }
         Ok(())
@@ -197,7 +204,7 @@ impl Pass<'_> {
                     return Ok((Copied::Unchanged, as_listed(stored)));
                 }
                 (Stored::Tombstone(found), None) => {
-                    if !replica.store.capabilities().supports(Capability::ConditionalDelete) {
+                    if !self.has_conditional_delete() && !Box::pin(replica.is_final(key)).await? {
                         return Ok((Copied::Unchanged, as_listed(stored)));
                     }
                     self.expire_tombstone(key, stored, found).await?;
@@ -228,6 +235,10 @@ impl Pass<'_> {
             && (self.replica.has_unique_versions() || seconds(copied.modified) == seconds(home.modified))
     }
 
+    fn has_conditional_delete(&self) -> bool {
+        self.replica.store.capabilities().supports(Capability::ConditionalDelete)
+    }
+
     fn fingerprint(&self, pair: &Pair, stored: &Metadata) -> u64 {
         fingerprint(&self.replica.link, &pair.key, pair.home.as_ref(), stored)
     }
@@ -251,9 +262,12 @@ impl Pass<'_> {
     ///
     /// Until then, it rejects late calls of a process that was paused while it copied an older
     /// value. After that, such a call can succeed, and the next sync corrects it.
+    ///
+    /// A delete without a condition could remove a new value, so its key must be
+    /// [final](Replica::is_final).
     async fn expire_tombstone(&self, key: &Key, stored: Metadata, found: Option<u64>) -> Result<()> {
         let (replica, gate) = (self.replica, self.rules.gate);
-        if found.is_some_and(|found| found >= self.passes) {
+        if found.is_some_and(|found| found >= self.scans) {
             return Ok(());
         }
         if found.is_some() && self.may_be_in_peer(key).await {
@@ -263,9 +277,12 @@ impl Pass<'_> {
         let (time, version) = (absent_at(&stored, &replica.attributes), stored.version);
         let result =
             match found {
+                Some(_) if !self.has_conditional_delete() => {
+                    gate.delete(key, DeleteOptions::default(), Evidence::NoValue).await
+                }
                 Some(_) => gate.delete(key, DeleteOptions::matching(version), Evidence::NoValue).await,
                 None => {
-                    let tombstone = found_tombstone(self.passes, &replica.attributes);
+                    let tombstone = found_tombstone(self.scans, &replica.attributes);
                     let options = PutOptions::from(Precondition::Matches(version))
                         .attributes(with_absent_at(tombstone, time, &replica.attributes));
                     gate.put(key, mark_body(&replica.environment), options, Evidence::NoValue).await.map(drop)

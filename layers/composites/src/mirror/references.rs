@@ -67,6 +67,12 @@ impl Replica {
             && self.keeps_its_keys().await?)
     }
 
+    /// Returns `true` if the deleted `key` never has a value again that a program needs.
+    pub(super) async fn is_final(&self, key: &Key) -> Result<bool> {
+        let Some((manifest, slot)) = split_slot(key) else { return Ok(has_random_name(key)) };
+        Ok(self.read_manifest::<logs::Root>(&manifest).await?.is_some_and(|root| root.has_compacted(slot)))
+    }
+
     /// Returns `false` if a combined store around the mirror can move keys out of it.
     pub(super) async fn keeps_its_keys(&self) -> Result<bool> {
         // A hot store keeps a stub, and a cold store only loses unused values.
@@ -151,6 +157,26 @@ impl Replica {
         let layered = self.scope.above.as_ref().map(|above| above.apply(store, key)).transpose()?.flatten();
         Ok(layered.unwrap_or((store.clone(), Key::from_stored(key)?)))
     }
+}
+
+/// Returns `false` if the name of `key` shows that it is not [final](Replica::is_final).
+pub(super) fn may_be_final(key: &str) -> bool {
+    has_random_name(key) || split_slot(key).is_some()
+}
+
+/// Returns `true` for a session of locks, and for a value with which they have tested the store.
+fn has_random_name(key: &str) -> bool {
+    match Vec::from_iter(key.split('/'))[..] {
+        [.., "_locks", ".sessions", _] => true,
+        [.., "_locks", ".preflight", name] => name.starts_with("probe-"),
+        _ => false,
+    }
+}
+
+/// Returns the root and the name of a slot of a log, or `None` for any other key.
+fn split_slot(key: &str) -> Option<(String, &str)> {
+    let (manifest, _, name) = split_content(key)?;
+    Some((manifest, name.strip_prefix("slots/")?))
 }
 
 /// Returns the manifest of the content `key`, the folder of both, and the rest of the key.

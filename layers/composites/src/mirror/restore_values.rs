@@ -1,7 +1,7 @@
 //! Finds the newest value of each key in the replicas of a lost primary, and writes it to the new
 //! one.
 
-use std::{cmp::Ordering, sync::Arc, time::SystemTime};
+use std::{cmp::Ordering, ops::RangeInclusive, sync::Arc, time::SystemTime};
 
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
@@ -14,7 +14,8 @@ use super::{
     contents::intact_contents,
     copy::Replica,
     index::fingerprint,
-    source_mark::{Stored, absent_at},
+    source_mark::{Stored, absent_at, read_time},
+    verify::MAX_REPORTED_KEYS,
 };
 use crate::{pass::visit_all, same_value::read_digest};
 
@@ -49,6 +50,8 @@ pub(super) struct Survey {
     unmarked: u64,
     /// The number of keys whose newest state is not known.
     undecided: u64,
+    /// Some of these keys.
+    undecided_keys: Vec<Key>,
 }
 
 /// The state of a key in one replica.
@@ -56,8 +59,8 @@ struct Candidate<'a> {
     replica: &'a Replica,
     stored: Stored,
     size: u64,
-    /// The time of the write in the primary, or that of the tombstone.
-    time: Option<SystemTime>,
+    /// The limits of a time at which the primary had this state.
+    time: Option<RangeInclusive<SystemTime>>,
 }
 
 impl Candidate<'_> {
@@ -82,14 +85,9 @@ impl Candidate<'_> {
 
     /// Returns the order of the two writes, or `None` if their times do not show it.
     fn order(&self, other: &Self) -> Option<Ordering> {
-        let since_epoch = |time: Option<SystemTime>| time?.duration_since(SystemTime::UNIX_EPOCH).ok();
-        let (time, other) = (since_epoch(self.time)?, since_epoch(other.time)?);
-        // S3 counts seconds, so a time without a fraction stands for the whole second.
-        let order = match time.subsec_nanos() == 0 || other.subsec_nanos() == 0 {
-            true => time.as_secs().cmp(&other.as_secs()),
-            false => time.cmp(&other),
-        };
-        order.is_ne().then_some(order)
+        let (time, other) = (self.time.as_ref()?, other.time.as_ref()?);
+        let order = compare_times(time.start(), other.end())?;
+        (order.is_ne() && compare_times(time.end(), other.start())? == order).then_some(order)
     }
 
     fn is_same_write(&self, other: &Self) -> bool {
@@ -125,6 +123,9 @@ impl Sources {
                 };
                 let mut survey = survey.lock();
                 survey.undecided += u64::from(is_in_doubt);
+                if is_in_doubt && survey.undecided_keys.len() < MAX_REPORTED_KEYS {
+                    survey.undecided_keys.push(key);
+                }
                 if !value.is_tombstone() {
                     survey.values += 1;
                     survey.bytes += value.size;
@@ -154,9 +155,13 @@ impl Sources {
             ));
         }
         if survey.undecided > 0 {
+            survey.undecided_keys.sort();
+            let keys = Vec::from_iter(survey.undecided_keys.iter().map(|key| format!("{:?}", key.as_str())));
+            let more = if survey.undecided > keys.len() as u64 { " and others" } else { "" };
             survey.gaps.push(format!(
-                "the replicas differ in {} of the keys, and the times do not show which replica is newer",
-                survey.undecided
+                "the replicas differ in {} of the keys, and the times do not show which replica is newer ({}{more})",
+                survey.undecided,
+                keys.join(", ")
             ));
         }
         Ok(survey)
@@ -298,6 +303,16 @@ impl Sources {
     }
 }
 
+/// Compares two times. S3 counts seconds, so a time without a fraction stands for the whole second.
+fn compare_times(time: &SystemTime, other: &SystemTime) -> Option<Ordering> {
+    let since_epoch = |time: &SystemTime| time.duration_since(SystemTime::UNIX_EPOCH).ok();
+    let (time, other) = (since_epoch(time)?, since_epoch(other)?);
+    Some(match time.subsec_nanos() == 0 || other.subsec_nanos() == 0 {
+        true => time.as_secs().cmp(&other.as_secs()),
+        false => time.cmp(&other),
+    })
+}
+
 /// Returns `false` for locks, ids and other records that change while no program writes a value.
 fn is_data(key: &Key) -> bool {
     let is_record = InternalFolder::is_coordination(key) || InternalFolder::Leasehold.contains(key);
@@ -314,13 +329,14 @@ async fn candidate<'a>(replica: &'a Replica, key: &Key) -> Result<Option<Candida
     };
     let Some(metadata) = metadata else { return Ok(None) };
     let (size, modified) = (metadata.size, absent_at(&metadata, &replica.attributes).or(metadata.modified));
+    let read_time = read_time(&metadata, &replica.attributes);
     let (stored, time) = match replica.read_stored(metadata).unwrap_or(Stored::Foreign) {
         Stored::Copy(home) => (Stored::Copy(home.clone()), home.modified),
         // A tool that copied the store without attributes has also changed the times.
         Stored::Foreign if replica.is_bare_tombstone(key, size).await? => (Stored::Tombstone(None), None),
         stored => (stored, modified),
     };
-    Ok(Some(Candidate { replica, stored, size, time }))
+    Ok(Some(Candidate { replica, stored, size, time: time.map(|time| time..=time).or(read_time) }))
 }
 
 async fn restore_value(replica: &Replica, key: &Key) -> Result<()> {

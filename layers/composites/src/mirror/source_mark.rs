@@ -1,6 +1,6 @@
 //! The attribute with which a replica remembers the value in the primary that it was copied from.
 
-use std::time::SystemTime;
+use std::{ops::RangeInclusive, time::SystemTime};
 
 use leasehold_core::{Attributes, Error, ErrorKind, Metadata, Result, Version};
 
@@ -18,6 +18,8 @@ const FOUND: &str = "found";
 /// A slow replica can store the tombstone after another one has acknowledged the next value. So the
 /// time of the tombstone itself would let a restore delete that value.
 const ABSENT_AT: &str = "absent-at";
+/// The attribute of a copy with the start and the end of its read, if the primary has no times.
+const READ_AT: &str = "read-at";
 
 /// The meaning of a value in a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,6 +98,28 @@ pub(super) fn absent_at(stored: &Metadata, reserved: &ReservedAttributes) -> Opt
     parse_time(reserved.get(&stored.attributes, ABSENT_AT)?)?
 }
 
+/// Adds the `time` in which a value was read from the primary to the attributes of its `copy`.
+///
+/// # Errors
+/// Returns [`InvalidInput`](ErrorKind::InvalidInput) if the set becomes too large.
+pub(super) fn with_read_time(
+    copy: Attributes,
+    time: Option<RangeInclusive<SystemTime>>,
+    reserved: &ReservedAttributes,
+) -> Result<Attributes> {
+    let Some((start, end)) = time.map(RangeInclusive::into_inner) else { return Ok(copy) };
+    reserved.add(copy, READ_AT, &format!("{} {}", format_time(Some(start)), format_time(Some(end))))
+}
+
+/// Returns the time of [`with_read_time`], or `None` if the `stored` value has none.
+pub(super) fn read_time(
+    stored: &Metadata,
+    reserved: &ReservedAttributes,
+) -> Option<RangeInclusive<SystemTime>> {
+    let (start, end) = reserved.get(&stored.attributes, READ_AT)?.split_once(' ')?;
+    Some(parse_time(start)??..=parse_time(end)??)
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
@@ -138,6 +162,15 @@ mod tests {
         let tombstone = with_absent_at(reserved().tombstone(), time, &reserved());
         assert_eq!(tombstone.get("leasehold-absent-at"), Some("2000000000"));
         assert_eq!(absent_at(&Metadata::new(Version::new("1"), 0).attributes(tombstone), &reserved()), time);
+    }
+
+    #[test]
+    fn time_of_the_read_matches_the_sample() {
+        let [start, end] = [2, 3].map(|seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds));
+        let copy = with_read_time(Attributes::new(), Some(start..=end), &reserved()).unwrap();
+        assert_eq!(copy.get("leasehold-read-at"), Some("2000000000 3000000000"));
+        let stored = Metadata::new(Version::new("1"), 0).attributes(copy);
+        assert_eq!(read_time(&stored, &reserved()), Some(start..=end));
     }
 
     #[test]

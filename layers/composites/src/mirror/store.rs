@@ -144,6 +144,15 @@ impl MirrorStore {
         join_all(self.replicas.iter().map(|replica| replica.status())).await
     }
 
+    /// Returns `true` if this process has copied to a replica in the last 5 s, or has begun to.
+    ///
+    /// A [flush](Store::flush) continues to wait for the replicas then.
+    pub fn is_copying(&self) -> bool {
+        let now = self.store.environment().clock.monotonic();
+        self.replicas.iter().any(|replica| replica.due.activity.is_recent(now))
+            || self.anywhere.as_ref().is_some_and(|anywhere| anywhere.is_copying(now))
+    }
+
     /// Checks that the primary has not gone back in time. Writes nothing.
     ///
     /// # Errors
@@ -282,7 +291,8 @@ impl MirrorStore {
     /// The error of the first store that cannot be read.
     ///
     /// # Cost
-    /// A list of both stores, and one request to each for each key.
+    /// A list of both stores, and one request to each for each key that has changed since the last
+    /// sync.
     pub async fn verify(&self) -> Result<MirrorCheck> {
         self.check(CheckMode::Versions).await
     }

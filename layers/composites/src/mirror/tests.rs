@@ -1,3 +1,4 @@
+mod buckets;
 mod clones;
 mod cost;
 mod crash_points;
@@ -8,6 +9,7 @@ mod random_faults;
 mod recovery;
 mod restore;
 mod takeover;
+mod tombstones;
 
 use std::time::Duration;
 

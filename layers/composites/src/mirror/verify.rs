@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use futures_util::{future::try_join, stream::TryStreamExt};
 use leasehold_core::{
-    ErrorKind, GetOptions, GetResult, Key, Metadata, OmittedNames, Precondition, PutOptions, Result, Store,
-    Version,
+    Capability, ErrorKind, GetOptions, GetResult, Key, Metadata, OmittedNames, Precondition, PutOptions,
+    Result, Store, Version,
 };
 use parking_lot::Mutex;
 
@@ -13,15 +13,16 @@ use super::{
     contents::intact_contents,
     copy::{Copied, CopyRules, Replica},
     damage::unless_damaged,
+    index::{Index, IndexLocation, fingerprint},
     manifest::Order,
     options::MirrorOptions,
-    pairs::visit_pairs,
+    pairs::{Pair, visit_pairs},
     source_mark::Stored,
 };
 use crate::same_value::read_digest;
 
-/// The largest number of keys in [`MirrorCheck::keys`].
-const MAX_REPORTED_KEYS: usize = 1_000;
+/// The largest number of keys that a check or a restore names.
+pub(super) const MAX_REPORTED_KEYS: usize = 1_000;
 
 /// The result of comparing the primary with all replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -82,15 +83,38 @@ impl Replica {
         };
         let rules = gate.as_ref().map(|(gate, options)| CopyRules::of_repair(gate, *options));
         let omitted = OmittedNames::default();
-        let mut batches = self.pairs(&omitted);
+        let location = match mode {
+            CheckMode::Versions => self.link.report().await?.index,
+            CheckMode::Contents | CheckMode::Heal(_) => IndexLocation::default(),
+        };
+        let (mut index, mut batches) = (Index::new(&self.link, location), self.pairs(&omitted));
         while let Some(batch) = batches.try_next().await? {
-            visit_pairs(batch, |pair| self.check_key(pair.key, mode, rules, all, check)).await?;
+            let mut unknown = Vec::new();
+            for pair in batch {
+                match self.is_unchanged(&pair, &mut index).await? {
+                    true => check.lock().compared += 1,
+                    false => unknown.push(pair),
+                }
+            }
+            visit_pairs(unknown, |pair| self.check_key(pair.key, mode, rules, all, check)).await?;
         }
         check.lock().omitted += omitted.count();
         match gate {
             Some((gate, _)) if !gate.is_dry_run() => gate.checkpoint().await,
             _ => Ok(()),
         }
+    }
+
+    /// Returns `true` if the last sync has found the same two entries, and their values were equal.
+    async fn is_unchanged(&self, Pair { key, home, stored }: &Pair, index: &mut Index<'_>) -> Result<bool> {
+        let Some(stored) = stored else { return Ok(false) };
+        // A sync compares only the versions.
+        let has_other_size = home.as_ref().is_some_and(|home| home.size != stored.size)
+            && [&self.home, &self.store]
+                .iter()
+                .all(|it| it.capabilities().supports(Capability::ExactListSizes));
+        Ok(!has_other_size
+            && index.contains(key, fingerprint(&self.link, key, home.as_ref(), stored)).await?)
     }
 
     /// Compares one key, and repairs it if there are `rules`.

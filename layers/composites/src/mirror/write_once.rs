@@ -12,7 +12,7 @@ use leasehold_core::{
 };
 
 use super::{
-    adapter::FLUSH_TIMEOUT,
+    activity::FLUSH_TIMEOUT,
     copy::{CopyRules, Replica},
 };
 use crate::{

@@ -1,9 +1,13 @@
 //! Opens the underlying stores of a combined store, also while some of them are down or not
 //! mounted.
 
+use futures_util::{
+    future::{MaybeDone, join_all, maybe_done, ready, select},
+    stream::{FuturesUnordered, StreamExt},
+};
 use leasehold_composites::{Deferred, Migration, Partitioned, check_layers, is_member};
 use leasehold_core::{
-    Capabilities, Capability, Error, ErrorKind, Limits, Result, Store,
+    Capabilities, Capability, Clock, Error, ErrorKind, Limits, Result, Store, SystemClock,
     safety::{Kind, Membership, Role},
     store_url::StoreUrl,
 };
@@ -118,12 +122,11 @@ pub(super) async fn open_members(
     built: Vec<BuiltStack<'_>>,
     if_missing: IfMissing,
 ) -> Result<Vec<(String, OpenStack)>> {
-    let mut attempts = Vec::new();
-    for member in built {
-        match member.open(IfMissing::Fail).await {
-            Err(error) if !Deferred::is_outage(&error) => return Err(error),
-            attempt => attempts.push(attempt),
-        }
+    let mut attempts = try_to_open(stack, built).await;
+    if let Some(error) =
+        attempts.iter().filter_map(|it| it.as_ref().err()).find(|it| !Deferred::is_outage(it))
+    {
+        return Err(error.clone());
     }
     let has_failed = attempts.iter().any(Result::is_err);
     let is_known = match has_failed || if_missing == IfMissing::Create {
@@ -156,6 +159,36 @@ pub(super) async fn open_members(
     Ok(members)
 }
 
+/// Opens all stores at the same time. A silent replica or region fails after the time of a read.
+async fn try_to_open(stack: &Stack, built: Vec<BuiltStack<'_>>) -> Vec<Result<OpenStack>> {
+    let mut attempts = Vec::from_iter(built.into_iter().map(|it| maybe_done(it.open(IfMissing::Fail))));
+    let mut may_fail = vec![false; attempts.len()];
+    if let Source::Copied(source) = &stack.source {
+        select(join_all(&mut attempts), SystemClock.sleep(source.read_timeout())).await;
+        let opened = Vec::from_iter(attempts.iter().filter_map(|attempt| match attempt {
+            MaybeDone::Done(Ok(opened)) => Some(opened.store.clone()),
+            _ => None,
+        }));
+        if attempts.iter().any(|it| matches!(it, MaybeDone::Future(_))) && has_member(opened).await {
+            // A combined store limits the wait for its own stores.
+            may_fail = Vec::from_iter(source.members.iter().map(|(_, it)| it.kind().is_none()));
+            may_fail[0] &= source.reads_copies();
+        }
+    }
+    join_all(attempts.iter_mut().zip(may_fail).filter_map(|(it, may_fail)| (!may_fail).then_some(it))).await;
+    let result = |attempt| match attempt {
+        MaybeDone::Done(result) => result,
+        _ => Err(Error::new(ErrorKind::Timeout, "the store does not respond; retry later")),
+    };
+    attempts.into_iter().map(result).collect()
+}
+
+/// Returns `true` as soon as one of `stores` shows that their combined store exists.
+async fn has_member(stores: Vec<Store>) -> bool {
+    let reads = FuturesUnordered::from_iter(stores.iter().map(is_member));
+    reads.any(|is_member| ready(is_member.unwrap_or(false))).await
+}
+
 fn is_old(stack: &Stack, index: usize) -> bool {
     stack.kind() == Some(Kind::Migration) && index == 0
 }
@@ -164,6 +197,11 @@ fn is_old(stack: &Stack, index: usize) -> bool {
 ///
 /// Opening a bucket sends no request, so this also replaces the attempts of missing buckets.
 async fn find_known(stack: &Stack, attempts: &mut [Result<OpenStack>]) -> Result<Vec<bool>> {
+    // A silent replica or region must not delay the start.
+    let opened = Vec::from_iter(attempts.iter().flatten().map(|opened| opened.store.clone()));
+    if matches!(stack.source, Source::Copied(_)) && has_member(opened).await {
+        return Ok(vec![true; attempts.len()]);
+    }
     let mut may_exist = false;
     for attempt in attempts.iter_mut() {
         let is_member = match attempt {
@@ -272,5 +310,6 @@ fn expected_capabilities(url: StoreUrl<'_>) -> Capabilities {
     ];
     let offered =
         is_offered.into_iter().filter_map(|(capability, is_offered)| is_offered.then_some(capability));
-    offered.fold(Capabilities::none(Limits::default()), Capabilities::with)
+    let capabilities = offered.fold(Capabilities::none(Limits::default()), Capabilities::with);
+    if is_bucket { capabilities.with_single_puts() } else { capabilities }
 }

@@ -299,6 +299,11 @@ impl CopiedSource {
         !matches!(self.kind, Kind::Mirror { failover_reads: false, .. })
     }
 
+    /// Returns the time for which a read or a start waits for a store that has replicas, or is one.
+    pub(super) fn read_timeout(&self) -> Duration {
+        self.read_timeout.unwrap_or(Mirror::DEFAULT_READ_TIMEOUT)
+    }
+
     /// Returns `true` if a write returns only after some or all replicas have it.
     pub(super) fn waits_for_copies(&self) -> bool {
         matches!(self.kind, Kind::Mirror { wait_for_copies: 1.., .. })

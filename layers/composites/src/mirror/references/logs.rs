@@ -39,6 +39,13 @@ struct Floor {
     closed: bool,
 }
 
+impl Root {
+    /// Returns `true` if the slot with this name is below the floor, where no put counts.
+    pub(super) fn has_compacted(&self, slot: &str) -> bool {
+        slot_number(slot).is_some_and(|number| number < self.floor.slot)
+    }
+}
+
 impl Replica {
     pub(super) async fn needs_slot(&self, folder: &str, root: &Root, name: &str) -> Result<bool> {
         let Some(number) = slot_number(name).filter(|it| *it >= root.floor.slot && !root.floor.closed) else {

@@ -2,9 +2,12 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use leasehold_core::{Clock, ErrorKind, Store, SystemClock};
+use leasehold_core::{
+    Clock, ErrorKind, GetOptions, GetResult, Key, Metadata, Result, StorageAdapter, Store, SystemClock,
+    async_trait,
+};
 use leasehold_layers::{FaultInjection, OperationKind};
-use leasehold_testkit::TestClock;
+use leasehold_testkit::{Hooked, Hooks, TestClock, callers::paused_environment};
 use tokio::time::{sleep, timeout};
 
 use super::{MirrorStore, memory, mirror, text};
@@ -108,6 +111,93 @@ async fn tombstone_stays_until_all_replicas_have_the_delete() {
         mirror.run().await.unwrap();
     }
     assert_eq!(replicas.stores[0].head("k").await.unwrap(), None);
+}
+
+/// A store whose values have no times, as etcd.
+struct WithoutTimes(Store);
+
+#[async_trait]
+impl Hooks for WithoutTimes {
+    fn inner(&self) -> &dyn StorageAdapter {
+        &**self.0.adapter()
+    }
+
+    async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
+        Ok(self.get(key, GetOptions::default()).await?.found().map(|object| object.metadata))
+    }
+
+    async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
+        let mut result = self.inner().get(key, options).await?;
+        if let GetResult::Found(object) = &mut result {
+            (object.metadata.modified, object.metadata.age) = (None, None);
+        }
+        Ok(result)
+    }
+}
+
+/// Returns two synced replicas of a primary without times, with the mirror and its faults.
+///
+/// The faults are those of the primary, and of the first replica.
+async fn open_without_times() -> ([Store; 2], MirrorStore, [FaultInjection; 2]) {
+    let (stores, faults) = ([memory(), memory()], [(); 2].map(|()| FaultInjection::new()));
+    let home = Store::new(Hooked(WithoutTimes(memory()))).with_environment(paused_environment());
+    let (home, first) = (home.layer(faults[0].clone()), stores[0].clone().layer(faults[1].clone()));
+    let mirror = mirror(&home, &[&first, &stores[1]]).write_quorum(1).open().await.unwrap();
+    for key in ["changed", "deleted", "created"] {
+        mirror.store().put(key, "old").await.unwrap();
+    }
+    mirror.store().delete("created").await.unwrap();
+    sleep(SECOND).await;
+    mirror.run().await.unwrap();
+    sleep(SECOND).await;
+    (stores, mirror, faults)
+}
+
+async fn gaps([a, b]: &[Store; 2]) -> Vec<String> {
+    mirror(&memory(), &[a, b]).plan_restore().await.unwrap().gaps
+}
+
+#[tokio::test(start_paused = true)]
+async fn restore_without_times_has_acknowledged_writes() {
+    let (stores, mirror, faults) = open_without_times().await;
+    faults[1].set_disconnected(true);
+    mirror.store().put("changed", "new").await.unwrap();
+    mirror.store().put("created", "new").await.unwrap();
+    mirror.store().delete("deleted").await.unwrap();
+    drop(mirror);
+    let replicas = Replicas { stores, faults };
+    for order in [[0, 1], [1, 0]] {
+        let restored = replicas.restore(&order).await;
+        for (key, value) in [("changed", Some("new")), ("created", Some("new")), ("deleted", None)] {
+            assert_eq!(text(&restored, key).await.as_deref(), value, "{key}");
+        }
+    }
+
+    // Release 0.1.2 has not recorded the time of a read.
+    let mut old = replicas.stores[0].get("deleted").await.unwrap().unwrap();
+    old.metadata.attributes.retain(|name| name != "leasehold-read-at");
+    replicas.stores[0].put("deleted", old.body).attributes(old.metadata.attributes).await.unwrap();
+    assert!(gaps(&replicas.stores).await[0].ends_with(r#"newer ("deleted")"#));
+}
+
+#[tokio::test(start_paused = true)]
+async fn restore_without_times_names_overlapping_reads() {
+    let (stores, mirror, faults) = open_without_times().await;
+    let (key, home) = (Key::new("changed").unwrap(), &mirror.replicas[0].link.home);
+    // The read that starts first is slow, and returns the newer value.
+    let gate = faults[0].hold(OperationKind::Get);
+    let writes = async {
+        gate.arrived().await;
+        sleep(SECOND).await;
+        home.put(&key, "second").await.unwrap();
+        mirror.replicas[0].copy_key(&key, None).await.unwrap();
+        sleep(SECOND).await;
+        home.put(&key, "third").await.unwrap();
+        gate.open();
+    };
+    tokio::join!(mirror.replicas[1].copy_key(&key, None), writes).0.unwrap();
+    assert_eq!(text(&stores[1], "changed").await.unwrap(), "third");
+    assert!(gaps(&stores).await[0].ends_with(r#"newer ("changed")"#));
 }
 
 /// The writes of a key, from the last one that must survive. `None` is a delete.

@@ -1,0 +1,176 @@
+//! The time and the requests of a mirror on slow or silent buckets, in simulated time.
+
+use std::time::Duration;
+
+use futures_util::stream::{self, StreamExt};
+use leasehold_conformance::ContentVersions;
+use leasehold_core::{
+    Body, Bytes, Clock, Environment, GetOptions, GetResult, Key, Result, StorageAdapter, Store, SystemClock,
+    async_trait,
+};
+use leasehold_layers::{FaultInjection, Metrics, OperationKind};
+use leasehold_memory::Memory;
+use leasehold_testkit::{Hooked, Hooks, TestClock};
+use tokio::time::{Instant, sleep};
+
+use super::{kept_texts, memory, mirror, open, text};
+use crate::Geo;
+
+const LATENCY: Duration = Duration::from_millis(30);
+const SECOND: Duration = Duration::from_secs(1);
+/// The latency of a store that does not respond.
+const SILENT: Duration = Duration::from_secs(3600);
+
+/// Returns a clock that is ahead of the stores, so that all writes seem to be old.
+fn environment() -> Environment {
+    TestClock::paused().starting_at(SystemClock.wall() + 3600 * SECOND).environment()
+}
+
+fn bucket() -> Store {
+    Store::new(ContentVersions::new(Memory::new())).with_environment(environment())
+}
+
+fn slow(store: &Store, latency: Duration) -> Store {
+    store.clone().layer(FaultInjection::new().with_environment(environment()).latency(latency))
+}
+
+async fn time(work: impl Future) -> Duration {
+    let start = Instant::now();
+    Box::pin(work).await;
+    start.elapsed()
+}
+
+async fn fill(store: &Store, keys: usize) {
+    assert!(store.put_many((0..keys).map(|key| (format!("k/{key}"), "v"))).await.iter().all(Result::is_ok));
+}
+
+#[tokio::test(start_paused = true)]
+async fn first_write_of_a_process_takes_nine_round_trips() {
+    let (home, copy, calls) = (bucket(), bucket(), Metrics::new());
+    home.put("k", "0").await.unwrap();
+    open(&home, &copy).await.run().await.unwrap();
+    let process = async |values: &[&'static str]| {
+        let mirror = open(&slow(&home, LATENCY), &slow(&copy, LATENCY).layer(calls.clone())).await;
+        for value in values {
+            mirror.store().put("k", *value).await.unwrap();
+        }
+        mirror.store().flush().await.unwrap();
+    };
+    assert_eq!(time(process(&["1"])).await, 9 * LATENCY);
+    // As for a short lock, the writes during the check of the primary are copied together.
+    assert_eq!(time(process(&["2", "3", "4"])).await, 10 * LATENCY);
+    assert_eq!(calls.snapshot().requests(OperationKind::Put), 2);
+    assert_eq!(text(&copy, "k").await.unwrap(), "4");
+}
+
+#[tokio::test(start_paused = true)]
+async fn verify_of_unchanged_keys_needs_only_lists() {
+    let (home, copy, calls) = (bucket(), bucket(), Metrics::new());
+    fill(&home, 2_000).await;
+    let mirror = open(&home.clone().layer(calls.clone()), &copy.clone().layer(calls.clone())).await;
+    mirror.run().await.unwrap();
+    let before = calls.snapshot();
+    let check = mirror.verify().await.unwrap();
+    // Two lists, the report of the sync, and its index.
+    assert_eq!((check.compared, check.different, calls.snapshot().since(&before).total()), (2_000, 0, 4));
+
+    home.put("k/1", "new").await.unwrap();
+    home.delete("k/2").await.unwrap();
+    copy.put("k/3", "foreign").await.unwrap();
+    copy.delete("k/4").await.unwrap();
+    assert_eq!(mirror.verify().await.unwrap().different, 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn silent_stores_delay_a_start_by_one_read_timeout() {
+    let [a, b, c] = [(); 3].map(|()| bucket());
+    mirror(&a, &[&b, &c]).open().await.unwrap();
+    let start = Instant::now();
+    let opened = mirror(&a, &[&slow(&b, 10 * SECOND), &slow(&c, SILENT)]).open().await.unwrap();
+    assert_eq!(start.elapsed(), 2 * SECOND);
+    // A replica that was only slow is used later.
+    opened.store().put("k", "v").await.unwrap();
+    sleep(600 * SECOND).await;
+    assert_eq!(text(&b, "k").await.unwrap(), "v");
+
+    let [eu, us, asia] = [(); 3].map(|()| bucket());
+    let open = async |latency| {
+        let geo = Geo::at("us").region("eu", slow(&eu, latency)).region("us", us.clone());
+        geo.region("asia", slow(&asia, latency)).read_timeout(SECOND).open().await.unwrap()
+    };
+    // New regions need all stores, however slow they are.
+    Box::pin(open(10 * SECOND)).await;
+    assert_eq!(time(open(SILENT)).await, SECOND);
+}
+
+#[tokio::test(start_paused = true)]
+async fn flush_waits_once_for_a_silent_replica() {
+    let (faults, silent) = (FaultInjection::new(), bucket());
+    let mirror = mirror(&bucket(), &[&bucket(), &silent.clone().layer(faults.clone())]).write_quorum(1);
+    let mirror = mirror.open().await.unwrap();
+    mirror.run().await.unwrap();
+    let gates = [(); 2].map(|()| faults.hold(OperationKind::Head));
+    for key in ["a", "b"] {
+        mirror.store().put(key, "v").await.unwrap();
+        assert_eq!(time(mirror.store().flush()).await, 5 * SECOND);
+        assert_eq!(time(mirror.store().flush()).await, Duration::ZERO);
+        assert!(!mirror.is_copying());
+    }
+    gates.iter().for_each(|gate| gate.open());
+    sleep(SECOND).await;
+    assert_eq!(text(&silent, "b").await.unwrap(), "v");
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_delete_reaches_a_slow_replica_without_trash() {
+    // In tests, a process remembers only 1,000 keys.
+    const KEYS: usize = 2_500;
+    let (home, copy) = (bucket(), bucket());
+    fill(&home, KEYS).await;
+    open(&home, &copy).await.run().await.unwrap();
+    let mirror = open(&home, &slow(&copy, 10 * LATENCY)).await;
+    assert_eq!(mirror.store().delete_prefix("k/").await.unwrap(), KEYS as u64);
+    assert!(time(mirror.store().flush()).await > 10 * SECOND && mirror.is_copying());
+    drop(mirror);
+    let mirror = open(&home, &copy).await;
+    assert_eq!((mirror.run().await.unwrap().deleted, kept_texts(&mirror).await.len()), (0, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_delete_waits_once_for_a_silent_replica() {
+    let (home, copy) = (bucket(), bucket());
+    fill(&home, 4_000).await;
+    open(&home, &copy).await;
+    let mirror = open(&home, &slow(&copy, SILENT)).await;
+    assert_eq!(time(mirror.store().delete_prefix("k/")).await, 5 * SECOND);
+    assert!(home.list("k/").await.unwrap().is_empty());
+}
+
+/// A store that returns the value of the key `large` at one byte per second.
+struct SlowBody(Store);
+
+#[async_trait]
+impl Hooks for SlowBody {
+    fn inner(&self) -> &dyn StorageAdapter {
+        &**self.0.adapter()
+    }
+
+    async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
+        let mut result = self.inner().get(key, options).await?;
+        if let (GetResult::Found(object), "large") = (&mut result, key.as_str()) {
+            let chunks = stream::iter(0..object.metadata.size).then(|_| sleep(SECOND));
+            let chunks = chunks.map(|()| Ok(Bytes::from("x")));
+            object.body = Body::from_stream(chunks.boxed(), Some(object.metadata.size));
+        }
+        Ok(result)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn flush_waits_while_a_large_value_is_sent() {
+    let (home, copy) = (Store::new(Hooked(SlowBody(memory()))).with_environment(environment()), bucket());
+    let mirror = open(&home, &copy).await;
+    mirror.store().put("large", "x".repeat(20)).await.unwrap();
+    assert_eq!(time(mirror.store().flush()).await, 20 * SECOND);
+    assert_eq!(text(&copy, "large").await.unwrap().len(), 20);
+}
