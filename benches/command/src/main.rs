@@ -1,8 +1,10 @@
 //! Compares the installed command `leasehold` with `etcdctl lock`, MinIO, rclone and restic.
 //!
 //! ```console
-//! cargo run --manifest-path benches/command/Cargo.toml [lock|waiters|bucket|idle|s3|transfers|restore]
+//! cargo run --manifest-path benches/command/Cargo.toml [PART]
 //! ```
+//!
+//! The parts are `lock`, `waiters`, `bucket`, `mirror`, `idle`, `s3`, `transfers` and `restore`.
 //!
 //! The variable `LEASEHOLD` selects the program, by default the one in `PATH`. The part `lock`
 //! needs `etcd`, `etcdctl` and `flock` in `PATH`, `s3` needs `minio`, `transfers` also `rclone`, and
@@ -15,6 +17,7 @@
 mod bucket;
 mod idle;
 mod lock;
+mod mirror;
 mod programs;
 mod proxy;
 mod s3;
@@ -38,6 +41,9 @@ fn main() {
     }
     if is_selected("bucket") {
         bucket::compare(directory);
+    }
+    if is_selected("mirror") {
+        all_goals_met &= mirror::count_requests(directory);
     }
     if is_selected("idle") {
         idle::count_requests(directory);
