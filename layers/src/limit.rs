@@ -37,7 +37,7 @@ const COORDINATION_PERMITS: usize = 2;
 ///   of a record, and the rest. Two of each kind can run in addition to the largest number of
 ///   concurrent calls.
 /// - These calls count for the rate, too. While less urgent calls wait, replacements get up to
-///   three quarters of it, and the rest, such as the calls of logs and waiters, half of what remains.
+///   three quarters of it. The third kind, which includes logs and waiters, gets half of the rest.
 ///
 /// The handle is cheap to clone. Stores that share a handle share its limits.
 ///

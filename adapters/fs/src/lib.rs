@@ -94,8 +94,8 @@
 //!
 //! Attributes are stored in the extended attribute `user.leasehold` of the value's file: the number
 //! of the format, then one line for each attribute. Such a file also has the sticky bit, which
-//! only older releases need. `cp -a` and `rsync -X` copy attributes. A copy without extended attributes is a value
-//! without attributes.
+//! only older releases need. `cp -a` and `rsync -X` copy attributes. A copy without extended
+//! attributes is a value without attributes.
 //!
 //! Some filesystems have no extended attributes. On ext4 with blocks under 4 KiB they are too
 //! small. There the store does not have

@@ -116,7 +116,7 @@ impl KeptValues {
     /// Reads the note of a deferred value. Returns `None` if it does not exist.
     ///
     /// # Errors
-    /// Returns [`Corrupt`](crate::ErrorKind::Corrupt) for a damaged note, or the error of the store.
+    /// Returns [`Corrupt`](crate::ErrorKind::Corrupt) for a damaged note, or the store's error.
     pub async fn read_deferred(&self, note: &str) -> Result<Option<Deferred>> {
         let note = read_note(&self.store, Key::from_stored(note)?).await?;
         Ok(note.map(|(note, key, since)| Deferred { key, since, note }))

@@ -82,7 +82,7 @@ impl Store {
     ///
     /// Returns `true` if the value was replaced, and `false` if the stored value differs from
     /// `expected`. [`Value::ABSENT`] stands for a missing key. The attributes of the value remain.
-    /// It compares the [latest](crate::Get::latest) value, also if other reads can return an old one.
+    /// It compares the [latest](crate::Get::latest) value, even where other reads can be old.
     ///
     /// ```
     /// # use leasehold_core::{Store, Value};

@@ -190,7 +190,7 @@ impl Replica {
         // This saves the first write of a process a round trip.
         let ((gate, has_new_writes), stored) = join(gate, self.store.head(key)).await;
         let gate = &*gate?;
-        // This call also copies the writes during that wait, so it must read the replica after them.
+        // This call also copies the writes during that wait, so it reads the replica after them.
         let stored = if has_new_writes { self.store.head(key).await? } else { stored? };
         let rules = CopyRules {
             gate,

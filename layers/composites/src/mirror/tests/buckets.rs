@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use futures_util::stream::{self, StreamExt};
+use futures_util::{
+    FutureExt,
+    stream::{self, StreamExt},
+};
 use leasehold_conformance::ContentVersions;
 use leasehold_core::{
     Body, Bytes, Clock, Environment, GetOptions, GetResult, Key, Result, StorageAdapter, Store, SystemClock,
@@ -34,10 +37,9 @@ fn slow(store: &Store, latency: Duration) -> Store {
     store.clone().layer(FaultInjection::new().with_environment(environment()).latency(latency))
 }
 
-async fn time(work: impl Future) -> Duration {
+fn time(work: impl Future) -> impl Future<Output = Duration> {
     let start = Instant::now();
-    Box::pin(work).await;
-    start.elapsed()
+    Box::pin(work).map(move |_| start.elapsed())
 }
 
 async fn fill(store: &Store, keys: usize) {
