@@ -133,7 +133,7 @@ async fn add_with_cas<A: StorageAdapter + ?Sized>(
         let options = PutOptions::from(precondition).attributes(attributes);
         match adapter.put(key, Body::from(text), options).await {
             Ok(_) => return Ok(sum),
-            Err(error) if error.is_conflict() && !error.is_indeterminate() => {}
+            Err(error) if error.is_lost_race() => {}
             Err(error) => return Err(error),
         }
         backoff.wait(attempt, environment).await;

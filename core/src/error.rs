@@ -236,8 +236,18 @@ impl Error {
 
     /// Returns `true` if a precondition did not hold, because another writer changed the value
     /// first.
+    ///
+    /// After a lost response, that writer can be an earlier attempt of the same call. To conclude
+    /// that nothing was written, use [`is_lost_race`](Self::is_lost_race).
     pub fn is_conflict(&self) -> bool {
         self.kind() == ErrorKind::Conflict
+    }
+
+    /// Returns `true` if another writer changed the value first, and this write was not applied.
+    ///
+    /// The caller can then read the value again, and decide again.
+    pub fn is_lost_race(&self) -> bool {
+        self.is_conflict() && !self.is_indeterminate()
     }
 
     /// Returns `true` if it is safe to retry the same call.

@@ -95,7 +95,7 @@ pub(crate) struct StoreCondition {
 impl StoreCondition {
     /// Converts the error of a write with this condition.
     pub(crate) async fn write_error(&self, store: &Store, key: &Key, error: Error) -> S3Error {
-        if self.is_derived && error.is_conflict() && !error.is_indeterminate() {
+        if self.is_derived && error.is_lost_race() {
             return s3_error!(
                 ConditionalRequestConflict,
                 "another client wrote to the object at the same time; nothing was written, retry"

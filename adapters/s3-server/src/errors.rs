@@ -49,7 +49,7 @@ pub(crate) async fn conditional_write_error(
     precondition: &Precondition,
     error: Error,
 ) -> S3Error {
-    let is_conflict = error.is_conflict() && !error.is_indeterminate();
+    let is_conflict = error.is_lost_race();
     if is_conflict
         && matches!(precondition, Precondition::Matches(_))
         && matches!(store.head(key).await, Ok(None))

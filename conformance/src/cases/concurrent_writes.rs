@@ -39,7 +39,7 @@ fn winners<T>(results: &[Result<T>]) -> CaseResult<Vec<usize>> {
     for (writer, result) in results.iter().enumerate() {
         match result {
             Ok(_) => winners.push(writer),
-            Err(error) if error.is_conflict() && !error.is_indeterminate() => {}
+            Err(error) if error.is_lost_race() => {}
             Err(error) => {
                 return Err(CaseError::failed(format!(
                     "a conditional write: expected success or a conflict, got the error {}",

@@ -132,7 +132,7 @@ impl UntypedRecord {
             Ok(None) => *self.cache.lock() = None,
             Err(error) => {
                 *self.cache.lock() = None;
-                if error.is_conflict() && !error.is_indeterminate() {
+                if error.is_lost_race() {
                     return Ok(false);
                 }
                 return Err(self.with_context(error));

@@ -171,7 +171,7 @@ impl FencedStore {
                     None => self.read_current(key).await?.base,
                 };
                 match self.commit(key, base, value).await {
-                    Err(error) if record_changed(&error) => {}
+                    Err(error) if error.is_lost_race() => {}
                     result => return result,
                 }
             }
@@ -213,7 +213,7 @@ impl FencedStore {
                 };
                 match self.commit(key, base, new.as_ref()).await {
                     Ok(()) => return Ok(new),
-                    Err(error) if record_changed(&error) => {}
+                    Err(error) if error.is_lost_race() => {}
                     Err(error) => return Err(error),
                 }
             }
@@ -312,11 +312,6 @@ impl FencedStore {
     pub(super) fn with_context(&self, error: Error, key: &Key) -> Error {
         error.with_context("fenced", key).with_store(&self.store)
     }
-}
-
-/// Returns whether a write failed only because the record has changed since it was read.
-pub(super) fn record_changed(error: &Error) -> bool {
-    error.is_conflict() && !error.is_indeterminate()
 }
 
 fn fenced(own: Token, newer: Token) -> Error {

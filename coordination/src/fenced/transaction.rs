@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use super::{
     header::Header,
-    store::{CurrentValue, FencedStore, MAX_ATTEMPTS, RecordVersion, record_changed},
+    store::{CurrentValue, FencedStore, MAX_ATTEMPTS, RecordVersion},
 };
 
 impl FencedStore {
@@ -65,7 +65,7 @@ impl FencedStore {
                 return Ok(current);
             }
             match self.commit(key, current.base, current.value.as_ref()).await {
-                Err(error) if !record_changed(&error) => return Err(error),
+                Err(error) if !error.is_lost_race() => return Err(error),
                 _ => {}
             }
         }

@@ -234,7 +234,7 @@ impl BarrierTask {
             });
             match arrived.await {
                 // Many parties arrive at the same time. Each conflict means that another one has.
-                Err(error) if error.is_conflict() && !error.is_indeterminate() && !waiter.is_over() => {}
+                Err(error) if error.is_lost_race() && !waiter.is_over() => {}
                 result => return result,
             }
         }

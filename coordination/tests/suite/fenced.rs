@@ -31,7 +31,7 @@ async fn put_if_absent_existing_value_conflicts() {
     let (_probe, _clock, _store, _lease, fenced) = fenced_store().await;
     fenced.put("k", "first").if_absent().await.unwrap();
     let error = fenced.put("k", "second").if_absent().await.unwrap_err();
-    assert!(error.is_conflict() && !error.is_indeterminate(), "{error}");
+    assert!(error.is_lost_race(), "{error}");
     assert_eq!(text(fenced.get("k").await.unwrap()).as_deref(), Some("first"));
     fenced.delete("k").await.unwrap();
     fenced.put("k", "third").if_absent().await.unwrap();

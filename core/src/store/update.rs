@@ -251,7 +251,7 @@ impl Store {
             };
             match self.replace(&key, metadata, new.clone()).await {
                 Ok(()) => return Ok(new),
-                Err(error) if error.is_conflict() && !error.is_indeterminate() => {}
+                Err(error) if error.is_lost_race() => {}
                 Err(error) => return Err(error),
             }
             backoff.wait(attempt, self.environment()).await;

@@ -432,7 +432,7 @@ async fn permanent_contention_ends_after_100_attempts() {
         store.increment("a", 1).await
     });
     let error = result.await.unwrap_err();
-    assert!(error.is_conflict() && !error.is_indeterminate(), "{error}");
+    assert!(error.is_lost_race(), "{error}");
     assert_eq!(content(store).await, "a=100");
 }
 

@@ -143,7 +143,7 @@ impl Writer {
         self.storage.prepare_write().await?;
         let verdict = match self.storage.put_key(key, states[0].base.clone(), value, None).await {
             Ok(_) => Verdict::Committed,
-            Err(error) if error.is_conflict() && !error.is_indeterminate() => Verdict::Contended,
+            Err(error) if error.is_lost_race() => Verdict::Contended,
             Err(error) => Verdict::Failed(error),
         };
         Ok(Step::Tried(verdict, outcomes))

@@ -220,7 +220,7 @@ impl RecordRestore<'_> {
         }
         if !self.is_dry_run {
             match self.destination.put(&value.key, content).attributes(value.attributes).if_absent().await {
-                Err(error) if error.is_conflict() && !error.is_indeterminate() => return Ok(()),
+                Err(error) if error.is_lost_race() => return Ok(()),
                 written => _ = written?,
             }
         }

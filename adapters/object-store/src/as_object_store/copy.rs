@@ -53,7 +53,7 @@ pub(super) async fn rename(store: &Store, from: &Path, to: &Path, mode: RenameTa
     };
     match adapter.delete(&location::key(from)?, options).await {
         Ok(()) => Ok(()),
-        Err(error) if error.is_conflict() && !error.is_indeterminate() => Err(generic(format!(
+        Err(error) if error.is_lost_race() => Err(generic(format!(
             "{from} changed while it was renamed, so it was not deleted; {to} has a copy of the old value"
         ))),
         Err(error) => Err(error::convert(error, from)),

@@ -54,6 +54,6 @@ async fn large_value_with_precondition_is_sent_in_parts() {
     let version = store.put("k", large()).if_absent().await.unwrap();
     assert_eq!(proxy.count_of(&RequestMatcher::method("PUT").query_contains("partNumber")), 2);
     let error = store.put("k", large()).if_absent().await.unwrap_err();
-    assert!(error.is_conflict() && !error.is_indeterminate(), "{error}");
+    assert!(error.is_lost_race(), "{error}");
     assert_eq!(store.head("k").await.unwrap().unwrap().version, version);
 }

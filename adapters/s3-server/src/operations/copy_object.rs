@@ -53,7 +53,7 @@ pub(super) async fn copy(
         let options = PutOptions::from(put_precondition).attributes(attributes);
         match backend.store.adapter().put(&target, object.body, options).await {
             Ok(version) => break version,
-            Err(error) if must_be_unchanged && error.is_conflict() && !error.is_indeterminate() => {
+            Err(error) if must_be_unchanged && error.is_lost_race() => {
                 remaining_attempts -= 1;
                 if remaining_attempts == 0 {
                     return Err(s3_error!(

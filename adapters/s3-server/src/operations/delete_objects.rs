@@ -77,7 +77,7 @@ async fn delete_matching(
         check(&object)?;
         let options = DeleteOptions::matching(object.version);
         match backend.store.adapter().delete(key, options).await {
-            Err(error) if error.is_conflict() && !error.is_indeterminate() => {}
+            Err(error) if error.is_lost_race() => {}
             result => return result.map(|()| true).map_err(store_error),
         }
     }

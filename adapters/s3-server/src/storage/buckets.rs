@@ -135,7 +135,7 @@ impl Buckets {
     /// Returns `BucketAlreadyOwnedByYou` if it exists.
     pub(crate) async fn create(&self, name: &str, location: Option<String>) -> S3Result<()> {
         self.write_record(name, location).await.map_err(|error| match error {
-            error if error.is_conflict() && !error.is_indeterminate() => {
+            error if error.is_lost_race() => {
                 s3_error!(BucketAlreadyOwnedByYou, "the bucket {name:?} exists already")
             }
             error => store_error(error),
@@ -145,7 +145,7 @@ impl Buckets {
     /// Creates a bucket if it does not exist.
     pub(crate) async fn create_if_missing(&self, name: &str) -> leasehold_core::Result<()> {
         match self.write_record(name, None).await {
-            Err(error) if error.is_conflict() && !error.is_indeterminate() => Ok(()),
+            Err(error) if error.is_lost_race() => Ok(()),
             result => result,
         }
     }

@@ -336,7 +336,7 @@ async fn put_if_match_of_missing_key_conflicts() {
     let version = store.put("k", "v").await.unwrap();
     store.delete("k").await.unwrap();
     let error = store.put("k", "w").if_match(version).await.unwrap_err();
-    assert!(error.is_conflict() && !error.is_indeterminate(), "{error}");
+    assert!(error.is_lost_race(), "{error}");
 }
 
 #[tokio::test]

@@ -29,7 +29,7 @@ async fn refused_write_that_loses_a_race_is_a_conflict() {
     let results = join_all((0..8).map(|_| store.put("k", "v").if_absent().into_future())).await;
     let errors: Vec<_> = results.into_iter().filter_map(Result::err).collect();
     assert_eq!(errors.len(), 7);
-    assert!(errors.iter().all(|error| error.is_conflict() && !error.is_indeterminate()), "{errors:?}");
+    assert!(errors.iter().all(|error| error.is_lost_race()), "{errors:?}");
 }
 
 #[tokio::test]

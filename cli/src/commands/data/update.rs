@@ -88,7 +88,7 @@ impl UpdateArgs {
             let precondition = version.map_or(Precondition::Absent, Precondition::Matches);
             match store.put(key, new).precondition(precondition).attributes(attributes).await {
                 Ok(version) => return Ok(Some(version)),
-                Err(error) if error.is_conflict() && !error.is_indeterminate() => {}
+                Err(error) if error.is_lost_race() => {}
                 Err(error) => return Err(error.into()),
             }
             backoff.wait(attempt, store.environment()).await;

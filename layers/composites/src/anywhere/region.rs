@@ -84,7 +84,7 @@ impl Region {
             let condition = stored.version.map_or(Precondition::Absent, Precondition::Matches);
             match self.store.put(key, format::encode(&record)?.into(), condition.into()).await {
                 Ok(version) => return Ok(Stored { record, version: Some(version), is_adopted: false }),
-                Err(error) if error.is_conflict() && !error.is_indeterminate() => {}
+                Err(error) if error.is_lost_race() => {}
                 Err(error) => return Err(error),
             }
             backoff.wait(attempt, &self.environment).await;

@@ -148,7 +148,7 @@ impl Stores {
             match gate.delete(&key, options, Evidence::Superseded).await {
                 Ok(()) => stats.lock().deleted_marks += 1,
                 // A caller has written the key.
-                Err(error) if error.is_conflict() && !error.is_indeterminate() => {}
+                Err(error) if error.is_lost_race() => {}
                 Err(error) => return Err(error),
             }
             Ok(())

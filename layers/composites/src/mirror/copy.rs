@@ -280,7 +280,7 @@ impl Replica {
                 && !self.store.capabilities().supports(Capability::UniqueVersions);
             let read = home.as_ref().map(|home| home.metadata.clone());
             match self.replace(key, condition, replaced, home, rules).await {
-                Err(error) if error.is_conflict() && !error.is_indeterminate() => conflicts += 1,
+                Err(error) if error.is_lost_race() => conflicts += 1,
                 Err(_) if self.has_changed_while_waiting(key, read.as_ref()).await => {}
                 Ok(Copied::HomeIsOlder) => return Ok(Copied::HomeIsOlder),
                 // Others may have copied a newer value, and then one that equals the first one. It

@@ -112,7 +112,7 @@ impl Replica {
             };
             let rules = CopyRules { own_write: None, ..rules };
             match self.replace(&key, Precondition::Absent, Replaced::Nothing, Some(value), rules).await {
-                Err(error) if error.is_conflict() && !error.is_indeterminate() => Ok(()),
+                Err(error) if error.is_lost_race() => Ok(()),
                 copied => copied.map(drop),
             }
         };

@@ -347,7 +347,7 @@ async fn restore_value(replica: &Replica, key: &Key) -> Result<()> {
     let options = PutOptions::from(Precondition::Absent).attributes(object.metadata.attributes);
     match replica.home.put(key, object.body, options).await {
         // An earlier call has restored it.
-        Err(error) if error.is_conflict() && !error.is_indeterminate() => Ok(()),
+        Err(error) if error.is_lost_race() => Ok(()),
         result => result.map(drop),
     }
 }

@@ -32,7 +32,7 @@ impl Overlay {
         let options = PutOptions::from(Precondition::Absent).attributes(attributes);
         match self.new.put(key, object.body, options).await {
             Ok(_) => Ok(Some(metadata.size)),
-            Err(error) if error.is_conflict() && !error.is_indeterminate() => Ok(None),
+            Err(error) if error.is_lost_race() => Ok(None),
             Err(error) => Err(error),
         }
     }

@@ -66,7 +66,7 @@ impl Overlay {
             return Ok(());
         }
         match self.new.delete(key, DeleteOptions::matching(version)).await {
-            Err(error) if error.is_conflict() && !error.is_indeterminate() => Ok(()),
+            Err(error) if error.is_lost_race() => Ok(()),
             result => result,
         }
     }
@@ -94,7 +94,7 @@ impl Overlay {
                     match write(Precondition::Matches(in_new)).await {
                         // The value can have moved to another store and back. The copy has the same
                         // version for callers, but another one in the store.
-                        Err(error) if error.is_conflict() && !error.is_indeterminate() => {}
+                        Err(error) if error.is_lost_race() => {}
                         result => return result,
                     }
                 }
@@ -104,7 +104,7 @@ impl Overlay {
                 // Without an old store, only a tombstone can be in the way.
                 if is_repeatable && !self.may_use_old() {
                     match write(Precondition::Absent).await {
-                        Err(error) if error.is_conflict() && !error.is_indeterminate() => {}
+                        Err(error) if error.is_lost_race() => {}
                         result => return result,
                     }
                 }
@@ -137,7 +137,7 @@ impl Overlay {
             };
             match write(translated).await {
                 // The value was copied in the meantime, or another writer was faster.
-                Err(error) if error.is_conflict() && !error.is_indeterminate() => {}
+                Err(error) if error.is_lost_race() => {}
                 result => return result,
             }
         }

@@ -76,7 +76,7 @@ impl PartitionedStore {
                 };
                 match gate.delete(&entry.key, options, Evidence::NoValue).await {
                     // A caller has written the key.
-                    Err(error) if error.is_conflict() && !error.is_indeterminate() => Ok(()),
+                    Err(error) if error.is_lost_race() => Ok(()),
                     result => result.map(|()| stats.lock().deleted_marks += 1),
                 }
             };

@@ -176,7 +176,7 @@ impl PartitionedStore {
                 .await
             {
                 // Another process has changed the table, so the change starts over.
-                Err(error) if error.is_conflict() && !error.is_indeterminate() => {}
+                Err(error) if error.is_lost_race() => {}
                 Err(error) => return Err(error),
                 Ok(_) => return self.tables.read().await.map(|_| true),
             }

@@ -275,7 +275,7 @@ impl RouteChange {
         let options = PutOptions::from(condition).attributes(object.metadata.attributes);
         match target.adapter().put(key, object.body, options).await {
             // The values are compared before the deletion.
-            Err(error) if error.is_conflict() && !error.is_indeterminate() => Ok(()),
+            Err(error) if error.is_lost_race() => Ok(()),
             result => result.map(|_| self.progress.lock().copied += 1),
         }
     }

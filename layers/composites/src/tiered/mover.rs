@@ -42,7 +42,7 @@ impl Tiers {
             Ok(_) => Ok(Some(mark)),
             // The value in the cold store may belong to the stub of another process. So it stays
             // until a sweep has checked that.
-            Err(error) if error.is_conflict() && !error.is_indeterminate() => Ok(None),
+            Err(error) if error.is_lost_race() => Ok(None),
             Err(error) => Err(error),
         }
     }

@@ -77,9 +77,7 @@ impl Tiers {
     /// Returns the version of the stub if `result` is a conflict only because the value was moved.
     async fn moved<T>(&self, key: &Key, version: &Version, result: &Result<T>) -> Result<Option<Version>> {
         match result {
-            Err(error) if error.is_conflict() && !error.is_indeterminate() => {
-                self.mark_version(key, version).await
-            }
+            Err(error) if error.is_lost_race() => self.mark_version(key, version).await,
             _ => Ok(None),
         }
     }

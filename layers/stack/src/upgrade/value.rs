@@ -88,7 +88,7 @@ impl Value {
         {
             // An interrupted upgrade has written the key, or a current program, whose value is
             // newer.
-            Err(error) if error.is_conflict() && !error.is_indeterminate() => {}
+            Err(error) if error.is_lost_race() => {}
             result => result?,
         }
         let delete = self.store.delete(&self.key);

@@ -34,7 +34,7 @@ pub(super) async fn child(store: Store) {
                 match store.put(key.as_str(), name.as_str()).precondition(precondition).await {
                     Ok(_) => Some(name),
                     Err(error) => {
-                        assert!(error.is_conflict() && !error.is_indeterminate(), "{error}");
+                        assert!(error.is_lost_race(), "{error}");
                         None
                     }
                 }

@@ -49,7 +49,7 @@ impl Run<'_> {
             match tiers.hot.put(key, object.body, PutOptions::from(precondition).attributes(attributes)).await
             {
                 // A caller has written the key.
-                Err(error) if error.is_conflict() && !error.is_indeterminate() => return Ok(true),
+                Err(error) if error.is_lost_race() => return Ok(true),
                 result => result?,
             };
         }

@@ -183,7 +183,7 @@ impl Run<'_> {
         let options = PutOptions::from(precondition).attributes(attributes);
         tiers.raise_format().await?;
         match tiers.hot.put(&value.key, mark.name.mark_content().into(), options).await {
-            Err(error) if error.is_conflict() && !error.is_indeterminate() => Ok(false),
+            Err(error) if error.is_lost_race() => Ok(false),
             result => result.map(|_| true),
         }
     }

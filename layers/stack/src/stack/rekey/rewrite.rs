@@ -136,7 +136,7 @@ impl Rewriter<'_> {
             let Some(object) = self.encrypted.get(&key).await? else { return Ok(false) };
             let put = self.encrypted.put(&key, object.body).attributes(object.metadata.attributes);
             match put.if_match(object.metadata.version).await {
-                Err(error) if error.is_conflict() && !error.is_indeterminate() => {}
+                Err(error) if error.is_lost_race() => {}
                 Err(error) if error.kind() == ErrorKind::Unsupported(Capability::ConditionalPut) => {
                     let message = "a multi-primary key has no conditional writes; for each one, while no program writes \
                                    it, resolve its conflict if `leasehold geo conflicts` lists one, and only then read it \

@@ -61,7 +61,7 @@ impl StorageAdapter for RoleAdapter {
             return self.0.inner.put(key, body, options).await;
         };
         let conflict = match self.0.inner.put(key, body, options.clone()).await {
-            Err(error) if error.is_conflict() && !error.is_indeterminate() => error,
+            Err(error) if error.is_lost_race() => error,
             result => return result,
         };
         // For the caller, the key of a tombstone does not exist.
