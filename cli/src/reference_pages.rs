@@ -39,7 +39,7 @@ fn each_struct_of_settings_is_on_a_page() {
     let pages = page("stack-files.md") + &page("node-files.md");
     let is_settings = |path: &PathBuf| {
         let path = path.strip_prefix(root()).unwrap().with_extension("");
-        path.starts_with("layers/stack/src/stack") || path.starts_with("cli/src/raft_member")
+        path.starts_with("stack/src/stack") || path.starts_with("cli/src/raft_member")
     };
     let mut names = Vec::new();
     for path in product_files().filter(is_settings) {
