@@ -246,6 +246,6 @@ fn refuse(profile: Profile<'_>, setting: &str) -> Result<()> {
     Err(profile.invalid(&format!(
         "uses {setting}, which is not supported; let the credential_process of another profile run \
          \"aws configure export-credentials --profile {}\"",
-        shlex::try_quote(&profile.name).unwrap_or("NAME".into())
+        shlex::try_quote(profile.name).unwrap_or("NAME".into())
     )))
 }
