@@ -58,8 +58,13 @@ pub(crate) fn original(parts: &[Vec<Snapshot>]) -> Option<usize> {
     // Generations also count the snapshots that are pruned.
     let last = newest().map(Snapshot::generation).max()?;
     let current = newest().enumerate().filter(|(_, it)| !it.is_of_a_copy() && last - it.generation() <= 1);
-    // An adopted clone has replaced its original.
-    current.max_by_key(|(_, it)| it.instance().map(|instance| instance.since)).map(|(index, _)| index)
+    let current: Vec<_> =
+        current.map(|(index, it)| (it.instance().map_or(0, |it| it.since), index)).collect();
+    // An adopted clone has replaced its original, whose timer may fire once more. If that keeps
+    // saving, the clone may be for staging.
+    let &(since, youngest) = current.iter().max()?;
+    let keeps_saving = |index: usize| parts[index].iter().filter(|it| it.generation() > since).count() > 1;
+    current.iter().all(|&(_, index)| index == youngest || !keeps_saving(index)).then_some(youngest)
 }
 
 fn spans(history: Vec<Snapshot>) -> Vec<Span> {

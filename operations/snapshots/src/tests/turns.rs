@@ -85,6 +85,21 @@ async fn pruned_snapshots_still_count_as_newer_and_as_turns() {
 }
 
 #[tokio::test]
+async fn adopted_clone_does_not_replace_an_original_in_use() {
+    let (repository, production) = (repository(&stores()[0]), store("p"));
+    save(&repository, &production, 1).await;
+    let staging = clone_of(&production, "s").await;
+    Identity::adopt(&staging).await.unwrap();
+    // The first turn looks like the last run of a timer after a move.
+    for expected in [&["s"][..], &["ss", "ppp"]] {
+        save(&repository, &staging, 1).await;
+        save(&repository, &production, 1).await;
+        let histories = repository.histories().await.unwrap();
+        assert_eq!(Vec::from_iter(histories.current_parts().into_iter().map(letters)), expected);
+    }
+}
+
+#[tokio::test]
 async fn new_copies_for_staging_share_one_part() {
     let (repository, production) = (repository(&stores()[0]), store("p"));
     save(&repository, &production, 1).await;
@@ -195,7 +210,8 @@ impl World {
         };
         match histories.current_parts()[..] {
             [part] => assert!(!has_turns || is_usable(part), "{state}"),
-            _ => assert!(!histories.parts().iter().any(|part| is_usable(part)), "{state}"),
+            // Two stores can both claim to be the original.
+            _ => assert!(histories.parts().iter().filter(|part| is_usable(part)).count() != 1, "{state}"),
         }
     }
 }
