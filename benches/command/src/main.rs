@@ -7,8 +7,8 @@
 //! The parts are `lock`, `waiters`, `bucket`, `mirror`, `idle`, `s3`, `transfers` and `restore`.
 //!
 //! The variable `LEASEHOLD` selects the program, by default the one in `PATH`. The part `lock`
-//! needs `etcd`, `etcdctl` and `flock` in `PATH`, `s3` needs `minio`, `transfers` also `rclone`, and
-//! `restore` needs `restic`. `DISK_DIR` selects the directory in which all store their data, by
+//! needs `etcd`, `etcdctl` and `flock` in `PATH`, `s3` needs `minio`, `transfers` also `rclone`,
+//! and `restore` needs `restic`. `DISK_DIR` selects the directory in which all store their data, by
 //! default the current directory.
 
 #![expect(clippy::unwrap_used, reason = "a benchmark fails by panicking")]

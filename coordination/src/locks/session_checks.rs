@@ -14,8 +14,8 @@ use crate::{
     lease::observation::{Observation, Suspects},
 };
 
-/// The number of sessions in the queue that a waiting request reads while none is overdue. Without a
-/// limit, the reads of a fair lock would grow with the square of its queue.
+/// The number of sessions in the queue that a waiting request reads while none is overdue. Without
+/// a limit, the reads of a fair lock would grow with the square of its queue.
 const MAX_QUEUE_READS: usize = 2 * SHORT_QUEUE;
 
 /// The checks of other sessions that one request has made.
@@ -87,8 +87,8 @@ impl SessionChecks {
         expiries.filter(|expiry| *expiry > now).min()
     }
 
-    /// Observes the other sessions in `state`, if the time limit allows that. Returns `true` as soon
-    /// as one has expired.
+    /// Observes the other sessions in `state`, if the time limit allows that. Returns `true` as
+    /// soon as one has expired.
     ///
     /// Later calls continue with the sessions of the first one, so they end.
     pub(super) async fn observe(&mut self, state: &LockState, own: Option<&Claim>) -> Result<bool> {

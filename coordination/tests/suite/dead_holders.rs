@@ -56,7 +56,7 @@ async fn timed<T>(work: impl IntoFuture<Output = T>) -> (T, Duration) {
     (work.await, start.elapsed())
 }
 
-/// Makes one request of `kind` in a new process, which keeps the result. Returns whether it has won.
+/// Makes one request of `kind` in a new process, which keeps the result. Returns whether it won.
 async fn request(host: &mut Host, kind: &str, wait: Wait, held: &mut Vec<Box<dyn Send>>) -> bool {
     fn boxed<T: Send + 'static>(result: leasehold_core::Result<Option<T>>) -> Option<Box<dyn Send>> {
         result.unwrap().map(|held| Box::new(held) as _)
