@@ -82,6 +82,8 @@ async fn unmounted_member_stops_only_its_own_keys() {
         assert_eq!(fs::read_dir(host.path("b")).unwrap().count(), 0, "{stack}");
 
         host.rename("disk", "b");
+        // The first call can share an attempt to open the store that the replication began earlier.
+        _ = failure().await;
         assert!(failure().await.is_none(), "{stack}");
     }
 }
