@@ -88,7 +88,7 @@ fn held_lock_without_wait_takes_six_reads() {
     sent.retain(|request| request != "DELETE _locks/.sessions/ID");
     sent[..3].sort();
     let session = "GET _locks/.sessions/ID";
-    assert_eq!(sent, [FIRST_READS, [session, "GET _locks/job", session]].concat());
+    assert_eq!(sent, [FIRST_READS, [session, session, "GET _locks/job"]].concat());
     holder.close().expect(0);
 }
 
