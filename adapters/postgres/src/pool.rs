@@ -39,6 +39,9 @@ use crate::{
 
 /// The time after which an idle connection is closed, unless it is the last one.
 const MAX_IDLE: Duration = Duration::from_secs(5);
+/// The time after which a cancelled call counts against the idle connections. It is less than the
+/// third of a TTL of 5 seconds for which a renewal waits.
+const MAX_SILENCE: Duration = Duration::from_secs(1);
 /// The time for which a call waits while another one opens a connection. That attempt can hang.
 const MAX_OPENING_WAIT: Duration = Duration::from_millis(250);
 /// The time for which opening a connection is retried, so that callers do not notice a short
@@ -143,7 +146,7 @@ impl Pool {
             return Err(Error::new(ErrorKind::PermissionDenied, message));
         }
         pooled.session.set_awaited(Some(access));
-        Ok(Connection { pool: self, used: Some((pooled, permit)) })
+        Ok(Connection { pool: self, used: Some((pooled, permit)), since: self.environment.clock.monotonic() })
     }
 
     /// Waits until a connection may be used. Otherwise each call would wait for the timeouts of all
@@ -231,6 +234,8 @@ fn delete_records(session: &Session, statement: &str, parameters: &[Parameter<'_
 pub(crate) struct Connection<'a> {
     pool: &'a Pool,
     used: Option<(Pooled, OwnedSemaphorePermit)>,
+    /// The monotonic time at which the call has received it.
+    since: Duration,
 }
 
 impl Connection<'_> {
@@ -271,6 +276,9 @@ impl Drop for Connection<'_> {
             self.pool.is_failing.store(true, Ordering::Relaxed);
             // They lead to the same server. A new connection can find another primary.
             self.pool.idle.lock().clear();
+        } else if self.pool.environment.clock.monotonic().saturating_sub(self.since) >= MAX_SILENCE {
+            // A NAT drops all connections at once, and a renewal has no time to try each of them.
+            self.pool.idle.lock().retain(|idle| idle.since > self.since);
         }
         session.abandon(permit);
     }

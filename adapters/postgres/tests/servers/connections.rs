@@ -149,3 +149,23 @@ async fn connection_attempt_that_hangs_blocks_no_other_call() {
         () = third => {}
     }
 }
+
+#[tokio::test]
+async fn slow_cancelled_call_closes_the_idle_connections() {
+    let Some(server) = Server::shared() else { return };
+    server.open("silent").await;
+    let (relay, clock) = (TcpRelay::start(([127, 0, 0, 1], server.port).into()), AdvancedClock::default());
+    let url = server.url_through(relay.address().port(), "silent&application_name=silent");
+    let store = Store::new(Postgres::open(url).environment(clock.environment()).await.unwrap());
+    use_connections(server, &store, "silent", 4).await;
+    let old = processes(server, "silent").await;
+
+    let gate = Gate::new();
+    relay.script("lost", [Cut::LoseResponse(Until::Gate(gate.clone()))]);
+    tokio::select! {
+        _ = store.get("lost").into_future() => panic!("the response is lost"),
+        () = gate.arrived(1) => clock.advance(Duration::from_secs(1)),
+    }
+    store.get("next").await.unwrap();
+    assert!(processes(server, "silent").await.iter().any(|id| !old.contains(id)), "no new connection");
+}
