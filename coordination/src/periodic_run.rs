@@ -11,6 +11,8 @@ use crate::lease::PREFIX;
 const MAX_CLOCK_DIFFERENCE: Duration = Duration::from_secs(10 * 60);
 /// The time after which every store with a clock reports an age above zero.
 const AGE_RESOLUTION: Duration = Duration::from_secs(2);
+/// The time after which the record of a run is sent again, because its connection may be dropped.
+const FIRST_PUT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The format of [`LastRun`].
 const FORMAT: u32 = 1;
 /// The duration in the record of a job that has never succeeded. It exceeds every period, so all
@@ -94,7 +96,12 @@ impl PeriodicRun {
             duration_ms: duration.as_millis().try_into().unwrap_or(u64::MAX),
             ended: SystemClock.wall().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs(),
         };
-        self.store.put(&self.key, Json(&run)).await.map(drop)
+        // Only the holder of the lock writes this key, so an unknown outcome allows a second put.
+        let put = || self.store.put(&self.key, Json(&run)).into_future();
+        match tokio::time::timeout(FIRST_PUT_TIMEOUT, put()).await {
+            Ok(result) if !result.as_ref().is_err_and(Error::is_transient) => result.map(drop),
+            _ => put().await.map(drop),
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! Jobs that `lock` runs once in a period.
 
-use leasehold_fault_proxy::{Bug, ErrorResponse, Fault, RequestMatcher};
+use leasehold_fault_proxy::{Bug, ErrorResponse, Fault, Gate, RequestMatcher, Until};
 
 use crate::support::{Running, TestStore, bucket::Bucket, run};
 
@@ -48,4 +48,17 @@ fn periodic_job_with_wrong_ages_runs_once() {
     let job =
         || run(&mut bucket.command(&["lock", "job", "--once-per", "1d", "--", "echo", "ran"])).expect(0);
     assert_eq!([job().stdout, job().stdout], ["ran\n", ""]);
+}
+
+#[test]
+fn periodic_job_is_recorded_despite_one_lost_put() {
+    let hang = Fault::HoldRequest(Until::Gate(Gate::new()));
+    for fault in [hang, Fault::Reject(ErrorResponse::internal_error())] {
+        let bucket = Bucket::start();
+        // The first put creates the record before the job runs.
+        bucket.proxy.script(RequestMatcher::method("PUT").path_contains(".runs/"), [Fault::Pass, fault]);
+        let job = ["lock", "job", "--once-per", "1d", "--ttl", "1m", "--", "echo", "ran"];
+        let outputs = [(); 2].map(|()| run(&mut bucket.command(&job)).expect(0).stdout);
+        assert_eq!((outputs, bucket.proxy.scripted_left()), (["ran\n".to_owned(), String::new()], 0));
+    }
 }
