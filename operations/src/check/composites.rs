@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, slice, time::Duration};
 use leasehold_composites::{
     MirrorCheck, MirrorStore, MoveOptions, PartitionedStore, TierPassOptions, TieredStore,
 };
-use leasehold_core::{Key, Result, Version};
+use leasehold_core::{Key, Result};
 use leasehold_stack::{Stack, keys_hidden_by_routes};
 use tokio::time;
 
@@ -112,25 +112,20 @@ async fn lasting_differences(
 ) -> Result<(Vec<Key>, u64)> {
     let mut versions = BTreeMap::new();
     for key in keys {
-        let version = version(mirror, &key).await;
-        versions.insert(key, version);
+        let before = mirror.versions(&key).await;
+        versions.insert(key, before);
     }
     time::sleep(REPLICATION_DELAY).await;
     let second = compare(cx, mirror, reads_all).await?;
     let names_all = second.different == second.keys.len() as u64;
     let (mut lasting, mut written) = (Vec::new(), 0);
     for (key, before) in versions.into_iter().filter(|(key, _)| !names_all || second.keys.contains(key)) {
-        match version(mirror, &key).await == before {
+        match mirror.versions(&key).await == before {
             true => lasting.push(key),
             false => written += 1,
         }
     }
     Ok((lasting, written))
-}
-
-/// Returns the version of `key`, or `None` if it has none. An error is no evidence of a write.
-async fn version(mirror: &MirrorStore, key: &Key) -> Option<Version> {
-    mirror.store().head(key).await.ok().flatten().map(|metadata| metadata.version)
 }
 
 /// Checks that all stores can be listed, and accept the table of the partitions.

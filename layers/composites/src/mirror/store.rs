@@ -7,7 +7,7 @@ use futures_util::{
     stream::{self, StreamExt},
 };
 use leasehold_core::{
-    BoxStream, Error, Key, Prefix, Result, Store,
+    BoxStream, Error, Key, Prefix, Result, Store, Version,
     safety::{Gate, Refusal},
 };
 use parking_lot::Mutex;
@@ -151,6 +151,18 @@ impl MirrorStore {
         let now = self.store.environment().clock.monotonic();
         self.replicas.iter().any(|replica| replica.due.activity.is_recent(now))
             || self.anywhere.as_ref().is_some_and(|anywhere| anywhere.is_copying(now))
+    }
+
+    /// Returns versions that change with each write of `key`. A store that fails has none.
+    ///
+    /// This is the version in the primary. A missing key can be written and deleted without a trace
+    /// there, so it has those of its values or tombstones in the replicas.
+    pub async fn versions(&self, key: &Key) -> Vec<Version> {
+        if let Ok(Some(stored)) = self.store.head(key).await {
+            return vec![stored.version];
+        }
+        let heads = join_all(self.replicas.iter().map(|replica| replica.store.head(key))).await;
+        heads.into_iter().flatten().flatten().map(|stored| stored.version).collect()
     }
 
     /// Checks that the primary has not gone back in time. Writes nothing.

@@ -84,6 +84,21 @@ async fn verify_of_unchanged_keys_needs_only_lists() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn versions_show_a_write_between_two_deletes() {
+    let (mirror, key) = (open(&bucket(), &bucket()).await, Key::new("busy").unwrap());
+    let mut seen = vec![mirror.versions(&key).await];
+    for _ in 0..2 {
+        mirror.store().put(&key, "1").await.unwrap();
+        mirror.store().flush().await.unwrap();
+        mirror.store().delete(&key).await.unwrap();
+        mirror.store().flush().await.unwrap();
+        let versions = mirror.versions(&key).await;
+        assert!(!seen.contains(&versions) && mirror.versions(&key).await == versions, "{seen:?}");
+        seen.push(versions);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn silent_stores_delay_a_start_by_one_read_timeout() {
     let [a, b, c] = [(); 3].map(|()| bucket());
     mirror(&a, &[&b, &c]).open().await.unwrap();
