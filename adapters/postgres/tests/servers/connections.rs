@@ -162,9 +162,13 @@ async fn slow_cancelled_call_closes_the_idle_connections() {
 
     let gate = Gate::new();
     relay.script("lost", [Cut::LoseResponse(Until::Gate(gate.clone()))]);
+    let limit = async {
+        gate.arrived(1).await;
+        clock.advance(Duration::from_secs(1));
+    };
     tokio::select! {
         _ = store.get("lost").into_future() => panic!("the response is lost"),
-        () = gate.arrived(1) => clock.advance(Duration::from_secs(1)),
+        () = limit => {}
     }
     store.get("next").await.unwrap();
     assert!(processes(server, "silent").await.iter().any(|id| !old.contains(id)), "no new connection");
