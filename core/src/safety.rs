@@ -34,9 +34,12 @@ pub use folder::{FOLDER, MAX_DEPTH, find_record};
 pub use frame::{Frame, KeyId, MissingKey};
 pub use gate::{DEFAULT_GRACE, Evidence, Gate, GateOptions};
 pub use grace::{Deferred, Kept, KeptValues};
-pub use identity::{Identity, SNAPSHOT_CATALOG, SNAPSHOT_HISTORY, UNFINISHED_RESTORE};
+pub use identity::Identity;
 pub use internal_folder::InternalFolder;
 pub use job_keys::is_job_key;
+pub use leasehold_formats::snapshots::{
+    CATALOG as SNAPSHOT_CATALOG, HISTORY as SNAPSHOT_HISTORY, UNFINISHED_RESTORE,
+};
 pub use lifetime::check_outlasts;
 pub use membership::{MARK_BYTES, MEMBER_RECORD, Membership, Phase, is_mark_content};
 pub use origin::Origin;

@@ -5,6 +5,7 @@
 
 use std::fmt::Display;
 
+use leasehold_formats::UnknownFormat;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{Bytes, Error, Json, Result};
@@ -15,13 +16,14 @@ use crate::{Bytes, Error, Json, Result};
 /// Returns [`InvalidInput`](crate::ErrorKind::InvalidInput) if it does not. The kind is not
 /// `Corrupt`, because callers repair or delete corrupt records.
 pub fn check(what: impl Display, found: u64, newest: impl Into<u64>) -> Result<()> {
-    let newest = newest.into();
-    let problem = match found {
-        0 => "no release writes that; check which program has written it".to_owned(),
-        _ if found <= newest => return Ok(()),
-        _ => format!("this program knows only formats up to {newest}; upgrade this program"),
-    };
-    Err(Error::invalid_input(format!("{what} has format {found}, but {problem}")))
+    UnknownFormat::check(what, found, newest.into()).map_err(unknown)
+}
+
+/// Converts the error of a decoder to that of [`check`].
+///
+/// With an implementation of `From`, programs would need more type annotations for `?`.
+pub fn unknown(error: UnknownFormat) -> Error {
+    Error::invalid_input(error.to_string())
 }
 
 /// Returns a JSON object with the field `format`, followed by the fields of `content`.

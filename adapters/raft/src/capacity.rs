@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use leasehold_core::{Error, ErrorKind, Key, Result, safety::InternalFolder};
+use leasehold_formats::log::{LOGS, SEGMENTS, SLOTS};
 use leasehold_memory::State;
 use leasehold_remote::protocol::{BatchOperation, BatchOperationKind};
 
@@ -121,8 +122,8 @@ impl Usage {
 
 /// Returns whether a key can use the reserve for locks. The messages of logs would exhaust it.
 fn is_record(key: &Key) -> bool {
-    let has_messages =
-        key.contains("_cluster/logs/") && matches!(key.rsplit('/').nth(1), Some("slots" | "segments"));
+    let has_messages = key.contains(LOGS)
+        && [SLOTS, SEGMENTS].iter().any(|it| key.rsplit('/').nth(1) == it.strip_suffix('/'));
     InternalFolder::is_coordination(key) && !has_messages
 }
 

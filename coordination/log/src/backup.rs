@@ -15,25 +15,29 @@ mod remains;
 
 use std::ops::Range;
 
-use leasehold_core::{Bytes, Error, ErrorKind, Object, Result, Store};
+use leasehold_core::{Bytes, Error, ErrorKind, Object, Result, Store, versioned};
+use leasehold_formats::{
+    log::{FORMAT, ROOT, SEGMENTS, SETTINGS},
+    namespace_of,
+};
 use serde::{Deserialize, Serialize};
 
 pub use export::{export, is_empty_archive};
 pub use groups::EarlyOffsets;
 pub use import::{Import, ImportStart};
+pub use leasehold_formats::log::{BLOCKS, LOGS};
 
 use crate::{
     Cut, Log, Opener,
+    damage::damaged,
     log::StoredGenerations,
     progress::FencedProgress,
     record::Record,
     root::Root,
     scaling::Scaling,
     segment::{MAX_SEGMENT_BYTES, decode_end, segment_offsets},
-    settings::{LOST_SETTINGS_ADVICE, SETTINGS, Settings, State, check_name},
-    wire::{FORMAT, damaged},
+    settings::{LOST_SETTINGS_ADVICE, Settings, State, check_name},
 };
-pub use crate::{blocks::BLOCKS, settings::LOGS};
 
 const SLOT_FRAME: u8 = 0;
 const RECORD_FRAME: u8 = 1;
@@ -131,7 +135,10 @@ impl SegmentName {
     pub async fn read(&self, object: Object) -> Result<Bytes> {
         if object.metadata.size <= MAX_SEGMENT_BYTES {
             let bytes = object.bytes().await?;
-            if decode_end(&bytes)?.is_some_and(|end| end.offset == self.offsets.end) {
+            if decode_end(&bytes)
+                .map_err(versioned::unknown)?
+                .is_some_and(|end| end.offset == self.offsets.end)
+            {
                 return Ok(bytes);
             }
         }
@@ -146,16 +153,23 @@ impl LogKey {
         let (start, _) =
             key.match_indices(LOGS).find(|(start, _)| *start == 0 || key[..*start].ends_with('/'))?;
         let (_, rest) = key[start + LOGS.len()..].split_once('/')?;
-        let segment = || match rest.split('/').collect::<Vec<_>>()[..] {
-            [generation, partition, "segments", name] => Some(Self::Segment(SegmentName {
+        let segment = || match Vec::from_iter(rest.splitn(3, '/'))[..] {
+            [generation, partition, name] => Some(Self::Segment(SegmentName {
                 generation: generation.parse().ok()?,
                 partition: partition.parse().ok()?,
-                offsets: segment_offsets(name)?,
+                offsets: segment_offsets(name.strip_prefix(SEGMENTS)?)?,
             })),
             _ => None,
         };
         let kind = if rest == SETTINGS { Self::Settings } else { segment().unwrap_or(Self::Other) };
         Some((&key[..key.len() - rest.len()], kind))
+    }
+
+    /// Works like [`parse`](Self::parse), but returns `None` for a root.
+    ///
+    /// An interrupted creation leaves only roots, so they do not show that a log exists.
+    pub fn parse_unless_root(key: &str) -> Option<(&str, Self)> {
+        Self::parse(key).filter(|_| namespace_of(key, ROOT).is_none())
     }
 
     /// Returns the generation in which `key` has the offset of a group, or `None` for other keys.

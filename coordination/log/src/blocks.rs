@@ -17,6 +17,7 @@ use leasehold_core::{
     Bytes, Error, ErrorKind, Result, Store,
     safety::{Gate, GateOptions, Identity, check_outlasts},
 };
+use leasehold_formats::log::BLOCKS;
 
 pub use layout::{BlockStores, Placement};
 pub(crate) use layout::{Layout, Member};
@@ -24,8 +25,6 @@ pub use opener::Opener;
 
 use crate::{record, retry::retry, settings::Settings};
 
-/// The start of the keys of all blocks in a block store.
-pub const BLOCKS: &str = "_cluster/blocks/";
 /// The time for which a write waits for the remaining copies after it has its quorum.
 const MAX_STRAGGLER_TIME: Duration = Duration::from_secs(5);
 

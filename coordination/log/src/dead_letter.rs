@@ -6,7 +6,7 @@
 use leasehold_core::Result;
 use serde::{Deserialize, Serialize};
 
-use crate::{Log, Message, Position, partition::max_body_bytes, slot::encoded_size};
+use crate::{Log, Message, Position, body::encoded_size, partition::max_body_bytes};
 
 /// The origin of a message that has used all its attempts, and the cause of the last failure.
 ///

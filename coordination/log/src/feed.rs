@@ -4,9 +4,10 @@ use std::{collections::VecDeque, time::Duration};
 
 use futures_util::{StreamExt, stream};
 use leasehold_core::{BoxStream, ChangeStream, Error, ErrorKind, Prefix, Result, WatchScope};
+use leasehold_formats::log::SLOTS;
 use tokio::task::JoinSet;
 
-use crate::{StoredMessage, partition::Partition, scan::Scan, slot::Slot};
+use crate::{StoredMessage, body::decode_messages, partition::Partition, scan::Scan, slot::Slot};
 
 /// The first time between the polls of an idle reader. It doubles up to [`POLL_INTERVAL`].
 const FIRST_POLL: Duration = Duration::from_millis(50);
@@ -104,7 +105,7 @@ impl Feed {
         self.idle_since = None;
         let mut messages = Vec::new();
         while let Some(slot) = self.slots.front().filter(|_| messages.len() < ENOUGH_MESSAGES) {
-            match slot.messages(self.partition.position(0)) {
+            match decode_messages(slot, self.partition.position(0)) {
                 Ok(decoded) => messages.extend(decoded),
                 Err(error) if messages.is_empty() => return Err(error),
                 Err(_) => break,
@@ -117,7 +118,7 @@ impl Feed {
 
     /// Subscribes to new slots. Notifications only save polling, so an error does not matter.
     async fn subscribe(&mut self) -> Option<ChangeStream> {
-        let slots = Prefix::new(self.partition.key("slots/")).ok().filter(|_| self.follows)?;
+        let slots = Prefix::new(self.partition.key(SLOTS)).ok().filter(|_| self.follows)?;
         self.partition.store.adapter().watch(&WatchScope::Prefix(slots)).await.ok()?
     }
 }

@@ -6,6 +6,7 @@
 use leasehold_core::{Error, ErrorKind, Result};
 
 use crate::{
+    body::stamp,
     partition::Partition,
     retry::Retries,
     slot::{Kind, Slot},
@@ -60,7 +61,7 @@ impl<'a> Fencer<'a> {
     /// Sends a fence, and catches up. Returns the id of the fence, which may have lost its race.
     async fn send(&mut self, kind: Kind) -> Result<u64> {
         let (partition, cursor) = (&self.tail.partition, self.tail.cursor);
-        let fence = Slot::new(kind, cursor, cursor, &[], partition.store.environment());
+        let fence = Slot::new(kind, cursor, cursor, &[], stamp(partition.store.environment()));
         match partition.store.put(partition.slot_key(fence.number), fence.bytes.clone()).if_absent().await {
             Ok(_) => {}
             Err(error) if error.is_conflict() => self.attempts += 1,

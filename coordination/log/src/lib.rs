@@ -43,9 +43,10 @@
 #[doc(hidden)]
 pub mod backup;
 mod blocks;
+mod body;
 mod compaction;
 mod consumer;
-mod cursor;
+mod damage;
 mod dead_letter;
 mod feed;
 mod fence;
@@ -57,23 +58,20 @@ mod reader;
 mod record;
 mod retention;
 mod retry;
-mod root;
 mod scaling;
 mod scan;
-mod segment;
 mod settings;
-mod slot;
 mod start;
 mod tail;
 #[cfg(test)]
 mod tests;
 mod timeline;
-mod wire;
 mod writer;
 
 pub use blocks::{BlockStores, Opener, Placement};
 pub use consumer::{Batch, Consumer, Join};
 pub use dead_letter::DeadLetter;
+use leasehold_formats::log::{cursor, root, segment, slot};
 pub use log::{
     BlockStatus, BlockStoreStatus, CreateLog, Cut, GroupStatus, Log, LogStatus, PartitionStatus, ScalingPlan,
 };

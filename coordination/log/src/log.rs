@@ -18,6 +18,7 @@ use std::{fmt, sync::Arc};
 use futures_util::TryStreamExt;
 use leasehold_coordination::{Leases, Node};
 use leasehold_core::{Capability, Error, Result, Store};
+use leasehold_formats::log::{LOGS, SETTINGS};
 use tokio::sync::OnceCell;
 
 pub use copies::{BlockStatus, BlockStoreStatus};
@@ -33,7 +34,7 @@ use crate::{
     partition::Partition,
     record,
     retry::retry,
-    settings::{Generation, LOGS, SETTINGS, Settings, State, check_name},
+    settings::{Generation, Settings, State, check_name},
 };
 
 /// An ordered list of messages in a store. Cloning is cheap.

@@ -6,17 +6,18 @@ use std::{fmt, future::ready, sync::Arc};
 
 use futures_util::{StreamExt, TryStreamExt, stream::BoxStream};
 use leasehold_core::{Bytes, Entry, Error, GetResult, Result, Store, Version};
+use leasehold_formats::log::{ROOT, SLOTS, slot_key, slot_number};
 
 pub(crate) use segments::read_whole;
 
 use crate::{
     Position,
     blocks::Blocks,
+    body::MAX_BODY_BYTES,
+    damage::damaged,
     record::{self, Record, at_key},
     retry::{self, retry},
     root::Root,
-    slot::MAX_BODY_BYTES,
-    wire::{MAX_NUMBER, damaged},
 };
 
 /// The limit of the requests that one operation sends at the same time.
@@ -55,26 +56,26 @@ impl Partition {
     }
 
     pub(crate) fn slot_key(&self, number: u64) -> String {
-        format!("{}slots/{number:020}", self.folder)
+        slot_key(&self.folder, number)
     }
 
     /// Creates the root unless it exists. This comes before the settings name the partition.
     pub(crate) async fn create_root(&self) -> Result<()> {
-        record::update::<Root>(&self.store, &self.key("root"), |root| Ok(root.unwrap_or_default()))
+        record::update::<Root>(&self.store, &self.key(ROOT), |root| Ok(root.unwrap_or_default()))
             .await
             .map(drop)
     }
 
     pub(crate) async fn read_root(&self) -> Result<(Root, Version)> {
         let (bytes, version) =
-            retry::read(&self.store, &self.key("root")).await?.ok_or_else(|| self.no_root())?;
+            retry::read(&self.store, &self.key(ROOT)).await?.ok_or_else(|| self.no_root())?;
         Ok((self.decode_root(&bytes)?, version))
     }
 
     /// Reads the root. Returns `None` if it still has the version `known`.
     pub(crate) async fn read_changed_root(&self, known: &Version) -> Result<Option<(Root, Version)>> {
         let read = || async {
-            match self.store.get(self.key("root")).if_none_match(known.clone()).await? {
+            match self.store.get(self.key(ROOT)).if_none_match(known.clone()).await? {
                 GetResult::NotFound => Err(self.no_root()),
                 GetResult::NotModified => Ok(None),
                 GetResult::Found(object) => {
@@ -93,11 +94,11 @@ impl Partition {
             change(&mut root);
             Ok(root)
         };
-        record::update(&self.store, &self.key("root"), change).await
+        record::update(&self.store, &self.key(ROOT), change).await
     }
 
     fn decode_root(&self, bytes: &[u8]) -> Result<Root> {
-        Root::decode(bytes).map_err(|error| at_key(error, &self.key("root")))
+        Root::decode(bytes).map_err(|error| at_key(error, &self.key(ROOT)))
     }
 
     fn no_root(&self) -> Error {
@@ -115,15 +116,11 @@ impl Partition {
 
     /// Works like [`slots`](Self::slots). Through a layer, an empty slot can have a size.
     pub(crate) fn slots_with_sizes(&self, first: u64) -> BoxStream<'static, Result<(u64, u64)>> {
-        let prefix = self.key("slots/");
-        let mut list = self.store.list(&prefix);
+        let mut list = self.store.list(self.key(SLOTS));
         if let Some(before) = first.checked_sub(1) {
             list = list.start_after(self.slot_key(before));
         }
-        let parse = move |entry: Entry| {
-            let number = entry.key[prefix.len()..].parse().ok().filter(|it| *it <= MAX_NUMBER)?;
-            Some((number, entry.metadata.size))
-        };
+        let parse = |entry: Entry| slot_number(&entry.key).zip(Some(entry.metadata.size));
         list.stream().try_filter_map(move |entry| ready(Ok(parse(entry)))).boxed()
     }
 

@@ -5,15 +5,16 @@ use std::collections::BTreeMap;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use leasehold_coordination::FencedStore;
 use leasehold_core::{Bytes, Precondition, Result, Store};
+use leasehold_formats::log::MAX_NUMBER;
 use serde::{Deserialize, Serialize};
 
 use crate::{
     Log, Position,
+    damage::damaged,
     partition::MAX_CONCURRENT_REQUESTS,
     record::{Record, at_key},
     retry::{self, Retries, retry},
     settings::Settings,
-    wire::{MAX_NUMBER, damaged},
 };
 
 /// The progress of a group in a partition.

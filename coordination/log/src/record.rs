@@ -1,11 +1,13 @@
 //! The small JSON records of a log. Each has a field `format`.
 
 use leasehold_core::{Bytes, Error, Key, Precondition, Result, Store, versioned};
+use leasehold_formats::log::{EXTENDED_FORMAT, FORMAT, NEWEST_FORMAT};
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
+    damage::damaged,
     retry::{self, Retries},
-    wire::{EXTENDED_FORMAT, FORMAT, NEWEST_FORMAT, damaged},
+    root::Root,
 };
 
 /// The content of a record.
@@ -31,6 +33,12 @@ pub(crate) trait Record: Clone + Serialize + DeserializeOwned {
         let invalid = || damaged("a record of the log is damaged");
         let record: Self = versioned::decode_or("the log", bytes, NEWEST_FORMAT, invalid)?;
         if record.is_valid() { Ok(record) } else { Err(invalid()) }
+    }
+}
+
+impl Record for Root {
+    fn is_valid(&self) -> bool {
+        Root::is_valid(self)
     }
 }
 

@@ -3,14 +3,14 @@
 use std::iter;
 
 use futures_util::future::{OptionFuture, join, join_all};
-use leasehold_core::{Error, Result};
+use leasehold_core::{Error, Result, versioned};
 
 use crate::{
+    damage::damaged,
     partition::Partition,
     segment::{IndexEntry, SegmentId, decode_slots},
     slot::Slot,
     tail::{Step, Tail},
-    wire::damaged,
 };
 
 /// The number of bytes of a segment that one request reads, unless a slot is larger.
@@ -131,7 +131,7 @@ async fn read_chunk(
 ) -> Result<Option<Vec<Slot>>> {
     let offset = offset.max(chunk[0].offset);
     let decode = |bytes| {
-        let slots = decode_slots(chunk, bytes)?;
+        let slots = decode_slots(chunk, bytes).map_err(versioned::unknown)?;
         let has_offset =
             slots.first().is_some_and(|slot| (slot.offset..slot.after().offset).contains(&offset));
         if has_offset { Ok(slots) } else { Err(unreadable(partition, offset, "damaged")) }

@@ -3,19 +3,11 @@
 use std::ops::RangeInclusive;
 
 use leasehold_core::{Error, Result};
+use leasehold_formats::log::{EXTENDED_FORMAT, FORMAT, NEWEST_FORMAT};
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    Retention,
-    blocks::Layout,
-    record::Record,
-    wire::{EXTENDED_FORMAT, FORMAT, NEWEST_FORMAT},
-};
+use crate::{Retention, blocks::Layout, record::Record};
 
-/// The start of the keys of all logs in a namespace.
-pub const LOGS: &str = "_cluster/logs/";
-/// The key of the settings in the folder of a log. It sorts after all other keys there.
-pub(crate) const SETTINGS: &str = "settings";
 /// The next step for a log that has messages, and no settings.
 pub(crate) const LOST_SETTINGS_ADVICE: &str = "get them from a replica, restore a snapshot into this store, or run \
     `leasehold log repair --cut` if none has the log";

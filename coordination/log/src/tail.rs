@@ -9,15 +9,15 @@ use futures_util::{
     TryStreamExt,
     future::{try_join, try_join_all},
 };
-use leasehold_core::{Bytes, Error, Result, Version};
+use leasehold_core::{Bytes, Error, Result, Version, versioned};
 
 use crate::{
     cursor::Cursor,
+    damage::{damaged, needs_cut},
     partition::{MAX_CONCURRENT_REQUESTS, Partition},
     retry::retry,
     root::Root,
     slot::Slot,
-    wire::{damaged, needs_cut},
 };
 
 /// The number of lost races in a row after which a process asks the other writers to slow down.
@@ -66,8 +66,10 @@ impl Tail {
             && let Some(bytes) = partition.read_slot(number).await?
         {
             // If the slot is damaged, the steps from the floor report it.
-            let confirmed =
-                Slot::decode(&bytes)?.filter(|slot| slot.number == number).map(|slot| slot.confirmed);
+            let confirmed = Slot::decode(&bytes)
+                .map_err(versioned::unknown)?
+                .filter(|slot| slot.number == number)
+                .map(|slot| slot.confirmed);
             tail.cursor = confirmed.filter(|cursor| cursor.slot > floor).unwrap_or(tail.cursor);
         }
         tail.written = tail.cursor.slot;
@@ -144,7 +146,11 @@ impl Tail {
             let is_next = slot.offset == offset || !slot.follows(self.cursor);
             slot.number == number && slot.confirmed.offset <= offset && is_next
         };
-        Slot::decode(&bytes)?.filter(is_in_place).map(Some).ok_or_else(|| self.bad_slot("damaged"))
+        Slot::decode(&bytes)
+            .map_err(versioned::unknown)?
+            .filter(is_in_place)
+            .map(Some)
+            .ok_or_else(|| self.bad_slot("damaged"))
     }
 
     /// Returns the error for a slot at the cursor that was written and does not exist.

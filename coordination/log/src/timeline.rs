@@ -9,6 +9,7 @@ use leasehold_core::Result;
 
 use crate::{
     Log, Position,
+    body::decode_messages,
     partition::{MAX_CONCURRENT_REQUESTS, Partition},
     retention::list_segments,
     scan::Scan,
@@ -87,7 +88,7 @@ pub(crate) async fn offset_at(partition: &Partition, time: SystemTime) -> Result
         let (slots, is_end) = scan.next().await?;
         let first = offset.max(scan.tail.root.first);
         for slot in slots.iter().filter(|slot| slot.time >= millis) {
-            let mut messages = slot.messages(partition.position(0))?.into_iter();
+            let mut messages = decode_messages(slot, partition.position(0))?.into_iter();
             if let Some(found) = messages.find(|it| it.position.offset >= first && it.time >= time) {
                 return Ok(found.position.offset);
             }

@@ -19,7 +19,7 @@ use request::Request;
 pub use take_over::TakeOver;
 use task::Task;
 
-use crate::{Log, Message, partition::max_body_bytes, slot::MESSAGE_OVERHEAD};
+use crate::{Log, Message, body::MESSAGE_OVERHEAD, partition::max_body_bytes};
 
 impl Log {
     /// Returns a writer for a shared log. Any number of them can append at the same time.

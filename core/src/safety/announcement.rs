@@ -4,6 +4,8 @@
 //! between those checks and the layer that needs the stored form. A request is the only thing that
 //! all layers pass on, so the message is a read of a key that has no other use and never exists.
 
+use leasehold_formats::{atomic, namespace_of};
+
 use crate::Key;
 
 /// The layer that uses the store.
@@ -16,23 +18,19 @@ pub enum Announcement<'a> {
 }
 
 const COMPOSITE: &str = "_leasehold/announce";
-/// Servers of preview 3 receive this key, too.
-const ATOMIC: &str = "_cluster/atomic/announce";
 
 impl<'a> Announcement<'a> {
     /// Returns the announcement that a read of `key` is, or `None` for any other key.
     pub fn of(key: &'a Key) -> Option<Self> {
-        match key.as_str().strip_suffix(ATOMIC) {
-            Some(prefix) => (prefix.is_empty() || prefix.ends_with('/')).then_some(Self::Atomic(prefix)),
-            None => (key.as_str() == COMPOSITE).then_some(Self::Composite),
-        }
+        let composite = (key.as_str() == COMPOSITE).then_some(Self::Composite);
+        namespace_of(key, atomic::ANNOUNCEMENT).map(Self::Atomic).or(composite)
     }
 
     /// Returns the key that the layer reads.
     pub fn key(self) -> String {
         match self {
             Self::Composite => COMPOSITE.to_owned(),
-            Self::Atomic(prefix) => format!("{prefix}{ATOMIC}"),
+            Self::Atomic(prefix) => format!("{prefix}{}", atomic::ANNOUNCEMENT),
         }
     }
 }

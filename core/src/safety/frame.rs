@@ -6,6 +6,7 @@ use futures_util::{
     FutureExt,
     stream::{self, StreamExt, TryStreamExt},
 };
+use leasehold_formats::atomic;
 use serde::{Deserialize, Serialize};
 
 use super::FOLDER;
@@ -31,8 +32,6 @@ pub enum Frame {
 }
 
 impl Frame {
-    /// The start of a value with the header of transactions.
-    pub const ATOMIC_MAGIC: &str = "leasehold-atomic ";
     /// The first bytes of a compressed value.
     pub const COMPRESS_MAGIC: [u8; 8] = [0xf8, 0x1c, 0xc1, 0x0e, 0xf9, 0x17, 0xfb, 0x06];
     /// The first bytes of a value with checksums.
@@ -59,7 +58,7 @@ impl Frame {
                 let padded = str::from_utf8(start.get(Self::KEY_OFFSET..Self::START_BYTES as usize)?).ok()?;
                 KeyId::new(padded.trim_end_matches('\0')).map(Self::Encrypt)
             }
-            _ => start.starts_with(Self::ATOMIC_MAGIC.as_bytes()).then_some(Self::Atomic),
+            _ => start.starts_with(atomic::MAGIC.as_bytes()).then_some(Self::Atomic),
         }
     }
 

@@ -3,18 +3,11 @@
 use std::fmt::Display;
 
 use super::{
-    Encoding, Refusal,
+    Encoding, Refusal, SNAPSHOT_HISTORY,
     origin::{CLONED, DERIVED, Descent, Origin},
     store_id::{ENCODED, Records, StoreId},
 };
 use crate::{Error, Result, Store};
-
-/// The record that names the snapshots of a store.
-pub const SNAPSHOT_HISTORY: &str = "_snapshots/source";
-/// The list of the snapshots in a repository.
-pub const SNAPSHOT_CATALOG: &str = "_snapshots/catalog";
-/// The empty value that a store has while a restore or a recovery fills it. Only its name is read.
-pub const UNFINISHED_RESTORE: &str = "_snapshots/restoring";
 
 /// The id of a store, and whether the store is the original or a clone.
 ///

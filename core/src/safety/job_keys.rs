@@ -1,9 +1,11 @@
 //! The keys that only jobs write, so that an adapter may repeat a write with an unknown outcome.
 
+use leasehold_formats::snapshots::{self, DATA, HISTORY, INDEXES, UNFINISHED_RESTORE};
+
 use super::FOLDER;
 
-/// The starts of the names below `_snapshots/`: data, indexes, and the markers in a saved store.
-const SNAPSHOTS: [&str; 4] = ["data/", "index/", "restoring", "source"];
+/// The starts of the keys of snapshots: data, indexes, and the markers in a saved store.
+const SNAPSHOTS: [&str; 4] = [DATA, INDEXES, UNFINISHED_RESTORE, HISTORY];
 
 /// The starts of the names below `_leasehold/`: the trash, and the records of tier runs and syncs.
 ///
@@ -22,7 +24,9 @@ pub fn is_job_key(key: &str) -> bool {
             (namespace.is_empty() || namespace.ends_with('/')) && names.iter().any(|it| name.starts_with(it))
         })
     };
-    is_below("_snapshots/", &SNAPSHOTS) || is_below(FOLDER, &RECORDS) || is_cold_value(key)
+    is_below(snapshots::FOLDER, &SNAPSHOTS.map(|key| &key[snapshots::FOLDER.len()..]))
+        || is_below(FOLDER, &RECORDS)
+        || is_cold_value(key)
 }
 
 /// Returns `true` if `key` names one version of a value in a cold store.

@@ -11,12 +11,12 @@
 
 use std::fmt::{self, Write};
 
-use leasehold_core::{Bytes, Error, ErrorKind, Key, Result, safety::Frame, versioned};
+use leasehold_core::{Bytes, Error, ErrorKind, Key, Result, versioned};
+use leasehold_formats::atomic::MAGIC;
 use siphasher::sip::SipHasher24;
 
 use crate::{id::Id, marker::FORMAT, record::RECORDS};
 
-const MAGIC: &str = Frame::ATOMIC_MAGIC;
 /// The size of the longest header, in bytes.
 pub(crate) const MAX_HEADER_BYTES: u64 = 256;
 /// The size of the largest value, and of all values that a batch writes, in bytes.

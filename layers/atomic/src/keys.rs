@@ -4,18 +4,19 @@ use leasehold_core::{
     Error, Key, Result,
     safety::{Announcement, InternalFolder, Origin, UNFINISHED_RESTORE},
 };
-
-const RECORDS: &str = "_cluster/commits/";
-const SETTINGS: &str = "_cluster/atomic/";
+use leasehold_formats::{
+    atomic::{COMMITS, MARKER, SETTINGS},
+    namespace_of,
+};
 
 /// Returns the key of the commit record with this number.
 pub(crate) fn record(number: u16) -> Key {
-    own_key(RECORDS, number)
+    Key::new(format!("{COMMITS}{number}")).expect("the key is valid")
 }
 
 /// Returns the key that shows that a store is used through the layer.
 pub(crate) fn marker() -> Key {
-    own_key(SETTINGS, "format")
+    Key::new(MARKER).expect("the key is valid")
 }
 
 /// Returns a key that never exists. A request for it shows that the caller is the layer.
@@ -37,12 +38,12 @@ pub(crate) fn passes_through(key: &str) -> bool {
         || InternalFolder::at_root(key) == Some(InternalFolder::Leasehold)
         || Origin::folder_of(key).is_some()
         // Below the layer, its tombstone would look like a restore that has not ended.
-        || key.strip_suffix(UNFINISHED_RESTORE).is_some_and(|start| start.is_empty() || start.ends_with('/'))
+        || namespace_of(key, UNFINISHED_RESTORE).is_some()
 }
 
 /// Returns `true` if the layer keeps its own state in `key`.
 pub(crate) fn is_reserved(key: &Key) -> bool {
-    key.starts_with(RECORDS) || key.starts_with(SETTINGS)
+    key.starts_with(COMMITS) || key.starts_with(SETTINGS)
 }
 
 /// Checks that callers may write `key`.
@@ -53,8 +54,4 @@ pub(crate) fn check_not_reserved(key: &Key) -> Result<()> {
             Err(Error::invalid_input("the layer Atomic keeps its own state in this key; use another key"))
         }
     }
-}
-
-fn own_key(folder: &str, name: impl std::fmt::Display) -> Key {
-    Key::new(format!("{folder}{name}")).expect("the keys of the layer are short and printable")
 }

@@ -28,6 +28,7 @@ mod overlay;
 mod partitioned;
 mod pass;
 mod phase_record;
+mod put_copy;
 mod reserved_attributes;
 mod reserved_keys;
 mod route;

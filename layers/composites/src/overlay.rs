@@ -7,6 +7,7 @@
 mod bare_marks;
 mod copy;
 mod list;
+mod tombstones;
 mod version_tags;
 mod write;
 

@@ -5,12 +5,11 @@
 use std::{cmp::Ordering, collections::HashSet, time::SystemTime};
 
 use leasehold_core::{Backoff, Bytes, Capability, Change, Error, ErrorKind, Json, Result, Store, versioned};
+use leasehold_formats::snapshots::{CATALOG, FORMAT, OLDEST_FORMAT};
 use serde::{Deserialize, Serialize};
 
-use crate::{Snapshot, UnfinishedSnapshot, format, origin::Origin};
+use crate::{Snapshot, UnfinishedSnapshot, origin::Origin};
 
-/// The key of the catalog. Its name sorts before those of the other keys of a repository.
-pub(crate) const CATALOG: &str = leasehold_core::safety::SNAPSHOT_CATALOG;
 /// The number of times that a change with an unknown outcome is retried.
 const MAX_REPEATS: u32 = 5;
 /// The number of incremental snapshots after which a full one follows.
@@ -19,6 +18,8 @@ const MAX_REPEATS: u32 = 5;
 const MAX_INCREMENTS: u32 = 30;
 
 /// All snapshots of a repository.
+///
+/// A mirror reads it as [`Finished`](leasehold_formats::snapshots::Finished).
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Catalog {
     /// It is raised by the first change that an older program would mishandle.
@@ -36,7 +37,7 @@ pub(crate) struct Catalog {
 impl Default for Catalog {
     fn default() -> Self {
         let (snapshots, unfinished, deleted) = Default::default();
-        Self { format: format::OLDEST, changes: 0, snapshots, unfinished, deleted }
+        Self { format: OLDEST_FORMAT, changes: 0, snapshots, unfinished, deleted }
     }
 }
 
@@ -57,7 +58,7 @@ impl Catalog {
     }
 
     pub(crate) fn parse(bytes: &Bytes) -> Result<Self> {
-        versioned::decode("the catalog of snapshots", bytes, format::NUMBER)
+        versioned::decode("the catalog of snapshots", bytes, FORMAT)
     }
 
     /// Replaces a catalog with an empty one, if `is_lost` holds for the error of its read.
@@ -117,7 +118,7 @@ impl Catalog {
         let can_reuse = |base: &&Snapshot| new.encodings().unwrap_or_default().can_reuse(base.encodings());
         let base = newest.filter(|base| !is_full && base.increments < MAX_INCREMENTS).filter(can_reuse);
         self.unfinished.push(UnfinishedSnapshot { base: base.map(|base| base.id.clone()), ..new.clone() });
-        self.format = format::NUMBER;
+        self.format = FORMAT;
         true
     }
 
@@ -161,7 +162,7 @@ impl Catalog {
                 let at = at.map_or(0, |older| older + 1);
                 let at = self.snapshots[..at].iter().position(is_after).unwrap_or(at);
                 self.snapshots.insert(at, Snapshot { increments: MAX_INCREMENTS, ..snapshot.clone() });
-                (self.format, is_changed) = (format::NUMBER, true);
+                (self.format, is_changed) = (FORMAT, true);
             }
         }
         is_changed
@@ -182,7 +183,7 @@ impl Catalog {
         }
         // Other snapshots may use the same data, so the next ones must not build on any.
         self.snapshots.iter_mut().for_each(|snapshot| snapshot.increments = MAX_INCREMENTS);
-        self.format = format::NUMBER;
+        self.format = FORMAT;
         true
     }
 

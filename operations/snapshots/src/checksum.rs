@@ -1,64 +1,35 @@
-//! Checksums of values: CRC-64/NVME, as S3 and the layer `Verify` use it.
+//! Computes and compares the checksums of values while they are read.
 
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 
-use crc_fast::{CrcAlgorithm, Digest};
+use crc_fast::Digest;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use leasehold_core::{Body, Error, ErrorKind, Result, check_received};
+pub(crate) use leasehold_formats::snapshots::Checksum;
 use parking_lot::Mutex;
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use crate::SnapshotProgress;
 
-/// A checksum. In JSON, it is a text of 16 hexadecimal digits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Checksum(u64);
+/// Reads a body to its end, and returns its checksum.
+///
+/// # Errors
+/// The error of the body, or [`Unavailable`](ErrorKind::Unavailable) if it ends too early.
+pub(crate) async fn checksum_of_body(body: Body, progress: &SnapshotProgress) -> Result<Checksum> {
+    let size = body.size();
+    let (body, checksum) = ChecksumReader::read(body, progress);
+    let add = async |read, chunk: leasehold_core::Bytes| Ok(read + chunk.len() as u64);
+    check_received(size, body.into_stream().try_fold(0, add).await?)?;
+    Ok(checksum.get())
+}
 
-impl Checksum {
-    pub(crate) fn of(bytes: &[u8]) -> Self {
-        Self(crc_fast::checksum(CrcAlgorithm::Crc64Nvme, bytes))
-    }
-
-    /// Reads a body to its end.
-    ///
-    /// # Errors
-    /// The error of the body, or [`Unavailable`](ErrorKind::Unavailable) if it ends too early.
-    pub(crate) async fn of_body(body: Body, progress: &SnapshotProgress) -> Result<Self> {
-        let size = body.size();
-        let (body, checksum) = ChecksumReader::read(body, progress);
-        let add = async |read, chunk: leasehold_core::Bytes| Ok(read + chunk.len() as u64);
-        check_received(size, body.into_stream().try_fold(0, add).await?)?;
-        Ok(checksum.get())
-    }
-
-    /// Returns an error unless the checksum is equal to `expected`.
-    pub(crate) fn verify(self, expected: Self) -> Result<()> {
-        if self == expected { Ok(()) } else { Err(damaged()) }
-    }
+/// Returns an error unless the checksums are equal.
+pub(crate) fn check_equal(actual: Checksum, expected: Checksum) -> Result<()> {
+    if actual == expected { Ok(()) } else { Err(damaged()) }
 }
 
 /// The error for data of a snapshot that is missing or has changed.
 pub(crate) fn damaged() -> Error {
     Error::new(ErrorKind::Corrupt, "the saved data is damaged; use another snapshot")
-}
-
-impl fmt::Display for Checksum {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:016x}", self.0)
-    }
-}
-
-impl Serialize for Checksum {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
-    }
-}
-
-impl<'de> Deserialize<'de> for Checksum {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = String::deserialize(deserializer)?;
-        u64::from_str_radix(&text, 16).map(Self).map_err(de::Error::custom)
-    }
 }
 
 /// The checksum of the bytes of a body that were read until now.
@@ -68,7 +39,7 @@ pub(crate) struct ChecksumReader(Arc<Mutex<Digest>>);
 impl ChecksumReader {
     /// Returns an equal body, and the checksum of what is read from it.
     pub(crate) fn read(body: Body, progress: &SnapshotProgress) -> (Body, Self) {
-        let reader = Self(Arc::new(Mutex::new(Digest::new(CrcAlgorithm::Crc64Nvme))));
+        let reader = Self(Arc::new(Mutex::new(Checksum::digest())));
         let body = match body.try_into_bytes() {
             // Stores write bytes in memory faster than a stream.
             Ok(bytes) => {
@@ -87,7 +58,7 @@ impl ChecksumReader {
     }
 
     pub(crate) fn get(&self) -> Checksum {
-        Checksum(self.0.lock().finalize())
+        Checksum::from(&*self.0.lock())
     }
 }
 
@@ -101,7 +72,7 @@ pub(crate) fn verified(body: Body, expected: Checksum, progress: &SnapshotProgre
     let size = body.size();
     let (body, checksum) = ChecksumReader::read(body, progress);
     let body = match body.try_into_bytes() {
-        Ok(bytes) => return checksum.get().verify(expected).map(|()| bytes.into()),
+        Ok(bytes) => return check_equal(checksum.get(), expected).map(|()| bytes.into()),
         Err(body) => body,
     };
     let chunks = stream::try_unfold((body.into_stream(), None), move |(mut chunks, last)| {
@@ -114,7 +85,7 @@ pub(crate) fn verified(body: Body, expected: Checksum, progress: &SnapshotProgre
             let Some(chunk) = chunk else { return Ok(None) };
             let next = chunks.try_next().await?;
             if next.is_none() {
-                checksum.get().verify(expected)?;
+                check_equal(checksum.get(), expected)?;
             }
             Ok(Some((chunk, (chunks, next))))
         }

@@ -6,6 +6,7 @@ use leasehold_core::{
     BoxFuture, Error, ErrorKind, OmittedNames, Result, Store,
     safety::{Encoding, Identity},
 };
+use leasehold_formats::snapshots::index_folder;
 use leasehold_log::Opener;
 use tokio::sync::Semaphore;
 
@@ -15,7 +16,7 @@ use crate::{
     catalog::Catalog,
     data::StoredData,
     groups::MAX_CONCURRENT_VALUES,
-    index::{INDEXES, deleted_while_created},
+    index::deleted_while_created,
     origin::{Encodings, Origin, RecordedLayers, read_id, read_recovery},
     source::{Reopen, check_source, has_changed, if_readable},
     verify::{find_damaged, find_damaged_in_sample, find_missing, record_damage},
@@ -302,7 +303,7 @@ impl CreateSnapshot {
         }
         let mut replaced = Vec::new();
         if let Some(old) = resumable.iter().rfind(|old| old.origin.is_none()) {
-            match repository.list(format!("{INDEXES}{}/", old.id)).await?.is_empty() {
+            match repository.list(index_folder(&old.id)).await?.is_empty() {
                 true => new.id.clone_from(&old.id),
                 // An index of format 1 lacks the records of ids, and may be of another store.
                 false => replaced.push(old.id.clone()),

@@ -11,17 +11,16 @@ use futures_util::{
     stream::{self, StreamExt, TryStreamExt},
 };
 use leasehold_core::{Body, Bytes, Capability, Entry, Error, ErrorKind, Result, Store};
+use leasehold_formats::snapshots::DATA;
 
 use crate::{
     Snapshot,
-    checksum::{Checksum, damaged},
+    checksum::{Checksum, check_equal, damaged},
     groups::{MAX_CONCURRENT_VALUES, MAX_SMALL_BYTES},
     index::{SavedValue, read_index},
     source::if_readable,
 };
 
-/// The start of the keys of all data objects.
-pub(crate) const DATA: &str = "_snapshots/data/";
 /// The number of data objects that are read for a group at the same time.
 const MAX_CONCURRENT_READS: usize = 4;
 /// Unused bytes between two values are read if they are not more than this.
@@ -135,7 +134,7 @@ pub(crate) async fn read_group(store: &Store, values: Vec<SavedValue>) -> Result
             // A slice would keep all bytes that were read in memory, also those between the values.
             let content = bytes.get(from..to).map(Bytes::copy_from_slice).ok_or_else(damaged);
             contents[index] = content.and_then(|content| {
-                Checksum::of(&content).verify(*crc64)?;
+                check_equal(Checksum::of(&content), *crc64)?;
                 Ok(Some(content))
             });
         }

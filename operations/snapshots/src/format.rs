@@ -1,11 +1,4 @@
-//! The version of the stored formats, and how values appear in JSON.
-
-/// The version of the catalog and of the index that this program writes.
-///
-/// Format 1 has no identities, failures and records of ids. Its programs would drop or misuse them.
-pub(crate) const NUMBER: u32 = 2;
-/// The oldest version that this program reads.
-pub(crate) const OLDEST: u32 = 1;
+//! How values appear in the JSON of the catalog and of the index.
 
 /// Returns `true` for a field that is left out of JSON.
 pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {

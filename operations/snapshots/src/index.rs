@@ -13,6 +13,7 @@ use leasehold_core::{
     Attributes, Error, ErrorKind, HasKey, Json, Key, Metadata, Result, Store, Version, safety::Frame,
     versioned,
 };
+use leasehold_formats::snapshots::{PartSeal, index_folder};
 use leasehold_log::backup::is_empty_archive;
 use serde::{Deserialize, Serialize};
 
@@ -25,8 +26,6 @@ use crate::{
     key_kind::{KeyKind, is_record_of_namespace},
 };
 
-/// The start of the keys of all indexes.
-pub(crate) const INDEXES: &str = "_snapshots/index/";
 /// The size in bytes at which a part is written.
 const MAX_PART_BYTES: usize = if IS_TINY { 1 } else { 1 << 20 };
 /// The number of bytes that contain the first line of a part of format 1.
@@ -39,7 +38,7 @@ const MAX_PART_AGE: Duration = Duration::from_secs(10);
 /// The number of different frames that a snapshot names. Each key has another one.
 const MAX_FRAMES: usize = 256;
 
-/// A value in a snapshot.
+/// A value in a snapshot. A mirror reads it as an [`Extent`](leasehold_formats::snapshots::Extent).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SavedValue {
     #[serde(with = "format::key")]
@@ -117,9 +116,8 @@ impl DamagedValues {
 /// The first line of a part. A line of JSON for each value follows.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct PartHeader {
-    format: u32,
-    /// The checksum of the other lines.
-    crc64: Checksum,
+    #[serde(flatten)]
+    seal: PartSeal,
     /// The totals of this part and all earlier ones.
     #[serde(flatten)]
     pub(crate) totals: Totals,
@@ -138,7 +136,7 @@ pub(crate) struct PartHeader {
 }
 
 pub(crate) fn part_key(snapshot: &str, part: u64) -> String {
-    format!("{INDEXES}{snapshot}/{part:08}")
+    format!("{}{part:08}", index_folder(snapshot))
 }
 
 /// Reads a part. Returns its header and the values.
@@ -154,11 +152,8 @@ pub(crate) async fn read_part(
     };
     let object = store.get(&key).await?.ok_or_else(damaged)?;
     let part = object.bytes().await?;
-    let end = part.iter().position(|byte| *byte == b'\n').ok_or_else(damaged)?;
-    let (header, lines) = (&part[..end], &part[end + 1..]);
-    let header: PartHeader = versioned::decode("the index of a snapshot", header, format::NUMBER)?;
-    header.crc64.verify(Checksum::of(lines)).map_err(|_| damaged())?;
-    let lines = lines.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
+    let mut lines = PartSeal::open(&part).map_err(versioned::unknown)?.ok_or_else(damaged)?;
+    let header = Json::from_bytes(lines.next().unwrap_or_default())?;
     let values: Vec<SavedValue> = lines.map(Json::from_bytes).collect::<Result<_>>()?;
     if values.iter().any(|value| value.offset.max(value.size) > MAX_DATA_BYTES) {
         return Err(damaged());
@@ -220,7 +215,7 @@ pub(crate) fn deleted_while_created(id: &str) -> Error {
 impl IndexWriter {
     /// Continues after the last part that is stored.
     pub(crate) async fn open(store: &Store, snapshot: &str) -> Result<Self> {
-        let parts = store.list(format!("{INDEXES}{snapshot}/")).await?;
+        let parts = store.list(index_folder(snapshot)).await?;
         let next_part = parts.len() as u64;
         let (totals, damaged, frames, last_key) = match next_part {
             0 => Default::default(),
@@ -314,8 +309,7 @@ impl IndexWriter {
 
     async fn write_part(&mut self, snapshot: Option<Snapshot>) -> Result<()> {
         let header = PartHeader {
-            format: format::NUMBER,
-            crc64: Checksum::of(&self.lines),
+            seal: PartSeal::new(&self.lines),
             totals: self.totals,
             damaged: self.damaged.clone(),
             frames: self.frames.clone(),

@@ -5,6 +5,7 @@ use leasehold_core::{
     Error, Key, Result, Store,
     safety::{Frame, InternalFolder, Origin, SNAPSHOT_HISTORY},
 };
+use leasehold_formats::{atomic, namespace_of};
 use leasehold_log::backup::LogKey;
 
 use crate::source::if_readable;
@@ -33,8 +34,6 @@ const CLUSTER_RECORDS: [&str; 15] = [
 ];
 /// The start of each record of a lock.
 const LOCK_START: &[u8] = b"{\"format\":";
-/// The marker of the layer `Atomic`. Lists contain it only below the layer.
-const ATOMIC_MARKER: &str = "_cluster/atomic/format";
 
 /// What a key is for a snapshot.
 #[derive(Debug, PartialEq, Eq)]
@@ -128,7 +127,7 @@ pub(crate) fn is_identity_of_namespace(key: &str) -> bool {
 
 /// Refuses the marker of the layer `Atomic`, whose values are useless without its commit records.
 pub(crate) fn check_not_below_atomic(key: &str) -> Result<()> {
-    let namespace = key.strip_suffix(ATOMIC_MARKER).filter(|start| start.is_empty() || start.ends_with('/'));
+    let namespace = namespace_of(key, atomic::MARKER);
     let Some(namespace) = namespace.filter(|_| !InternalFolder::Conformance.contains(key)) else {
         return Ok(());
     };

@@ -4,13 +4,9 @@ use std::{collections::BTreeMap, time::SystemTime};
 
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{Entry, Error, ErrorKind, Result, Store, safety::MissingKey};
+use leasehold_formats::snapshots::{CATALOG, INDEXES};
 
-use crate::{
-    Snapshot, UnfinishedSnapshot,
-    catalog::{CATALOG, Catalog},
-    index::{INDEXES, read_part},
-    sharing::check_has_layers,
-};
+use crate::{Snapshot, UnfinishedSnapshot, catalog::Catalog, index::read_part, sharing::check_has_layers};
 
 /// The name of a store that only the lost catalog knew.
 const UNKNOWN_SOURCE: &str = "unknown";

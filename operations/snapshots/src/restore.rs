@@ -19,7 +19,7 @@ use tokio::sync::Semaphore;
 
 use crate::{
     AffectedKeys, RestoreStats, Snapshot, SnapshotProgress, SnapshotRepository,
-    checksum::{Checksum, verified},
+    checksum::{checksum_of_body, verified},
     data::{read_group, read_large},
     frames::check_destination,
     groups::{MAX_CONCURRENT_GROUPS, MAX_CONCURRENT_VALUES, group},
@@ -370,7 +370,7 @@ impl Restore {
         let Some(object) = self.destination.get(&value.key).await? else { return Ok(None) };
         let attributes = without_reserved(object.metadata.attributes);
         let is_equal = (object.metadata.size, &attributes) == (value.size, &value.attributes)
-            && Checksum::of_body(object.body, &self.progress).await? == value.crc64;
+            && checksum_of_body(object.body, &self.progress).await? == value.crc64;
         Ok(Some(is_equal))
     }
 

@@ -7,8 +7,9 @@ use leasehold_core::{
     BoxFuture, Entry, Error, ErrorKind, Result, Store,
     safety::{FOLDER, MAX_DEPTH, Membership, Role, find_record},
 };
+use leasehold_formats::snapshots::CATALOG;
 
-use crate::{catalog::CATALOG, key_kind::KeyKind, origin::read_record};
+use crate::{key_kind::KeyKind, origin::read_record};
 
 /// Opens a source again, and fails if its underlying stores have changed.
 #[derive(Clone)]

@@ -7,13 +7,10 @@ use std::{collections::HashSet, future::ready};
 
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{Entry, Result, Store};
+use leasehold_formats::snapshots::{DATA, INDEXES};
 
 use crate::{
-    SnapshotProgress,
-    catalog::Catalog,
-    data::{DATA, object_id},
-    groups::MAX_CONCURRENT_VALUES,
-    index::{INDEXES, read_index},
+    SnapshotProgress, catalog::Catalog, data::object_id, groups::MAX_CONCURRENT_VALUES, index::read_index,
 };
 
 /// The result of [`SnapshotRepository::prune`](crate::SnapshotRepository::prune).

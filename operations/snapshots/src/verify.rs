@@ -10,7 +10,7 @@ use crate::{
     AffectedKeys, Snapshot, SnapshotProgress,
     base::is_damaged,
     catalog::Catalog,
-    checksum::Checksum,
+    checksum::{check_equal, checksum_of_body},
     data::{StoredData, data_key, read_group, read_large, read_range},
     groups::{MAX_CONCURRENT_GROUPS, group},
     index::{SavedValue, read_index, read_part},
@@ -171,5 +171,5 @@ async fn check_layers(store: &Store, snapshot: &Snapshot, value: &SavedValue) ->
 
 async fn check_large(store: &Store, value: &SavedValue, progress: &SnapshotProgress) -> Result<()> {
     let body = read_large(store, value).await?;
-    Checksum::of_body(body, progress).await?.verify(value.crc64)
+    check_equal(checksum_of_body(body, progress).await?, value.crc64)
 }

@@ -8,6 +8,7 @@ use leasehold_core::{
     Result, Store, pair_lists,
     safety::{Encoding, Frame, MEMBER_RECORD},
 };
+use leasehold_formats::snapshots::CATALOG;
 use leasehold_log::{
     Opener,
     backup::{LogKey, SegmentName, check_settings},
@@ -17,8 +18,8 @@ use tokio::sync::Semaphore;
 use crate::{
     Snapshot, SnapshotProgress,
     base::{Trust, is_damaged, is_unreadable, reusable_values, settled_stamp, stamp},
-    catalog::{CATALOG, Catalog},
-    checksum::{Checksum, ChecksumReader},
+    catalog::Catalog,
+    checksum::{Checksum, ChecksumReader, checksum_of_body},
     data::data_key,
     groups::{MAX_CONCURRENT_GROUPS, MAX_CONCURRENT_VALUES, MAX_SMALL_BYTES, complete_beside, group},
     index::{IndexWriter, SavedValue, without_reserved, write_time},
@@ -227,11 +228,7 @@ impl SnapshotWriter {
 
     /// Checks that the log of `key`, if it has one, will be saved. Returns the name of a segment.
     async fn check_log_key(&self, key: &Key) -> Result<Option<SegmentName>> {
-        // An interrupted creation of a log leaves roots without settings, which must not be
-        // reported as damage.
-        let Some((folder, kind)) = LogKey::parse(key).filter(|_| !key.ends_with("/root")) else {
-            return Ok(None);
-        };
+        let Some((folder, kind)) = LogKey::parse_unless_root(key) else { return Ok(None) };
         let checked = || self.checked_log.lock().expect("no holder of the lock panics");
         if kind != LogKey::Settings && *checked() != folder {
             check_settings(&self.source, folder).await?;
@@ -275,7 +272,7 @@ impl SnapshotWriter {
                 }
                 let (frame, body) = Frame::peek(object.body).await?;
                 known.frame = frame;
-                let checksum = Checksum::of_body(body, &self.progress).await?;
+                let checksum = checksum_of_body(body, &self.progress).await?;
                 (checksum == known.crc64).then_some(object.metadata)
             }
         };

@@ -17,10 +17,12 @@ use leasehold_core::{
     safety::{Announcement, InternalFolder},
     versioned,
 };
+use leasehold_formats::{
+    atomic::{MARKER, NAMESPACES},
+    namespace_of,
+};
 use serde::{Deserialize, Serialize};
 
-const MARKER: &str = "_cluster/atomic/format";
-const NAMESPACES: &str = "_cluster/atomic/namespaces";
 const FORMAT: u32 = 1;
 const NOT_POISONED: &str = "no thread panics with the lock";
 
@@ -84,9 +86,7 @@ impl AtomicGuard {
 
     /// Returns the prefix of a layer if `key` is its marker.
     pub(super) fn marked_by(key: &Key) -> Option<&str> {
-        let prefix =
-            key.as_str().strip_suffix(MARKER).filter(|prefix| prefix.is_empty() || prefix.ends_with('/'));
-        prefix.filter(|_| !InternalFolder::Conformance.contains(key))
+        namespace_of(key, MARKER).filter(|_| !InternalFolder::Conformance.contains(key))
     }
 
     /// Records that a layer is about to write its marker below `prefix`.

@@ -9,6 +9,7 @@ use super::{EarlyOffsets, Frame, RECORD_FRAME, SLOT_FRAME, SegmentName, groups::
 use crate::{
     Log, Opener, Position,
     cursor::Cursor,
+    damage::{damaged, unless_damaged},
     log::StoredGenerations,
     partition::Partition,
     record::Record,
@@ -16,7 +17,6 @@ use crate::{
     scan::Scan,
     settings::{Settings, State},
     tail::Tail,
-    wire::{damaged, unless_damaged},
 };
 
 /// Returns the archive of the log whose keys start with `folder`. This does not write.

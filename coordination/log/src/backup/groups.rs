@@ -7,13 +7,14 @@
 use std::collections::{BTreeMap, HashMap};
 
 use leasehold_core::{ErrorKind, Result, Store};
+use leasehold_formats::log::LOGS;
 
 use super::Frame;
 use crate::{
     Log, Position,
+    damage::needs_cut,
     progress::{FencedProgress, Offsets, Progress, progress_key, read_groups},
-    settings::{LOGS, Settings},
-    wire::needs_cut,
+    settings::Settings,
 };
 
 /// The offsets of the groups of one log, by their names.

@@ -4,20 +4,21 @@ use std::{collections::HashMap, mem};
 
 use crc_fast::{CrcAlgorithm, Digest};
 use futures_util::TryStreamExt;
-use leasehold_core::{BoxStream, Bytes, Entry, Error, ErrorKind, Result, Store};
+use leasehold_core::{BoxStream, Bytes, Entry, Error, ErrorKind, Result, Store, versioned};
+use leasehold_formats::log::{SETTINGS, wire::Input};
 
 use super::{Frame, LogKey, RECORD_FRAME, SLOT_FRAME, SegmentName, remains::differs};
 use crate::{
     Log, Position, Retention, Scaling,
+    damage::unless_damaged,
     log::StoredGenerations,
     partition::Partition,
     progress::progress_key,
     record::{self, Record},
     root::Root,
     segment::{SegmentBuilder, decode_index, decode_slots},
-    settings::{Generation, SETTINGS, Settings, State},
+    settings::{Generation, Settings, State},
     slot::Slot,
-    wire::{Input, unless_damaged},
 };
 
 /// More than the size of any frame.
@@ -257,8 +258,9 @@ async fn checksum(store: &Store, folder: &str, reads_segments: bool) -> Result<u
 
 /// Returns the slots of a segment up to a damaged one, and whether these are all.
 fn decode_segment(bytes: &Bytes) -> Result<(Vec<Slot>, bool)> {
-    let index = decode_index(bytes)?.ok_or_else(invalid)?;
-    let slots = decode_slots(&index, bytes.slice(index[0].bytes.start as usize..))?;
+    let index = decode_index(bytes).map_err(versioned::unknown)?.ok_or_else(invalid)?;
+    let slots =
+        decode_slots(&index, bytes.slice(index[0].bytes.start as usize..)).map_err(versioned::unknown)?;
     let is_whole = slots.len() == index.len();
     Ok((slots, is_whole))
 }
@@ -334,9 +336,11 @@ impl Archive {
         let (kind, length) = header.u8().zip(header.u32()).ok_or_else(invalid)?;
         let content = self.take(length as usize).await?;
         match kind {
-            SLOT_FRAME => {
-                Slot::decode(&content)?.filter(Slot::has_messages).map(Item::Slot).ok_or_else(invalid)
-            }
+            SLOT_FRAME => Slot::decode(&content)
+                .map_err(versioned::unknown)?
+                .filter(Slot::has_messages)
+                .map(Item::Slot)
+                .ok_or_else(invalid),
             RECORD_FRAME => Frame::decode(&content).map(Item::Frame),
             _ => Err(invalid()),
         }

@@ -6,9 +6,9 @@
 use std::{collections::HashSet, future::ready, ops::Range};
 
 use futures_util::TryStreamExt;
-use leasehold_core::Result;
+use leasehold_core::{Result, versioned};
 
-use crate::{partition::Partition, retry::retry, segment::SegmentId, slot::Slot, wire::unless_damaged};
+use crate::{damage::unless_damaged, partition::Partition, retry::retry, segment::SegmentId, slot::Slot};
 
 /// Returns `true` if `partition` has other messages at the offsets of the sorted `saved` slots.
 ///
@@ -32,7 +32,10 @@ pub(super) async fn differs(partition: &Partition, saved: &[Slot]) -> Result<boo
     while cursor.offset < end
         && let Some(bytes) = unless_damaged(partition.read_slot(cursor.slot).await)?.flatten()
     {
-        match Slot::decode(&bytes)?.filter(|slot| slot.number == cursor.slot && slot.follows(cursor)) {
+        match Slot::decode(&bytes)
+            .map_err(versioned::unknown)?
+            .filter(|slot| slot.number == cursor.slot && slot.follows(cursor))
+        {
             Some(slot) => {
                 ids.insert(slot.id);
                 cursor = slot.after();

@@ -11,12 +11,13 @@ use super::{
     context::{Context, ERROR_PAUSE},
 };
 use crate::{
-    DeadLetter, feed,
+    DeadLetter,
+    damage::needs_cut,
+    feed,
     progress::{Progress, progress_key},
     record::{Record, at_key},
     retry::retry,
     tail::Tail,
-    wire::needs_cut,
 };
 
 /// The only writer of the progress of a claim. If it is dropped, the claim ends.

@@ -4,6 +4,8 @@ use std::future::ready;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use leasehold_core::{BoxFuture, Error, ErrorKind, Result, Store};
+use leasehold_formats::log::SETTINGS;
+use leasehold_formats::{log::ROOT, namespace_of};
 
 use super::{Log, folder};
 use crate::{
@@ -12,7 +14,7 @@ use crate::{
     partition::MAX_CONCURRENT_REQUESTS,
     record,
     retry::retry,
-    settings::{Generation, LOST_SETTINGS_ADVICE, SETTINGS, Settings, State, check_partitions},
+    settings::{Generation, LOST_SETTINGS_ADVICE, Settings, State, check_partitions},
 };
 
 impl Log {
@@ -181,7 +183,10 @@ impl CreateLog {
 
 /// Returns `true` if `folder` has more keys than an interrupted creation leaves.
 async fn has_content(store: &Store, folder: &str) -> Result<bool> {
-    retry(store, || store.list(folder).stream().try_any(|entry| ready(!entry.key.ends_with("/root")))).await
+    retry(store, || {
+        store.list(folder).stream().try_any(|entry| ready(namespace_of(&entry.key, ROOT).is_none()))
+    })
+    .await
 }
 
 impl IntoFuture for CreateLog {

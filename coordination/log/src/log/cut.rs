@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use futures_util::TryStreamExt;
-use leasehold_core::{Error, Key, Result, Store, safety::Frame};
+use leasehold_core::{Error, Key, Result, Store, safety::Frame, versioned};
+use leasehold_formats::log::{CUT, ROOT};
 
 use super::{Log, StoredGenerations};
 use crate::{
@@ -11,6 +12,7 @@ use crate::{
     backup::LogKey,
     compaction::{Goal, compact},
     cursor::Cursor,
+    damage::{needs_cut, unless_damaged},
     partition::Partition,
     progress::{self, Progress},
     record::Record,
@@ -20,7 +22,6 @@ use crate::{
     segment::{IndexEntry, SegmentId},
     settings::{Settings, State},
     slot::Slot,
-    wire::{needs_cut, unless_damaged},
 };
 
 /// What a partition or a group has lost, returned by [`Log::cut_at_gaps`].
@@ -89,7 +90,7 @@ impl Log {
             let is_whole = survey.is_whole && must_be_closed.is_none_or(|closed| closed == survey.end.closed);
             let mut cut = Cut { first, end, kept: None, groups: Vec::new(), is_lossless: is_whole };
             if !is_whole || survey.has_old_root {
-                let folder = format!("cut/{}/", self.store.environment().random_id());
+                let folder = format!("{CUT}{}/", self.store.environment().random_id());
                 cut.kept = (!survey.excess.is_empty()).then(|| partition.key(&folder));
                 if !is_dry_run {
                     survey.apply(&partition, &folder, !is_current).await?;
@@ -211,7 +212,8 @@ impl Survey {
         let (mut cursor, mut end) = (floor, floor);
         while numbers.contains(&cursor.slot) {
             let bytes = unless_damaged(partition.read_slot(cursor.slot).await)?.flatten().unwrap_or_default();
-            match Slot::decode(&bytes)?
+            match Slot::decode(&bytes)
+                .map_err(versioned::unknown)?
                 .filter(|it| it.number == cursor.slot && it.confirmed.offset <= cursor.offset)
             {
                 Some(slot) if slot.follows(cursor) => (cursor, end) = (slot.after(), slot.after()),
@@ -223,7 +225,7 @@ impl Survey {
         let has_all_segments = first == root.first && floor.offset >= root.floor.offset && excess.is_empty();
         let is_whole = stored.is_some() && has_all_segments && !has_gap;
         excess.extend(numbers.range(end.slot..).map(|number| partition.slot_key(*number)));
-        for key in excess.iter().chain([&partition.key("root")]).filter(|_| !is_whole) {
+        for key in excess.iter().chain([&partition.key(ROOT)]).filter(|_| !is_whole) {
             check_has_layers(&partition.store, key).await?;
         }
         Ok(Self { first, floor, end, excess, is_whole, has_old_root: floor != root.floor })
@@ -240,7 +242,7 @@ impl Survey {
             }
             partition.delete(key.clone()).await?;
         }
-        let write_root = |root: Root| retry(store, move || store.put(partition.key("root"), root.encode()));
+        let write_root = |root: Root| retry(store, move || store.put(partition.key(ROOT), root.encode()));
         write_root(Root::at(self.floor, self.first)).await?;
         compact(partition, Goal::Reach(self.end)).await?;
         write_root(Root::at(Cursor { closed: is_closed, ..self.end }, self.first)).await.map(drop)
@@ -259,7 +261,9 @@ async fn find_replaced_slots(
     while cursor.slot < floor.slot
         && let Some(bytes) = unless_damaged(partition.read_slot(cursor.slot).await)?.flatten()
     {
-        let Some(slot) = Slot::decode(&bytes)?.filter(|slot| slot.follows(cursor)) else {
+        let Some(slot) =
+            Slot::decode(&bytes).map_err(versioned::unknown)?.filter(|slot| slot.follows(cursor))
+        else {
             cursor.slot += 1;
             continue;
         };

@@ -2,6 +2,7 @@
 
 use futures_util::TryStreamExt;
 use leasehold_core::{Bytes, ErrorKind, Result, Store};
+use leasehold_formats::log::{CUT, ROOT, SETTINGS};
 
 use super::{Log, folder, not_found};
 use crate::{
@@ -14,7 +15,7 @@ use crate::{
     retention,
     retry::retry,
     root::Root,
-    settings::{SETTINGS, Settings, State},
+    settings::{Settings, State},
     tail::Tail,
 };
 
@@ -57,7 +58,7 @@ impl Log {
                 result => result?,
             }
             retention::delete_segments(partition, u64::MAX).await?;
-            for entry in retry(store, || store.list(partition.key("cut/"))).await? {
+            for entry in retry(store, || store.list(partition.key(CUT))).await? {
                 partition.delete(entry.key.to_string()).await?;
             }
         }
@@ -96,7 +97,7 @@ async fn empty_slots(partition: &Partition) -> Result<()> {
     let next = numbers.last().map_or(0, |last| last + 1);
     numbers.push(next);
     let root = Root::at(Cursor { slot: next + 1, closed: true, ..Cursor::default() }, 0);
-    retry(store, || store.put(partition.key("root"), root.encode())).await?;
+    retry(store, || store.put(partition.key(ROOT), root.encode())).await?;
     for number in numbers {
         retry(store, || store.put(partition.slot_key(number), Bytes::new())).await?;
     }

@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 
 use futures_util::TryStreamExt;
 use leasehold_core::{Result, Store};
+use leasehold_formats::log::{ROOT, SETTINGS};
 
 use super::{Log, cut::check_has_layers, folder};
 use crate::{
-    Retention, record,
+    Retention,
+    damage::damaged,
+    record,
     retry::retry,
-    settings::{Generation, MAX_GENERATIONS, SETTINGS, Settings, State, check_partitions},
-    wire::damaged,
+    settings::{Generation, MAX_GENERATIONS, Settings, State, check_partitions},
 };
 
 /// The partitions that have keys, by the number of their generation.
@@ -86,7 +88,7 @@ impl StoredGenerations {
     fn add(&mut self, name: &str) {
         let (generation, partition, is_message) = match Vec::from_iter(name.split('/'))[..] {
             [generation, "groups", _, "offsets", partition] => (generation, partition, false),
-            [generation, partition, kind, ..] => (generation, partition, kind != "root"),
+            [generation, partition, kind, ..] => (generation, partition, kind != ROOT),
             _ => return,
         };
         let (Ok(generation), Ok(partition)) = (generation.parse(), partition.parse::<u32>()) else { return };

@@ -4,18 +4,19 @@ use std::{fmt, future::ready, time::Duration};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use leasehold_core::{Entry, Error, Result, Version};
+use leasehold_formats::log::SLOTS;
 use serde::{Deserialize, Serialize};
 
 use super::{Log, PartitionStatus};
 use crate::{
+    body,
+    damage::unless_damaged,
     partition::{MAX_CONCURRENT_REQUESTS, Partition},
     record::{Record, at_key},
     retention::list_segments,
     retry::{self, retry},
     scaling::{Load, Scaling, ScalingReason},
     settings::Settings,
-    slot,
-    wire::unless_damaged,
 };
 
 /// The key of the [`ScalingRecord`] in the folder of a log.
@@ -61,7 +62,7 @@ impl Log {
         let current = settings.current();
         let open = stream::iter(self.partitions(current)).map(PartitionStatus::read);
         let ends = open.buffered(MAX_CONCURRENT_REQUESTS).map_ok(|it| it.end.offset).try_collect().await?;
-        let now = Sample { generation: current.number, time: slot::now(self.store.environment()), ends };
+        let now = Sample { generation: current.number, time: body::now(self.store.environment()), ends };
         // After a resize, or after a clock was set back, the measurement restarts.
         let start = record.sample.filter(|it| it.generation == now.generation && it.time <= now.time);
         let from = current.partitions;
@@ -161,7 +162,7 @@ impl ScalingPlan {
             if !log.resize_generation(sample.generation, self.to).await? {
                 return Ok(false);
             }
-            let time = slot::now(store.environment());
+            let time = body::now(store.environment());
             sample = Sample { generation: sample.generation + 1, time, ends: Vec::new() };
             record.last_resize = Some(self.to_string());
         }
@@ -238,5 +239,5 @@ pub(super) async fn stored_bytes(partition: Partition) -> Result<u64> {
         }
     }
     let add = |sum: u64, entry: Entry| ready(Ok(sum.saturating_add(entry.metadata.size)));
-    retry(store, || store.list(partition.key("slots/")).stream().try_fold(bytes, add)).await
+    retry(store, || store.list(partition.key(SLOTS)).stream().try_fold(bytes, add)).await
 }

@@ -3,18 +3,19 @@
 use std::{future::ready, ops::Range};
 
 use futures_util::{StreamExt, TryStreamExt, stream::BoxStream};
-use leasehold_core::{Bytes, Entry, ErrorKind, Result, Store, safety::Frame};
+use leasehold_core::{Bytes, Entry, ErrorKind, Result, Store, safety::Frame, versioned};
+use leasehold_formats::log::SEGMENTS;
 
 use super::Partition;
 use crate::{
     blocks::Blocks,
     cursor::Cursor,
+    damage::damaged,
     retry::retry,
     segment::{
         BlockId, IndexEntry, MAX_INDEX_BYTES, MAX_SEGMENT_BYTES, SegmentBuilder, SegmentId, decode_end,
         decode_index,
     },
-    wire::damaged,
 };
 
 impl Partition {
@@ -25,7 +26,7 @@ impl Partition {
 
     /// Lists the segments that end after `offset`, in the order of their ends.
     pub(crate) fn segments(&self, offset: u64) -> BoxStream<'static, Result<(SegmentId, Entry)>> {
-        let prefix = self.key("segments/");
+        let prefix = self.key(SEGMENTS);
         // A dot sorts after the hyphen in the names of the segments that end at the offset.
         let entries = self.store.list(&prefix).start_after(format!("{prefix}{offset:020}.")).stream();
         let parse = move |entry: Entry| SegmentId::parse(&entry.key[prefix.len()..]).zip(Some(entry));
@@ -44,7 +45,12 @@ impl Partition {
     /// Reads the index of a segment. Returns `None` if the segment does not exist.
     pub(crate) async fn read_index(&self, id: &SegmentId) -> Result<Option<Vec<IndexEntry>>> {
         let error = || damaged(format!("the segment with offsets {:?} of {self} is damaged", id.offsets));
-        let decode = |bytes| decode_index(&bytes)?.filter(|index| id.has_index(index)).ok_or_else(error);
+        let decode = |bytes| {
+            decode_index(&bytes)
+                .map_err(versioned::unknown)?
+                .filter(|index| id.has_index(index))
+                .ok_or_else(error)
+        };
         self.read_segment(id, 0..MAX_INDEX_BYTES, decode).await
     }
 
@@ -119,7 +125,7 @@ impl Partition {
     }
 
     fn segment_key(&self, id: &SegmentId) -> String {
-        self.key(&format!("segments/{id}"))
+        self.key(&format!("{SEGMENTS}{id}"))
     }
 }
 
@@ -129,5 +135,5 @@ pub(crate) async fn read_whole(store: Store, key: &str, id: &SegmentId) -> Resul
         return Ok(None);
     };
     let bytes = object.bytes().await?;
-    Ok(decode_end(&bytes)?.filter(|end| id.ends_at(*end)).map(|end| (bytes, end)))
+    Ok(decode_end(&bytes).map_err(versioned::unknown)?.filter(|end| id.ends_at(*end)).map(|end| (bytes, end)))
 }

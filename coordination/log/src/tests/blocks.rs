@@ -8,10 +8,11 @@ use leasehold_core::{
     Store,
     safety::Origin,
 };
+use leasehold_formats::log::BLOCKS;
 use parking_lot::Mutex;
 
 use super::{append_numbers, assert_fails, at, backup::save_with, keys, network::Network, numbers};
-use crate::{BlockStores, Log, Opener, Placement, Retention, blocks::BLOCKS};
+use crate::{BlockStores, Log, Opener, Placement, Retention};
 
 const NAMES: [&str; 4] = ["a", "b", "c", "d"];
 

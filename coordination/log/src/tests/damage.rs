@@ -8,6 +8,7 @@ use leasehold_core::{
     ErrorKind::{Corrupt, InvalidInput},
     Store,
 };
+use leasehold_formats::log::wire::append_checksum;
 use leasehold_memory::Memory;
 
 use super::{
@@ -16,13 +17,13 @@ use super::{
 use crate::{
     Log, Message,
     backup::{Import, ImportStart},
+    body::decode_messages,
     progress::Progress,
     record::Record,
     root::Root,
     segment::{decode_index, decode_slots, segment_offsets},
     settings::Settings,
     slot::Slot,
-    wire::append_checksum,
 };
 
 /// Creates a log with the messages 0 to 5 in two segments, and 6 to 9 in slots.
@@ -180,7 +181,7 @@ async fn decoders_accept_random_bytes_without_a_panic() {
         }
         let bytes = Bytes::from(bytes);
         if let Ok(Some(slot)) = Slot::decode(&bytes) {
-            let _ = slot.messages(at(0));
+            let _ = decode_messages(&slot, at(0));
         }
         if let Ok(Some(index)) = decode_index(&bytes) {
             let _ = decode_slots(&index, bytes.slice(index[0].bytes.start as usize..));

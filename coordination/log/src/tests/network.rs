@@ -12,13 +12,13 @@ use leasehold_core::{
     GetOptions, GetResult, Key, Limits, ListOptions, Metadata, PutOptions, Result, StorageAdapter, Store,
     Version, WatchScope, async_trait,
 };
+use leasehold_formats::log::{BLOCKS, LOGS};
 use leasehold_memory::Memory;
 use leasehold_testkit::{Hooked, Hooks, SeededRandom, TestClock};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::oracle::Oracle;
-use crate::{blocks::BLOCKS, settings::LOGS};
 
 /// How the network treats requests.
 #[derive(Clone, Copy, Debug, PartialEq)]

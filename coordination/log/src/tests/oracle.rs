@@ -7,6 +7,7 @@ use leasehold_core::Bytes;
 use super::FOLDER;
 use crate::{
     Position, StoredMessage,
+    body::decode_messages,
     record::Record,
     root::Root,
     segment::SegmentId,
@@ -83,7 +84,9 @@ impl Oracle {
                     Kind::TakeOver(new) => panic!("G4: token {new} follows {token}"),
                     Kind::Close => is_closed = true,
                 }
-                messages.extend(slot.messages(*start).unwrap().into_iter().map(|message| (message, token)));
+                messages.extend(
+                    decode_messages(slot, *start).unwrap().into_iter().map(|message| (message, token)),
+                );
             }
         }
         messages

@@ -9,8 +9,8 @@ use super::{
 };
 use crate::{
     Message, Position,
+    body::{encode_messages, encoded_size},
     partition::max_body_bytes,
-    slot::{encode_messages, encoded_size},
 };
 
 /// A request to append messages, created by [`Writer::append`] and [`Writer::append_all`].

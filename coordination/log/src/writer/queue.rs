@@ -7,6 +7,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::{request::Request, round::Pending};
 use crate::{
+    body::stamp,
     cursor::Cursor,
     partition::{Partition, max_body_bytes},
     slot::{Kind, Slot},
@@ -62,7 +63,7 @@ impl Queue {
             return None;
         }
         let bodies: Vec<_> = requests.iter().map(|request| request.body.clone()).collect();
-        let slot = Slot::new(Kind::Messages(count), cursor, confirmed, &bodies, store.environment());
+        let slot = Slot::new(Kind::Messages(count), cursor, confirmed, &bodies, stamp(store.environment()));
         Some(Pending { slot, requests, may_exist: false })
     }
 

@@ -11,8 +11,8 @@ use tokio::{
 use super::{appender::Appender, compaction::Compaction, request::Request, task};
 use crate::{
     Log, Retention,
+    damage::damaged,
     settings::{Generation, Settings},
-    wire::damaged,
 };
 
 /// Appends the calls from `requests` until the channel ends.

@@ -10,7 +10,7 @@ use super::{
     Writer,
     appender::{Appender, Ownership},
 };
-use crate::{Log, Position, fence, wire::damaged};
+use crate::{Log, Position, damage::damaged, fence};
 
 impl Log {
     /// Makes the caller the owner of a partition of an exclusive log. Await the result.

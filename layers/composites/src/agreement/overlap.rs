@@ -6,6 +6,7 @@
 use std::path::PathBuf;
 
 use leasehold_core::{Error, ErrorKind, Result, Store, safety::Membership, store_url::StoreUrl};
+use leasehold_formats::{log::BLOCKS, snapshots::CATALOG};
 
 use super::record::{Member, Record, find};
 
@@ -46,8 +47,8 @@ pub(crate) async fn inner_store<'a>(store: &Store, key: &'a str) -> Result<Optio
         return Ok((!record.json().await.is_ok_and(has_ended)).then_some(prefix));
     }
     // The store of a log has records in this folder, too, but no generations and partitions.
-    let block = key.split_once("/_cluster/blocks/").filter(|(_, name)| name.matches('/').count() >= 3);
-    Ok(key.strip_suffix("/_snapshots/catalog").or(block.map(|(prefix, _)| prefix)))
+    let block = key.split_once(BLOCKS).filter(|(_, name)| name.matches('/').count() >= 3);
+    Ok(key.strip_suffix(CATALOG).or(block.map(|(start, _)| start)).and_then(|start| start.strip_suffix('/')))
 }
 
 /// Returns the error for a move of keys out of the [inner store](inner_store) at `prefix`.

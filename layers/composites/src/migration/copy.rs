@@ -5,13 +5,11 @@ use leasehold_core::{
     Entry, ErrorKind, Key, ListOptions, OmittedNames, Result, pair_lists,
     safety::{Membership, Phase},
 };
+use leasehold_formats::snapshots::HISTORY;
 use parking_lot::Mutex;
 
 use super::{records::refuse_second_encoding, stores::Stores};
 use crate::pass::visit_all;
-
-/// The key in which snapshots store the identity of their source.
-const SNAPSHOT_IDENTITY: &str = "_snapshots/source";
 
 /// The progress or the result of [`MigratingStore::copy`](super::MigratingStore::copy).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -99,7 +97,7 @@ impl Stores {
     /// Returns `true` for the identity that a snapshot has written without the layers of the old
     /// store. `Encrypt` cannot read it, and it describes other values than those of the new store.
     async fn is_identity_below_layers(&self, key: &Key) -> bool {
-        key.as_str() == SNAPSHOT_IDENTITY
+        key.as_str() == HISTORY
             && self.old.get(key).await.is_err_and(|error| error.kind() == ErrorKind::Corrupt)
     }
 }

@@ -4,9 +4,8 @@ use std::{future::ready, time::Duration};
 
 use futures_util::stream::{Stream, StreamExt, TryStreamExt};
 use leasehold_core::{
-    Attributes, Capability, DeleteOptions, Entry, Error, ErrorKind, GetOptions, Key, ListOptions, Metadata,
-    Result, Version,
-    safety::{Evidence, Gate, GateOptions, Phase, Role},
+    Attributes, Capability, Entry, Error, ErrorKind, GetOptions, Key, ListOptions, Metadata, Result, Version,
+    safety::{Gate, GateOptions, Phase, Role},
 };
 use parking_lot::Mutex;
 
@@ -129,7 +128,7 @@ impl Stores {
 
     /// Returns `false` if the delete of a tombstone could remove a value that has just replaced it.
     fn can_delete_tombstones(&self, settings: EndSettings) -> bool {
-        settings.is_offline || self.new.capabilities().supports(Capability::ConditionalDelete)
+        settings.is_offline || self.overlay.has_conditional_delete()
     }
 
     async fn delete_tombstones(&self, settings: EndSettings, stats: &Mutex<CopyStats>) -> Result<()> {
@@ -139,18 +138,9 @@ impl Stores {
             return Err(tombstones_need_stopped_writers());
         }
         let gate = &Gate::open(&self.new, &self.new, "migration", GateOptions::default()).await?;
-        let is_conditional = self.new.capabilities().supports(Capability::ConditionalDelete);
         let delete = |(key, version): (Key, Version)| async move {
-            let options = match is_conditional {
-                true => DeleteOptions::matching(version),
-                false => DeleteOptions::default(),
-            };
-            match gate.delete(&key, options, Evidence::Superseded).await {
-                Ok(()) => stats.lock().deleted_marks += 1,
-                // A caller has written the key.
-                Err(error) if error.is_lost_race() => {}
-                Err(error) => return Err(error),
-            }
+            let is_deleted = self.overlay.expire_tombstone(gate, &key, version).await?;
+            stats.lock().deleted_marks += u64::from(is_deleted);
             Ok(())
         };
         delete(first).await?;
@@ -165,20 +155,10 @@ impl Stores {
     fn tombstones(&self) -> impl Stream<Item = Result<(Key, Version)>> {
         let entries = self.overlay.new.list(ListOptions::default());
         let read = |entry: Result<Entry>| async {
-            let key = match entry {
-                Ok(entry) if self.overlay.may_be_tombstone(&entry) && !self.reserved.contains(&entry.key) => {
-                    entry.key
-                }
-                Ok(_) => return Ok(None),
-                Err(error) => return Err(error),
+            let Some(entry) = Some(entry?).filter(|it| !self.reserved.contains(&it.key)) else {
+                return Ok(None);
             };
-            let stored = self
-                .overlay
-                .new
-                .head(&key)
-                .await?
-                .filter(|stored| self.overlay.attributes.is_tombstone(stored));
-            Ok(stored.map(|stored| (key, stored.version)))
+            Ok(self.overlay.tombstone_version(&entry).await?.map(|version| (entry.key, version)))
         };
         entries.map(read).buffered(MAX_CONCURRENT_KEYS).try_filter_map(async |found| Ok(found))
     }

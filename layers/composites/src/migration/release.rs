@@ -5,6 +5,7 @@ use leasehold_core::{
     Error, Key, ListOptions, Result, Store,
     safety::{Identity, Origin, Phase, Role, SNAPSHOT_HISTORY},
 };
+use leasehold_formats::log::BLOCKS;
 
 use super::{Migration, records::Records, stores::Stores};
 use crate::{
@@ -93,9 +94,7 @@ impl Release {
 async fn separate(old: &Store) -> Result<()> {
     let mut entries = old.list("").stream();
     while let Some(entry) = entries.try_next().await? {
-        if let Some(folder) =
-            Origin::folder_of(&entry.key).filter(|folder| folder.contains("_cluster/blocks/"))
-        {
+        if let Some(folder) = Origin::folder_of(&entry.key).filter(|folder| folder.contains(BLOCKS)) {
             Origin::new(old, folder).revoke().await?;
         } else if entry.key.as_str() == SNAPSHOT_HISTORY
             || entry.key.ends_with(&format!("/{SNAPSHOT_HISTORY}"))

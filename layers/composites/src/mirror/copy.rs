@@ -12,6 +12,7 @@ use leasehold_core::{
     Precondition, PutOptions, Result, StorageAdapter, Store,
     safety::{Evidence, Gate},
 };
+use leasehold_formats::KnownKey;
 use tokio::sync::Semaphore;
 
 use super::{
@@ -19,7 +20,7 @@ use super::{
     due_keys::{Claim, DueKeys},
     layers_above::LayersAbove,
     link::Link,
-    manifest::{Order, is_catalog},
+    manifest::Order,
     options::MirrorOptions,
     own_write::OwnWrite,
     references::UsedData,
@@ -322,7 +323,9 @@ impl Replica {
             }
             // No prune deletes a catalog. The removal of all snapshots would follow it.
             (Replaced::Copy(_), None)
-                if is_catalog(key) && rules.own_write.is_none() && !rules.accepts_older =>
+                if matches!(KnownKey::of(key), Some((_, KnownKey::Catalog)))
+                    && rules.own_write.is_none()
+                    && !rules.accepts_older =>
             {
                 return Ok(Copied::HomeIsOlder);
             }

@@ -5,6 +5,7 @@ use leasehold_core::{
     Body, Error, ErrorKind, GetOptions, Key, Metadata, Object, Result,
     safety::{Evidence, SNAPSHOT_HISTORY},
 };
+use leasehold_formats::{log::BLOCKS, snapshots};
 
 use super::{
     copy::{CopyRules, Replica},
@@ -125,7 +126,7 @@ impl Replica {
 
     /// Refuses the key of a repository or of a block store that uses the replica directly.
     async fn check_has_no_other_owner(&self, key: &Key) -> Result<()> {
-        for (name, content) in [("_snapshots/", "snapshots"), ("_cluster/blocks/", "blocks of a log")] {
+        for (name, content) in [(snapshots::FOLDER, "snapshots"), (BLOCKS, "blocks of a log")] {
             let Some(start) = key.find(name).filter(|start| *start == 0 || key[..*start].ends_with('/'))
             else {
                 continue;

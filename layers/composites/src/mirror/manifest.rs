@@ -12,7 +12,11 @@ use std::future::ready;
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
     BoxFuture, Entry, GetOptions, Key, ListOptions, Precondition, Prefix, Result, pair_lists,
-    safety::{InternalFolder, SNAPSHOT_CATALOG},
+};
+use leasehold_formats::{
+    KnownKey,
+    log::{ROOT, SEGMENTS},
+    snapshots::{CATALOG, FOLDER},
 };
 
 use super::copy::{Copied, CopyRules, Replaced, Replica};
@@ -30,38 +34,15 @@ pub(super) enum Order {
 impl Order {
     /// Returns `None` for a key that can be replicated at any time.
     pub(super) fn of(key: &str) -> Option<Self> {
-        InternalFolder::of(key)?;
-        let segments: Vec<_> = key.split('/').collect();
-        // Replaces the last `count` segments.
-        let beside =
-            |count: usize, name: &str| format!("{}/{name}", segments[..segments.len() - count].join("/"));
-        match segments[..] {
-            [.., "_cluster", "logs", _, _, _, "root"] => {
-                Some(Self::Manifest { content: beside(1, "segments/") })
-            }
-            [.., "_cluster", "logs", _, _, _, "slots" | "segments", _] => {
-                Some(Self::Content { manifest: beside(2, "root") })
-            }
-            [.., "_snapshots", "catalog"] => Some(Self::Manifest { content: beside(1, "") }),
-            [.., "_snapshots", "data" | "index", _, _] => {
-                Some(Self::Content { manifest: beside(3, "catalog") })
-            }
-            _ => None,
-        }
+        let (start, kind) = KnownKey::of(key)?;
+        Some(match kind {
+            KnownKey::Settings => return None,
+            KnownKey::Root => Self::Manifest { content: format!("{start}{SEGMENTS}") },
+            KnownKey::Slot(_) | KnownKey::Segment(_) => Self::Content { manifest: format!("{start}{ROOT}") },
+            KnownKey::Catalog => Self::Manifest { content: format!("{start}{FOLDER}") },
+            KnownKey::Index(_) | KnownKey::Data(_) => Self::Content { manifest: format!("{start}{CATALOG}") },
+        })
     }
-}
-
-/// Returns `true` for the settings and the roots of a log. They stay even if the log is deleted.
-pub(super) fn is_log_record(key: &str) -> bool {
-    matches!(
-        Vec::from_iter(key.split('/'))[..],
-        [.., "_cluster", "logs", _, "settings"] | [.., "_cluster", "logs", _, _, _, "root"]
-    )
-}
-
-/// Returns `true` for the catalog of a repository, in any namespace.
-pub(super) fn is_catalog(key: &str) -> bool {
-    key.strip_suffix(SNAPSHOT_CATALOG).is_some_and(|start| start.is_empty() || start.ends_with('/'))
 }
 
 impl Replica {

@@ -5,8 +5,8 @@ use leasehold_core::{
     safety::{Identity, SNAPSHOT_HISTORY, UNFINISHED_RESTORE},
     versioned,
 };
+use leasehold_formats::mirror::Started;
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 
 use super::{
     link::Link,
@@ -22,23 +22,6 @@ const FORMAT: u32 = 2;
 pub(super) struct NewHome {
     pub(super) sources: Sources,
     started: Started,
-}
-
-/// The record that allows a restore to continue although the store has keys.
-///
-/// It exists until the replicas follow the store.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Started {
-    format: u32,
-    /// The ID of the combined store.
-    composite: String,
-    /// The fingerprints that the replicas had before the first value was restored. Format 1 has
-    /// none.
-    #[serde(default)]
-    copies: Vec<u64>,
-    /// Whether a read-only restore has ended. Programs may have used the store since.
-    #[serde(default)]
-    is_filled: bool,
 }
 
 impl NewHome {
@@ -140,7 +123,7 @@ async fn check_is_empty(home: &Member<'_>, composite: &str) -> Result<()> {
 }
 
 fn started_key(link: &Link) -> String {
-    format!("{}restore", link.folder)
+    format!("{}{}", link.folder, Started::NAME)
 }
 
 #[cfg(test)]

@@ -1,7 +1,9 @@
 //! Decides whether a log or a repository in the primary still needs one of its keys.
 //!
-//! Both change a [manifest](Order::Manifest) before they delete content. So content that is absent,
-//! and that the manifest still refers to afterwards, was lost.
+//! Both change a [manifest](super::manifest::Order) before they delete content. So content that is
+//! absent, and that the manifest still refers to afterwards, was lost.
+//!
+//! A manifest, an index or a slot of an unknown format is an error. The replica then keeps its value.
 
 mod checksums;
 mod logs;
@@ -9,48 +11,32 @@ mod logs;
 use std::{collections::HashSet, hash::Hash, sync::Arc};
 
 use leasehold_core::{
-    Bytes, Json, Key, Result, Store,
+    Bytes, Error, ErrorKind, Json, Key, Result, Store,
     safety::{Membership, Role},
+    versioned,
+};
+use leasehold_formats::{
+    KnownKey,
+    log::{self, root::Root},
+    snapshots::{self, Extent, Finished, PartSeal},
 };
 use parking_lot::Mutex;
-use serde::{Deserialize, de::DeserializeOwned};
+use serde::de::DeserializeOwned;
 use tokio::sync::OnceCell;
 
 use super::{
     copy::Replica,
-    damage::unless_unreadable,
-    manifest::{Order, is_log_record},
+    damage::{unless_damaged, unless_unreadable},
 };
-
-/// The finished snapshots of a repository.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-struct Catalog {
-    snapshots: Vec<CatalogEntry>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-struct CatalogEntry {
-    id: String,
-}
-
-#[derive(PartialEq, Eq, Hash, Deserialize)]
-struct IndexLine {
-    /// The name of the data object with the value.
-    data: String,
-    /// The position of the value in that object, in bytes.
-    offset: u64,
-    size: u64,
-    crc64: String,
-}
 
 /// The names of the data objects that one catalog uses.
 ///
 /// Without them, a sync would read all indexes for each object that a prune has deleted.
 #[derive(Debug, Default)]
-pub(super) struct UsedData(Mutex<(Catalog, Arc<OnceCell<HashSet<String>>>)>);
+pub(super) struct UsedData(Mutex<(Finished, Arc<OnceCell<HashSet<String>>>)>);
 
 impl UsedData {
-    fn of(&self, catalog: &Catalog) -> Arc<OnceCell<HashSet<String>>> {
+    fn of(&self, catalog: &Finished) -> Arc<OnceCell<HashSet<String>>> {
         let mut last = self.0.lock();
         if last.0 != *catalog {
             *last = (catalog.clone(), Arc::default());
@@ -62,15 +48,17 @@ impl UsedData {
 impl Replica {
     /// Returns `true` if no correct operation of a log or a repository has deleted `key`.
     pub(super) async fn is_needed(&self, key: &Key) -> Result<bool> {
-        Ok(self.scope.contains(key)
-            && (is_log_record(key) || self.is_referenced(key).await?)
-            && self.keeps_its_keys().await?)
+        Ok(self.scope.contains(key) && self.is_referenced(key).await? && self.keeps_its_keys().await?)
     }
 
     /// Returns `true` if the deleted `key` never has a value again that a program needs.
     pub(super) async fn is_final(&self, key: &Key) -> Result<bool> {
-        let Some((manifest, slot)) = split_slot(key) else { return Ok(has_random_name(key)) };
-        Ok(self.read_manifest::<logs::Root>(&manifest).await?.is_some_and(|root| root.has_compacted(slot)))
+        let Some((partition, KnownKey::Slot(name))) = KnownKey::of(key) else {
+            return Ok(has_random_name(key));
+        };
+        // No put counts below the floor. With a root of an unknown format, the tombstone stays.
+        let root = unless_damaged(self.read_root(partition).await)?;
+        Ok(root.zip(log::slot_number(name)).is_some_and(|(root, number)| number < root.floor.slot))
     }
 
     /// Returns `false` if a combined store around the mirror can move keys out of it.
@@ -80,25 +68,25 @@ impl Replica {
         Ok(outer.is_none_or(|outer| matches!(outer.role(), Role::Hot | Role::Cold)))
     }
 
-    /// Returns `true` if `key` is content that its manifest refers to.
+    /// Returns `true` if `key` is a record of a log, or content that its manifest refers to.
     ///
     /// Returns `false` if the manifest cannot be read, as without its encryption key.
     async fn is_referenced(&self, key: &Key) -> Result<bool> {
-        let Some((manifest, folder, name)) = split_content(key) else { return Ok(false) };
-        Ok(match name.split_once('/') {
-            Some(("slots", name)) if let Some(root) = self.read_manifest(&manifest).await? => {
-                self.needs_slot(folder, &root, name).await?
+        let Some((start, kind)) = KnownKey::of(key) else { return Ok(false) };
+        Ok(match kind {
+            // They stay even if the log is deleted.
+            KnownKey::Settings | KnownKey::Root => true,
+            KnownKey::Slot(name) if let Some(root) = self.read_root(start).await? => {
+                self.needs_slot(start, &root, name).await?
             }
-            Some(("segments", name)) if let Some(root) = self.read_manifest(&manifest).await? => {
-                self.needs_segment(folder, &root, name).await?
+            KnownKey::Segment(name) if let Some(root) = self.read_root(start).await? => {
+                self.needs_segment(start, &root, name).await?
             }
-            Some(("index", name))
-                if let Some(Catalog { snapshots }) = self.read_manifest(&manifest).await? =>
-            {
-                snapshots.iter().any(|snapshot| name.starts_with(&snapshot.id))
+            KnownKey::Index(name) if let Some(catalog) = self.read_catalog(start).await? => {
+                catalog.ids().any(|id| name.starts_with(id))
             }
-            Some(("data", name)) if let Some(catalog) = self.read_manifest(&manifest).await? => {
-                let read = || self.read_indexes(folder, &catalog, |line| Some(line.data));
+            KnownKey::Data(name) if let Some(catalog) = self.read_catalog(start).await? => {
+                let read = || self.read_indexes(start, &catalog, |extent| Some(extent.data));
                 self.used_data.of(&catalog).get_or_try_init(read).await?.contains(name)
             }
             _ => false,
@@ -108,38 +96,55 @@ impl Replica {
     /// Returns the results of `select` for the values of all snapshots in `catalog`.
     async fn read_indexes<T: Eq + Hash>(
         &self,
-        folder: &str,
-        catalog: &Catalog,
-        select: impl Fn(IndexLine) -> Option<T>,
+        namespace: &str,
+        catalog: &Finished,
+        select: impl Fn(Extent) -> Option<T>,
     ) -> Result<HashSet<T>> {
         let mut used = HashSet::new();
         // The primary may have lost an index, too.
         for store in [&self.link.home, &self.link.replica] {
-            for CatalogEntry { id } in &catalog.snapshots {
-                for part in store.list(format!("{folder}index/{id}/")).await? {
+            for folder in Vec::from_iter(catalog.ids().map(snapshots::index_folder)) {
+                for part in store.list(format!("{namespace}{folder}")).await? {
                     let text = self.read_decoded(store, &part.key).await?;
-                    if !checksums::is_intact_index(&text) {
-                        continue;
-                    }
-                    let lines = text.split(|byte| *byte == b'\n').flat_map(Json::<IndexLine>::from_bytes);
-                    used.extend(lines.filter_map(&select));
+                    let lines =
+                        PartSeal::open(&text).map_err(versioned::unknown)?.into_iter().flatten().skip(1);
+                    used.extend(lines.flat_map(Json::from_bytes).filter_map(&select));
                 }
             }
         }
         Ok(used)
     }
 
-    async fn read_manifest<T: DeserializeOwned + Send>(&self, key: &str) -> Result<Option<T>> {
+    async fn read_root(&self, partition: &str) -> Result<Option<Root>> {
+        let key = format!("{partition}{}", log::ROOT);
+        let read = |store| self.read_manifest(store, &key, log::NEWEST_FORMAT.into());
+        match read(&self.link.home).await? {
+            // The primary may have lost the root, too. A lost catalog stops the whole sync.
+            None => read(&self.link.replica).await,
+            root => Ok(root),
+        }
+    }
+
+    async fn read_catalog(&self, namespace: &str) -> Result<Option<Finished>> {
+        let key = format!("{namespace}{}", snapshots::CATALOG);
+        self.read_manifest(&self.link.home, &key, snapshots::FORMAT).await
+    }
+
+    /// Returns `None` if the manifest is absent or damaged. `newest` is its last known format.
+    async fn read_manifest<T: DeserializeOwned>(
+        &self,
+        store: &Store,
+        key: &str,
+        newest: u32,
+    ) -> Result<Option<T>> {
         // The manifest of another region can be old here.
         if !self.scope.contains(&Key::from_stored(key)?) {
             return Ok(None);
         }
-        let read =
-            |store| async move { self.read_decoded(store, key).await.map(|it| Json::from_bytes(&it).ok()) };
-        match read(&self.link.home).await? {
-            // The primary may have lost the root, too. A lost catalog stops the whole sync.
-            None if is_log_record(key) => read(&self.link.replica).await,
-            manifest => Ok(manifest),
+        let (json, damaged) = (self.read_decoded(store, key).await?, || Error::new(ErrorKind::Corrupt, ""));
+        match versioned::decode_or(format_args!("{key:?}"), &json, newest, damaged) {
+            Err(error) if error.kind() == ErrorKind::Corrupt => Ok(None),
+            manifest => manifest.map(Some),
         }
     }
 
@@ -161,7 +166,7 @@ impl Replica {
 
 /// Returns `false` if the name of `key` shows that it is not [final](Replica::is_final).
 pub(super) fn may_be_final(key: &str) -> bool {
-    has_random_name(key) || split_slot(key).is_some()
+    has_random_name(key) || matches!(KnownKey::of(key), Some((_, KnownKey::Slot(_))))
 }
 
 /// Returns `true` for a session of locks, and for a value with which they have tested the store.
@@ -171,17 +176,4 @@ fn has_random_name(key: &str) -> bool {
         [.., "_locks", ".preflight", name] => name.starts_with("probe-"),
         _ => false,
     }
-}
-
-/// Returns the root and the name of a slot of a log, or `None` for any other key.
-fn split_slot(key: &str) -> Option<(String, &str)> {
-    let (manifest, _, name) = split_content(key)?;
-    Some((manifest, name.strip_prefix("slots/")?))
-}
-
-/// Returns the manifest of the content `key`, the folder of both, and the rest of the key.
-fn split_content(key: &str) -> Option<(String, &str, &str)> {
-    let Order::Content { manifest } = Order::of(key)? else { return None };
-    let (folder, rest) = key.split_at(manifest.rfind('/')? + 1);
-    Some((manifest, folder, rest))
 }

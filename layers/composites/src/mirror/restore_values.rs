@@ -5,9 +5,10 @@ use std::{cmp::Ordering, ops::RangeInclusive, sync::Arc, time::SystemTime};
 
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
-    Entry, ErrorKind, GetOptions, Key, ListOptions, Precondition, PutOptions, Result,
+    Entry, ErrorKind, GetOptions, Key, ListOptions, Precondition, Result,
     safety::{InternalFolder, SNAPSHOT_HISTORY},
 };
+use leasehold_formats::log::LOGS;
 use parking_lot::Mutex;
 
 use super::{
@@ -17,7 +18,7 @@ use super::{
     source_mark::{Stored, absent_at, read_time},
     verify::MAX_REPORTED_KEYS,
 };
-use crate::{pass::visit_all, same_value::read_digest};
+use crate::{pass::visit_all, put_copy::put_copy, same_value::read_digest};
 
 /// The progress or the result of [`RestorePlan::run`](super::RestorePlan::run).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -316,7 +317,7 @@ fn compare_times(time: &SystemTime, other: &SystemTime) -> Option<Ordering> {
 /// Returns `false` for locks, ids and other records that change while no program writes a value.
 fn is_data(key: &Key) -> bool {
     let is_record = InternalFolder::is_coordination(key) || InternalFolder::Leasehold.contains(key);
-    !is_record && !key.ends_with(SNAPSHOT_HISTORY) || key.contains("_cluster/logs/")
+    !is_record && !key.ends_with(SNAPSHOT_HISTORY) || key.contains(LOGS)
 }
 
 async fn candidate<'a>(replica: &'a Replica, key: &Key) -> Result<Option<Candidate<'a>>> {
@@ -344,12 +345,8 @@ async fn restore_value(replica: &Replica, key: &Key) -> Result<()> {
         return Ok(());
     };
     replica.attributes.remove_from(&mut object.metadata.attributes);
-    let options = PutOptions::from(Precondition::Absent).attributes(object.metadata.attributes);
-    match replica.home.put(key, object.body, options).await {
-        // An earlier call has restored it.
-        Err(error) if error.is_lost_race() => Ok(()),
-        result => result.map(drop),
-    }
+    // An earlier call may have restored it.
+    put_copy(&*replica.home, key, object, Precondition::Absent).await.map(drop)
 }
 
 /// Returns `true` if the value in the replica is damaged. The error of a write does not say which

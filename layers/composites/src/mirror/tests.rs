@@ -3,6 +3,7 @@ mod clones;
 mod cost;
 mod crash_points;
 mod failover;
+mod formats;
 mod mistakes;
 mod quorum;
 mod random_faults;

@@ -10,6 +10,7 @@ use leasehold_core::{
     Key, Result,
     safety::{Gate, Refusal},
 };
+use leasehold_formats::log::log_of_block;
 
 use super::{
     activity::FLUSH_TIMEOUT,
@@ -24,12 +25,6 @@ use crate::{
 /// Returns `true` for the key of a cold value or of a block, in any namespace.
 pub(super) fn is_write_once(key: &Key) -> bool {
     is_cold_key(key) || log_of_block(key).is_some()
-}
-
-/// Returns the id of the log whose block has `key`, or `None` for any other key.
-pub(super) fn log_of_block(key: &str) -> Option<&str> {
-    let mut segments = key.rsplit('/');
-    segments.nth(3).filter(|_| segments.take(2).eq(["blocks", "_cluster"]))
 }
 
 impl Replica {

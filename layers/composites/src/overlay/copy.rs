@@ -1,11 +1,14 @@
 //! Copies values to the new store.
 
-use leasehold_core::{GetOptions, GetResult, Key, Precondition, PutOptions, Result};
+use std::mem::take;
+
+use leasehold_core::{GetOptions, GetResult, Key, Precondition, Result};
 
 use super::{
     Overlay,
     bare_marks::{check_object, may_be_bare_mark},
 };
+use crate::put_copy::put_copy;
 
 impl Overlay {
     /// Copies a value unless the new store has a value or a tombstone for its key. Returns the size
@@ -23,17 +26,14 @@ impl Overlay {
             }
             check_object(&*self.old, key, &mut object).await?;
         }
-        let mut metadata = object.metadata;
-        if self.attributes.is_tombstone(&metadata) {
+        let metadata = &mut object.metadata;
+        if self.attributes.is_tombstone(metadata) {
             return Ok(None);
         }
-        self.translate_old(&mut metadata);
-        let attributes = self.attributes.add_copied_from(metadata.attributes, &metadata.version)?;
-        let options = PutOptions::from(Precondition::Absent).attributes(attributes);
-        match self.new.put(key, object.body, options).await {
-            Ok(_) => Ok(Some(metadata.size)),
-            Err(error) if error.is_lost_race() => Ok(None),
-            Err(error) => Err(error),
-        }
+        self.translate_old(metadata);
+        metadata.attributes =
+            self.attributes.add_copied_from(take(&mut metadata.attributes), &metadata.version)?;
+        let size = metadata.size;
+        Ok(put_copy(&*self.new, key, object, Precondition::Absent).await?.then_some(size))
     }
 }

@@ -1,8 +1,7 @@
 //! Writes and deletes of values that can be in the old store.
 
 use leasehold_core::{
-    Body, Bytes, Capability, DeleteOptions, Error, ErrorKind, Key, Metadata, Precondition, PutOptions,
-    Result, Version,
+    Body, Bytes, DeleteOptions, Error, ErrorKind, Key, Metadata, Precondition, PutOptions, Result, Version,
 };
 
 use super::{KeyState, MAX_ATTEMPTS, OldStoreUse, Overlay};
@@ -62,7 +61,7 @@ impl Overlay {
     ///
     /// Without [`ConditionalDelete`](Capability::ConditionalDelete), the tombstone stays.
     async fn delete_tombstone(&self, key: &Key, version: Version) -> Result<()> {
-        if !self.new.capabilities().supports(Capability::ConditionalDelete) {
+        if !self.has_conditional_delete() {
             return Ok(());
         }
         match self.new.delete(key, DeleteOptions::matching(version)).await {

@@ -68,32 +68,21 @@ impl PartitionedStore {
         for (index, gate) in gates.iter().enumerate() {
             let delete = |entry: Entry| async move {
                 let placement = table.placement(&entry.key);
-                if placement.store != index || !placement.is_ending() {
-                    return Ok(());
+                let overlay = &placement.overlay;
+                if placement.store == index
+                    && placement.is_ending()
+                    && overlay.has_conditional_delete()
+                    && let Some(version) = overlay.tombstone_version(&entry).await?
+                    && overlay.expire_tombstone(gate, &entry.key, version).await?
+                {
+                    stats.lock().deleted_marks += 1;
                 }
-                let Some(options) = tombstone_to_delete(&placement.overlay, &entry).await? else {
-                    return Ok(());
-                };
-                match gate.delete(&entry.key, options, Evidence::NoValue).await {
-                    // A caller has written the key.
-                    Err(error) if error.is_lost_race() => Ok(()),
-                    result => result.map(|()| stats.lock().deleted_marks += 1),
-                }
+                Ok(())
             };
             visit_all(self.entries(index), delete).await?;
         }
         Ok(())
     }
-}
-
-/// Returns the condition for deleting `entry` if it is a tombstone that can be deleted safely.
-pub(super) async fn tombstone_to_delete(overlay: &Overlay, entry: &Entry) -> Result<Option<DeleteOptions>> {
-    if !overlay.may_be_tombstone(entry) || !overlay.new.capabilities().supports(Capability::ConditionalDelete)
-    {
-        return Ok(None);
-    }
-    let stored = overlay.new.head(&entry.key).await?.filter(|stored| overlay.attributes.is_tombstone(stored));
-    Ok(stored.map(|tombstone| DeleteOptions::matching(tombstone.version)))
 }
 
 /// Returns why `original` may be deleted, or `None` if another process has deleted it.

@@ -11,7 +11,6 @@ use parking_lot::Mutex;
 
 use super::{
     PartitionedStore,
-    cleanup::tombstone_to_delete,
     table::{Move, MovePhase, PARTITIONS, is_pinned},
 };
 
@@ -315,7 +314,8 @@ impl PartitionedStore {
                 let is_copied = starts || placement.source() == Some(index);
                 let is_mark = is_home
                     && placement.moved.is_some_and(ends)
-                    && tombstone_to_delete(&placement.overlay, &entry).await?.is_some();
+                    && placement.overlay.has_conditional_delete()
+                    && placement.overlay.tombstone_version(&entry).await?.is_some();
                 let mut stats = stats.lock();
                 stats.copied += u64::from(is_copied);
                 stats.deleted += u64::from(is_copied || placement.copied_from() == Some(index));

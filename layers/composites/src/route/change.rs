@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 
 use futures_util::stream::{Stream, TryStreamExt};
 use leasehold_core::{
-    Capability, DeleteOptions, Entry, Error, ErrorKind, GetOptions, Key, ListOptions, Precondition,
-    PutOptions, Result, Store,
+    Capability, DeleteOptions, Entry, Error, ErrorKind, GetOptions, Key, ListOptions, Precondition, Result,
+    Store,
     safety::{Evidence, Gate, GateOptions, Identity, InternalFolder, Membership, Origin},
 };
+use leasehold_formats::log::BLOCKS;
 use parking_lot::Mutex;
 
 use super::{
@@ -17,6 +18,7 @@ use super::{
 use crate::{
     agreement::{MemberChange, find, inner_store, refuse_inner_store},
     pass::visit_all,
+    put_copy::put_copy,
     reserved_keys::{FOLDER, ReservedKeys, is_origin},
     same_value::has_same_content,
     size_limits::check_fits,
@@ -272,12 +274,10 @@ impl RouteChange {
         let Some(object) = source.adapter().get(key, GetOptions::default()).await?.found() else {
             return Ok(());
         };
-        let options = PutOptions::from(condition).attributes(object.metadata.attributes);
-        match target.adapter().put(key, object.body, options).await {
-            // The values are compared before the deletion.
-            Err(error) if error.is_lost_race() => Ok(()),
-            result => result.map(|_| self.progress.lock().copied += 1),
-        }
+        // A value that the target already has is compared before the deletion.
+        let is_copied = put_copy(&**target.adapter(), key, object, condition).await?;
+        self.progress.lock().copied += u64::from(is_copied);
+        Ok(())
     }
 
     async fn delete(&self, key: Key, gate: &Gate) -> Result<()> {
@@ -309,8 +309,7 @@ impl RouteChange {
 async fn check_is_unused(store: &Store, key: &Key, is_first_key: bool) -> Result<()> {
     let has_own_identity =
         is_first_key && find(store).await?.1.is_none() && Identity::read(store).await?.is_original();
-    let is_of_a_job =
-        InternalFolder::Snapshots.contains(key) || key.contains(FOLDER) || key.contains("_cluster/blocks/");
+    let is_of_a_job = InternalFolder::Snapshots.contains(key) || key.contains(FOLDER) || key.contains(BLOCKS);
     if has_own_identity || is_of_a_job {
         let message = format!(
             "the added store has keys such as {key:?}, and is in use by itself, so nothing was moved; \

@@ -2,6 +2,7 @@ use std::time::{Duration, SystemTime};
 
 use leasehold_conformance::ContentVersions;
 use leasehold_core::{ErrorKind, Key, Store, Version};
+use leasehold_formats::snapshots::CATALOG;
 use leasehold_layers::{Fault, FaultInjection, OperationKind};
 use leasehold_memory::Memory;
 use leasehold_testkit::text;
@@ -9,7 +10,7 @@ use leasehold_testkit::text;
 use super::{repository, stores};
 use crate::{
     Snapshot, UnfinishedSnapshot,
-    catalog::{CATALOG, Catalog},
+    catalog::Catalog,
     index::{IndexWriter, read_part},
     logs::placeholder,
     origin::Origin,

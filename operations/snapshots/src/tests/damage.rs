@@ -1,10 +1,10 @@
 //! Repositories that have lost data or their catalog.
 
 use leasehold_core::{ErrorKind, Store};
+use leasehold_formats::snapshots::CATALOG;
 use leasehold_layers::{Fault, FaultInjection, OperationKind, ReadOnly, Verify};
 
 use super::{copy, repository, restored, stores, values};
-use crate::catalog::CATALOG;
 
 async fn delete_below(store: &Store, prefix: &str) {
     for entry in store.list(prefix).await.unwrap() {

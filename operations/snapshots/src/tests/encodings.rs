@@ -5,10 +5,10 @@ use leasehold_core::{
     ErrorKind, Store,
     safety::{Identity, MissingKey, StoreId},
 };
+use leasehold_formats::snapshots::{CATALOG, DATA};
 use leasehold_layers::{Compress, Encrypt, Fault, FaultInjection, KeyRing, OperationKind, Verify};
 
 use super::{copy, repository, restored, stores, values};
-use crate::{catalog::CATALOG, data::DATA};
 
 /// Adds `Encrypt` with the keys whose ids are these digits. The first one encrypts.
 fn encrypted(store: &Store, ids: &[u8]) -> Store {

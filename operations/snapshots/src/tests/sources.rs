@@ -7,15 +7,12 @@ use leasehold_core::{
     BoxStream, Clock, Entry, ErrorKind, GetOptions, GetResult, Key, ListOptions, Middleware, Result,
     StorageAdapter, Store, SystemClock, Version, safety::Identity,
 };
+use leasehold_formats::snapshots::CATALOG;
 use leasehold_layers::{Codec, Compress, ReadOnly, Verify};
 use leasehold_testkit::with_wall_time;
 
 use super::{copy, repository, restored, stores, values};
-use crate::{
-    SnapshotRepository,
-    catalog::{CATALOG, Catalog},
-    origin::SOURCE,
-};
+use crate::{SnapshotRepository, catalog::Catalog, origin::SOURCE};
 
 async fn create(repository: &SnapshotRepository, source: &Store) -> crate::Snapshot {
     repository.create(source).default_name("db").await.unwrap()

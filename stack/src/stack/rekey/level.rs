@@ -5,7 +5,7 @@ use std::{future::ready, sync::atomic::AtomicU64};
 use futures_util::stream::{StreamExt, TryStreamExt};
 use leasehold_core::{
     Result,
-    safety::{InternalFolder, KeyId, Origin},
+    safety::{InternalFolder, KeyId, Origin, SNAPSHOT_HISTORY},
 };
 use leasehold_layers::Encrypt;
 
@@ -127,7 +127,7 @@ fn kind_of(key: &str) -> &'static str {
     match InternalFolder::of(key) {
         None => "values",
         _ if is_in_trash(key) => "kept values",
-        Some(InternalFolder::Snapshots) if !key.ends_with("/source") => "snapshot objects",
+        Some(InternalFolder::Snapshots) if !key.ends_with(SNAPSHOT_HISTORY) => "snapshot objects",
         Some(_) => "records",
     }
 }

@@ -13,6 +13,7 @@ use leasehold_core::{
     BoxStream, Capability, Entry, Error, ErrorKind, Key, Result, Store,
     safety::{FOLDER, Frame, KeyId, Origin, find_record},
 };
+use leasehold_formats::atomic;
 use leasehold_layers::{KeyRing, Verify};
 
 use super::{
@@ -22,8 +23,6 @@ use super::{
 
 /// The number of attempts for a value that other programs write at the same time.
 const MAX_ATTEMPTS: usize = 4;
-/// The folders in which the layer `atomic` has its records.
-const ATOMIC_FOLDERS: [&str; 2] = ["_cluster/atomic/", "_cluster/commits/"];
 
 /// Replaces the old keys of one layer.
 pub(super) struct Rewriter<'a> {
@@ -77,7 +76,7 @@ impl Rewriter<'_> {
     async fn list(&self) -> Result<BoxStream<'_, Result<Entry>>> {
         let mut entries = self.below.list(&self.prefix).stream();
         if let Some(prefix) = &self.atomic_prefix {
-            for folder in ATOMIC_FOLDERS {
+            for folder in [atomic::SETTINGS, atomic::COMMITS] {
                 entries = entries.chain(self.below.list(format!("{prefix}{folder}")).stream()).boxed();
             }
         }

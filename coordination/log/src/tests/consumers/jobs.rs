@@ -10,8 +10,8 @@ use tokio::time::{Instant, timeout};
 use super::bucket::{Bucket, TTL, append_to_each, drain, join, next, seconds, status};
 use crate::{
     DeadLetter, Log, Message, StoredMessage,
+    body::MESSAGE_OVERHEAD,
     partition::max_body_bytes,
-    slot::MESSAGE_OVERHEAD,
     tests::{assert_fails, at},
 };
 

@@ -2,23 +2,18 @@
 
 use std::collections::HashSet;
 
-use crc_fast::{CrcAlgorithm, Digest};
 use futures_util::stream::TryStreamExt;
-use leasehold_core::{Json, Key, Result, Store};
-use serde::Deserialize;
-
-use super::{IndexLine, logs, split_content};
-use crate::{
-    mirror::{copy::Replica, damage::unless_unreadable, write_once::log_of_block},
-    same_value::has_same_content,
+use leasehold_core::{Bytes, Key, Result, Store, versioned};
+use leasehold_formats::{
+    KnownKey, UnknownFormat,
+    log::{log_of_block, segment, slot::Slot},
+    snapshots::{Checksum, Extent, PartSeal},
 };
 
-/// The first line of a part of an index.
-#[derive(Deserialize)]
-struct IndexHeader {
-    /// The checksum of the other lines.
-    crc64: String,
-}
+use crate::{
+    mirror::{copy::Replica, damage::unless_unreadable, manifest::Order},
+    same_value::has_same_content,
+};
 
 impl Replica {
     /// Returns whether the value of `key` in `store` matches its checksums.
@@ -29,28 +24,27 @@ impl Replica {
         store: &Store,
         key: &Key,
     ) -> Result<Option<bool>> {
-        let content = split_content(key);
-        let is_intact = match content.as_ref().and_then(|(_, _, path)| path.split_once('/')) {
-            None if log_of_block(key).is_some() => logs::is_intact_segment,
-            Some(("slots", _)) => logs::ends_with_checksum,
-            Some(("segments", _)) => logs::is_intact_segment,
-            Some(("index", _)) => is_intact_index,
-            Some(("data", name))
-                if let Some((manifest, folder, _)) = &content
-                    && let Some(catalog) = self.read_manifest(manifest).await? =>
+        let is_segment = |bytes: &Bytes| Ok(segment::decode_end(bytes)?.is_some());
+        let is_intact: fn(&Bytes) -> Result<bool, UnknownFormat> = match KnownKey::of(key) {
+            None if log_of_block(key).is_some() => is_segment,
+            Some((_, KnownKey::Segment(_))) => is_segment,
+            Some((_, KnownKey::Slot(_))) => |bytes| Ok(Slot::decode(bytes)?.is_some()),
+            Some((_, KnownKey::Index(_))) => |bytes| Ok(PartSeal::open(bytes)?.is_some()),
+            Some((namespace, KnownKey::Data(name)))
+                if let Some(catalog) = self.read_catalog(namespace).await? =>
             {
-                let values = self.read_indexes(folder, &catalog, |line| (line.data == name).then_some(line));
+                let values = self.read_indexes(namespace, &catalog, |it| (it.data == name).then_some(it));
                 return unless_unreadable(self.has_values(store, key, values.await?).await);
             }
             _ => return Ok(None),
         };
         let bytes = self.read_decoded(store, key).await?;
-        Ok((!bytes.is_empty()).then(|| is_intact(&bytes)))
+        (!bytes.is_empty()).then(|| is_intact(&bytes).map_err(versioned::unknown)).transpose()
     }
 
     /// Returns `true` for content that the layers read as the same bytes in both stores.
     pub(in crate::mirror) async fn decodes_alike(&self, key: &Key) -> Result<bool> {
-        if split_content(key).is_none() {
+        if !matches!(Order::of(key), Some(Order::Content { .. })) {
             return Ok(false);
         }
         let ((home, _), (replica, key)) =
@@ -58,27 +52,20 @@ impl Replica {
         unless_unreadable(has_same_content(&**home.adapter(), &**replica.adapter(), &key).await)
     }
 
-    async fn has_values(&self, store: &Store, key: &Key, values: HashSet<IndexLine>) -> Result<Option<bool>> {
+    async fn has_values(&self, store: &Store, key: &Key, values: HashSet<Extent>) -> Result<Option<bool>> {
         let (store, key) = self.with_layers(store, key)?;
-        for IndexLine { offset, size, crc64, .. } in &values {
+        for Extent { offset, size, crc64, .. } in &values {
             let read = store.get(&key).range(*offset..offset.saturating_add(*size));
             let Some(object) = read.await? else { return Ok(None) };
-            let mut digest = Digest::new(CrcAlgorithm::Crc64Nvme);
+            let mut digest = Checksum::digest();
             let mut chunks = object.body.into_stream();
             while let Some(chunk) = chunks.try_next().await? {
                 digest.update(&chunk);
             }
-            if u64::from_str_radix(crc64, 16) != Ok(digest.finalize()) {
+            if Checksum::from(&digest) != *crc64 {
                 return Ok(Some(false));
             }
         }
         Ok((!values.is_empty()).then_some(true))
     }
-}
-
-pub(super) fn is_intact_index(part: &[u8]) -> bool {
-    let Some(end) = part.iter().position(|byte| *byte == b'\n') else { return false };
-    let actual = crc_fast::checksum(CrcAlgorithm::Crc64Nvme, &part[end + 1..]);
-    Json::<IndexHeader>::from_bytes(&part[..end])
-        .is_ok_and(|it| u64::from_str_radix(&it.crc64, 16) == Ok(actual))
 }

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use leasehold_conformance::ContentVersions;
-use leasehold_core::Store;
+use leasehold_core::{Store, versioned};
+use leasehold_formats::log::{FORMAT, cursor::Cursor, root::Root};
 use leasehold_layers::{Metrics, OperationKind};
 use leasehold_memory::Memory;
 use leasehold_testkit::callers::paused_environment;
@@ -24,7 +25,8 @@ async fn bucket_keeps_only_tombstones_of_reusable_keys() {
     let (home, copy) = (memory(), Store::new(ContentVersions::new(Memory::new())));
     let mirror = open(&home, &copy).await;
     let set_floor = async |slot: u64| {
-        let root = format!(r#"{{"first":0,"floor":{{"slot":{slot},"offset":0,"last":0,"closed":false}}}}"#);
+        let root = Root::at(Cursor { slot, ..Cursor::default() }, 0);
+        let root = versioned::encode(FORMAT, &root).unwrap();
         mirror.store().put(format!("{PARTITION}/root"), root).await.unwrap();
         mirror.store().flush().await.unwrap();
     };

@@ -1,12 +1,13 @@
 //! Copies cold values into the hot store, so that it needs no cold store. Only reads that one.
 
-use leasehold_core::{Attributes, Entry, GetOptions, Key, ListOptions, Precondition, PutOptions, Result};
+use leasehold_core::{Attributes, Entry, GetOptions, Key, ListOptions, Precondition, Result};
 
 use super::{Run, refuse};
 use crate::{
     detach::erase_records,
     marks::MARK_BYTES,
     pass::visit_all,
+    put_copy::put_copy,
     tiered::{cold_name::ColdName, slot::Slot},
 };
 
@@ -42,16 +43,14 @@ impl Run<'_> {
         let (tiers, cold_key) = (self.tiers, name.cold_key(key)?);
         let Some(cold) = tiers.cold.head(&cold_key).await? else { return Ok(false) };
         if !self.is_dry_run {
-            let Some(object) = tiers.cold.get(&cold_key, GetOptions::default()).await?.found() else {
+            let Some(mut object) = tiers.cold.get(&cold_key, GetOptions::default()).await?.found() else {
                 return Ok(false);
             };
-            let attributes = attributes.map_or_else(|| tiers.saved_attributes(&cold), Ok)?;
-            match tiers.hot.put(key, object.body, PutOptions::from(precondition).attributes(attributes)).await
-            {
+            object.metadata.attributes = attributes.map_or_else(|| tiers.saved_attributes(&cold), Ok)?;
+            if !put_copy(&*tiers.hot, key, object, precondition).await? {
                 // A caller has written the key.
-                Err(error) if error.is_lost_race() => return Ok(true),
-                result => result?,
-            };
+                return Ok(true);
+            }
         }
         self.count_copy(cold.size);
         Ok(true)

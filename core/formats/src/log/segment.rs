@@ -12,23 +12,25 @@
 
 use std::{fmt, ops::Range};
 
-use leasehold_core::{Bytes, Result, versioned};
+use bytes::Bytes;
 
-use crate::{
+use super::{
+    FORMAT, MAX_NUMBER,
     cursor::Cursor,
     slot::Slot,
-    wire::{CHECKSUM_BYTES, FORMAT, Input, MAX_NUMBER, append_checksum},
+    wire::{CHECKSUM_BYTES, Input, append_checksum},
 };
+use crate::UnknownFormat;
 
 const MAGIC: [u8; 4] = *b"LHSG";
 const HEADER_BYTES: usize = 9;
 const ENTRY_BYTES: usize = 28;
 /// The limit of the slots in a segment.
-pub(crate) const MAX_SLOTS: usize = 1024;
+pub const MAX_SLOTS: usize = 1024;
 /// The limit of the size of a segment.
-pub(crate) const MAX_SEGMENT_BYTES: u64 = 64 << 20;
+pub const MAX_SEGMENT_BYTES: u64 = 64 << 20;
 /// The number of bytes at the start of a segment that contain its index.
-pub(crate) const MAX_INDEX_BYTES: u64 = index_size(MAX_SLOTS) as u64;
+pub const MAX_INDEX_BYTES: u64 = index_size(MAX_SLOTS) as u64;
 
 const fn index_size(slots: usize) -> usize {
     HEADER_BYTES + slots * ENTRY_BYTES + CHECKSUM_BYTES
@@ -36,22 +38,25 @@ const fn index_size(slots: usize) -> usize {
 
 /// The name of a segment: `END-FIRST`, or `END-FIRST-SIZE-ID` for a block. Names sort by the end.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct SegmentId {
-    pub(crate) offsets: Range<u64>,
+pub struct SegmentId {
+    /// The offsets of the messages.
+    pub offsets: Range<u64>,
     /// `None` if the store of the log has the content.
-    pub(crate) block: Option<BlockId>,
+    pub block: Option<BlockId>,
 }
 
+/// The rest of the name of a block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct BlockId {
-    pub(crate) size: u64,
+pub struct BlockId {
+    /// The size in bytes.
+    pub size: u64,
     /// The id of the last slot. Two clones of a log can have other messages at the same offsets.
-    pub(crate) last: u64,
+    pub last: u64,
 }
 
 impl SegmentId {
     /// Returns `None` if `name` is not the name of a segment.
-    pub(crate) fn parse(name: &str) -> Option<Self> {
+    pub fn parse(name: &str) -> Option<Self> {
         let (end, start, block) = match name.split('-').collect::<Vec<_>>()[..] {
             [end, start] => (end, start, None),
             [end, start, size, last] => (
@@ -66,13 +71,13 @@ impl SegmentId {
     }
 
     /// Returns whether `index` is that of this segment.
-    pub(crate) fn has_index(&self, index: &[IndexEntry]) -> bool {
+    pub fn has_index(&self, index: &[IndexEntry]) -> bool {
         index[0].offset == self.offsets.start
             && self.block.is_none_or(|it| it.last == index[index.len() - 1].id)
     }
 
     /// Returns whether `cursor` is the one after this segment.
-    pub(crate) fn ends_at(&self, cursor: Cursor) -> bool {
+    pub fn ends_at(&self, cursor: Cursor) -> bool {
         cursor.offset == self.offsets.end && self.block.is_none_or(|block| block.last == cursor.last)
     }
 }
@@ -85,22 +90,23 @@ impl fmt::Display for SegmentId {
 }
 
 /// Returns the offsets in the segment with this name, or `None` if it names none or a block.
-pub(crate) fn segment_offsets(name: &str) -> Option<Range<u64>> {
+pub fn segment_offsets(name: &str) -> Option<Range<u64>> {
     SegmentId::parse(name).filter(|id| id.block.is_none()).map(|id| id.offsets)
 }
 
 /// What the index says about a slot.
 #[derive(Clone, Debug)]
-pub(crate) struct IndexEntry {
-    pub(crate) id: u64,
-    pub(crate) offset: u64,
-    pub(crate) time: u64,
+#[expect(missing_docs, reason = "the fields are those of the slot")]
+pub struct IndexEntry {
+    pub id: u64,
+    pub offset: u64,
+    pub time: u64,
     /// The place of the slot in the segment.
-    pub(crate) bytes: Range<u64>,
+    pub bytes: Range<u64>,
 }
 
 /// Decodes the index at the start of `bytes`. Returns `None` if it is damaged.
-pub(crate) fn decode_index(bytes: &Bytes) -> Result<Option<Vec<IndexEntry>>> {
+pub fn decode_index(bytes: &Bytes) -> Result<Option<Vec<IndexEntry>>, UnknownFormat> {
     let verified = || {
         let mut header = Input(bytes.clone());
         let (magic, format, count) = (header.array()?, header.u8()?, header.u32()? as usize);
@@ -109,7 +115,7 @@ pub(crate) fn decode_index(bytes: &Bytes) -> Result<Option<Vec<IndexEntry>>> {
         input.bytes(HEADER_BYTES).map(|_| (format, count, input))
     };
     let Some((format, count, mut input)) = verified() else { return Ok(None) };
-    versioned::check("the log", format.into(), FORMAT)?;
+    UnknownFormat::check("the log", format.into(), FORMAT.into())?;
     let mut end = index_size(count) as u64;
     let entry = |_| {
         let (id, offset, time, start) = (input.u64()?, input.number()?, input.u64()?, end);
@@ -121,7 +127,7 @@ pub(crate) fn decode_index(bytes: &Bytes) -> Result<Option<Vec<IndexEntry>>> {
 
 /// Decodes the slots of `entries` from `bytes`, which start with the first of them. Stops before a
 /// damaged one.
-pub(crate) fn decode_slots(entries: &[IndexEntry], bytes: Bytes) -> Result<Vec<Slot>> {
+pub fn decode_slots(entries: &[IndexEntry], bytes: Bytes) -> Result<Vec<Slot>, UnknownFormat> {
     let (mut input, mut slots) = (Input(bytes), Vec::<Slot>::new());
     for entry in entries {
         let bytes = input.bytes((entry.bytes.end - entry.bytes.start) as usize).unwrap_or_default();
@@ -137,7 +143,7 @@ pub(crate) fn decode_slots(entries: &[IndexEntry], bytes: Bytes) -> Result<Vec<S
 }
 
 /// Decodes a whole segment. Returns the cursor after it, or `None` if it is damaged.
-pub(crate) fn decode_end(bytes: &Bytes) -> Result<Option<Cursor>> {
+pub fn decode_end(bytes: &Bytes) -> Result<Option<Cursor>, UnknownFormat> {
     let Some(index) = decode_index(bytes)? else { return Ok(None) };
     let slots = decode_slots(&index, bytes.slice(index[0].bytes.start as usize..))?;
     Ok(slots.last().filter(|_| slots.len() == index.len()).map(Slot::after))
@@ -145,7 +151,7 @@ pub(crate) fn decode_end(bytes: &Bytes) -> Result<Option<Cursor>> {
 
 /// Collects the slots of a new segment.
 #[derive(Debug)]
-pub(crate) struct SegmentBuilder {
+pub struct SegmentBuilder {
     slots: Vec<Slot>,
     slot_bytes: usize,
     max_bytes: u64,
@@ -153,27 +159,29 @@ pub(crate) struct SegmentBuilder {
 
 impl SegmentBuilder {
     /// Creates an empty segment for a store whose values have at most `max_value_bytes`.
-    pub(crate) fn new(max_value_bytes: u64) -> Self {
+    pub fn new(max_value_bytes: u64) -> Self {
         Self { slots: Vec::new(), slot_bytes: 0, max_bytes: max_value_bytes.min(MAX_SEGMENT_BYTES) }
     }
 
     /// Returns whether the segment has capacity for `slot`. An empty one accepts any slot.
-    pub(crate) fn fits(&self, slot: &Slot) -> bool {
+    pub fn fits(&self, slot: &Slot) -> bool {
         let size = index_size(self.slots.len() + 1) + self.slot_bytes + slot.bytes.len();
         self.slots.is_empty() || (self.slots.len() < MAX_SLOTS && size as u64 <= self.max_bytes)
     }
 
-    pub(crate) fn push(&mut self, slot: Slot) {
+    /// Appends the next slot.
+    pub fn push(&mut self, slot: Slot) {
         self.slot_bytes += slot.bytes.len();
         self.slots.push(slot);
     }
 
-    pub(crate) fn slots(&self) -> &[Slot] {
+    /// Returns the slots so far.
+    pub fn slots(&self) -> &[Slot] {
         &self.slots
     }
 
     /// Returns the offsets and the stored form of the segment, or `None` if it is empty.
-    pub(crate) fn encode(self) -> Option<(Range<u64>, Bytes)> {
+    pub fn encode(self) -> Option<(Range<u64>, Bytes)> {
         let offsets = self.slots.first()?.offset..self.slots.last()?.after().offset;
         let mut bytes = Vec::with_capacity(index_size(self.slots.len()) + self.slot_bytes);
         bytes.extend(MAGIC);

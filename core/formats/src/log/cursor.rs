@@ -7,17 +7,17 @@ use serde::{Deserialize, Serialize};
 /// A cursor is *confirmed* if it is known to be a state of the true log. Only such cursors are
 /// stored, so every stored cursor is a safe place to continue from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Cursor {
+pub struct Cursor {
     /// The number of the next slot.
-    pub(crate) slot: u64,
+    pub slot: u64,
     /// The offset of the next message.
-    pub(crate) offset: u64,
+    pub offset: u64,
     /// The id of the last valid slot, or 0.
-    pub(crate) last: u64,
+    pub last: u64,
     /// The fencing token of the last takeover, or 0.
-    pub(crate) token: u64,
+    pub token: u64,
     /// The id of the fence of the last takeover, or 0.
-    pub(crate) owner: u64,
+    pub owner: u64,
     /// Whether the partition accepts no more messages.
-    pub(crate) closed: bool,
+    pub closed: bool,
 }

@@ -2,35 +2,34 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{cursor::Cursor, record::Record, wire::MAX_NUMBER};
+use super::{MAX_NUMBER, cursor::Cursor};
 
 /// The root of a partition. It is never deleted.
 ///
 /// Each change increases `floor`, `first` or `contention`. So no content returns, and a version
 /// that is derived from the content is as good as a unique one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Root {
+pub struct Root {
     /// The cursor up to which the slots are in segments. The keys below it can have any content.
-    pub(crate) floor: Cursor,
+    pub floor: Cursor,
     /// The offset of the first message that is not removed.
-    pub(crate) first: u64,
+    pub first: u64,
     /// The floor before its last change. The slots from there to the floor may still exist.
-    pub(crate) clean_from: u64,
+    pub clean_from: u64,
     /// The fences and void slots among those. Their keys must stay.
-    pub(crate) keep: Vec<u64>,
+    pub keep: Vec<u64>,
     /// A counter that a process increases if it loses many races. Other writers then slow down.
-    pub(crate) contention: u64,
+    pub contention: u64,
 }
 
 impl Root {
     /// Returns the root of a partition that has no slots below `floor`.
-    pub(crate) fn at(floor: Cursor, first: u64) -> Self {
+    pub fn at(floor: Cursor, first: u64) -> Self {
         Self { floor, first, clean_from: floor.slot, ..Self::default() }
     }
-}
 
-impl Record for Root {
-    fn is_valid(&self) -> bool {
+    /// Returns `false` if no program can have written this content.
+    pub fn is_valid(&self) -> bool {
         self.first <= self.floor.offset
             && self.clean_from <= self.floor.slot
             && self.floor.slot.max(self.floor.offset).max(self.contention) <= MAX_NUMBER
