@@ -18,7 +18,7 @@ use crate::{
     ids::SkipIds,
     logs::recovered::check_all_logs,
     recovery::{check_can_change_owner, references::References},
-    stores::roles::{check_has_all_replicas, is_clone},
+    stores::roles::{check_has_all_replicas, counts_as_clone},
 };
 
 /// The operation of `leasehold adopt`.
@@ -95,7 +95,7 @@ impl Adopt {
             clones.extend(Identity::read(&store).await?.is_of_clone().then(|| store.to_string()));
         }
         if clones.is_empty()
-            && (!references.cloned_origins.is_empty() || is_clone(&stack, &opened.store).await?)
+            && (!references.cloned_origins.is_empty() || counts_as_clone(&stack, &opened.store).await?)
         {
             clones.push(opened.store.to_string());
         }

@@ -1,6 +1,6 @@
 //! Makes a clone or a former underlying store independent.
 
-use leasehold_composites::{TierChange, TierChangeReport, Tiered, check_detach, detach, is_member};
+use leasehold_composites::{TierChange, TierChangeReport, Tiered, check_detach, detach};
 use leasehold_core::{
     Error, Result, Store, async_trait,
     safety::{Identity, Kind},
@@ -15,8 +15,9 @@ use crate::{
     recovery::{check_can_change_owner, references::refuse_shared_blocks, refuse_empty},
     stores::{
         open::open_as_member,
-        roles::{find_membership, hidden_member},
+        roles::hidden_member,
         shape::divides_keys,
+        standing::{Answer, StoredRole, any_clone, is_clone, is_member},
     },
     text::{size, values},
 };
@@ -95,8 +96,9 @@ impl Operation for Detach {
                 check_detach(&store).await.map(|()| (Way::EndMembership, TierChangeReport::default()))?
             }
         };
-        // A route of SQLite files cannot recognise a clone as a whole, but each file can.
-        let is_clone = has_clone(&stack).await.unwrap_or(true);
+        // A route of SQLite files cannot recognise a clone as a whole, but each file can. In doubt,
+        // the ids are raised.
+        let is_clone = any_clone(&stack).await.if_unknown(true);
         if !(self.force || divides_keys(detached) && has_clone(detached).await?) {
             refuse_original(&store).await?;
         }
@@ -146,7 +148,7 @@ impl Plan for DetachPlan {
         emit(self.report);
         // A namespace has an identity of its own.
         let whole = open_as_member(cx, &self.rest).await?;
-        if Identity::is_clone(&whole).await.unwrap_or(false) {
+        if is_clone(&whole).await.if_unknown(false) {
             Identity::detach(&whole).await?;
         }
         match self.is_clone {
@@ -176,8 +178,8 @@ impl Report for Detached {
 
 /// Returns `true` if a role has ended whose record is below the layer `encrypt`, and so unreadable.
 async fn has_left(stack: &Stack, store: &Store) -> Result<bool> {
-    Ok(is_member(store).await.is_err()
-        && find_membership(stack).await?.1.is_some_and(|it| !it.is_current() && !it.is_replaced()))
+    Ok(is_member(store).await == Answer::Unknown
+        && StoredRole::find(stack).await?.membership?.is_some_and(|it| !it.is_current() && !it.is_replaced()))
 }
 
 /// Refuses an original that other stores or snapshots know.
@@ -186,7 +188,9 @@ async fn has_left(stack: &Stack, store: &Store) -> Result<bool> {
 async fn refuse_original(store: &Store) -> Result<()> {
     let identity = Identity::read(store).await?;
     if identity.is_of_clone()
-        || identity.id().is_none() && !identity.is_original() && !is_member(store).await?
+        || identity.id().is_none()
+            && !identity.is_original()
+            && !leasehold_composites::is_member(store).await?
     {
         return Ok(());
     }
@@ -218,5 +222,5 @@ async fn members_of_full_clone(cx: &Context, stack: &Stack) -> Result<Vec<Store>
 /// Returns `true` if the combined store opens, and is itself part of another one.
 async fn is_outer_member(stack: &Stack) -> bool {
     let Ok(opened) = stack.open_as_member().await else { return false };
-    is_member(&opened.store).await.unwrap_or(false)
+    is_member(&opened.store).await.if_unknown(false)
 }

@@ -1,9 +1,7 @@
 //! The findings about a store for `check` and the status page.
 
 pub mod composites;
-pub mod liveness;
 pub mod logs;
-pub mod records;
 mod section;
 pub mod snapshots;
 mod survey;

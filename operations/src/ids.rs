@@ -14,7 +14,7 @@ use leasehold_core::{
 use leasehold_stack::{OpenStack, Stack};
 
 use self::sequences::Sequences;
-use crate::{Context, Mode, error::failed};
+use crate::{Context, Mode, error::failed, stores::standing::StoredRole};
 
 const ADVICE: &str = "before programs use this store, run `leasehold adopt --accept-older` with a stack \
                       file that has it and all their layers";
@@ -118,15 +118,15 @@ pub(crate) async fn mark_as_restored(store: &Store) -> Result<()> {
 
 /// Returns `true` if only the combined store around `store` knows where the records of ids belong.
 async fn is_part(store: &Store) -> bool {
-    let Ok(Some(member)) = Membership::read(store).await else { return false };
+    let role = StoredRole::read(store).await;
+    let Some(member) = role.known() else { return false };
     let floor = Key::new(STORE_FLOOR).expect("the key is valid");
-    let lacks_floor = |outer: Membership| match outer.kind() {
+    let lacks_floor = |outer: &Membership| match outer.kind() {
         _ if !outer.is_current() => false,
         Some(Kind::Partitions) => *outer.role() != Role::Store(1),
         _ => outer.routes_elsewhere(&floor),
     };
-    !member.has_all_values()
-        || Membership::read_enclosing(store).await.is_ok_and(|it| it.is_some_and(lacks_floor))
+    !member.has_all_values() || StoredRole::read_enclosing(store).await.is(lacks_floor).if_unknown(false)
 }
 
 /// Raises the sequences that `store` can read. Also returns whether values need another layer.

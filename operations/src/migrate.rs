@@ -5,7 +5,7 @@ pub mod release;
 mod report;
 
 use futures_util::StreamExt;
-use leasehold_composites::{MigratingStore, Migration, MigrationPlan, Verification, is_member};
+use leasehold_composites::{MigratingStore, Migration, MigrationPlan, Verification};
 use leasehold_core::{Error, ErrorKind, Key, Result, Store, async_trait};
 use leasehold_log::backup::BLOCKS;
 use leasehold_stack::{Job, Stack, check_job, open_stand_in};
@@ -19,6 +19,7 @@ use crate::{
         open::{open_existing, open_or_create},
         paths::check_new_paths,
         roles::{check_hidden_keys, refuse_released},
+        standing::is_member,
         traces::is_used,
     },
     text::count,
@@ -112,7 +113,7 @@ impl Plan for MigratePlan {
             role.delete().await?;
         }
         let opened = migration.clone().open().await?;
-        report.is_nested = is_member(opened.store()).await.unwrap_or(false);
+        report.is_nested = is_member(opened.store()).await.if_unknown(false);
         let result = request.run(cx, &opened, &mut report).await;
         (report.stats, report.is_complete) = (opened.progress(), result.is_ok());
         if result.is_err() && request.offline && !has_started && report.stats.copied == 0 {

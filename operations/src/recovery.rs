@@ -6,13 +6,18 @@ pub(crate) mod references;
 use futures_util::TryStreamExt;
 use leasehold_core::{
     Error, Result, Store,
-    safety::{Frame, Identity, Membership, Role, SNAPSHOT_HISTORY},
+    safety::{Frame, Identity, Role, SNAPSHOT_HISTORY},
 };
 use leasehold_stack::Stack;
 
 use crate::{
     Context,
-    stores::{open::open_as_member, roles::refuse_uncombined, shape::inner_first},
+    stores::{
+        open::open_as_member,
+        roles::refuse_uncombined,
+        shape::inner_first,
+        standing::{StoredRole, is_clone, is_member},
+    },
 };
 
 /// Checks that `adopt` or `detach` can change all stores of `stack`.
@@ -44,11 +49,11 @@ pub(crate) async fn refuse_empty(cx: &Context, stack: &Stack) -> Result<()> {
 /// The earlier snapshots can have the only copy of the values that the recovery has lost.
 pub(crate) async fn adopt_recovered(store: &Store) -> Result<()> {
     // An underlying store is adopted with its combined store.
-    let is_whole = Membership::read(store).await.is_ok_and(|member| member.is_none_or(|it| !it.is_current()));
+    let is_whole = !is_member(store).await.if_unknown(true);
     if is_whole && has_snapshots(store).await {
         store.delete(SNAPSHOT_HISTORY).await?;
     }
-    if is_whole && Identity::is_clone(store).await.unwrap_or(false) {
+    if is_whole && is_clone(store).await.if_unknown(false) {
         Identity::adopt(store).await?;
     }
     Ok(())
@@ -62,7 +67,8 @@ async fn has_snapshots(store: &Store) -> bool {
 
 /// Names the next step after a recovery of `store`, if it is part of another combined store.
 pub(crate) async fn note_outer_store(cx: &Context, store: &Store) {
-    let Ok(Some(member)) = Membership::read(store).await else { return };
+    let role = StoredRole::read(store).await;
+    let Some(member) = role.known() else { return };
     let command = match member.role() {
         _ if !member.is_current() => return,
         Role::Home | Role::Region(_) => "mirror restore --help`, because its replicas can have more values",

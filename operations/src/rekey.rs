@@ -21,7 +21,7 @@ use crate::{
     explain,
     logs::{addresses::absolute, found::block_stores},
     stores::{
-        roles::{check_has_all_replicas, is_clone, refuse_member},
+        roles::{check_has_all_replicas, counts_as_clone, refuse_member},
         traces::is_trace_of_job,
     },
     text::values,
@@ -129,7 +129,7 @@ async fn named_block_stores(url: Option<&str>, named: &[String]) -> Vec<String> 
     let addresses = async {
         let stack = Stack::from_url(url.filter(|_| !named.is_empty())?).ok()?.without_writes();
         let store = stack.open_existing().await.ok()?.store;
-        match is_clone(&stack, &store).await {
+        match counts_as_clone(&stack, &store).await {
             Ok(false) => block_stores(&store).await.ok(),
             _ => None,
         }

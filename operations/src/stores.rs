@@ -5,4 +5,5 @@ pub mod open;
 pub mod paths;
 pub mod roles;
 pub(crate) mod shape;
+pub(crate) mod standing;
 pub mod traces;

@@ -1,9 +1,11 @@
 //! The command `ui`: serves a status page that only reads the store.
 
 mod access;
+mod liveness;
 mod page;
 mod parts;
 mod reader;
+mod records;
 mod server;
 
 use std::time::Duration;

@@ -1,18 +1,15 @@
 //! The steps of an adoption that visit the underlying stores one by one.
 
 use leasehold_composites::{check_clone_ids, renew_clone_id};
-use leasehold_core::{
-    Error, Result, Store,
-    safety::{Membership, Refusal},
-};
+use leasehold_core::{Error, Result, Store, safety::Refusal};
 use leasehold_stack::{Stack, has_clone, members_in_use};
 
 use crate::{
     Context, Mode,
     stores::{
         open::open_as_member,
-        roles::is_trial,
         shape::{has_peers, inner_first},
+        standing::{StoredRole, any_clone},
     },
 };
 
@@ -33,7 +30,7 @@ pub(super) async fn accept_mixed_clones(
         }
         match check_clone_ids(&stores).await {
             Err(error) if Refusal::of(&error) == Some(Refusal::Foreign) => {
-                if !is_forced && !has_clone(combined).await.unwrap_or(false) {
+                if !is_forced && !any_clone(combined).await.if_unknown(false) {
                     return Err(Error::invalid_input(
                         "the stores belong to different clones, and each may still be used with other ones, so nothing \
                          was changed; correct the URLs, or use the current stack file (only if a backup has replaced \
@@ -71,9 +68,10 @@ pub(super) async fn refuse_underlying_store(cx: &Context, stack: &Stack, store: 
     let below_layers = open_as_member(cx, &stack.below_all_layers()).await?;
     for store in [store, &below_layers] {
         // Only one of the two can read the record, if a layer such as `encrypt` is between them.
-        if let Ok(Some(member)) = Membership::read_outermost(store).await
+        let role = StoredRole::read_outermost(store).await;
+        if let Some(member) = role.known()
             && (member.is_current() || member.is_replaced())
-            && !is_trial(store).await
+            && !role.is_trial().await.if_unknown(false)
         {
             return Err(Error::invalid_input(format!(
                 "{store} is {member}, so nothing was changed; name the stack file that the programs use"
@@ -92,7 +90,7 @@ pub(super) async fn own_stores(cx: &Context, stack: &Stack) -> Result<Vec<Store>
         stores.push(open_as_member(cx, stack).await?);
         for (index, member) in members_in_use(stack).await.into_iter().enumerate() {
             let is_follower = index > 0 && !has_peers(stack) && member.members().is_empty();
-            remaining.extend((!is_follower || has_clone(member).await.unwrap_or(false)).then_some(member));
+            remaining.extend((!is_follower || any_clone(member).await.if_unknown(false)).then_some(member));
         }
     }
     stores.reverse();

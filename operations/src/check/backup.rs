@@ -4,6 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use futures_util::TryStreamExt;
 use leasehold_core::{ByteRange, Entry, Error, ErrorKind, Result, Store, safety::InternalFolder};
+use leasehold_formats::snapshots::{FOLDER, INDEXES};
 use leasehold_snapshots::{Snapshot, SnapshotProgress, SnapshotRepository};
 use leasehold_stack::Stack;
 
@@ -12,7 +13,7 @@ use crate::{
     Context, Progress,
     health::{self, times::MAX_CLOCK_DIFFERENCE},
     snapshot::repository::may_lack_cold_data,
-    stores::{roles::is_replaced, traces::is_used},
+    stores::{standing::is_replaced, traces::is_used},
     text::{count, first_keys, size, values},
 };
 
@@ -35,7 +36,7 @@ impl Backup {
     /// Finds the snapshots with the identity of `source`. Those without one must have `name`.
     pub(super) async fn find(stack: &Stack, source: &Store, name: Option<&str>) -> Result<Self> {
         let store = stack.open_existing().await?.store;
-        if is_replaced(stack).await {
+        if is_replaced(stack).await.if_unknown(false) {
             return Err(Error::invalid_input(
                 "the repository was migrated, and receives no snapshots; name the new store",
             ));
@@ -184,8 +185,8 @@ impl Backup {
     async fn decrypt(&self, newest: &Snapshot, reads_all: bool) -> Result<()> {
         let is_current = |snapshot: &Snapshot| snapshot.has_current_encoding(&self.store);
         let folder = match self.is_encrypted {
-            true if reads_all || !is_current(newest) => "",
-            true if !self.snapshots.iter().all(is_current) => "index/",
+            true if reads_all || !is_current(newest) => FOLDER,
+            true if !self.snapshots.iter().all(is_current) => INDEXES,
             _ => return Ok(()),
         };
         let read = |entry: Entry| async move {
@@ -194,7 +195,7 @@ impl Backup {
                 None => Ok(()),
             }
         };
-        let entries = self.store.list(format!("{}/{folder}", InternalFolder::Snapshots.name())).stream();
+        let entries = self.store.list(folder).stream();
         entries.try_for_each_concurrent(MAX_CONCURRENT_READS, read).await
     }
 }

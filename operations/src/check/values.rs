@@ -19,7 +19,7 @@ use crate::{
     Context, Progress,
     error::failed,
     explain,
-    stores::traces::is_trace_of_job,
+    stores::{standing::StoredRole, traces::is_trace_of_job},
     text::{count, first_keys, keys, size, values},
 };
 
@@ -70,8 +70,7 @@ pub(super) async fn check(
         part.warning("The store has no keys".to_owned(), "check its URL");
     }
     for name in members {
-        let member = Membership::read(&store.namespace(&name)?).await;
-        if member.is_ok_and(|it| it.is_some_and(|it| it.is_replaced())) {
+        if StoredRole::read(&store.namespace(&name)?).await.is(Membership::is_replaced).if_unknown(false) {
             part.problem(
                 format!("The prefix {name:?} was migrated, so this store and its snapshots have only its old values"),
                 "save the new store, too; then run leasehold migrate --release with the old stack file",

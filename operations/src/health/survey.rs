@@ -17,7 +17,7 @@ use super::{
     section::{Health, Section},
     times::within,
 };
-use crate::{error::error_of_member, explain};
+use crate::{error::error_of_member, explain, stores::standing::StoredRole};
 
 /// The state of the stores that a stack combines.
 pub struct Survey {
@@ -66,9 +66,9 @@ impl Survey {
             && stack.kind() == Some(Kind::Migration)
             && match old {
                 Ok(old) => Migration::new(old.store.clone(), new.store.clone()).has_lost_old_store().await,
-                Err(_) => Membership::read(&new.store)
-                    .await
-                    .is_ok_and(|it| it.is_some_and(|it| it.has_replaced_another())),
+                Err(_) => {
+                    StoredRole::read(&new.store).await.is(Membership::has_replaced_another).if_unknown(false)
+                }
             }
         {
             // The old store is not needed any more.

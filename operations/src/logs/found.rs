@@ -50,8 +50,7 @@ impl FoundLogs {
 
     /// Remembers the log that `key` belongs to, if there is one.
     pub(crate) fn add(&mut self, key: &str) {
-        // An interrupted creation leaves only roots.
-        let Some((folder, _)) = LogKey::parse(key).filter(|_| !key.ends_with("/root")) else { return };
+        let Some((folder, _)) = LogKey::parse_unless_root(key) else { return };
         if let Some((namespace, name)) = folder.rsplit_once(LOGS) {
             self.names.entry(namespace.to_owned()).or_default().insert(name.trim_end_matches('/').to_owned());
         }

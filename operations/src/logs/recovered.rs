@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use futures_util::TryStreamExt;
-use leasehold_core::{Error, ErrorKind, Result, Store, safety::Membership};
+use leasehold_core::{Error, ErrorKind, Result, Store};
 use leasehold_log::{
     Cut, Log,
     backup::{self, LogKey},
 };
 
 use super::{addresses::opener, found::FoundLogs};
-use crate::{Context, Mode, error::failed};
+use crate::{Context, Mode, error::failed, stores::standing::StoredRole};
 
 /// Cuts the logs in all namespaces of a restored primary at their gaps. A mirror copies single
 /// keys, so a replica can have a later part of a log without an earlier one.
@@ -25,12 +25,11 @@ pub(crate) async fn cut_restored_logs(
 ) -> Result<bool> {
     let (mut entries, mut logs) = (stored.list("").stream(), BTreeSet::new());
     while let Some(entry) = entries.try_next().await? {
-        // An interrupted creation leaves only roots.
-        let key = LogKey::parse(&entry.key).filter(|_| !entry.key.ends_with("/root"));
-        logs.extend(key.map(|(folder, _)| folder.to_owned()));
+        logs.extend(LogKey::parse_unless_root(&entry.key).map(|(folder, _)| folder.to_owned()));
     }
+    let role = StoredRole::read_outermost(stored).await;
     // The stubs of cold segments, and the keys of other stores, would look like gaps.
-    let outer = Membership::read_outermost(stored).await.ok().flatten().filter(|it| !it.has_all_values());
+    let outer = role.known().filter(|it| !it.has_all_values());
     let mut are_whole = true;
     for folder in &logs {
         let result = match folder.strip_prefix(prefix) {
@@ -54,7 +53,7 @@ pub(crate) async fn cut_restored_logs(
 
 /// Gives the block stores of all logs to `store`, which has replaced their previous store.
 pub(crate) async fn adopt_all_blocks(cx: &Context, store: &Store) -> Result<()> {
-    if Membership::read_outermost(store).await.ok().flatten().is_some_and(|it| !it.has_all_values()) {
+    if StoredRole::read_outermost(store).await.is(|it| !it.has_all_values()).if_unknown(false) {
         return Ok(());
     }
     for (name, log) in FoundLogs::list(store, "").await?.open(store, &opener()).await {

@@ -21,6 +21,7 @@ use crate::{
         addresses::{opener, opener_without_writes},
         found::FoundLogs,
     },
+    stores::standing::is_member,
 };
 
 /// The things that one list of all keys has found.
@@ -41,8 +42,7 @@ impl Inventory {
             self.with_sessions.extend(super::sessions::namespace_of(&key).map(str::to_owned));
             if let Some(prefix) = Membership::namespace_of(&key) {
                 // The layers of that store can make its record unreadable.
-                let member = Membership::read(&store.namespace(prefix)?).await;
-                let is_current = member.map_or(true, |member| member.is_some_and(|it| it.is_current()));
+                let is_current = is_member(&store.namespace(prefix)?).await.if_unknown(true);
                 self.foreign.extend(is_current.then(|| format!("{prefix}/")));
             }
             listed.fetch_add(1, Relaxed);

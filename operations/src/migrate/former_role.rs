@@ -6,6 +6,8 @@ use leasehold_core::{
 };
 use leasehold_stack::Stack;
 
+use crate::stores::standing::StoredRole;
+
 /// The record of a role that has ended, in the place where a new migration writes its own.
 pub(super) struct FormerRole {
     /// The store with its layers, as it is after [`delete`](Self::delete).
@@ -21,8 +23,8 @@ impl FormerRole {
             return Ok(None);
         }
         let below_layers = stack.below_all_layers().open_as_member().await?.store;
-        let role = Membership::read(&below_layers).await.unwrap_or_default();
-        if !stack.key_prefix().is_empty() || role.is_none_or(|role| role.is_current() || role.is_replaced()) {
+        let has_ended = StoredRole::read(&below_layers).await.is(|it| !it.is_current() && !it.is_replaced());
+        if !stack.key_prefix().is_empty() || !has_ended.if_unknown(false) {
             return Ok(None);
         }
         let key = find_record(&below_layers, MEMBER_RECORD).await.0 + MEMBER_RECORD;

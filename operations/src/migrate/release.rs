@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::{
     Context, Emit, Mode, Operation, Plan, Report, Summary,
     ids::SkipIds,
-    stores::{open::open_existing, roles::is_replaced},
+    stores::{open::open_existing, standing::is_replaced},
 };
 
 /// The operation of `leasehold migrate --release`.
@@ -48,7 +48,10 @@ impl Operation for ReleaseOldStore {
             Some(new) => Migration::new(old.clone(), open_existing(cx, new).await?).plan_release().await?,
             None => Release::plan(&old, self.new_store_lost).await?,
         };
-        if release.is_none() && self.new.is_none() && is_replaced(&Stack::from_url(&self.old)?).await {
+        if release.is_none()
+            && self.new.is_none()
+            && is_replaced(&Stack::from_url(&self.old)?).await.if_unknown(false)
+        {
             return Err(Error::invalid_input(
                 "the store was migrated below the layers of this stack file, so nothing was changed; name it as in that \
                  migration, such as by its URL",

@@ -6,7 +6,7 @@ use leasehold_core::{
     safety::{Identity, Kind},
 };
 use leasehold_memory::Memory;
-use leasehold_stack::{CopiedStores, Stack, has_clone};
+use leasehold_stack::{CopiedStores, Stack};
 use serde::Serialize;
 use serde_json::json;
 
@@ -17,7 +17,7 @@ use crate::{
     stores::{
         destination::warn_of_plain_followers,
         open::{create_in_empty_directories, open_as_member},
-        roles::is_trial,
+        standing::{StoredRole, any_clone},
     },
 };
 
@@ -63,10 +63,12 @@ impl Operation for SetReplicas {
     async fn plan(self, cx: &Context) -> Result<ReplicasPlan> {
         let (stack, mut trial) = (Stack::from_url(&self.url)?, None);
         if let Some((_, primary)) = stack.members().first()
-            && has_clone(primary).await.unwrap_or(false)
-            && !is_trial(trial.insert(open_member(cx, primary).await?)).await
+            && any_clone(primary).await.if_unknown(false)
         {
-            return Err(Identity::refuse_clone("the primary"));
+            let role = StoredRole::read_outermost(trial.insert(open_member(cx, primary).await?)).await;
+            if !role.is_trial().await.if_unknown(false) {
+                return Err(Identity::refuse_clone("the primary"));
+            }
         }
         let is_replica = |index| stack.kind() == Some(Kind::Mirror) && index > 0;
         let members = open_members(cx, &stack, is_replica, cx.mode()).await?;

@@ -2,10 +2,7 @@
 
 use futures_util::{TryStreamExt, future::join_all};
 use leasehold_composites::{Mirror, MirrorOptions, MirrorStats, RestorePlan, RestoreStats};
-use leasehold_core::{
-    Error, Result, Store, async_trait,
-    safety::{Kind, Membership},
-};
+use leasehold_core::{Error, Result, Store, async_trait, safety::Kind};
 use leasehold_stack::{CopiedStores, Stack};
 use serde_json::json;
 
@@ -23,6 +20,7 @@ use crate::{
     recovery::{adopt_recovered, note_outer_store, previous::check_is_lost},
     stores::{
         destination::{refuse_repeated_layer, warn_of_plain_text},
+        standing::StoredRole,
         traces::uses_atomic,
     },
     text::{count, rfc3339, size, values},
@@ -221,10 +219,8 @@ impl Plan for MirrorRestorePlan {
         };
         emit(report);
         result?;
-        if let Ok(Some(outer)) = Membership::read_outermost(&self.members[0]).await
-            && outer.is_replaced()
-            && !outer.is_current()
-        {
+        let role = StoredRole::read_outermost(&self.members[0]).await;
+        if role.is(|outer| outer.is_replaced() && !outer.is_current()).if_unknown(false) {
             return Err(failed(
                 "the mirror was migrated, so the restored store lacks the later writes, and refuses new ones; use \
                  the new store of that migration, or see --release in `leasehold migrate --help`",

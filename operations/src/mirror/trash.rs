@@ -12,6 +12,10 @@ use leasehold_composites::{KeptCopy, MirrorStore};
 use leasehold_core::{
     Body, Clock, Error, ErrorKind, Key, Result, Store, SystemClock, async_trait, safety::MissingKey,
 };
+use leasehold_formats::{
+    KnownKey,
+    log::{ROOT, slot_number},
+};
 use leasehold_log::backup::{LogKey, first_slot};
 use leasehold_stack::{OpenStack, Stack};
 use serde_json::json;
@@ -223,15 +227,13 @@ fn first_of_each_key(mut values: Vec<KeptCopy>) -> Vec<KeptCopy> {
 ///
 /// `stored` is the store below the layers of `stack`.
 async fn is_compacted_slot(stack: &Stack, stored: &Store, kept: &KeptCopy) -> Result<bool> {
-    let Some((partition, number)) = LogKey::parse(&kept.key).and(kept.key.rsplit_once("/slots/")) else {
-        return Ok(false);
-    };
-    let root = Key::new(format!("{partition}/root"))?;
+    let Some((partition, KnownKey::Slot(name))) = KnownKey::of(&kept.key) else { return Ok(false) };
+    let root = Key::new(format!("{partition}{ROOT}"))?;
     let decode = async |key, body| stack.decode(key, body).await?.bytes().await;
     // A damaged root must not keep the last copy of a message in the trash.
     if let Some(object) = stored.get(&root).await?
         && let Ok(first) = decode(&root, object.body).await.and_then(|root| first_slot(&root))
-        && number.parse().is_ok_and(|number: u64| number < first)
+        && slot_number(name).is_some_and(|number| number < first)
     {
         return Ok(true);
     }

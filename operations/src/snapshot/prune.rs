@@ -1,6 +1,6 @@
 //! Deletes old snapshots, and the data that only they use.
 
-use leasehold_core::{Error, Result, Store, async_trait, safety::Identity};
+use leasehold_core::{Error, Result, Store, async_trait};
 use leasehold_snapshots::{
     KeepReason, KeepRule, PruneReport, Snapshot, SnapshotProgress, SnapshotRepository, UnfinishedSnapshot,
 };
@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     Context, Emit, Mode, Operation, Plan, Report, Severity, Summary,
-    stores::{open::open_existing, traces::has_predecessor},
+    stores::{open::open_existing, standing::is_clone, traces::has_predecessor},
     text::{count, rfc3339, size, values},
 };
 
@@ -182,5 +182,5 @@ impl<'a> Kept<'a> {
 /// Returns the store at `url` if it is a clone or was restored, and so may be for staging.
 async fn find_descendant(cx: &Context, url: Option<&str>) -> Option<Store> {
     let store = open_existing(cx, url?).await.ok()?;
-    (Identity::is_clone(&store).await.unwrap_or(false) || has_predecessor(&store).await).then_some(store)
+    (is_clone(&store).await.if_unknown(false) || has_predecessor(&store).await).then_some(store)
 }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::{
     Context, Progress,
     error::failed,
-    stores::{open::open_existing, roles::is_replaced},
+    stores::{open::open_existing, standing::is_replaced},
     text::{first_keys, rfc3339, shell_word},
 };
 
@@ -18,7 +18,7 @@ use crate::{
 pub async fn open_repository(cx: &Context, url: &str) -> Result<SnapshotRepository> {
     let repository = SnapshotRepository::new(open_existing(cx, url).await?)?;
     // After the loss of the new store, the old one is the only backup, so it stays readable.
-    if is_replaced(&Stack::from_url(url)?).await {
+    if is_replaced(&Stack::from_url(url)?).await.if_unknown(false) {
         cx.warn("the repository was migrated, so it lacks later snapshots; use the new store if it exists");
     }
     Ok(repository)

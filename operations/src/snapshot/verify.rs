@@ -13,7 +13,7 @@ use crate::{
     Context, Emit, Mode, Operation, Plan, Report, Summary,
     error::{failed, is_failure},
     explain,
-    stores::{roles::find_membership, shape::has_server},
+    stores::{shape::has_server, standing::StoredRole},
     text::count,
 };
 
@@ -126,7 +126,7 @@ impl VerifyPlan {
 
     /// Returns the advice for a damaged snapshot.
     async fn next_step(&self) -> String {
-        if let Ok((store, Some(member))) = find_membership(&self.stack).await
+        if let Ok(StoredRole { store, membership: Ok(Some(member)) }) = StoredRole::find(&self.stack).await
             && !member.has_all_values()
         {
             return format!("{store} is only {member}, so first verify the stack file of the repository");

@@ -1,40 +1,38 @@
 //! Compares a stack with the roles that its stores have recorded.
 
-use leasehold_composites::{Mirror, is_member};
+use leasehold_composites::Mirror;
 use leasehold_core::{
     Error, ErrorKind, Result, Store,
-    safety::{Encoding, Identity, Kind, Membership, Role, find_record},
+    safety::{Encoding, Identity, Kind, Role},
 };
 use leasehold_stack::{OpenStack, Stack, has_clone, key_hidden_by_partitions, keys_hidden_by_routes};
-use serde_json::Value;
 
-use super::{shape::inner_first, traces::is_used};
+use super::{
+    shape::inner_first,
+    standing::{StoredRole, is_member, is_replaced, open_to_read},
+    traces::is_used,
+};
 use crate::{Context, error::failed};
 
 /// Refuses an underlying store of a combined store, for a command whose result is about the whole
 /// store.
 pub(crate) async fn refuse_member(stack: &Stack) -> Result<()> {
-    let (store, membership) = find_membership(stack).await?;
-    let problem = match membership {
-        Some(member) if member.is_current() && !is_trial(&store).await => {
+    let role = StoredRole::find(stack).await?;
+    let problem = match role.known() {
+        Some(member) if member.is_current() && !role.is_trial().await.if_unknown(false) => {
             format!("{member}, so only a part of a combined store; use the stack file of that store")
         }
         Some(member) if member.is_replaced() => {
             "the old store of a migration or of a change of routes; use the new store".to_owned()
         }
-        _ => return Ok(()),
+        _ => return role.membership.map(drop),
     };
-    Err(Error::invalid_input(format!("{store} is {problem}")))
-}
-
-/// Returns `true` for the old store of a migration or of a change of routes, after its release.
-async fn is_released(store: &Store) -> bool {
-    Membership::read_outermost(store).await.is_ok_and(|it| it.is_some_and(|it| *it.role() == Role::Released))
+    Err(Error::invalid_input(format!("{} is {problem}", role.store)))
 }
 
 /// Refuses to call a move of `old` complete, if programs may have used that store again.
 pub(crate) async fn refuse_released(old: &Store) -> Result<()> {
-    if !is_released(old).await {
+    if !StoredRole::read_outermost(old).await.is(|it| *it.role() == Role::Released).if_unknown(false) {
         return Ok(());
     }
     Err(Error::invalid_input(format!(
@@ -44,7 +42,7 @@ pub(crate) async fn refuse_released(old: &Store) -> Result<()> {
 }
 
 /// Returns `true` if `stack`, which is open as `store`, has a store that still counts as a clone.
-pub(crate) async fn is_clone(stack: &Stack, store: &Store) -> Result<bool> {
+pub(crate) async fn counts_as_clone(stack: &Stack, store: &Store) -> Result<bool> {
     match has_clone(stack).await {
         // The caller does not need a replica that is down.
         Err(_) if !stack.members().is_empty() => Ok(Identity::is_clone(store).await?),
@@ -52,42 +50,14 @@ pub(crate) async fn is_clone(stack: &Stack, store: &Store) -> Result<bool> {
     }
 }
 
-/// Returns `true` for the finished result of a read-only `mirror restore`.
-pub(crate) async fn is_trial(store: &Store) -> bool {
-    let Ok(Some(record)) = find_record(store, "restore").await.1 else { return false };
-    record.json::<Value>().await.is_ok_and(|record| record["is_filled"] == true)
-        && Membership::read_outermost(store)
-            .await
-            .is_ok_and(|it| it.is_some_and(|it| *it.role() == Role::Home))
-}
-
-/// Returns `true` for the old store of a migration or of a change of routes.
-pub(crate) async fn is_replaced(stack: &Stack) -> bool {
-    matches!(find_membership(stack).await, Ok((_, Some(member))) if member.is_replaced())
-}
-
 /// Fails after many writes, if the store was replaced meanwhile. A handle reads its role only once.
 pub(crate) async fn check_still_in_use(url: &str) -> Result<()> {
-    if !is_replaced(&Stack::from_url(url)?).await {
+    if !is_replaced(&Stack::from_url(url)?).await.if_unknown(false) {
         return Ok(());
     }
     let message = "the store was migrated, so the new one may lack these writes; run the command again with the \
                    new store";
     Err(failed(message))
-}
-
-/// Returns the membership of a stack, or of its store below the layers, with the store that has it.
-pub(crate) async fn find_membership(stack: &Stack) -> Result<(Store, Option<Membership>)> {
-    let store = open_to_read(stack.clone()).await?;
-    let own = Membership::read_outermost(&store).await;
-    // A namespace hides the record of the store below it, and `encrypt` cannot read that record.
-    if own.is_err() || matches!(own, Ok(None)) && !stack.key_prefix().is_empty() {
-        let below = open_to_read(stack.below_all_layers()).await?;
-        if let Ok(Some(membership)) = Membership::read_outermost(&below).await {
-            return Ok((below, Some(membership)));
-        }
-    }
-    Ok((store, own?))
 }
 
 /// Returns the stack without its layers, if these hide the role and the identity of its store.
@@ -99,7 +69,7 @@ pub(crate) async fn hidden_member(stack: &Stack) -> Option<Stack> {
         [open_to_read(stack.clone()).await.ok()?, open_to_read(below.clone()).await.ok()?];
     let is_hidden =
         Encoding::of(&above_layers).changes_records() && !Encoding::of(&below_layers).changes_records();
-    (is_hidden && Membership::read(&below_layers).await.ok()??.is_current()).then_some(below)
+    (is_hidden && is_member(&below_layers).await.if_unknown(false)).then_some(below)
 }
 
 /// Refuses a stack that is not combined yet, if one of its stores has values. Writes nothing.
@@ -118,7 +88,7 @@ pub(crate) async fn refuse_uncombined(stack: &Stack) -> Result<()> {
             remaining.extend(member.members());
             continue;
         };
-        if is_member(&store).await.is_ok_and(|is_member| !is_member) && is_used(&store).await? {
+        if !is_member(&store).await.if_unknown(true) && is_used(&store).await? {
             return Err(Error::invalid_input(format!(
                 "{store} has values, and is not combined with the other stores yet, so nothing was written; name a \
                  new store in its place, or, if all its programs use this stack file, run `leasehold init` first"
@@ -167,8 +137,4 @@ pub(crate) async fn check_hidden_keys(cx: &Context, stack: &Stack, skip_foreign:
         "{fact}; move them from the URL of that store into the combined store, or add --skip-foreign if they are not needed"
     );
     Err(failed(message))
-}
-
-async fn open_to_read(stack: Stack) -> Result<Store> {
-    Ok(stack.without_writes().open_as_member().await?.store)
 }

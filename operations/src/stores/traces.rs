@@ -8,13 +8,12 @@ use leasehold_core::{
     Key, Result, Store,
     safety::{FOLDER, SNAPSHOT_HISTORY},
 };
+use leasehold_formats::atomic;
 use leasehold_snapshots::SnapshotRepository;
 use leasehold_stack::Stack;
 
 /// The name of the lease that `maintain` holds.
 pub(crate) const MAINTENANCE_LEASE: &str = "leasehold-maintain";
-/// The records that show that the layer `Atomic` has written to a store, or to a namespace in it.
-const ATOMIC_RECORDS: [&str; 2] = ["_cluster/atomic/format", "_cluster/atomic/namespaces"];
 
 /// Returns `true` if `maintain` or `snapshot create` also writes `key` below a mistyped prefix.
 pub(crate) fn is_trace_of_job(key: &Key) -> bool {
@@ -31,7 +30,7 @@ pub(crate) async fn is_used(store: &Store) -> Result<bool> {
 
 /// Returns `true` if `store` is known to be used through `Atomic`. It only decides about messages.
 pub async fn uses_atomic(store: &Store) -> bool {
-    for record in ATOMIC_RECORDS {
+    for record in [atomic::MARKER, atomic::NAMESPACES] {
         if matches!(store.head(record).await, Ok(Some(_))) {
             return true;
         }

@@ -1,6 +1,6 @@
 //! Repairs, recovers and moves a hot store.
 
-use leasehold_composites::{TierChange, TierChangeReport, is_member};
+use leasehold_composites::{TierChange, TierChangeReport};
 use leasehold_core::{Error, Key, Result, Store, async_trait, safety::Kind};
 use leasehold_stack::{OpenStack, Stack};
 use serde_json::json;
@@ -14,7 +14,10 @@ use crate::{
     ids::SkipIds,
     logs::recovered::{adopt_all_blocks, check_all_logs},
     recovery::{adopt_recovered, note_outer_store, previous::check_is_lost},
-    stores::destination::{refuse_repeated_layer, warn_of_plain_text},
+    stores::{
+        destination::{refuse_repeated_layer, warn_of_plain_text},
+        standing::is_member,
+    },
     text::{count, keys, size, values},
 };
 
@@ -199,7 +202,7 @@ impl RecoverTier {
             if alone.is_some() {
                 result = require_readable(cx, &store).await.and(result);
             }
-            if result.is_ok() && !is_member(&store).await.unwrap_or(true) {
+            if result.is_ok() && !is_member(&store).await.if_unknown(true) {
                 result = check_all_logs(cx, &store).await;
             }
         }

@@ -7,12 +7,13 @@ use leasehold::{
     Clock, OpenStack, Stack, Store, SystemClock, coordination::membership::Members,
     snapshots::SnapshotRepository,
 };
-use leasehold_operations::health::{
-    Section, Survey, composites, records::RecordCache, snapshots, times::within,
-};
+use leasehold_operations::health::{Section, Survey, composites, snapshots, times::within};
 use tokio::sync::OnceCell;
 
-use super::parts::{cluster, locks};
+use super::{
+    parts::{cluster, locks},
+    records::RecordCache,
+};
 use crate::exit::{CliError, EXIT_FAILED, EXIT_USAGE};
 
 /// The time limit for each step of an update.

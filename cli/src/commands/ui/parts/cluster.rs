@@ -16,15 +16,20 @@ use leasehold::{
 use leasehold_operations::{
     health::{
         Cell, Health, Section, Square,
-        liveness::{Liveness, report_unknown},
-        records::RecordCache,
         times::{ago, rounded},
     },
     node_name,
 };
 
 use super::{MAX_CONCURRENT_READS, read_each};
-use crate::{exit::CliError, output};
+use crate::{
+    commands::ui::{
+        liveness::{Liveness, report_unknown},
+        records::RecordCache,
+    },
+    exit::CliError,
+    output,
+};
 
 /// The nodes of a cluster.
 pub(in crate::commands::ui) struct Nodes {

@@ -9,8 +9,6 @@ use leasehold::{
 use leasehold_operations::{
     health::{
         Health, Section,
-        liveness::{Liveness, report_unknown},
-        records::RecordCache,
         times::{rounded, since},
     },
     node_name,
@@ -18,6 +16,10 @@ use leasehold_operations::{
 
 use super::read_each;
 use crate::{
+    commands::ui::{
+        liveness::{Liveness, report_unknown},
+        records::RecordCache,
+    },
     exit::CliError,
     lock_reader::{LockInfo, LockReader},
 };

@@ -11,12 +11,11 @@ use std::{
 };
 
 use futures_util::{StreamExt, future::join_all, stream};
-use leasehold_coordination::records;
-use leasehold_core::{
+use leasehold::{
     BoxStream, ByteRange, Bytes, Clock, Entry, GetOptions, GetResult, Key, ListOptions, Metadata, Middleware,
-    Object, Result, StorageAdapter, Store, SystemClock, Version, async_trait,
+    Object, Result, StorageAdapter, Store, SystemClock, Version, async_trait, coordination::records,
+    log::backup::LOGS,
 };
-use leasehold_log::backup::LOGS;
 use tokio::time::timeout;
 
 use self::listing::Listing;
@@ -36,7 +35,7 @@ const MAX_UNUSED_UPDATES: u64 = 4;
 /// Each record has an [age](Metadata::age). If the store reports none, it is the time for which the
 /// page has seen the version.
 #[derive(Clone, Default)]
-pub struct RecordCache(Arc<Mutex<State>>);
+pub(super) struct RecordCache(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
@@ -68,7 +67,7 @@ impl RecordCache {
     ///
     /// More than `max_pause` since the last update means that the page was closed. `limit` is the
     /// time limit for the lists.
-    pub async fn update(&self, store: &Store, max_pause: Duration, limit: Duration) -> Store {
+    pub(super) async fn update(&self, store: &Store, max_pause: Duration, limit: Duration) -> Store {
         let started = SystemClock.boottime();
         let list = |folder| async move { timeout(limit, Listing::read(store, folder)).await.ok()?.ok() };
         let listings = join_all(FOLDERS.iter().map(String::as_str).map(list)).await;
@@ -88,12 +87,12 @@ impl RecordCache {
     }
 
     /// Returns `true` if the record was written at an unknown time while the page was closed.
-    pub fn has_unknown_age(&self, key: &str) -> bool {
+    pub(super) fn has_unknown_age(&self, key: &str) -> bool {
         self.state().records.get(key).is_some_and(|record| record.has_unknown_age)
     }
 
     /// Lets the next read of `key` go to the store.
-    pub fn forget(&self, key: &str) {
+    pub(super) fn forget(&self, key: &str) {
         self.state().records.remove(key);
     }
 

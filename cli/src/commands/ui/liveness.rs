@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Result, Store};
+use leasehold::{Result, Store};
+use leasehold_operations::health::{Health, Section};
 
-use super::{Health, Section, records::RecordCache};
+use super::records::RecordCache;
 
 /// The state of a process, as the age of its record shows it.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Liveness {
+pub(super) enum Liveness {
     /// The record is younger than its ttl.
     Renewed,
     /// The store reports no ages, and the status page has seen no renewal since it was opened.
@@ -19,7 +20,7 @@ pub enum Liveness {
 
 impl Liveness {
     /// Reads the record `key` from `store`, which has the layer `cache`.
-    pub async fn read(store: &Store, cache: &RecordCache, key: &str, ttl: Duration) -> Result<Self> {
+    pub(super) async fn read(store: &Store, cache: &RecordCache, key: &str, ttl: Duration) -> Result<Self> {
         Ok(match store.head(key).await?.and_then(|metadata| metadata.age) {
             Some(age) if age > ttl => Self::Expired(age),
             _ if cache.has_unknown_age(key) => Self::Unknown,
@@ -30,7 +31,7 @@ impl Liveness {
 
 /// Reports that the state of `subject` is [unknown](Liveness::Unknown). Returns its health and
 /// state.
-pub fn report_unknown(section: &mut Section, subject: &str) -> (Health, &'static str) {
+pub(super) fn report_unknown(section: &mut Section, subject: &str) -> (Health, &'static str) {
     let detail = "the store does not report the age of records; keep this page open for the ttl";
     (section.warning(format!("{subject} is not yet known to be running"), detail), "unknown")
 }

@@ -1,7 +1,7 @@
 //! [`Listing`]: the first keys of a folder, with their versions.
 
 use futures_util::{StreamExt, TryStreamExt};
-use leasehold_core::{Entry, ListOptions, Result, Store, Version};
+use leasehold::{Entry, ListOptions, Result, Store, Version};
 
 /// The number of keys that are listed in a folder. It is three requests on a bucket.
 pub(super) const MAX_KEYS: usize = 3_000;

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use leasehold_memory::Memory;
+use leasehold::memory::Memory;
 
 use super::{listing::MAX_KEYS, *};
 
