@@ -220,6 +220,10 @@ fn main() -> ExitCode {
     {
         return exit_code(result);
     }
+    // The HTTP client of these stores has no provider of its own, and would panic.
+    #[cfg(any(feature = "azure", feature = "gcs"))]
+    #[expect(deprecated, reason = "the other provider, aws-lc, takes minutes to compile")]
+    drop(rustls::crypto::ring::default_provider().install_default());
     // A child receives its parent-death signal when the *thread* that started it ends. On a runtime
     // with one thread that is the main thread, which ends with the process. `serve` and
     // `conformance` start no children and need parallelism.

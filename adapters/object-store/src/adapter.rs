@@ -3,7 +3,7 @@
 mod batch;
 mod list;
 mod multipart;
-#[cfg(any(feature = "azure", feature = "gcp"))]
+#[cfg(any(feature = "azure-base", feature = "gcp-base"))]
 mod paged_list;
 mod profiled_store;
 mod read;
@@ -20,7 +20,7 @@ use leasehold_core::{
 };
 use object_store::ObjectStore;
 
-#[cfg(any(feature = "azure", feature = "gcp"))]
+#[cfg(any(feature = "azure-base", feature = "gcp-base"))]
 pub(crate) use self::paged_list::PagedLists;
 use self::profiled_store::{PART_BYTES, ProfiledStore};
 use crate::StoreProfile;
@@ -164,7 +164,7 @@ impl ObjectStoreAdapter {
     }
 
     /// Makes transfers use `link`, and parts that grow.
-    #[cfg(any(feature = "azure", feature = "gcp"))]
+    #[cfg(any(feature = "azure-base", feature = "gcp-base"))]
     pub(crate) fn large_transfers(mut self, link: Arc<leasehold_core::transfer::Link>) -> Self {
         let store = Arc::make_mut(&mut self.store);
         (store.link, store.part_sizes) =
@@ -173,7 +173,7 @@ impl ObjectStoreAdapter {
     }
 
     /// Makes lists use the pages of the service instead of the streams of `object_store`.
-    #[cfg(any(feature = "azure", feature = "gcp"))]
+    #[cfg(any(feature = "azure-base", feature = "gcp-base"))]
     pub(crate) fn paged_lists(mut self, lists: PagedLists) -> Self {
         Arc::make_mut(&mut self.store).paged_lists = Some(lists);
         self

@@ -93,7 +93,7 @@ pub(crate) fn read_error(source: ObjectStoreError) -> Error {
 }
 
 /// Converts the error of a list of a service. Status 404 means that the bucket is missing.
-#[cfg(any(feature = "azure", feature = "gcp"))]
+#[cfg(any(feature = "azure-base", feature = "gcp-base"))]
 pub(crate) fn list_error(source: ObjectStoreError) -> Error {
     read_error(match Cause::of(&source) {
         Cause::Status(404) => ObjectStoreError::NotFound { path: String::new(), source: source.into() },
@@ -123,7 +123,7 @@ pub(crate) fn is_not_a_directory(error: &ObjectStoreError) -> bool {
 }
 
 /// Returns the kind of the operating system error that caused `error`, if there is one.
-#[cfg(any(feature = "azure", feature = "gcp"))]
+#[cfg(any(feature = "azure-base", feature = "gcp-base"))]
 pub(crate) fn io_error_kind(error: &ObjectStoreError) -> Option<io::ErrorKind> {
     match Cause::of(error) {
         Cause::Io(kind) => Some(kind),

@@ -17,17 +17,17 @@ mod key_names;
 mod store_profile;
 
 // How the object stores of two services are opened.
-#[cfg(feature = "azure")]
+#[cfg(feature = "azure-base")]
 mod azure;
-#[cfg(any(feature = "azure", feature = "gcp"))]
+#[cfg(any(feature = "azure-base", feature = "gcp-base"))]
 mod connection_options;
-#[cfg(any(feature = "azure", feature = "gcp"))]
+#[cfg(any(feature = "azure-base", feature = "gcp-base"))]
 mod credentials;
-#[cfg(feature = "gcp")]
+#[cfg(feature = "gcp-base")]
 mod google;
-#[cfg(any(feature = "azure", feature = "gcp"))]
+#[cfg(any(feature = "azure-base", feature = "gcp-base"))]
 mod list_page;
-#[cfg(any(feature = "azure", feature = "gcp"))]
+#[cfg(any(feature = "azure-base", feature = "gcp-base"))]
 mod transport;
 
 // A Leasehold store as an object store.
@@ -39,9 +39,9 @@ mod etag;
 
 pub use adapter::ObjectStoreAdapter;
 pub use as_object_store::AsObjectStore;
-#[cfg(feature = "azure")]
+#[cfg(feature = "azure-base")]
 pub use azure::Azure;
-#[cfg(feature = "gcp")]
+#[cfg(feature = "gcp-base")]
 pub use google::Google;
 /// The crate `object_store`, in the version that the bridge uses.
 #[doc(no_inline)]

@@ -51,7 +51,7 @@ impl ProfiledStore {
 
 /// Lists the folder that contains the prefix, starting at or shortly before the first matching key.
 fn list_folder(store: &ProfiledStore, options: &ListOptions) -> BoxStream<'static, Result<ObjectMeta>> {
-    #[cfg(any(feature = "azure", feature = "gcp"))]
+    #[cfg(any(feature = "azure-base", feature = "gcp-base"))]
     if let Some(lists) = &store.paged_lists {
         return lists.list(options);
     }

@@ -23,7 +23,7 @@ const DEFAULT_MAX_SINGLE_PUT_BYTES: u64 = 64 << 20;
 pub(super) struct ProfiledStore {
     pub(super) store: Arc<dyn ObjectStore>,
     pub(super) profile: StoreProfile,
-    #[cfg(any(feature = "azure", feature = "gcp"))]
+    #[cfg(any(feature = "azure-base", feature = "gcp-base"))]
     pub(super) paged_lists: Option<super::PagedLists>,
     pub(super) limits: Limits,
     pub(super) link: Arc<Link>,
@@ -48,7 +48,7 @@ impl ProfiledStore {
         Self {
             store,
             profile,
-            #[cfg(any(feature = "azure", feature = "gcp"))]
+            #[cfg(any(feature = "azure-base", feature = "gcp-base"))]
             paged_lists: None,
             limits,
             link: Arc::new(Link::new(Link::DEFAULT_RETRY_TIME, Environment::default())),

@@ -40,7 +40,7 @@ pub(super) enum Cause {
     /// An error response with status 503 for a request that was probably not applied.
     Overloaded,
     Io(io::ErrorKind),
-    #[cfg(any(feature = "azure", feature = "gcp"))]
+    #[cfg(any(feature = "azure-base", feature = "gcp-base"))]
     Http(object_store::client::HttpErrorKind),
     Unknown,
 }
@@ -55,7 +55,7 @@ impl Cause {
             if let Some(error) = error.downcast_ref::<io::Error>() {
                 cause = Self::Io(error.kind());
             }
-            #[cfg(any(feature = "azure", feature = "gcp"))]
+            #[cfg(any(feature = "azure-base", feature = "gcp-base"))]
             if let Some(error) = error.downcast_ref::<object_store::client::HttpError>() {
                 return Self::Http(error.kind());
             }
