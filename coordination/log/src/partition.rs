@@ -116,11 +116,13 @@ impl Partition {
 
     /// Works like [`slots`](Self::slots). Through a layer, an empty slot can have a size.
     pub(crate) fn slots_with_sizes(&self, first: u64) -> BoxStream<'static, Result<(u64, u64)>> {
-        let mut list = self.store.list(self.key(SLOTS));
+        let prefix = self.key(SLOTS);
+        let mut list = self.store.list(&prefix);
         if let Some(before) = first.checked_sub(1) {
             list = list.start_after(self.slot_key(before));
         }
-        let parse = |entry: Entry| slot_number(&entry.key).zip(Some(entry.metadata.size));
+        let parse =
+            move |entry: Entry| slot_number(&entry.key[prefix.len()..]).zip(Some(entry.metadata.size));
         list.stream().try_filter_map(move |entry| ready(Ok(parse(entry)))).boxed()
     }
 

@@ -6,7 +6,7 @@ pub const MAGIC: &str = "leasehold-atomic ";
 pub const COMMITS: &str = "_cluster/commits/";
 /// The folder of the following keys.
 pub const SETTINGS: &str = "_cluster/atomic/";
-/// The record that shows that a store is used through the layer. Only lists below the layer have it.
+/// The record that shows that a store is used through the layer, which omits it from lists.
 pub const MARKER: &str = "_cluster/atomic/format";
 /// The record of the namespaces in which the layer is used.
 pub const NAMESPACES: &str = "_cluster/atomic/namespaces";

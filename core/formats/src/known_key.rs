@@ -18,29 +18,21 @@ pub enum KnownKey<'a> {
 }
 
 impl<'a> KnownKey<'a> {
-    /// Returns the start of `key` to which its constant is added, and what the key is.
+    /// Returns the folder of a log, a partition or a repository, and what `key` is in it.
     ///
-    /// That start is the folder of a log or of a partition, or the namespace of a repository.
-    /// Returns `None` for any other key.
+    /// The folder of a repository is its namespace. Returns `None` for any other key.
     pub fn of(key: &'a str) -> Option<(&'a str, Self)> {
         // Splits the key before its last `depth` segments.
         let split = |depth: usize| Some(key.split_at(key.rmatch_indices('/').nth(depth - 1)?.0 + 1));
         let below =
             |folder, depth| split(depth).and_then(|(start, name)| Some((namespace_of(start, folder)?, name)));
         let is_in_log = |depth| below(log::LOGS, depth).is_some();
+        let in_partition = |folder| below(folder, 1).filter(|_| is_in_log(5));
         Some(match split(1)? {
             (folder, log::SETTINGS) if is_in_log(2) => (folder, Self::Settings),
             (folder, log::ROOT) if is_in_log(4) => (folder, Self::Root),
-            _ if is_in_log(5)
-                && let Some((folder, name)) = below(log::SLOTS, 1) =>
-            {
-                (folder, Self::Slot(name))
-            }
-            _ if is_in_log(5)
-                && let Some((folder, name)) = below(log::SEGMENTS, 1) =>
-            {
-                (folder, Self::Segment(name))
-            }
+            _ if let Some((folder, name)) = in_partition(log::SLOTS) => (folder, Self::Slot(name)),
+            _ if let Some((folder, name)) = in_partition(log::SEGMENTS) => (folder, Self::Segment(name)),
             _ if let Some(namespace) = namespace_of(key, snapshots::CATALOG) => (namespace, Self::Catalog),
             _ if let Some((namespace, name)) = below(snapshots::INDEXES, 2) => (namespace, Self::Index(name)),
             _ if let Some((namespace, name)) = below(snapshots::DATA, 2) => (namespace, Self::Data(name)),

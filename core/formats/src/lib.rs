@@ -2,7 +2,7 @@
 //!
 //! A mirror and the operations must understand the values of logs, snapshots and `Atomic`, but do
 //! not own them. They use the same definitions as the owners, so a new format reaches all of them.
-//! This crate uses no store, and is outside of the promise of compatibility. Its formats are inside.
+//! This crate is outside of the promise of compatibility. Its formats are inside.
 
 pub mod atomic;
 mod known_key;
@@ -14,7 +14,7 @@ use std::fmt;
 
 pub use known_key::KnownKey;
 
-/// Returns the start of `key` if it is `name` in a namespace. That start is empty, or ends with `/`.
+/// Returns the namespace in which `key` is `name`. It is empty, or ends with a slash.
 pub fn namespace_of<'a>(key: &'a str, name: &str) -> Option<&'a str> {
     key.strip_suffix(name).filter(|start| start.is_empty() || start.ends_with('/'))
 }

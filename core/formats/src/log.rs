@@ -40,9 +40,9 @@ pub fn slot_key(partition: &str, number: u64) -> String {
     format!("{partition}{SLOTS}{number:020}")
 }
 
-/// Parses the end of the key of a slot. Returns `None` if it is no number of a slot.
-pub fn slot_number(key: &str) -> Option<u64> {
-    key.rsplit('/').next()?.parse().ok().filter(|number| *number <= MAX_NUMBER)
+/// Parses the name of a key in [`SLOTS`]. Returns `None` if it is no number of a slot.
+pub fn slot_number(name: &str) -> Option<u64> {
+    name.parse().ok().filter(|number| *number <= MAX_NUMBER)
 }
 
 /// Returns the id of the log whose block has `key`, or `None` for any other key.

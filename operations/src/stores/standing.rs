@@ -51,7 +51,7 @@ impl StoredRole {
     /// Reads the outermost role of `stack`, or else that of its store below the layers.
     pub(crate) async fn find(stack: &Stack) -> Result<Self> {
         let own = Self::read_outermost(&open_to_read(stack.clone()).await?).await;
-        // A namespace hides the record of the store below it, and `encrypt` cannot read that record.
+        // A namespace hides the record of the store below it, and `encrypt` cannot read it.
         if own.membership.is_err() || own.known().is_none() && !stack.key_prefix().is_empty() {
             let below = Self::read_outermost(&open_to_read(stack.below_all_layers()).await?).await;
             if below.known().is_some() {

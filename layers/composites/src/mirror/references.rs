@@ -3,7 +3,7 @@
 //! Both change a [manifest](super::manifest::Order) before they delete content. So content that is
 //! absent, and that the manifest still refers to afterwards, was lost.
 //!
-//! A manifest, an index or a slot of an unknown format is an error. The replica then keeps its value.
+//! An unknown format of a manifest, an index or a slot is an error, so the replica keeps its value.
 
 mod checksums;
 mod logs;

@@ -17,7 +17,7 @@ impl Replica {
         };
         // A repair has accepted a gap, and has moved the slots after it.
         let cut = self.link.home.list(format!("{folder}{CUT}")).stream();
-        Ok(!cut.try_any(|entry| ready(slot_number(&entry.key) >= Some(number))).await?
+        Ok(!cut.try_any(|entry| ready(number_of(&entry.key) >= Some(number))).await?
             && self.continues_home(folder, &root.floor, number).await?)
     }
 
@@ -46,7 +46,7 @@ impl Replica {
     /// That slot is of another history then. Writers could continue it, where no reader arrives.
     async fn continues_home(&self, folder: &str, floor: &Cursor, number: u64) -> Result<bool> {
         let stored = self.link.home.list(format!("{folder}{SLOTS}")).await?;
-        let earlier = stored.iter().rev().filter_map(|entry| slot_number(&entry.key));
+        let earlier = stored.iter().rev().filter_map(|entry| number_of(&entry.key));
         let (mut first_lost, mut last_id) = (floor.slot, floor.last);
         for slot in Vec::from_iter(earlier.filter(|slot| (floor.slot..number).contains(slot))) {
             if let Some((id, _)) = self.read_ids(&self.link.home, folder, slot).await? {
@@ -63,4 +63,9 @@ impl Replica {
         let bytes = self.read_decoded(store, &slot_key(folder, slot)).await?;
         Slot::decode_ids(&bytes).map_err(versioned::unknown)
     }
+}
+
+/// Returns the number of a slot, also after a repair has moved it.
+fn number_of(key: &str) -> Option<u64> {
+    slot_number(key.rsplit('/').next()?)
 }
