@@ -3,9 +3,8 @@
 use futures_util::stream::{Stream, TryStreamExt};
 use leasehold_core::{
     Entry, ErrorKind, Key, ListOptions, OmittedNames, Result, pair_lists,
-    safety::{Membership, Phase},
+    safety::{Membership, Phase, SNAPSHOT_HISTORY},
 };
-use leasehold_formats::snapshots::HISTORY;
 use parking_lot::Mutex;
 
 use super::{records::refuse_second_encoding, stores::Stores};
@@ -97,7 +96,7 @@ impl Stores {
     /// Returns `true` for the identity that a snapshot has written without the layers of the old
     /// store. `Encrypt` cannot read it, and it describes other values than those of the new store.
     async fn is_identity_below_layers(&self, key: &Key) -> bool {
-        key.as_str() == HISTORY
+        key.as_str() == SNAPSHOT_HISTORY
             && self.old.get(key).await.is_err_and(|error| error.kind() == ErrorKind::Corrupt)
     }
 }

@@ -59,7 +59,7 @@ impl Overlay {
 
     /// Deletes a tombstone, unless the key was written since.
     ///
-    /// Without [`ConditionalDelete`](Capability::ConditionalDelete), the tombstone stays.
+    /// Without [conditional deletes](Self::has_conditional_delete), the tombstone stays.
     async fn delete_tombstone(&self, key: &Key, version: Version) -> Result<()> {
         if !self.has_conditional_delete() {
             return Ok(());
