@@ -2,6 +2,7 @@
 
 mod lost_files;
 mod missed_writes;
+#[cfg(feature = "sqlite")]
 mod outdated_primary;
 mod replicas;
 mod restore;

@@ -3,7 +3,6 @@
 use crate::support::workspace::{Workspace, workspace};
 
 /// Runs `before`, saves the primary, runs `lost`, and restores it. No sync sees the later state.
-#[cfg(feature = "sqlite")]
 fn set_back(before: &str, lost: &str) -> Workspace {
     workspace(&format!(
         r#"stack stack.toml "{{ home = 'sqlite:data.db', copies = ['replica'] }}"
@@ -13,7 +12,6 @@ fn set_back(before: &str, lost: &str) -> Workspace {
 }
 
 #[test]
-#[cfg(feature = "sqlite")]
 fn refusal_of_a_sync_lasts_until_it_is_accepted() {
     for accept in ["adopt --accept-older", "mirror run --accept-older-home"] {
         let workspace = set_back("$LH incr a", "$LH incr a; $LH put b 1");
@@ -26,7 +24,6 @@ fn refusal_of_a_sync_lasts_until_it_is_accepted() {
 }
 
 #[test]
-#[cfg(feature = "sqlite")]
 fn refused_primary_compacts_no_log() {
     let workspace = set_back("true", "$LH put unsynced 2; seq 9 | $LH log append jobs");
     workspace.run("$LH mirror run").expect(2);
@@ -35,7 +32,6 @@ fn refused_primary_compacts_no_log() {
 }
 
 #[test]
-#[cfg(feature = "sqlite")]
 fn outdated_repository_is_not_pruned() {
     let create = "$LH --store source snapshot create stack.toml";
     let workspace = set_back(&format!("$LH --store source put a 1; {create}; {create}"), "$LH maintain");
