@@ -1,7 +1,7 @@
 //! Opens a store by URL.
 
 mod atomic_guard;
-#[cfg(any(feature = "s3", feature = "r2", feature = "gcs", feature = "azure"))]
+#[cfg(any(feature = "s3", feature = "r2", feature = "gcs-base", feature = "azure-base"))]
 mod bucket;
 #[cfg(feature = "etcd")]
 mod etcd;
@@ -10,8 +10,8 @@ pub(crate) mod mistaken_path;
     unix,
     feature = "s3",
     feature = "r2",
-    feature = "gcs",
-    feature = "azure",
+    feature = "gcs-base",
+    feature = "azure-base",
     feature = "etcd",
     feature = "remote"
 ))]
@@ -236,9 +236,9 @@ pub(crate) async fn open_url(url: &str, if_missing: IfMissing, variables: &Varia
         "s3" => bucket::s3(url, if_missing, variables).await,
         #[cfg(feature = "r2")]
         "r2" => bucket::r2(url, variables).await,
-        #[cfg(feature = "gcs")]
+        #[cfg(feature = "gcs-base")]
         "gs" => bucket::gs(url).await,
-        #[cfg(feature = "azure")]
+        #[cfg(feature = "azure-base")]
         "az" => bucket::az(url).await,
         #[cfg(all(not(unix), feature = "sqlite"))]
         "sqlite" => Err(Error::invalid_input("an SQLite store needs Linux or macOS")),
@@ -256,9 +256,9 @@ pub(crate) async fn open_url(url: &str, if_missing: IfMissing, variables: &Varia
         "s3" => Err(missing_feature(scheme, "s3")),
         #[cfg(not(feature = "r2"))]
         "r2" => Err(missing_feature(scheme, "r2")),
-        #[cfg(not(feature = "gcs"))]
+        #[cfg(not(feature = "gcs-base"))]
         "gs" => Err(missing_feature(scheme, "gcs")),
-        #[cfg(not(feature = "azure"))]
+        #[cfg(not(feature = "azure-base"))]
         "az" => Err(missing_feature(scheme, "azure")),
         "http" | "https" => Err(Error::invalid_input(
             "the URL of a server is a parameter of a bucket: \"s3://BUCKET?endpoint=http://127.0.0.1:9000\"",
@@ -277,8 +277,8 @@ pub(crate) async fn open_url(url: &str, if_missing: IfMissing, variables: &Varia
     feature = "postgres",
     feature = "s3",
     feature = "r2",
-    feature = "gcs",
-    feature = "azure"
+    feature = "gcs-base",
+    feature = "azure-base"
 )))]
 fn missing_feature(scheme: &str, feature: &str) -> Error {
     Error::invalid_input(format!(

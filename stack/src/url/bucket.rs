@@ -190,7 +190,7 @@ pub(super) async fn r2(url: StoreUrl<'_>, variables: &super::Variables) -> Resul
     with_prefix(builder.await?, segments.next().unwrap_or(""))
 }
 
-#[cfg(feature = "gcs")]
+#[cfg(feature = "gcs-base")]
 pub(super) async fn gs(url: StoreUrl<'_>) -> Result<Store> {
     let variables = "a file, and its path into GOOGLE_APPLICATION_CREDENTIALS";
     let path = bucket_path(url, variables)?;
@@ -219,7 +219,7 @@ pub(super) async fn gs(url: StoreUrl<'_>) -> Result<Store> {
     with_prefix(builder.await?, prefix)
 }
 
-#[cfg(feature = "azure")]
+#[cfg(feature = "azure-base")]
 pub(super) async fn az(url: StoreUrl<'_>) -> Result<Store> {
     let path = bucket_path(url, "AZURE_STORAGE_ACCOUNT_KEY")?;
     let (container, prefix) = path.split_once('/').unwrap_or((path, ""));

@@ -44,8 +44,8 @@ impl Parameters {
     #[cfg(any(
         feature = "s3",
         feature = "r2",
-        feature = "gcs",
-        feature = "azure",
+        feature = "gcs-base",
+        feature = "azure-base",
         feature = "etcd",
         feature = "remote"
     ))]
