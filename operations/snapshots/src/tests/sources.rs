@@ -87,11 +87,18 @@ async fn original_and_clone_in_use_are_pruned_separately() {
     let repository = repository(&stores()[0]);
     let [source, clone] = original_and_copy(&repository).await;
     create(&repository, &clone).await;
-    let of_original = create(&repository, &source).await;
-    create(&repository, &clone).await;
-    let of_clone = create(&repository, &clone).await;
-    assert_eq!(repository.pruning().only_of(&clone).keep(1).await.unwrap().deleted.len(), 2);
-    assert_eq!(repository.pruning().keep(1).await.unwrap().deleted.len(), 2);
+    let two_of_each = [
+        create(&repository, &source).await,
+        create(&repository, &source).await,
+        create(&repository, &clone).await,
+        create(&repository, &clone).await,
+    ];
+    // The last snapshot before a turn stays in any case, so keeping one would show nothing.
+    repository.pruning().keep(2).await.unwrap();
+    assert_eq!(repository.list().await.unwrap(), two_of_each);
+    let [_, of_original, _, of_clone] = two_of_each;
+    assert_eq!(repository.pruning().only_of(&clone).keep(1).await.unwrap().deleted.len(), 1);
+    assert_eq!(repository.pruning().keep(1).await.unwrap().deleted.len(), 1);
     assert_eq!(repository.list().await.unwrap(), [of_original, of_clone]);
 }
 
