@@ -1,6 +1,6 @@
 //! Attributes on disk: their format, damaged attributes, and filesystems that cannot store them.
 
-#![cfg(target_os = "linux")]
+#![cfg(all(target_os = "linux", not(leasehold_portable)))]
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::{

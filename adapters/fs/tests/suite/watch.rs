@@ -1,6 +1,6 @@
 //! Watches of a store: which changes notify them, and when they end.
 
-#![cfg(target_os = "linux")]
+#![cfg(all(target_os = "linux", not(leasehold_portable)))]
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::{fs, path::Path, time::Duration};
