@@ -14,6 +14,8 @@ mod fields;
 #[cfg(feature = "raft")]
 mod group;
 mod records;
+mod router;
+mod router_program;
 mod s3_endpoint;
 mod sample;
 mod shards;
