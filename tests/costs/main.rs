@@ -1,0 +1,87 @@
+//! Counts what everyday workloads cost, and compares that with `tests/costs.txt`.
+//!
+//! The head of that file explains the columns, and has the command that rewrites it.
+
+#![cfg(unix)]
+#![expect(clippy::unwrap_used, reason = "a failed assumption fails the test")]
+
+mod cluster;
+mod data;
+mod jobs;
+mod served;
+mod simulated;
+mod table;
+
+use std::{env, fs};
+
+use leasehold::coordination::shards::{LeaderCoordinator, LeaseCoordinator};
+use tokio::runtime::Builder;
+
+use crate::{
+    simulated::Kind::{Bucket, Database},
+    table::{Cost, Table},
+};
+
+const PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/costs.txt");
+
+#[test]
+fn workloads_cost_what_the_table_says() {
+    let measured = measure();
+    if env::var_os("LEASEHOLD_WRITE_COSTS").is_some() {
+        fs::write(PATH, measured.to_string()).unwrap();
+    }
+    let changes = Table::parse(&fs::read_to_string(PATH).unwrap()).changes(&measured).join("\n");
+    assert!(
+        changes.is_empty(),
+        "{changes}\nif that is intended, rewrite tests/costs.txt with the command in it"
+    );
+}
+
+fn measure() -> Table {
+    Table::from_iter([
+        ("2,000 puts through the stack of docs/layers.md, bucket", paused(data::documented_stack(Bucket))),
+        (
+            "2,000 puts through the stack of docs/layers.md, database",
+            paused(data::documented_stack(Database)),
+        ),
+        ("1,024 puts through Batch, bucket", paused(data::batch(Bucket))),
+        ("1,024 puts through Batch, database", paused(data::batch(Database))),
+        ("1,024 puts through Batch, database in a route with a bucket", paused(data::batch_in_route())),
+        ("1,000 appends to a log, bucket", paused(data::appends())),
+        ("a reader of 64 MiB at 1 MiB/s, bucket", paused(data::slow_reader())),
+        ("a list of 2,500 keys, S3", real_time(data::list())),
+        ("a put, mirror of two buckets", paused(data::put_on_mirror())),
+        ("a lock, mirror of two buckets", paused(cluster::lock_on_mirror())),
+        ("a lock, bucket", paused(cluster::lock_on_bucket())),
+        ("an idle minute of a holder, bucket", paused(cluster::holder())),
+        ("an idle minute of a waiter behind ten holders, bucket", paused(cluster::waiter(Bucket))),
+        ("an idle minute of a waiter behind ten holders, database", paused(cluster::waiter(Database))),
+        ("an idle minute of twelve workers of a log, database", paused(cluster::workers())),
+        (
+            "an idle minute of the leader of 3 nodes with 256 shards, bucket",
+            paused(cluster::node(0, async |store, node| LeaderCoordinator::join(store, node, 256).await)),
+        ),
+        (
+            "an idle minute of a follower of 3 nodes with 256 shards, bucket",
+            paused(cluster::node(1, async |store, node| LeaderCoordinator::join(store, node, 256).await)),
+        ),
+        (
+            "an idle minute of one of 3 nodes with 256 leases, bucket",
+            paused(cluster::node(0, async |store, node| LeaseCoordinator::join(store, node, 256).await)),
+        ),
+        ("a snapshot of 2,500 unchanged keys, bucket", paused(jobs::snapshot())),
+        ("a sync of 2,500 unchanged keys, mirror of two buckets", paused(jobs::sync())),
+        ("check of 500 unchanged keys and a log, mirror on S3", real_time(jobs::check())),
+        ("maintain of 500 unchanged keys and a log, mirror on S3", real_time(jobs::maintain())),
+    ])
+}
+
+/// Runs `workload` in simulated time, so that the speed of the machine changes no figure.
+fn paused(workload: impl Future<Output = Cost>) -> Cost {
+    Builder::new_current_thread().enable_time().start_paused(true).build().unwrap().block_on(workload)
+}
+
+/// Runs a `workload` that uses sockets.
+fn real_time(workload: impl Future<Output = Cost>) -> Cost {
+    Builder::new_current_thread().enable_all().build().unwrap().block_on(workload)
+}
