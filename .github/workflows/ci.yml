@@ -1,4 +1,5 @@
-# Checks each change. For a tag, or on request, it also builds a release. It publishes nothing.
+# Checks each change, and runs the slowest checks once a week. For a tag, or on request, it also
+# checks and builds a release. It publishes nothing.
 name: CI
 
 on:
@@ -6,6 +7,8 @@ on:
   push:
     branches: [main]
     tags: ["v*"]
+  schedule:
+    - cron: "17 3 * * 1"
   workflow_dispatch:
 
 permissions:
@@ -17,34 +20,65 @@ env:
 
 jobs:
   linux:
+    if: github.event_name != 'schedule'
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [lints, core, other_crates, python_package, worker]
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
-    # `.ci/run` needs root and Debian's packages. Its tests create networks and mount file systems.
-    container:
+    timeout-minutes: 60
+    # The scripts need root and Debian's packages. Their tests create networks and mount file systems.
+    container: &debian
       image: buildpack-deps:bookworm
       options: --init --privileged
     steps:
       - uses: actions/checkout@v5
-      - uses: dtolnay/rust-toolchain@v1
+      - uses: ./.github/actions/prepare
         with:
-          toolchain: ${{ env.RUSTUP_TOOLCHAIN }}
-          components: clippy, rustfmt
-      - uses: actions/setup-node@v5
+          cache: ${{ matrix.part }}
+      - run: .ci/run ${{ matrix.part }}
+
+  check-release:
+    if: github.ref_type == 'tag' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 300
+    container: *debian
+    steps:
+      - uses: actions/checkout@v5
         with:
-          node-version: 20
-      - uses: mamba-org/setup-micromamba@v3
+          # The mutations are chosen by the changes since the last release.
+          fetch-depth: 0
+      - uses: ./.github/actions/prepare
         with:
-          init-shell: none
-      - run: apt-get update && apt-get install --yes python3-venv
-      - run: git config --global --add safe.directory "$PWD"
-      - run: .ci/run
+          cache: check-release
+      - run: scripts/check-release
+
+  weekly:
+    if: github.event_name == 'schedule'
+    strategy:
+      fail-fast: false
+      matrix:
+        check: [newest_versions, all_mutations]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
+    container: *debian
+    steps:
+      - uses: actions/checkout@v5
+      - uses: ./.github/actions/prepare
+        with:
+          cache: ${{ matrix.check }}
+      - run: scripts/check-release ${{ matrix.check }}
 
   macos:
+    if: github.event_name != 'schedule'
     runs-on: macos-15
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v5
       - run: rustup toolchain install --profile minimal "$RUSTUP_TOOLCHAIN"
+      - uses: Swatinem/rust-cache@v2
+        with:
+          save-if: ${{ github.ref == 'refs/heads/main' }}
       - run: cargo test --workspace --locked
       - uses: mamba-org/setup-micromamba@v3
         with:
@@ -54,7 +88,7 @@ jobs:
 
   release:
     if: github.ref_type == 'tag' || github.event_name == 'workflow_dispatch'
-    needs: [linux, macos]
+    needs: [linux, macos, check-release]
     strategy:
       fail-fast: false
       matrix:
