@@ -115,6 +115,9 @@ async fn snapshot_reuses_no_value_that_lacked_a_layer() {
         }
         let snapshot = repository.create(&source).await.unwrap();
         assert_eq!(restored(&repository, &snapshot).await, values(&source).await);
+        // Above, the size of the value also shows that the layers differ. Here only the encodings
+        // do. The value is read again, and is unreadable because the store has recorded its layers.
+        assert_eq!(repository.create(&forgotten).await.unwrap_err().kind(), ErrorKind::Corrupt);
     }
 }
 
