@@ -20,6 +20,7 @@ pub use list::FencedList;
 pub use put::FencedPut;
 pub use record::FencedRecord;
 pub use store::FencedStore;
+pub(crate) use store::VersionCache;
 
 #[cfg(test)]
 mod tests;

@@ -34,4 +34,5 @@ pub use failure_detector::FailureDetector;
 pub use member::{Join, LeaveReason, Member};
 pub use metadata::{NodeMetadata, Role};
 pub(crate) use record::read_heartbeat;
+pub(crate) use removal::{Removal, Remover};
 pub use view::{MemberState, MemberView, Membership, MembershipView};

@@ -5,11 +5,12 @@
 
 use std::time::Duration;
 
-use futures_util::{StreamExt, stream::FuturesUnordered};
+use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
     net::{TcpListener, TcpStream},
-    time::timeout,
+    sync::RwLock,
+    time::{sleep, timeout},
 };
 
 pub(crate) type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
@@ -17,6 +18,9 @@ pub(crate) type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 const MAX_LINE_BYTES: u64 = 2048;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(40);
+
+/// The time for which other nodes can still forward requests to a node that has stopped.
+const OUTDATED_ROUTES: Duration = Duration::from_secs(3);
 
 pub(crate) struct Request {
     pub(crate) key: String,
@@ -26,21 +30,28 @@ pub(crate) struct Request {
 pub(crate) struct Listener {
     socket: TcpListener,
     address: String,
+    /// Whether requests of clients are accepted. Each running one has a read guard.
+    accepts_clients: RwLock<bool>,
 }
 
 impl Listener {
     pub(crate) async fn bind(address: &str) -> Result<Self> {
         let socket = TcpListener::bind(address).await?;
-        Ok(Self { address: socket.local_addr()?.to_string(), socket })
+        Ok(Self { address: socket.local_addr()?.to_string(), socket, accepts_clients: RwLock::new(true) })
     }
 
     pub(crate) fn address(&self) -> &str {
         &self.address
     }
 
-    /// Accepts requests until `stop` completes, and then waits for the running ones.
+    /// Refuses further requests of clients, and waits for the running ones.
+    pub(crate) async fn drain_clients(&self) {
+        *self.accepts_clients.write().await = false;
+    }
+
+    /// Accepts requests until shortly after `stop` has completed, and then waits for the running ones.
     pub(crate) async fn serve_until<T, F>(
-        self,
+        &self,
         stop: impl Future<Output = T>,
         count: impl Fn(Request) -> F,
     ) -> T
@@ -48,39 +59,42 @@ impl Listener {
         F: Future<Output = Result<Option<i64>>>,
     {
         println!("listening on {}", self.address);
+        // A closed socket resets its waiting connections, and their outcome would be unknown.
+        let stop = stop.then(async |stopped| sleep(OUTDATED_ROUTES).map(|()| stopped).await);
         let (mut stop, mut running) = (Box::pin(stop), FuturesUnordered::new());
         let stopped = loop {
             tokio::select! {
                 stopped = &mut stop => break stopped,
                 accepted = self.socket.accept() => match accepted {
-                    Ok((connection, _)) => running.push(timeout(REQUEST_TIMEOUT, respond(connection, &count))),
+                    Ok((stream, _)) => running.push(timeout(REQUEST_TIMEOUT, self.respond(stream, &count))),
                     Err(error) => eprintln!("{error}"),
                 },
                 Some(_) = running.next() => {}
             }
         };
-        drop(self.socket);
         running.count().await;
         stopped
     }
-}
 
-async fn respond<F>(mut connection: TcpStream, count: &impl Fn(Request) -> F) -> Result<()>
-where
-    F: Future<Output = Result<Option<i64>>>,
-{
-    let result = match read_line(&mut connection).await?.split_once(' ') {
-        Some((verb @ ("count" | "forwarded"), key)) => {
-            count(Request { key: key.into(), is_forwarded: verb == "forwarded" }).await
-        }
-        _ => Err("send: count KEY".into()),
-    };
-    let response = match result {
-        Ok(Some(count)) => format!("ok {count}\n"),
-        Ok(None) => "unavailable\n".into(),
-        Err(error) => format!("error {error}\n"),
-    };
-    Ok(connection.write_all(response.as_bytes()).await?)
+    async fn respond<F>(&self, mut connection: TcpStream, count: &impl Fn(Request) -> F) -> Result<()>
+    where
+        F: Future<Output = Result<Option<i64>>>,
+    {
+        let result = match read_line(&mut connection).await?.split_once(' ') {
+            Some(("forwarded", key)) => count(Request { key: key.into(), is_forwarded: true }).await,
+            Some(("count", key)) => match self.accepts_clients.try_read() {
+                Ok(accepts) if *accepts => count(Request { key: key.into(), is_forwarded: false }).await,
+                _ => Ok(None),
+            },
+            _ => Err("send: count KEY".into()),
+        };
+        let response = match result {
+            Ok(Some(count)) => format!("ok {count}\n"),
+            Ok(None) => "unavailable\n".into(),
+            Err(error) => format!("error {error}\n"),
+        };
+        Ok(connection.write_all(response.as_bytes()).await?)
+    }
 }
 
 /// Sends a request to another node. Returns `None` if it was certainly not executed.

@@ -15,8 +15,8 @@ pub(super) const MAX_ATTEMPTS: u32 = 100;
 /// The time limit of one call to the store. A call that hangs is retried.
 const MAX_CALL_TIME: Duration = Duration::from_secs(10);
 
-/// The maximum number of cached keys. Beyond it the cache is cleared, which costs one read for
-/// each.
+/// The maximum number of cached keys, of about 1 kB each. Beyond it the cache is cleared, which
+/// costs one read for each.
 const MAX_KEYS: usize = 65_536;
 
 /// A store in which every write carries a fencing token and is conditional.
@@ -25,7 +25,8 @@ const MAX_KEYS: usize = 65_536;
 /// or [`Leadership::fenced`](crate::Leadership::fenced).
 ///
 /// Clones and [namespaces](FencedStore::namespace) share one cache. Their writers of one key wait
-/// for each other, except in transactions. So create the store once, and clone it for each task.
+/// for each other, except in transactions. So create the store once, and clone it for each task. A
+/// write whose future is not polled delays the other writers of its key by up to two seconds.
 ///
 /// # Guarantee
 /// After a holder has read or written a key, no holder with an older fencing token can change that
@@ -68,10 +69,13 @@ pub struct FencedStore {
     pub(super) validity: Option<Arc<Validity>>,
     /// The namespaces that were added to this handle, each with a final slash.
     pub(super) prefix: Arc<str>,
-    /// The last known version of each record that carries this fencing token, by its path.
-    pub(super) sealed: Arc<Mutex<HashMap<String, RecordVersion>>>,
+    pub(super) sealed: VersionCache,
     pub(super) queues: Arc<WriteQueues>,
 }
+
+/// The last known version of each record that carries the fencing token of its reader, by its path.
+#[derive(Clone, Default)]
+pub(crate) struct VersionCache(Arc<Mutex<HashMap<String, RecordVersion>>>);
 
 /// The header and the version of a stored record.
 #[derive(Clone, Debug)]
@@ -95,6 +99,11 @@ impl FencedStore {
     pub(crate) fn new(store: Store, lease: &str, token: Token, validity: Arc<Validity>) -> Self {
         let (prefix, sealed, queues) = Default::default();
         Self { store, lease: lease.into(), token, validity: Some(validity), prefix, sealed, queues }
+    }
+
+    /// Returns this store with a cache that other holders on the same [`Store`] use, too.
+    pub(crate) fn with_cache(self, sealed: VersionCache) -> Self {
+        Self { sealed, ..self }
     }
 
     /// Returns a fenced store for the keys under `name`; see [`Store::namespace`].
@@ -165,8 +174,7 @@ impl FencedStore {
     pub(super) async fn write(&self, key: &Key, value: Option<&Bytes>) -> Result<()> {
         let write = async {
             for _ in 0..MAX_ATTEMPTS {
-                let sealed = self.sealed.lock().get(&self.path(key)).cloned();
-                let base = match sealed {
+                let base = match self.cached(key) {
                     Some(sealed) => Some(sealed),
                     None => self.read_current(key).await?.base,
                 };
@@ -177,7 +185,7 @@ impl FencedStore {
             }
             Err(self.too_many_conflicts(key))
         };
-        self.queues.in_turn(self.path(key), Box::pin(write)).await
+        self.in_turn(key, Box::pin(write)).await
     }
 
     /// Calls [`read_and_commit`](Self::read_and_commit) after the earlier writers of the key.
@@ -186,9 +194,11 @@ impl FencedStore {
         key: Key,
         decide: &'a mut DecideChange<'_>,
     ) -> BoxFuture<'a, Result<Option<Bytes>>> {
-        Box::pin(
-            async move { self.queues.in_turn(self.path(&key), self.read_and_commit(&key, decide)).await },
-        )
+        Box::pin(async move { self.in_turn(&key, self.read_and_commit(&key, decide)).await })
+    }
+
+    async fn in_turn<T>(&self, key: &Key, write: BoxFuture<'_, T>) -> T {
+        self.queues.in_turn(&*self.store.environment().clock, self.path(key), write).await
     }
 
     /// Reads the value, passes it to `decide`, and writes the result. Starts over if the record has
@@ -252,9 +262,16 @@ impl FencedStore {
         Ok(Some((header, value, version)))
     }
 
+    /// Returns the cached version of a record, if it carries this fencing token.
+    fn cached(&self, key: &Key) -> Option<RecordVersion> {
+        let cached = self.sealed.0.lock().get(&self.path(key)).cloned();
+        // In a shared cache, it can be the version of a newer holder, which must not be replaced.
+        cached.filter(|it| it.header.token == self.token && *it.header.lease == *self.lease)
+    }
+
     /// Caches the version of a record that carries this fencing token.
     pub(super) fn cache(&self, key: &Key, version: RecordVersion) {
-        let (path, mut sealed) = (self.path(key), self.sealed.lock());
+        let (path, mut sealed) = (self.path(key), self.sealed.0.lock());
         if sealed.len() >= MAX_KEYS && !sealed.contains_key(&path) {
             sealed.clear();
         }
@@ -263,7 +280,7 @@ impl FencedStore {
 
     /// Removes the version of a record from the cache.
     pub(super) fn uncache(&self, key: &Key) {
-        self.sealed.lock().remove(&self.path(key));
+        self.sealed.0.lock().remove(&self.path(key));
     }
 
     /// Returns the name of `key` that is the same in all namespaces of this handle.

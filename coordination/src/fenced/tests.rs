@@ -14,7 +14,10 @@ use leasehold_memory::Memory;
 use leasehold_testkit::{Hooked, Hooks, SeededRandom, TestClock};
 use parking_lot::Mutex;
 
-use super::{header::Header, store::FencedStore};
+use super::{
+    header::Header,
+    store::{FencedStore, VersionCache},
+};
 use crate::Token;
 
 /// A store in memory that loses replies and applies writes late.
@@ -130,7 +133,7 @@ fn fenced_store(store: &Store, token: u64) -> FencedStore {
         token: Token::new(token),
         validity: None,
         prefix: Arc::default(),
-        sealed: Arc::default(),
+        sealed: VersionCache::default(),
         queues: Arc::default(),
     }
 }

@@ -67,7 +67,7 @@ pub struct Members {
     /// Whether `roster` contains ages that the store has reported.
     has_used_ages: Arc<AtomicBool>,
     /// Whether this client removes dead nodes. It then lists only the first ones of too many.
-    pub(super) removes_dead: bool,
+    removes_dead: bool,
     roster: Arc<Mutex<Roster>>,
 }
 

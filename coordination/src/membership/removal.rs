@@ -1,6 +1,6 @@
 //! Removes the records of dead nodes.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, time::Duration};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use leasehold_core::Result;
@@ -11,7 +11,7 @@ use super::{
     view::{MemberState, MemberView, MembershipView},
 };
 use crate::{
-    Node,
+    Node, Ttl,
     call::{self, MAX_CONCURRENT_READS},
     lease::observation::MAX_CLEANUP_WAIT,
 };
@@ -68,19 +68,6 @@ impl Members {
         Ok(dead(&view).filter(|it| is_long_dead(it) || overdue.contains_key(&it.node)).cloned().collect())
     }
 
-    /// Deletes the records of long dead nodes, if this client does that. A later call repeats a
-    /// deletion that has failed.
-    pub(crate) async fn remove_long_dead(&self, view: &MembershipView) {
-        if !self.removes_dead {
-            return;
-        }
-        let are_many = dead(view).count() > MAX_DEAD_NODES;
-        let long_dead = dead(view).filter(|it| are_many || is_long_dead(it)).collect();
-        if let Err(error) = self.remove_all(long_dead).await {
-            tracing::debug!(%error, "the records of dead nodes stay for now");
-        }
-    }
-
     /// Returns whether a record was deleted.
     async fn remove_all(&self, members: Vec<&MemberView>) -> Result<bool> {
         let nodes: Vec<_> = members.into_iter().take(MAX_REMOVALS).map(|it| it.node.clone()).collect();
@@ -97,6 +84,59 @@ impl Members {
         // The record goes last, so that the next list shows an interrupted removal.
         call::remove(store, &heartbeat_key(node.name())?).await?;
         call::remove(store, &record_key(node.name())?).await.map(|()| true)
+    }
+}
+
+/// When a member of a cluster removes the records of dead nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Removal {
+    Never,
+    /// After they have stayed dead for their time to live, while the store worked for this member.
+    /// Right after an outage, healthy nodes look dead too.
+    Confirmed,
+    AtOnce,
+}
+
+/// Removes the dead nodes that a member finds in its regular lists.
+pub(crate) struct Remover {
+    own: Node,
+    ttl: Ttl,
+    removal: Removal,
+    /// The monotonic time of the last list.
+    listed_at: Duration,
+    /// The monotonic time since which each node was dead in all lists.
+    dead_since: HashMap<Node, Duration>,
+}
+
+impl Remover {
+    /// Creates the remover of the member `own`, which lists at least twice in its `ttl`.
+    pub(crate) fn new(own: Node, ttl: Ttl, removal: Removal) -> Self {
+        Self { own, ttl, removal, listed_at: Duration::ZERO, dead_since: HashMap::new() }
+    }
+
+    /// Deletes the records that are due after the list `view`, which has ended at the monotonic
+    /// time `listed_at`. A later call repeats a deletion that has failed.
+    pub(crate) async fn remove(&mut self, members: &Members, view: &MembershipView, listed_at: Duration) {
+        if let Err(error) = members.remove_all(self.due(view, listed_at)).await {
+            tracing::debug!(%error, "the records of dead nodes stay for now");
+        }
+    }
+
+    fn due<'a>(&mut self, view: &'a MembershipView, now: Duration) -> Vec<&'a MemberView> {
+        let gap = now.saturating_sub(std::mem::replace(&mut self.listed_at, now));
+        // The lists have failed, or they succeed while the store refuses heartbeats.
+        if gap > self.ttl.get() * 3 / 4 || dead(view).any(|it| it.node == self.own) {
+            self.dead_since.clear();
+        }
+        let since = |it: &MemberView| self.dead_since.get(&it.node).copied().unwrap_or(now);
+        self.dead_since = dead(view).map(|it| (it.node.clone(), since(it))).collect();
+        let may_remove = |it: &&MemberView| match self.removal {
+            Removal::Never => false,
+            Removal::Confirmed => now >= self.dead_since[&it.node] + it.ttl.get(),
+            Removal::AtOnce => true,
+        };
+        let are_many = self.dead_since.len() > MAX_DEAD_NODES;
+        dead(view).filter(|it| are_many || is_long_dead(it)).filter(may_remove).collect()
     }
 }
 

@@ -5,6 +5,7 @@ mod parking;
 mod release;
 mod rounds;
 mod routes;
+mod schedule;
 mod search;
 mod window;
 
@@ -29,7 +30,7 @@ use crate::{
     LeaseState, Leases, Node, Token, Ttl, Wait,
     call::listed,
     lease::{driver::Driver, record::Record},
-    membership::{Members, NodeMetadata, Role, read_heartbeat},
+    membership::{Members, NodeMetadata, Removal, Role, read_heartbeat},
     watch::DeadlineWaiter,
 };
 
@@ -46,7 +47,7 @@ pub struct JoinLeaseCoordinator {
     ttl: Ttl,
     metadata: NodeMetadata,
     takes_share: bool,
-    removes_dead: bool,
+    removal: Removal,
     parks: bool,
 }
 
@@ -76,11 +77,24 @@ impl JoinLeaseCoordinator {
     /// Removes the records of dead nodes, for clusters whose nodes get a new name at each start.
     ///
     /// A record is removed after ten times its time to live, and earlier if more than 100 nodes are
-    /// dead. A node that was only paused then stops taking part, and must join again. If the store
-    /// reports the [age](leasehold_core::Metadata::age) of its values, a node that joins does not
-    /// wait for dead ones.
+    /// dead. A node that was only paused then stops taking part, and must join again. This node
+    /// first sees the other one dead for one time to live while the store works, so an outage of
+    /// the store removes no healthy node.
+    ///
+    /// If the store reports the [age](leasehold_core::Metadata::age) of its values, a node that
+    /// joins does not wait for dead ones.
     pub fn remove_dead_nodes(mut self) -> Self {
-        self.removes_dead = true;
+        self.removal = Removal::Confirmed;
+        self
+    }
+
+    /// Works like [`remove_dead_nodes`](Self::remove_dead_nodes), but trusts a single list. It suits
+    /// processes that run for less than a time to live.
+    ///
+    /// After a long outage of the store, it also removes healthy nodes. Use it only if all nodes
+    /// join again by themselves.
+    pub fn remove_dead_nodes_at_once(mut self) -> Self {
+        self.removal = Removal::AtOnce;
         self
     }
 
@@ -105,7 +119,7 @@ impl IntoFuture for JoinLeaseCoordinator {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let Self { store, node, count, ttl, metadata, takes_share, removes_dead, parks } = self;
+            let Self { store, node, count, ttl, metadata, takes_share, removal, parks } = self;
             check_count(count)?;
             let leases = Leases::connect(store.clone(), node.clone()).await?;
             crate::outdated::check_cluster(&store, "_locks/shard-0").await?;
@@ -114,7 +128,7 @@ impl IntoFuture for JoinLeaseCoordinator {
             let join =
                 Members::join(store.clone(), node).ttl(ttl).role(role).metadata(settings.add_to(metadata));
             let members = Members::connect(store.clone()).await?;
-            let members = if removes_dead { members.removing_dead() } else { members };
+            let members = if removal == Removal::Never { members } else { members.removing_dead() };
             let member = settings.join(members, join.renewal_thread(leases.renewal_thread())).await?;
             remove_map(&store).await?;
             let parks = parks && takes_share;
@@ -122,7 +136,7 @@ impl IntoFuture for JoinLeaseCoordinator {
             let balancer = Arc::new(Balancer::new(leases, count, ttl, member, signal, parks));
             if takes_share {
                 balancer.signal.notify();
-                let task = rounds::run(Arc::downgrade(&balancer));
+                let task = rounds::run(Arc::downgrade(&balancer), removal);
                 balancer.leases.in_background(Box::pin(task))?;
             }
             Ok(LeaseCoordinator { balancer })
@@ -184,7 +198,7 @@ impl LeaseCoordinator {
             ttl,
             metadata,
             takes_share: true,
-            removes_dead: false,
+            removal: Removal::Never,
             parks: false,
         }
     }

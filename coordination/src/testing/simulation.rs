@@ -29,10 +29,11 @@ mod next_in_queue;
 mod program;
 mod records;
 mod regressions;
+mod routers;
 mod scenario;
 mod sequences;
 mod shards;
 mod simulated_store;
 mod takeover_latency;
 
-pub(crate) use executor::adopt;
+pub(crate) use executor::{adopt, adopt_user_task};

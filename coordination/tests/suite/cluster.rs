@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, HashMap},
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -23,7 +23,7 @@ use leasehold_testkit::{Hooked, Hooks, SeededRandom};
 use parking_lot::Mutex;
 use tokio::{
     task::{JoinHandle, JoinSet},
-    time::{Instant, sleep, sleep_until, timeout},
+    time::{Instant, sleep, sleep_until},
 };
 
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
@@ -58,6 +58,7 @@ pub(crate) struct Bucket {
     memory: Memory,
     has_ages: bool,
     loses_signals: bool,
+    is_full: Arc<AtomicBool>,
     /// The time for which each get or put occupies the server.
     service_time: Duration,
     busy_until: Arc<Mutex<Option<Instant>>>,
@@ -79,6 +80,11 @@ impl Bucket {
     /// Creates a store that serves 250 requests in a second.
     pub(crate) fn small() -> Self {
         Self { service_time: Duration::from_millis(4), ..Self::default() }
+    }
+
+    /// Sets whether all puts fail.
+    pub(crate) fn set_full(&self, is_full: bool) {
+        self.is_full.store(is_full, Ordering::Relaxed);
     }
 
     async fn wait_for_server(&self) {
@@ -135,6 +141,9 @@ impl Hooks for Bucket {
         self.wait_for_server().await;
         if self.loses_signals && key.ends_with("/signal") {
             return Err(Error::new(ErrorKind::Throttled, "one write a second"));
+        }
+        if self.is_full.load(Ordering::Relaxed) {
+            return Err(Error::new(ErrorKind::Unavailable, "the disk is full"));
         }
         let version = self.memory.put(key, body, options).await?;
         self.written.lock().insert(key.clone(), Instant::now());
@@ -272,8 +281,7 @@ async fn serve_shard(guard: ShardGuard, name: String, ledger: Arc<Mutex<Ledger>>
         ledger.longest_gap = ledger.longest_gap.max(former.expect_err("two owners").elapsed());
     }
     guard.revoked().await;
-    // A leader that cancels a move ends the guard, and assigns the shard again.
-    let has_ended = timeout(drain_time * (shard % 8), guard.ended()).await.is_ok();
+    sleep(drain_time * (shard % 8)).await;
     ledger.lock().shards[shard as usize] = Err(Instant::now());
-    assert!(guard.release().await.is_ok() || has_ended);
+    guard.release().await.unwrap();
 }

@@ -1,90 +1,16 @@
 //! The router over both coordinators, on paused time.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
-use futures_util::future::join_all;
-use leasehold_coordination::{
-    FencedStore, Node, TokioClock, Wait,
-    membership::{Members, NodeMetadata},
-    shards::{LeaderCoordinator, LeaseCoordinator, LocalShard, Route, ShardRouter},
-};
-use leasehold_core::{ErrorKind, Store};
-use leasehold_layers::FaultInjection;
-use parking_lot::Mutex;
+use futures_util::{StreamExt, future::join_all, stream};
+use leasehold_coordination::{FencedStore, Wait, membership::Members, shards::Route};
+use leasehold_core::ErrorKind;
 use tokio::time::{sleep, timeout};
 
-use crate::cluster::{Bucket, Kind, Requests, SECOND};
-
-struct Service {
-    kind: Kind,
-    shards: u32,
-    bucket: Bucket,
-    clock: TokioClock,
-    /// The calls of the hooks, such as `a gains`.
-    calls: Arc<Mutex<Vec<String>>>,
-}
-
-impl Service {
-    fn new(kind: Kind, shards: u32, bucket: Bucket) -> Self {
-        Self { kind, shards, bucket, clock: TokioClock::new(), calls: Arc::default() }
-    }
-
-    fn store(&self) -> Store {
-        self.bucket.connect(&self.clock).0
-    }
-
-    /// Starts a node whose hook for a loss takes a second, and then writes the key `saved/SHARD`.
-    async fn start(&self, name: &'static str) -> (ShardRouter, FaultInjection) {
-        let (store, network) = self.bucket.connect(&self.clock);
-        let (node, metadata) =
-            (Node::new(name).unwrap(), NodeMetadata::default().address(format!("{name}:80")));
-        let start = match self.kind {
-            Kind::Lease => {
-                let join = LeaseCoordinator::join(store.clone(), node, self.shards).metadata(metadata);
-                ShardRouter::start(join.remove_dead_nodes().await.unwrap(), store)
-            }
-            Kind::Leader => {
-                let join = LeaderCoordinator::join(store.clone(), node, self.shards).metadata(metadata);
-                ShardRouter::start(join.remove_dead_nodes().await.unwrap(), store)
-            }
-        };
-        let (gains, losses) = (self.calls.clone(), self.calls.clone());
-        let start = start.on_gain(move |_| {
-            gains.lock().push(format!("{name} gains"));
-            async {}
-        });
-        let start = start.on_loss(move |shard| {
-            let losses = losses.clone();
-            async move {
-                sleep(SECOND).await;
-                let saved = shard.store().put(format!("saved/{}", shard.id()), name).await;
-                losses.lock().push(format!("{name} {}", if saved.is_ok() { "saves" } else { "loses" }));
-            }
-        });
-        (start.await, network)
-    }
-}
-
-async fn local(router: &ShardRouter) -> LocalShard {
-    match router.route("key", Wait::For(120 * SECOND)).await.unwrap() {
-        Route::Local(shard) => shard,
-        route => panic!("{route:?}"),
-    }
-}
-
-/// Checks that each key has one local route, to which all other routers point.
-async fn assert_agree(routers: &[&ShardRouter]) {
-    for key in (0..1000).map(|number| number.to_string()) {
-        let (mut local, mut remote) = (Vec::new(), Vec::new());
-        for router in routers {
-            match router.route(&key, Wait::Try).await.unwrap() {
-                Route::Local(_) => local.push(format!("{}:80", router.coordinator().node().name())),
-                Route::Remote(owner) => remote.push(owner.address().unwrap().to_owned()),
-            }
-        }
-        assert!(local.len() == 1 && remote.iter().all(|it| *it == local[0]), "{key}: {local:?}, {remote:?}");
-    }
-}
+use crate::{
+    cluster::{Bucket, Kind, Requests, SECOND},
+    service::{Service, assert_agree, keys, local},
+};
 
 #[tokio::test(start_paused = true)]
 async fn routes_follow_joins_shutdowns_and_kills() {
@@ -236,4 +162,57 @@ async fn fenced_namespaces_share_the_queue_and_keep_keys_apart() {
         let record = FencedStore::read_unfenced(&service.store(), key).await.unwrap().unwrap();
         assert_eq!((record.token, record.value.unwrap()), (shard.token(), count.into()));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn writers_that_are_not_polled_block_no_other() {
+    let service = Service::new(Kind::Leader, 1, Bucket::default());
+    let (a, _) = service.start("a").await;
+    let shard = local(&a).await;
+    let add = || shard.store().increment("count", 1);
+    let mut sums = stream::iter(0..40).map(|_| add()).buffered(16);
+    let run = async {
+        while let Some(sum) = sums.next().await {
+            sum.unwrap();
+            add().await.unwrap();
+        }
+    };
+    timeout(100 * SECOND, run).await.unwrap();
+    assert_eq!(add().await.unwrap(), 81);
+}
+
+#[tokio::test(start_paused = true)]
+async fn shards_of_a_router_share_one_limit_of_versions() {
+    let service = Service::new(Kind::Leader, 2, Bucket::default());
+    let (a, _) = service.start("a").await;
+    let mut stores = Vec::new();
+    for key in keys(2) {
+        let Route::Local(shard) = a.route(&key, Wait::Forever).await.unwrap() else { panic!("remote") };
+        stores.push(shard.store().namespace(key).unwrap());
+    }
+    // Only a put whose version is not cached reads the key, which doubles its time.
+    let reads_first = async || {
+        let start = tokio::time::Instant::now();
+        stores[0].put("0", "").await.unwrap();
+        start.elapsed() > Duration::from_millis(45)
+    };
+    assert_eq!([reads_first().await, reads_first().await], [true, false]);
+    for store in &stores {
+        let put = async |number: u32| store.put(number.to_string(), "").await.unwrap();
+        stream::iter(1..33_000).for_each_concurrent(256, put).await;
+    }
+    assert_eq!([reads_first().await, reads_first().await], [true, false]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn old_ownership_cannot_use_the_versions_of_the_new_one() {
+    let service = Service::new(Kind::Leader, 1, Bucket::default());
+    let (a, network) = service.start("a").await;
+    let old = local(&a).await;
+    network.set_disconnected(true);
+    old.revoked().await;
+    network.set_disconnected(false);
+    local(&a).await.store().put("key", "new").await.unwrap();
+    let late = old.store().without_local_expiry_check().put("key", "old").await;
+    assert_eq!(late.unwrap_err().kind(), ErrorKind::Fenced);
 }

@@ -19,7 +19,7 @@ use crate::{
     FencedStore, Leadership, NodeName,
     call::may_recover,
     locks::session::{self, ExpiredSession},
-    membership::{MemberState, MembershipView, Role},
+    membership::{MemberState, MembershipView, Remover, Role},
     records::leader_key,
     shards::{
         MAX_CONCURRENT_REQUESTS, candidate::Candidate, failures::Failures, map::ShardMap, planner::plan,
@@ -115,6 +115,7 @@ async fn lead(node: &Weak<ShardNode>, leadership: &Leadership) -> Result<()> {
     let (mut left, mut signals) = (strong.left.subscribe(), strong.signal.subscribe());
     let mut map = controller.take_over_map(strong.count).await?;
     strong.publish_role(Role::Leader).await;
+    let mut remover = Remover::new(strong.leases.node().clone(), ttl, strong.removal);
     drop(strong);
     let requests = Prefix::new(format!("{}/", requests::PREFIX))?;
     let mut new_requests = ChangeWaiter::new(store.clone(), WatchScope::Prefix(requests)).eager();
@@ -123,9 +124,10 @@ async fn lead(node: &Weak<ShardNode>, leadership: &Leadership) -> Result<()> {
         let Some(strong) = node.upgrade().filter(|node| !node.has_left()) else { return Ok(()) };
         let start = environment.clock.monotonic();
         let view = members.list().await?;
+        let listed_at = environment.clock.monotonic();
         let awaits_expiry = controller.update_map(&strong, &view, &mut map).await?;
         drop(strong);
-        members.remove_long_dead(&view).await;
+        remover.remove(&members, &view, listed_at).await;
         let interval = if awaits_expiry { ttl.poll() } else { ttl.renewal() };
         let interval = until_next_round(controller.expiries.drain(..), start, interval, environment);
         tokio::select! {

@@ -18,7 +18,7 @@ use crate::{
     Elections, Leases, Node, Ttl, Wait,
     election::LeaderView,
     locks::session::Session,
-    membership::{Members, NodeMetadata, Role},
+    membership::{Members, NodeMetadata, Removal, Role},
     shards::{
         assignments::{Assignments, ShardOwner},
         coordinator::{ShardCoordinator, already_owned, check_count, check_shard},
@@ -46,7 +46,7 @@ pub struct JoinLeaderCoordinator {
     role: Role,
     metadata: NodeMetadata,
     options: PlanOptions,
-    removes_dead: bool,
+    removal: Removal,
 }
 
 impl JoinLeaderCoordinator {
@@ -74,9 +74,11 @@ impl JoinLeaderCoordinator {
     /// get a new name at each start.
     ///
     /// A record is removed after ten times its time to live, and earlier if more than 100 nodes are
-    /// dead. A node that was only paused then stops taking part, and must join again.
+    /// dead. A node that was only paused then stops taking part, and must join again. The leader
+    /// first sees the node dead for one time to live while the store works, so an outage of the
+    /// store removes no healthy node.
     pub fn remove_dead_nodes(mut self) -> Self {
-        self.removes_dead = true;
+        self.removal = Removal::Confirmed;
         self
     }
 
@@ -94,7 +96,7 @@ impl IntoFuture for JoinLeaderCoordinator {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let Self { store, node, count, ttl, role, metadata, options, removes_dead } = self;
+            let Self { store, node, count, ttl, role, metadata, options, removal } = self;
             check_count(count)?;
             let leases = Leases::connect(store.clone(), node.clone()).await?;
             crate::outdated::check_cluster(&store, "_cluster/elections/shards/leader").await?;
@@ -105,7 +107,7 @@ impl IntoFuture for JoinLeaderCoordinator {
             let published = metadata.clone().label(OWNER_LABEL, owner.as_str());
             let join = Members::join(store.clone(), node).ttl(ttl).role(role).metadata(published);
             let members = Members::connect(store).await?;
-            let members = if removes_dead { members.removing_dead() } else { members };
+            let members = if removal == Removal::Never { members } else { members.removing_dead() };
             let member = settings.join(members, join.renewal_thread(leases.renewal_thread())).await?;
             let node = Arc::new(ShardNode {
                 signal: Signal::start(&leases, ttl)?,
@@ -115,6 +117,7 @@ impl IntoFuture for JoinLeaderCoordinator {
                 count,
                 ttl,
                 options,
+                removal,
                 metadata,
                 identity: Mutex::new(Identity { session, owner }),
                 owned: Mutex::default(),
@@ -193,7 +196,7 @@ impl LeaderCoordinator {
             role: Role::Follower,
             metadata: NodeMetadata::default(),
             options: PlanOptions::default(),
-            removes_dead: false,
+            removal: Removal::Never,
         }
     }
 

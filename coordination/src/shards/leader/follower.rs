@@ -109,7 +109,11 @@ impl ShardNode {
         let mut owned = self.owned.lock();
         owned.retain(|shard, owned| {
             let current = map.shard(*shard).filter(|shard| shard.owner() == Some(&owner));
-            let is_owned = current.is_some_and(|shard| shard.epoch() == owned.epoch);
+            // A cancelled move starts the next epoch with the same owner. The guard of the old one
+            // stays valid until its release, so that the program can still save its work.
+            let is_owned = current.is_some_and(|shard| {
+                shard.epoch() == owned.epoch || shard.epoch() > owned.epoch && owned.is_served()
+            });
             if !is_owned {
                 let by = Token::new(map.shard(*shard).map_or(owned.epoch, Shard::epoch));
                 owned.validity.end(EndReason::Superseded { by });
@@ -136,12 +140,12 @@ impl ShardNode {
                     let state = OwnedState::Released { reply: None, is_reported: false };
                     owned.insert(shard.id(), OwnedShard { epoch: shard.epoch(), validity, revoke, state });
                 }
-                (Some(owned), ShardState::Moving { .. }) => {
-                    if !owned.revoke.send_replace(true) {
+                (Some(owned), _) => {
+                    let has_to_release = shard.moving_to().is_some() || shard.epoch() != owned.epoch;
+                    if has_to_release && !owned.revoke.send_replace(true) {
                         revoked.push(shard.id());
                     }
                 }
-                (Some(_), _) => {}
             }
         }
         drop(owned);

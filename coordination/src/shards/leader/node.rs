@@ -10,7 +10,7 @@ use crate::{
     Elections, Leases, NodeName, Ttl,
     lease::validity::Validity,
     locks::session::Session,
-    membership::{Member, MemberView, Members, NodeMetadata, Role},
+    membership::{Member, MemberView, Members, NodeMetadata, Removal, Role},
     shards::{
         events::{EventQueue, ShardEvent},
         guard::ShardGuard,
@@ -35,6 +35,7 @@ pub(super) struct ShardNode {
     pub(super) count: u32,
     pub(super) ttl: Ttl,
     pub(super) options: PlanOptions,
+    pub(super) removal: Removal,
     pub(super) metadata: NodeMetadata,
     pub(super) identity: Mutex<Identity>,
     pub(super) owned: Mutex<BTreeMap<ShardId, OwnedShard>>,

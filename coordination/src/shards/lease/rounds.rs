@@ -5,13 +5,17 @@ use std::{
     time::Duration,
 };
 
-use leasehold_core::Result;
+use leasehold_core::{Error, Result};
 use tokio::sync::{Notify, watch};
 
-use super::{balancer::Balancer, search::Search};
+use super::{
+    balancer::Balancer,
+    schedule::{Round, Schedule},
+    search::Search,
+};
 use crate::{
     Node,
-    membership::{Members, MembershipView},
+    membership::{Members, MembershipView, Removal, Remover},
     shards::failures::Failures,
     watch::ChangeWaiter,
 };
@@ -21,8 +25,8 @@ use crate::{
 const MAX_ROUNDS_WITHOUT_LIST: u32 = 59;
 
 /// Balances the shards of this node until the coordinator is dropped or the node leaves.
-pub(super) async fn run(balancer: Weak<Balancer>) {
-    let Some(mut rounds) = balancer.upgrade().map(|balancer| Rounds::new(&balancer)) else { return };
+pub(super) async fn run(balancer: Weak<Balancer>, removal: Removal) {
+    let Some(mut rounds) = balancer.upgrade().map(|balancer| Rounds::new(&balancer, removal)) else { return };
     rounds.changes.subscribe().await;
     while rounds.next().await.is_some() {}
 }
@@ -37,15 +41,14 @@ struct Rounds {
     signals: watch::Receiver<()>,
     released: Arc<Notify>,
     failures: Failures,
-    /// The generation of the members and the number of missing shards, after the last round.
-    last: Option<(u64, usize)>,
-    interval: Duration,
+    schedule: Schedule,
+    remover: Remover,
     may_skip_list: bool,
     rounds_without_list: u32,
 }
 
 impl Rounds {
-    fn new(balancer: &Arc<Balancer>) -> Self {
+    fn new(balancer: &Arc<Balancer>, removal: Removal) -> Self {
         Self {
             balancer: Arc::downgrade(balancer),
             node: balancer.leases.node().clone(),
@@ -54,8 +57,8 @@ impl Rounds {
             signals: balancer.signal.subscribe(),
             released: balancer.changed.clone(),
             failures: Failures::default(),
-            last: None,
-            interval: Duration::ZERO,
+            schedule: Schedule::new(balancer.ttl, balancer.parks),
+            remover: Remover::new(balancer.leases.node().clone(), balancer.ttl, removal),
             may_skip_list: false,
             rounds_without_list: 0,
         }
@@ -80,24 +83,22 @@ impl Rounds {
         };
         let mut search = Search::start(&balancer, &view.members).await;
         let (missing, result) = (search.missing(&balancer), search.result());
-        let has_changed = self.last.replace((view.generation, missing)) != Some((view.generation, missing));
-        // A node that parks shards receives no signal of a release.
-        let must_poll = balancer.parks && missing > 0 || result.as_ref().is_err_and(|it| it.is_outage());
-        // A list is the most expensive request of a bucket. Changes tend to follow each other, so
-        // lists become rare only while there are none.
-        let longest = view.members.iter().map(|member| member.ttl).fold(balancer.ttl, Ord::min).get() / 2;
-        self.interval =
-            if has_changed || must_poll { shortest_interval } else { longest.min(self.interval * 2) };
-        let until_overdue = view.members.iter().map(|member| member.until_overdue());
-        let until_overdue = until_overdue.filter(|time| !time.is_zero() && !balancer.parks).min();
-        let now = environment.clock.monotonic();
-        let next_round = now + self.members.until_next_expiry(self.interval);
-        let next_round = until_overdue.map_or(next_round, |time| next_round.min(listed_at + time));
+        let round = Round {
+            view: &view,
+            listed_at,
+            ended_at: environment.clock.monotonic(),
+            missing,
+            has_outage: result.as_ref().is_err_and(Error::is_outage),
+            until_next_death: self.members.until_next_expiry(Duration::MAX),
+            shortest_interval,
+        };
+        let next_round;
+        (self.schedule, next_round) = self.schedule.after(&round);
         // A store that reports changes is no bucket, and its notifications need a list.
         self.may_skip_list = balancer.update_idle(missing == 0) && !self.changes.is_subscribed();
         self.failures.report(result, &balancer.events);
         drop(balancer);
-        self.members.remove_long_dead(&view).await;
+        self.remover.remove(&self.members, &view, listed_at).await;
         self.wait(next_round, search).await
     }
 

@@ -1,7 +1,7 @@
 //! Follows the holders of all leases with few reads.
 //!
-//! A shard gets another owner only after a release, which is signalled, or after its holder has
-//! become silent. So between two signals, only the shards without a healthy holder are read.
+//! A node signals each release, and each takeover of an expired lease. So between two signals, only
+//! the shards without a healthy holder are read.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 use super::{balancer::Balancer, window::Window};
 use crate::{
-    LeaseState, Node,
+    LeaseState, LeaseView, Node,
     membership::{MemberState, MemberView},
     shards::{
         guard::lease_name,
@@ -34,16 +34,18 @@ const POLLED_TTLS: u32 = 3;
 pub(super) fn follow(balancer: &Balancer) -> BoxStream<'_, Routes> {
     let mut signals = balancer.signal.subscribe();
     signals.mark_changed();
-    let (holders, failed, healthy, routes, changed_at, read_all_at, pause_until) = Default::default();
+    let (leases, acquired_at, failed, healthy, routes, changed_at, read_all_at) = Default::default();
     let table =
-        Table { balancer, signals, holders, failed, healthy, routes, changed_at, read_all_at, pause_until };
+        Table { balancer, signals, leases, acquired_at, failed, healthy, routes, changed_at, read_all_at };
     stream::unfold(table, async |mut table| Some((table.next().await, table))).boxed()
 }
 
 struct Table<'a> {
     balancer: &'a Balancer,
     signals: watch::Receiver<()>,
-    holders: HashMap<ShardId, Node>,
+    leases: HashMap<ShardId, LeaseView>,
+    /// The nodes that have acquired a lease within a time to live, with the monotonic time.
+    acquired_at: HashMap<Node, Duration>,
     /// The shards whose last read has failed.
     failed: BTreeSet<ShardId>,
     /// The members that have not missed a heartbeat.
@@ -53,8 +55,6 @@ struct Table<'a> {
     changed_at: Duration,
     /// The monotonic time at which all leases must be read again.
     read_all_at: Duration,
-    /// The monotonic time before which no lease is read.
-    pause_until: Duration,
 }
 
 impl Table<'_> {
@@ -63,7 +63,6 @@ impl Table<'_> {
         let Balancer { members, ttl, .. } = self.balancer;
         let clock = self.balancer.clock();
         loop {
-            clock.sleep(self.pause_until.saturating_sub(clock.monotonic())).await;
             let is_signalled = tokio::select! {
                 biased;
                 Ok(()) = self.signals.changed() => true,
@@ -80,10 +79,14 @@ impl Table<'_> {
                 continue;
             }
             self.read(due).await;
-            let live = members.iter().filter(|member| member.state != MemberState::Dead);
+            self.acquired_at.retain(|_, time| clock.monotonic() < *time + ttl.get());
+            // After an outage, a node can acquire leases before its next heartbeat.
+            let is_live =
+                |it: &&MemberView| it.state != MemberState::Dead || self.acquired_at.contains_key(&it.node);
+            let live = members.iter().filter(is_live);
             let peers: HashMap<_, _> = live.map(|member| (&member.node, Peer::of(member))).collect();
-            let route = |(shard, holder): (&ShardId, &Node)| Some((*shard, peers.get(holder)?.clone()));
-            let routes: Routes = self.holders.iter().filter_map(route).collect();
+            let route = |shard: &ShardId| Some((*shard, peers.get(self.holder(*shard)?)?.clone()));
+            let routes: Routes = self.leases.keys().filter_map(route).collect();
             if routes != self.routes {
                 self.routes.clone_from(&routes);
                 return routes;
@@ -107,25 +110,27 @@ impl Table<'_> {
         if quiet_for > ttl.get() * POLLED_TTLS {
             return Vec::new();
         }
-        let is_healthy =
-            |shard: &ShardId| self.holders.get(shard).is_some_and(|it| self.healthy.contains(it));
+        let is_healthy = |shard: &ShardId| self.holder(*shard).is_some_and(|it| self.healthy.contains(it));
         all.filter(|shard| self.failed.contains(shard) || !is_healthy(shard)).collect()
     }
 
+    fn holder(&self, shard: ShardId) -> Option<&Node> {
+        self.leases.get(&shard).filter(|lease| lease.state == LeaseState::Held).map(|lease| &lease.holder)
+    }
+
     async fn read(&mut self, shards: Vec<ShardId>) {
-        let leases = &self.balancer.leases;
+        let (leases, clock) = (&self.balancer.leases, self.balancer.clock());
         let read = |shard| async move { (shard, leases.observe(lease_name(shard)).await) };
-        let (clock, start) = (self.balancer.clock(), self.balancer.clock().monotonic());
-        let reads = Window::default().send_all(clock, shards, read).await;
-        // On a slow store, routes must leave most of the time to the nodes that lack shards.
-        self.pause_until = clock.monotonic() + clock.monotonic().saturating_sub(start) * 2;
         self.failed.clear();
-        for (shard, lease) in reads {
+        for (shard, lease) in Window::default().send_all(clock, shards, read).await {
             match lease {
-                Ok(Some(lease)) if lease.state == LeaseState::Held => {
-                    drop(self.holders.insert(shard, lease.holder))
+                Ok(Some(lease)) => {
+                    if self.leases.get(&shard).is_some_and(|last| last.token != lease.token) {
+                        self.acquired_at.insert(lease.holder.clone(), clock.monotonic());
+                    }
+                    self.leases.insert(shard, lease);
                 }
-                Ok(_) => drop(self.holders.remove(&shard)),
+                Ok(None) => drop(self.leases.remove(&shard)),
                 Err(_) => drop(self.failed.insert(shard)),
             }
         }

@@ -101,10 +101,15 @@ impl Search {
 
     /// Acquires the first free leases, until none is left or the node has its share.
     async fn acquire(&mut self, balancer: &Arc<Balancer>, leases: Vec<(ShardId, Availability)>) {
+        let is_expired = |lease: &Availability| lease.holder.is_some() && !lease.is_released;
+        let expired: BTreeSet<_> =
+            leases.iter().filter(|(_, it)| is_expired(it)).map(|(shard, _)| *shard).collect();
         let mut free = self.free_shards(leases);
         while !free.is_empty() && self.missing(balancer) > 0 {
             let count = self.missing(balancer).min(free.len()).min(MAX_CONCURRENT_REQUESTS);
-            let (shards, attempt) = (free.drain(..count).collect(), |shard| try_acquire(balancer, shard));
+            let (shards, attempt) = (free.drain(..count).collect(), |shard| {
+                try_acquire(balancer, shard, expired.contains(&shard))
+            });
             let results = self.window.send_all(balancer.clock(), shards, attempt).await;
             // Each further attempt would be retried for seconds.
             let is_outage = results.iter().any(|result| result.as_ref().is_err_and(Error::is_outage));
@@ -138,13 +143,17 @@ impl Search {
 }
 
 /// Acquires and assigns a shard. Returns `false` if another node was faster.
-async fn try_acquire(balancer: &Arc<Balancer>, shard: ShardId) -> Result<bool> {
+async fn try_acquire(balancer: &Arc<Balancer>, shard: ShardId, is_expired: bool) -> Result<bool> {
     let _write = balancer.writes.subscribe();
     if balancer.has_left() {
         return Ok(false);
     }
     let request = balancer.leases.acquire(lease_name(shard)).ttl(balancer.ttl).try_now();
     let Some(lease) = request.await? else { return Ok(false) };
+    if is_expired {
+        // No release precedes this change of the routes.
+        balancer.signal.notify();
+    }
     balancer.events.push(ShardEvent::Assigned(balancer.add_shard(shard, lease, false)));
     Ok(true)
 }

@@ -1,23 +1,33 @@
 //! A shard of this node, as a request uses it.
 
+use std::{fmt, sync::Arc};
+
 use tokio::sync::watch;
 
 use crate::{FencedStore, Token, shards::shard::ShardId};
 
-/// A shard that this node owns. A [`ShardRouter`](super::ShardRouter) does not release it while
-/// this value or a clone of it exists.
-#[derive(Clone, Debug)]
-pub struct LocalShard {
+/// A shard that this node owns, with the state `S` of this ownership.
+///
+/// This value and each clone count as a running request, for which a
+/// [`ShardRouter`](super::ShardRouter) waits before it releases the shard.
+pub struct LocalShard<S = ()> {
     pub(super) id: ShardId,
     pub(super) store: FencedStore,
+    pub(super) state: Arc<S>,
     /// The router waits until all receivers are dropped.
     pub(super) revoked: watch::Receiver<bool>,
 }
 
-impl LocalShard {
+impl<S> LocalShard<S> {
     /// Returns the number of the shard.
     pub fn id(&self) -> ShardId {
         self.id
+    }
+
+    /// Returns the value that the [load](super::StartShardRouter::load) of this ownership has
+    /// returned. All requests share it, so keep what changes in a mutex.
+    pub fn state(&self) -> &S {
+        &self.state
     }
 
     /// Returns the fencing token, which is greater than the tokens of all former owners.
@@ -27,7 +37,8 @@ impl LocalShard {
 
     /// Returns the store of the router, fenced by this shard.
     ///
-    /// All shards share its keys, so use only keys that belong to the routed key.
+    /// All shards share its keys, and it refuses those that another shard has written. To list the
+    /// keys of one shard, keep them in a [namespace](FencedStore::namespace) with its number.
     pub fn store(&self) -> &FencedStore {
         &self.store
     }
@@ -45,5 +56,18 @@ impl LocalShard {
     pub async fn revoked(&self) {
         // An error means that the router has released the shard.
         let _ = self.revoked.clone().wait_for(|revoked| *revoked).await;
+    }
+}
+
+impl<S> Clone for LocalShard<S> {
+    fn clone(&self) -> Self {
+        let Self { id, store, state, revoked } = self;
+        Self { id: *id, store: store.clone(), state: state.clone(), revoked: revoked.clone() }
+    }
+}
+
+impl<S> fmt::Debug for LocalShard<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("LocalShard").field("id", &self.id).field("store", &self.store).finish_non_exhaustive()
     }
 }

@@ -1,122 +1,114 @@
-//! The background task of a router, and the task of each local shard.
+//! The background task of a router, which starts a task for each ownership.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{collections::BTreeMap, future::pending, sync::Arc};
 
-use futures_util::{StreamExt, future::BoxFuture};
-use leasehold_core::Store;
-use tokio::{
-    sync::{oneshot, watch},
-    task::JoinSet,
+use futures_util::{
+    FutureExt, StreamExt,
+    future::{BoxFuture, Shared},
 };
+use leasehold_core::Result;
+use tokio::sync::{oneshot, watch};
 
-use super::{local::LocalShard, table::Table};
-use crate::shards::{coordinator::ShardCoordinator, events::ShardEvent, guard::ShardGuard};
+use super::{ownership::Service, table::Table};
+use crate::shards::{coordinator::ShardCoordinator, events::ShardEvent};
 
-type Hook = Box<dyn Fn(LocalShard) -> BoxFuture<'static, ()> + Send + Sync>;
-
-/// The functions of the program that are called for each shard.
-#[derive(Default)]
-pub(super) struct Hooks {
-    pub(super) gain: Option<Hook>,
-    pub(super) loss: Option<Hook>,
+/// The call of [`ShardCoordinator::leave`], which loses its work if it is dropped halfway.
+///
+/// The first caller starts it, and the task of the router completes it.
+#[derive(Clone)]
+pub(super) struct Leave {
+    pub(super) result: Shared<BoxFuture<'static, Result<()>>>,
+    has_started: watch::Receiver<bool>,
 }
 
-/// The state that all tasks of a router share.
-struct Service {
-    store: Store,
-    hooks: Hooks,
-    table: watch::Sender<Table>,
+impl Leave {
+    pub(super) fn new(coordinator: Arc<dyn ShardCoordinator>) -> Self {
+        let (start, has_started) = watch::channel(false);
+        let leave = async move {
+            start.send_replace(true);
+            coordinator.leave().await
+        };
+        Self { result: leave.boxed().shared(), has_started }
+    }
 }
 
-/// Updates `table` until the node has left and released all shards, or the router is dropped.
-pub(super) async fn run(
+/// Updates the table until the node has left and released all shards, or the router is dropped.
+pub(super) fn start<S: Send + Sync + 'static>(
     coordinator: Arc<dyn ShardCoordinator>,
-    store: Store,
-    hooks: Hooks,
-    table: watch::Sender<Table>,
+    service: Service<S>,
+    leave: Leave,
 ) {
-    let service = Arc::new(Service { store, hooks, table });
-    let follow_routes = async {
-        let mut routes = coordinator.routes();
-        while let Some(mut remote) = routes.next().await {
-            remote.retain(|_, owner| owner.name() != coordinator.node().name());
-            service.table.send_modify(|table| table.remote = remote);
-        }
-        std::future::pending().await
-    };
-    tokio::select! {
-        biased;
-        () = service.table.closed() => {}
-        () = service.serve_all(&*coordinator) => {}
-        () = follow_routes => {}
-    }
-    service.table.send_modify(|table| *table = Table::default());
-}
-
-impl Service {
-    /// Serves each assigned shard in a task. Dropping the future aborts these.
-    async fn serve_all(self: &Arc<Self>, coordinator: &dyn ShardCoordinator) {
-        let (mut tasks, mut last_tasks) = (JoinSet::new(), HashMap::new());
-        while let Some(event) = coordinator.next_event().await {
-            match event {
-                ShardEvent::Assigned(guard) => {
-                    // An expired shard can be assigned again while its hook for the loss runs.
-                    let (running, ended) = oneshot::channel::<()>();
-                    let (service, previous) = (self.clone(), last_tasks.insert(guard.shard(), ended));
-                    tasks.spawn(async move {
-                        let _running = running;
-                        if let Some(previous) = previous {
-                            let _ = previous.await;
-                        }
-                        service.serve(guard).await;
-                    });
-                }
-                ShardEvent::Failed(error) => self.table.send_modify(|table| table.failure = Some(error)),
-                ShardEvent::Revoked(_) => {}
+    spawn(&Arc::new(service), async move |service| {
+        let follow_routes = async {
+            let mut routes = coordinator.routes();
+            while let Some(mut remote) = routes.next().await {
+                remote.retain(|_, owner| owner.name() != coordinator.node().name());
+                service.table.send_modify(|table| table.remote = remote);
             }
-            while tasks.try_join_next().is_some() {}
-        }
-        while tasks.join_next().await.is_some() {}
-    }
-
-    /// Accepts requests for a shard until it is revoked or lost, and then releases it.
-    async fn serve(&self, guard: ShardGuard) {
-        let (id, store, revoke) =
-            (guard.shard(), guard.fenced(self.store.clone()), watch::Sender::new(false));
-        let local = || LocalShard { id, store: store.clone(), revoked: revoke.subscribe() };
-        let accept = async {
-            if let Some(gain) = &self.hooks.gain {
-                gain(local()).await;
-            }
-            self.table.send_modify(|table| {
-                if !*revoke.borrow() {
-                    table.local.insert(id, local());
-                }
-                table.failure = None;
-            });
+            pending().await
         };
-        // The hook is not cancelled, but it can wait for the revocation.
-        let notice_revocation = async {
-            tokio::select! {
-                biased;
-                () = guard.revoked() => {}
-                _ = guard.ended() => {}
-            }
-            self.table.send_modify(|table| drop(table.local.remove(&id)));
-            revoke.send_replace(true);
+        let continue_leave = async {
+            let _ = leave.has_started.clone().wait_for(|has_started| *has_started).await;
+            let _ = leave.result.clone().await;
+            pending().await
         };
-        tokio::join!(biased; notice_revocation, accept);
         tokio::select! {
             biased;
-            () = revoke.closed() => {}
-            // The store rejects the requests that still run, and one may never end.
-            _ = guard.ended() => {}
+            () = serve_all(&service, &*coordinator) => {}
+            () = continue_leave => {}
+            () = follow_routes => {}
         }
-        if let Some(loss) = &self.hooks.loss {
-            loss(local()).await;
+        if *leave.has_started.borrow() {
+            let _ = leave.result.await;
         }
-        if let Err(error) = guard.release().await {
-            tracing::debug!(shard = id.get(), %error, "the shard is free after its time to live");
+        service.table.send_replace(Table::new());
+    });
+}
+
+/// Serves each assigned shard in a task, until the node has left and all of them have ended.
+async fn serve_all<S: Send + Sync + 'static>(service: &Arc<Service<S>>, coordinator: &dyn ShardCoordinator) {
+    // Each task passes the number of failed loads on to the next task of its shard.
+    let mut last_tasks = BTreeMap::new();
+    while let Some(event) = coordinator.next_event().await {
+        match event {
+            ShardEvent::Assigned(guard) => {
+                let (end, ended) = oneshot::channel();
+                let previous = last_tasks.insert(guard.shard(), ended);
+                spawn(service, async move |service| {
+                    // An expired shard can be assigned again while its hook for the loss runs.
+                    let mut failures = match previous {
+                        Some(previous) => previous.await.unwrap_or(0),
+                        None => 0,
+                    };
+                    service.serve(guard, &mut failures).await;
+                    let _ = end.send(failures);
+                });
+            }
+            ShardEvent::Failed(error) => service.table.send_modify(|table| table.failure = Some(error)),
+            ShardEvent::Revoked(_) => {}
         }
     }
+    for ended in last_tasks.into_values() {
+        let _ = ended.await;
+    }
+}
+
+/// Runs `task` in the caller's runtime, until it ends or the router is dropped.
+fn spawn<S, F>(service: &Arc<Service<S>>, task: impl FnOnce(Arc<Service<S>>) -> F)
+where
+    S: Send + Sync + 'static,
+    F: Future<Output = ()> + Send + 'static,
+{
+    let (service, task) = (service.clone(), task(service.clone()));
+    let task = Box::pin(async move {
+        tokio::select! {
+            biased;
+            () = service.table.closed() => {}
+            () = task => {}
+        }
+    });
+    // The simulation runs the tasks of its machines itself.
+    #[cfg(test)]
+    let Some(task) = crate::testing::simulation::adopt_user_task(task) else { return };
+    tokio::spawn(task);
 }

@@ -86,7 +86,7 @@ enum ShardAction {
     Deliver(usize),
     ReadMap(usize),
     ApplyMap(usize),
-    /// A node stops serving a moving shard.
+    /// A node stops serving a revoked shard.
     StopServing(usize, ShardId),
     ReportRelease(usize, ShardId),
     ExpireSession(usize),
@@ -190,8 +190,8 @@ impl ModelNode {
         }
         let owner = name(index);
         self.owned.retain(|shard, owned| {
-            map.shard(*shard)
-                .is_some_and(|shard| shard.owner() == Some(&owner) && shard.epoch() == owned.epoch)
+            let current = map.shard(*shard).filter(|shard| shard.owner() == Some(&owner));
+            current.is_some_and(|it| it.epoch() == owned.epoch || it.epoch() > owned.epoch && owned.is_served)
         });
         for shard in map.owned_by(owner.as_str()) {
             let is_served = matches!(shard.state(), ShardState::Owned { .. });
@@ -279,11 +279,11 @@ impl Model for ShardModel {
             }
             ShardAction::ApplyMap(node) => next.nodes[node].apply_map(node)?,
             ShardAction::StopServing(node, shard) => {
-                // Only consider moving shards. Releasing other shards adds states, but no new
+                // Only consider revoked shards. Releasing other shards adds states, but no new
                 // behaviour.
-                let map = last.record.state()?;
-                map.shard(shard)?.moving_to()?;
-                next.nodes[node].owned.get_mut(&shard)?.is_served = false;
+                let (map, owned) = (last.record.state()?, next.nodes[node].owned.get_mut(&shard)?);
+                map.shard(shard).filter(|it| it.moving_to().is_some() || it.epoch() != owned.epoch)?;
+                owned.is_served = false;
             }
             ShardAction::ReportRelease(node, shard) => {
                 let ModelShard { epoch, .. } = next.nodes[node].owned[&shard];

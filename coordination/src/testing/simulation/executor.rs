@@ -169,10 +169,19 @@ thread_local! {
 
 /// Runs a task of the renewal thread in the current simulation. Returns the task if there is none.
 pub(crate) fn adopt(task: BoxFuture<'static, ()>) -> Option<BoxFuture<'static, ()>> {
+    adopt_on(SimulatedThread::Renewal, task)
+}
+
+/// Works like [`adopt`] for a task of the application's runtime.
+pub(crate) fn adopt_user_task(task: BoxFuture<'static, ()>) -> Option<BoxFuture<'static, ()>> {
+    adopt_on(SimulatedThread::User, task)
+}
+
+fn adopt_on(thread: SimulatedThread, task: BoxFuture<'static, ()>) -> Option<BoxFuture<'static, ()>> {
     let current = CURRENT.with_borrow(Clone::clone);
     match current {
         Some((simulation, process)) => {
-            simulation.spawn(process, SimulatedThread::Renewal, task);
+            simulation.spawn(process, thread, task);
             None
         }
         None => Some(task),

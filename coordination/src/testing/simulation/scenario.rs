@@ -3,6 +3,7 @@
 
 use std::{
     collections::BTreeMap,
+    ops::Range,
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
 };
 
@@ -62,22 +63,15 @@ impl RunStats {
 }
 
 impl Scenario {
-    /// Runs `count` seeds, or a tenth of them without full effort.
-    ///
-    /// `LEASEHOLD_SEED` selects a single seed, and `LEASEHOLD_SEEDS` another number of seeds.
+    /// Runs the scenario with each of the [`seeds`].
     pub(super) fn run_seeds(self, first: u64, count: u64) -> RunStats {
         self.run_seeds_on(MACHINES, first, count)
     }
 
     /// Works like [`run_seeds`](Self::run_seeds), with the workload on this number of machines.
     pub(super) fn run_seeds_on(self, machines: usize, first: u64, count: u64) -> RunStats {
-        let variable = |name| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
-        let seeds = match variable("LEASEHOLD_SEED") {
-            Some(seed) => seed..seed + 1,
-            None => first..first + variable("LEASEHOLD_SEEDS").unwrap_or_else(|| rounds(count)),
-        };
         let mut total = RunStats::default();
-        for seed in seeds {
+        for seed in seeds(first, count) {
             let (stats, _) = self.run_on(machines, seed);
             for (event, count) in stats.events {
                 *total.events.entry(event).or_default() += count;
@@ -94,32 +88,48 @@ impl Scenario {
 
     fn run_on(self, machines: usize, seed: u64) -> (RunStats, String) {
         let simulation = Simulation::new(seed, machines + 1, self.drift);
-        {
-            let network = simulation.network();
-            let mut network = network.lock();
-            network.has_content_versions = seed.is_multiple_of(2);
-            network.notifications = [Notifications::Never, Notifications::Always, Notifications::Unreliable]
-                [(seed / 2 % 3) as usize];
-            network.holder_evidence = [HolderEvidence::Nothing, HolderEvidence::Age, HolderEvidence::Process]
-                [(seed / 6 % 3) as usize];
-            network.has_faults = true;
-        }
         let root = direct(simulation.clone(), self, machines);
-        let time_limit = FAULT_PERIOD + 10 * MAX_RECOVERY;
-        let result = catch_unwind(AssertUnwindSafe(|| simulation.run(time_limit, root)));
-        let NetworkStats { unacknowledged_writes, .. } = simulation.network().lock().stats;
-        simulation.end();
-        if let Err(panic) = result {
-            eprintln!(
-                "{}these are the last events; LEASEHOLD_SEED={} repeats the run",
-                simulation.trace(),
-                simulation.seed()
-            );
-            resume_unwind(panic);
-        }
-        let events = std::mem::take(&mut simulation.invariants().lock().events);
-        (RunStats { events, unacknowledged_writes }, simulation.trace())
+        (run_seed(&simulation, FAULT_PERIOD + 10 * MAX_RECOVERY, root), simulation.trace())
     }
+}
+
+/// Returns `count` seeds, or a tenth of them without full effort.
+///
+/// `LEASEHOLD_SEED` selects a single seed, and `LEASEHOLD_SEEDS` another number of seeds.
+pub(super) fn seeds(first: u64, count: u64) -> Range<u64> {
+    let variable = |name| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
+    match variable("LEASEHOLD_SEED") {
+        Some(seed) => seed..seed + 1,
+        None => first..first + variable("LEASEHOLD_SEEDS").unwrap_or_else(|| rounds(count)),
+    }
+}
+
+/// Runs `root` on the kind of store that the seed selects. Prints the last events if it fails.
+pub(super) fn run_seed(
+    simulation: &Simulation,
+    time_limit: Micros,
+    root: impl Future<Output = ()> + Send + 'static,
+) -> RunStats {
+    let seed = simulation.seed();
+    {
+        let network = simulation.network();
+        let mut network = network.lock();
+        network.has_content_versions = seed.is_multiple_of(2);
+        network.notifications =
+            [Notifications::Never, Notifications::Always, Notifications::Unreliable][(seed / 2 % 3) as usize];
+        network.holder_evidence =
+            [HolderEvidence::Nothing, HolderEvidence::Age, HolderEvidence::Process][(seed / 6 % 3) as usize];
+        network.has_faults = true;
+    }
+    let result = catch_unwind(AssertUnwindSafe(|| simulation.run(time_limit, root)));
+    let NetworkStats { unacknowledged_writes, .. } = simulation.network().lock().stats;
+    simulation.end();
+    if let Err(panic) = result {
+        eprintln!("{}these are the last events; LEASEHOLD_SEED={seed} repeats the run", simulation.trace());
+        resume_unwind(panic);
+    }
+    let events = std::mem::take(&mut simulation.invariants().lock().events);
+    RunStats { events, unacknowledged_writes }
 }
 
 /// Controls one run: starts the workloads, injects faults, repairs them, and starts the final

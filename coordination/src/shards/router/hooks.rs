@@ -1,0 +1,75 @@
+//! The functions of the program that a router calls for each shard, and their limits.
+
+use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
+
+use futures_util::{FutureExt, future::BoxFuture};
+use leasehold_core::{Error, ErrorKind, Result};
+
+use super::local::LocalShard;
+
+/// A function that receives a shard with the state `S`, and returns a `T`.
+pub(super) struct Hook<S, T>(Box<dyn Fn(LocalShard<S>) -> BoxFuture<'static, Result<T>> + Send + Sync>);
+
+impl<S, T> Hook<S, T> {
+    pub(super) fn new<F>(hook: impl Fn(LocalShard<S>) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<T>> + Send + 'static,
+    {
+        Self(Box::new(move |shard| Box::pin(hook(shard))))
+    }
+
+    /// Calls the function. Returns an error if it panics.
+    pub(super) async fn call(&self, shard: LocalShard<S>) -> Result<T> {
+        let id = shard.id();
+        AssertUnwindSafe(async { self.0(shard).await }).catch_unwind().await.unwrap_or_else(|_| {
+            let message = format!("a function of the program panicked for shard {id}; see its output");
+            Err(Error::new(ErrorKind::Unexpected, message))
+        })
+    }
+}
+
+impl<T: 'static> Hook<(), T> {
+    /// Returns the same function for shards with a state, which it does not receive.
+    pub(super) fn ignoring_state<S>(self) -> Hook<S, T> {
+        Hook::new(move |LocalShard { id, store, revoked, .. }| {
+            self.0(LocalShard { id, store, state: Arc::new(()), revoked })
+        })
+    }
+}
+
+pub(super) struct Hooks<S> {
+    pub(super) load: Hook<(), S>,
+    pub(super) save: Option<Hook<S, ()>>,
+    /// Whether `load` can be cancelled and called again in one ownership. `on_gain` cannot.
+    pub(super) is_repeatable: bool,
+}
+
+/// The settings of a router. A limit is `None` if the program has not set it.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Limits {
+    pub(super) max_loads: Option<usize>,
+    pub(super) slow_load: Option<Duration>,
+    pub(super) max_backoff: Option<Duration>,
+    pub(super) drain_timeout: Option<Duration>,
+    pub(super) save_timeout: Option<Duration>,
+}
+
+impl Limits {
+    /// Adds the defaults of a router with state.
+    pub(super) fn or_defaults(self) -> Self {
+        Self {
+            max_loads: self.max_loads.or(Some(16)),
+            drain_timeout: self.drain_timeout.or(Some(Duration::from_secs(20))),
+            save_timeout: self.save_timeout.or(Some(Duration::from_secs(10))),
+            ..self
+        }
+    }
+
+    pub(super) fn slow_load(self) -> Duration {
+        self.slow_load.unwrap_or(Duration::from_secs(30))
+    }
+
+    pub(super) fn max_backoff(self) -> Duration {
+        self.max_backoff.unwrap_or(Duration::from_secs(30))
+    }
+}

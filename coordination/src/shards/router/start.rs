@@ -1,0 +1,183 @@
+//! The request that starts a router, with the functions of the program and the limits.
+
+use std::{fmt, future::IntoFuture, sync::Arc, time::Duration};
+
+use futures_util::{FutureExt, future::BoxFuture};
+use leasehold_core::{Result, Store, metric};
+use tokio::sync::watch;
+
+use super::{
+    ShardRouter,
+    hooks::{Hook, Hooks, Limits},
+    load_queue::LoadQueue,
+    local::LocalShard,
+    ownership::Service,
+    table::Table,
+    task::{self, Leave},
+};
+use crate::{fenced::VersionCache, shards::coordinator::ShardCoordinator};
+
+/// A request to start a router, created by [`ShardRouter::start`]. Await it to get the router.
+///
+/// The router calls the functions of one shard in turn: [`load`](Self::load), [`save`](Self::save),
+/// and `load` again in the next ownership. Those of different shards run concurrently, in tasks of
+/// the caller's runtime.
+///
+/// # Handover
+/// When a shard is revoked, the router accepts no more requests for it, and then does this:
+///
+/// 1. It waits for the running requests, at most for [`drain_timeout`](Self::drain_timeout).
+/// 2. It calls `save`, and cancels it after [`save_timeout`](Self::save_timeout).
+/// 3. It releases the shard. The store of a request that still runs then fails with `Fenced`.
+///
+/// It logs a warning if it has cut a step short. If the ownership has expired instead, it skips the
+/// first step, and `save` cannot write.
+///
+/// Without `load`, a router has these time limits and `max_loads` only if you set them. While a
+/// handover waits, it logs a warning every 30 s, and `leasehold_shards_stuck` counts the shard.
+///
+/// # Panics
+/// Awaiting it panics outside of a Tokio runtime.
+#[must_use = "the router does not start unless this is awaited"]
+pub struct StartShardRouter<S = ()> {
+    coordinator: Arc<dyn ShardCoordinator>,
+    store: Store,
+    hooks: Hooks<S>,
+    limits: Limits,
+}
+
+impl StartShardRouter {
+    pub(super) fn new(coordinator: Arc<dyn ShardCoordinator>, store: Store) -> Self {
+        let hooks = Hooks { load: Hook::new(async |_| Ok(())), save: None, is_repeatable: false };
+        Self { coordinator, store, hooks, limits: Limits::default() }
+    }
+
+    /// Calls `load` when this node has gained a shard. Its result is the [state](LocalShard::state)
+    /// of that ownership.
+    ///
+    /// The requests of the shard wait until it returns. If it fails or panics, they receive the
+    /// error, as do further requests until the router calls it again after a
+    /// [backoff](Self::max_load_backoff). If the shard is lost meanwhile, the load is cancelled.
+    ///
+    /// The state can keep a clone of [`LocalShard::store`]. It must not keep the shard itself, which
+    /// would delay each handover like a request that never ends.
+    pub fn load<S, F>(self, load: impl Fn(LocalShard) -> F + Send + Sync + 'static) -> StartShardRouter<S>
+    where
+        F: Future<Output = Result<S>> + Send + 'static,
+    {
+        let Self { coordinator, store, hooks, limits } = self;
+        let save = hooks.save.map(Hook::ignoring_state);
+        let hooks = Hooks { load: Hook::new(load), save, is_repeatable: true };
+        StartShardRouter { coordinator, store, hooks, limits: limits.or_defaults() }
+    }
+
+    /// Calls `hook` when this node has gained a shard. Its requests wait until the hook returns.
+    ///
+    /// Use it to spawn a task that keeps the shard until it is [revoked](LocalShard::revoked). For
+    /// state, prefer [`load`](Self::load). A router calls only the one that was set last.
+    ///
+    /// Only [`drain_timeout`](Self::drain_timeout) cancels the hook. If it panics, the shard is
+    /// released after a [backoff](Self::max_load_backoff). In both cases, `on_loss` is not called.
+    pub fn on_gain<F>(mut self, hook: impl Fn(LocalShard) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        (self.hooks.load, self.hooks.is_repeatable) = (Hook::new(move |shard| hook(shard).map(Ok)), false);
+        self
+    }
+
+    /// Calls `hook` when this node loses a shard. The shard is released when it returns or panics.
+    ///
+    /// After a revocation, the running requests have ended, and the hook can still write. If the
+    /// ownership has expired, requests may still run, and all writes fail with `Fenced`.
+    pub fn on_loss<F>(self, hook: impl Fn(LocalShard) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        self.save(move |shard| hook(shard).map(Ok))
+    }
+}
+
+impl<S> StartShardRouter<S> {
+    /// Calls `save` once when this node loses a shard that it has loaded; see [above](Self#handover).
+    ///
+    /// If it fails or panics, the router logs a warning and releases the shard. After an expiry or
+    /// a crash, nothing can be saved, so write what must not be lost before you acknowledge it.
+    pub fn save<F>(mut self, save: impl Fn(LocalShard<S>) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<()>> + Send + 'static,
+    {
+        self.hooks.save = Some(Hook::new(save));
+        self
+    }
+
+    /// Limits the loads that run at a time, to at least 1. The default is 16.
+    ///
+    /// Too many loads delay the renewals on a small server, until all shards expire. Shards with
+    /// waiting requests are loaded first.
+    pub fn max_loads(mut self, max_loads: usize) -> Self {
+        self.limits.max_loads = Some(max_loads);
+        self
+    }
+
+    /// Sets the time after which a load no longer counts for [`max_loads`](Self::max_loads). The
+    /// default is 30 s.
+    ///
+    /// The load continues, and the router logs a warning.
+    pub fn slow_load_after(mut self, time: Duration) -> Self {
+        self.limits.slow_load = Some(time);
+        self
+    }
+
+    /// Sets the longest pause after a failed load. The default is 30 s.
+    ///
+    /// The pauses of a shard start at 0.2 s and double.
+    pub fn max_load_backoff(mut self, max_backoff: Duration) -> Self {
+        self.limits.max_backoff = Some(max_backoff);
+        self
+    }
+
+    /// Sets how long a [handover](Self#handover) waits for running requests. The default is 20 s.
+    pub fn drain_timeout(mut self, timeout: Duration) -> Self {
+        self.limits.drain_timeout = Some(timeout);
+        self
+    }
+
+    /// Sets how long a [handover](Self#handover) waits for [`save`](Self::save). The default is 10 s.
+    pub fn save_timeout(mut self, timeout: Duration) -> Self {
+        self.limits.save_timeout = Some(timeout);
+        self
+    }
+}
+
+impl<S: Send + Sync + 'static> IntoFuture for StartShardRouter<S> {
+    type Output = ShardRouter<S>;
+    type IntoFuture = BoxFuture<'static, ShardRouter<S>>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(async move {
+            let Self { coordinator, store, hooks, limits } = self;
+            let (sender, table) = watch::channel(Table::new());
+            let loads = Arc::new(LoadQueue::new(limits.max_loads.unwrap_or(usize::MAX)));
+            let (node, name) = (coordinator.node().name().to_owned(), store.to_string());
+            let service = Service {
+                store: store.clone(),
+                versions: VersionCache::default(),
+                hooks,
+                limits,
+                loads: loads.clone(),
+                table: sender,
+                stuck_shards: metric!(Gauge, "leasehold_shards_stuck", "node" => node.clone(), "store" => name.clone()),
+            };
+            let leave = Leave::new(coordinator.clone());
+            task::start(coordinator.clone(), service, leave.clone());
+            ShardRouter { coordinator, store, table, loads, leave }
+        })
+    }
+}
+
+impl<S> fmt::Debug for StartShardRouter<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "StartShardRouter({:?})", self.coordinator)
+    }
+}

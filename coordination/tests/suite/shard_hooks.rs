@@ -1,0 +1,165 @@
+//! Routers with `on_gain` and `on_loss`, whose programs hang or panic.
+
+use std::{future::pending, panic::resume_unwind};
+
+use leasehold_coordination::Wait;
+use leasehold_core::metrics::v24::set_default_local_recorder;
+use leasehold_testkit::CapturedLog;
+use metrics_util::debugging::{DebugValue, DebuggingRecorder};
+use tokio::time::{sleep, timeout};
+use tracing::Level;
+
+use crate::{
+    cluster::{Bucket, Kind, SECOND},
+    service::{Service, assert_agree, local},
+};
+
+#[tokio::test(start_paused = true)]
+async fn aborted_join_lets_each_hook_save() {
+    for kind in Kind::ALL {
+        let service = Service::new(kind, 256, Bucket::default());
+        let [(a, _), (b, _)] = [service.start("a").await, service.start("b").await];
+        sleep(90 * SECOND).await;
+        for tenths in (5..30).step_by(4) {
+            let (c, _) = service.start("c").await;
+            sleep(SECOND * tenths / 10).await;
+            c.shutdown().await.unwrap();
+            sleep(30 * SECOND).await;
+            assert_agree(&[&a, &b]).await;
+        }
+        assert_eq!(service.calls.lock().iter().filter(|call| call.ends_with("loses")).count(), 0, "{kind:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn shutdown_releases_the_shard_if_on_loss_panics() {
+    for kind in Kind::ALL {
+        let service = Service::new(kind, 1, Bucket::default());
+        let (a, network) = service.join("a").await;
+        let a = a.on_loss(async |_| {
+            sleep(SECOND).await;
+            resume_unwind(Box::new(()))
+        });
+        let a = a.await;
+        drop(local(&a).await);
+        a.shutdown().await.unwrap();
+        network.set_disconnected(true);
+        service.start("b").await.0.route("key", Wait::For(3 * SECOND)).await.unwrap();
+        assert_eq!(*service.calls.lock(), ["b gains"], "{kind:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn cancelled_shutdown_still_leaves_the_cluster() {
+    for (kind, is_repeated) in Kind::ALL.into_iter().flat_map(|kind| [(kind, true), (kind, false)]) {
+        let service = Service::new(kind, 4, Bucket::default());
+        let (a, network) = service.join("a").await;
+        let a = a.await;
+        sleep(5 * SECOND).await;
+        timeout(SECOND / 100, a.shutdown()).await.unwrap_err();
+        if is_repeated {
+            a.shutdown().await.unwrap()
+        } else {
+            a.stopped().await
+        }
+        network.set_disconnected(true);
+        assert_eq!(service.store().list("_cluster/members/nodes/").await.unwrap(), [], "{kind:?}");
+        let (b, _) = service.start("b").await;
+        sleep(3 * SECOND).await;
+        assert_agree(&[&b]).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn panics_in_on_gain_are_repeated_seldom() {
+    for kind in Kind::ALL {
+        let service = Service::new(kind, 256, Bucket::default());
+        let mut routers = Vec::new();
+        for name in ["a", "b", "c"] {
+            let start = service.join(name).await.0.on_gain(async |shard| {
+                if shard.id().get() == 7 {
+                    resume_unwind(Box::new(()));
+                }
+            });
+            routers.push(start.await);
+        }
+        sleep(300 * SECOND).await;
+        service.bucket.take_requests();
+        sleep(300 * SECOND).await;
+        let gets = service.bucket.take_requests().gets / 5;
+        assert!(gets < 10_000, "{kind:?}: {gets} gets in a minute");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn request_waits_through_one_panic_in_on_gain() {
+    for kind in Kind::ALL {
+        let service = Service::new(kind, 1, Bucket::default());
+        let (gains, losses) = (service.calls.clone(), service.calls.clone());
+        let a = service.join("a").await.0.on_gain(move |_| {
+            gains.lock().push("gains".into());
+            if gains.lock().len() == 1 {
+                resume_unwind(Box::new(()));
+            }
+            async {}
+        });
+        let a = a.on_loss(move |_| {
+            losses.lock().push("loses".into());
+            async {}
+        });
+        let a = a.await;
+        a.route("key", Wait::For(3 * SECOND)).await.unwrap();
+        a.shutdown().await.unwrap();
+        assert_eq!(*service.calls.lock(), ["gains", "gains", "loses"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn hooks_without_limits_all_start_and_all_end() {
+    let service = Service::new(Kind::Leader, 256, Bucket::default());
+    let slow = |name: &'static str| {
+        let calls = service.calls.clone();
+        move |_| {
+            let calls = calls.clone();
+            async move {
+                sleep(100 * SECOND).await;
+                calls.lock().push(name.into());
+            }
+        }
+    };
+    let a = service.join("a").await.0.on_gain(slow("gain")).on_loss(slow("loss")).await;
+    sleep(5 * SECOND).await;
+    timeout(200 * SECOND, a.shutdown()).await.unwrap().unwrap();
+    assert_eq!(*service.calls.lock(), [["gain"; 256], ["loss"; 256]].concat());
+}
+
+#[tokio::test(start_paused = true)]
+async fn drain_timeout_cancels_on_gain_if_it_is_set() {
+    let service = Service::new(Kind::Leader, 1, Bucket::default());
+    let a = service.join("a").await.0.on_gain(|_| pending()).on_loss(|_| pending());
+    let a = a.drain_timeout(5 * SECOND).await;
+    sleep(5 * SECOND).await;
+    timeout(6 * SECOND, a.shutdown()).await.unwrap().unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn handover_that_waits_is_logged_and_counted() {
+    let (recorder, log) = (DebuggingRecorder::new(), CapturedLog::start(Level::WARN));
+    let _installed = set_default_local_recorder(&recorder);
+    // Each snapshot resets the gauge.
+    let change_of_stuck_shards = || {
+        let mut metrics = recorder.snapshotter().snapshot().into_vec().into_iter();
+        metrics.find(|(key, ..)| key.key().name() == "leasehold_shards_stuck").unwrap().3
+    };
+    let service = Service::new(Kind::Leader, 1, Bucket::default());
+    let (a, _) = service.start("a").await;
+    let request = local(&a).await;
+    timeout(29 * SECOND, a.shutdown()).await.unwrap_err();
+    assert_eq!((change_of_stuck_shards(), log.text()), (DebugValue::Gauge(0.0.into()), String::new()));
+    sleep(62 * SECOND).await;
+    assert_eq!(change_of_stuck_shards(), DebugValue::Gauge(1.0.into()));
+    assert_eq!(log.text().matches("is dropped shard=0 holders=1").count(), 3, "{}", log.text());
+    drop(request);
+    a.shutdown().await.unwrap();
+    assert_eq!(change_of_stuck_shards(), DebugValue::Gauge((-1.0).into()));
+}
