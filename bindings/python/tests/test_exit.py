@@ -1,6 +1,7 @@
 """Ctrl-C and the exit of the interpreter."""
 
 import asyncio
+import atexit
 import signal
 import threading
 from pathlib import Path
@@ -47,6 +48,19 @@ def test_exit_releases_held_locks(url: str, store: Store, capfd: pytest.CaptureF
         assert (holder.ask(), holder.wait(), capfd.readouterr().err) == ("held", 0, "")
     assert (store.list("_locks/.sessions/"), store.leader("job")) == ([], None)
     assert is_free(store.lock("job"))
+
+
+def release_at_exit() -> None:
+    lock = pyleasehold.open("mem:").lock("job")
+    # The handlers run in reverse order, so the package's own handler is the last.
+    atexit.register(lambda: print(lock.locked()))
+    atexit.register(lock.release)
+    lock.acquire()
+
+
+def test_release_as_an_exit_handler_frees_the_lock(capfd: pytest.CaptureFixture[str]) -> None:
+    with python(release_at_exit) as holder:
+        assert (holder.read(), holder.wait(), capfd.readouterr().err) == ("False", 0, "")
 
 
 def test_exit_during_an_outage_ends() -> None:

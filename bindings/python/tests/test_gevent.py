@@ -46,3 +46,20 @@ def share_a_lock(url: str, form: str) -> None:
 @pytest.mark.parametrize("form", ["patched", "unpatched"])
 def test_greenlets_exclude_each_other(url: str, form: str) -> None:
     run_python(share_a_lock, url, form)
+
+
+def spawn_methods() -> None:
+    import gevent
+
+    lock = pyleasehold.open("mem:").lock("job")
+    held = lock.acquire()
+    gevent.spawn_later(0, lock.release).get()
+    assert not held.valid
+    assert gevent.spawn(lock.acquire).get().valid
+    assert not gevent.spawn(lock.owned).get()
+    lock.release()
+
+
+def test_method_as_the_function_of_a_greenlet_works() -> None:
+    # Such a greenlet has no Python frame that calls the method.
+    run_python(spawn_methods)

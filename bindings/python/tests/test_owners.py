@@ -83,7 +83,7 @@ def test_failed_try_keeps_the_hold_of_its_task() -> None:
         await lock.acquire()
         with pytest.raises(Timeout, match="holds 'job' already"):
             await lock.acquire(blocking=False)
-        assert lock.owned() and await asyncio.create_task(is_owned(lock))
+        assert lock.owned()
         await lock.release()
         assert not await lock.locked()
 
@@ -122,25 +122,34 @@ def test_thread_of_a_pool_that_failed_needs_held_to_release(store: Store) -> Non
     assert not lock.locked()
 
 
-async def is_owned(lock: aio.Lock) -> bool:
-    return lock.owned()
-
-
-def test_task_that_the_holder_starts_owns_the_lock() -> None:
-    async def nested(lock: aio.Lock, other: aio.Lock) -> bool:
-        async with other:
-            return await asyncio.create_task(is_owned(lock))
+def test_background_task_waits_for_its_own_hold() -> None:
+    async def work(lock: aio.Lock, started: asyncio.Event, left: asyncio.Event) -> bool:
+        started.set()
+        async with contextlib.nullcontext() if lock.owned() else lock:
+            await left.wait()
+            return await lock.locked()
 
     async def main() -> None:
-        store = await aio.open("mem:")
-        lock = store.lock("job")
+        lock, started, left = (await aio.open("mem:")).lock("job"), asyncio.Event(), asyncio.Event()
         async with lock:
-            assert all(await asyncio.gather(is_owned(lock), nested(lock, store.lock("other"))))
-            assert await asyncio.wait_for(is_owned(lock), 60)
-        await asyncio.shield(lock.acquire())
-        assert await asyncio.create_task(is_owned(lock))
-        await lock.release()
-        assert not await asyncio.create_task(is_owned(lock))
+            task = asyncio.create_task(work(lock, started, left))
+            await started.wait()
+        left.set()
+        assert await task
+
+    asyncio.run(main())
+
+
+def test_cleanup_of_a_background_task_spares_the_holder() -> None:
+    async def clean_up(lock: aio.Lock) -> None:
+        if lock.owned():
+            await lock.release()
+
+    async def main() -> None:
+        lock = (await aio.open("mem:")).lock("job")
+        async with lock as held:
+            await asyncio.gather(clean_up(lock), asyncio.create_task(clean_up(lock)))
+            assert held.valid and lock.owned()
 
     asyncio.run(main())
 
@@ -197,6 +206,23 @@ def test_cancelled_task_owns_and_releases_nothing(timeout: float) -> None:
         async with lock as held:
             await asyncio.create_task(fail(lock))
             assert lock.owned() and held.valid
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("has_started", [False, True])
+def test_task_with_a_pending_acquire_releases_for_another(has_started: bool) -> None:
+    async def take(lock: aio.Lock) -> aio.Held:
+        return await lock.acquire()
+
+    async def main() -> None:
+        lock = (await aio.open("mem:")).lock("job")
+        first = await asyncio.create_task(take(lock))
+        pending = asyncio.create_task(lock.acquire())
+        if has_started:
+            await asyncio.sleep(0)
+        await lock.release()
+        assert (await pending).valid and lock.owned() and not first.valid
 
     asyncio.run(main())
 

@@ -142,11 +142,10 @@ class BaseLock:
     def owned(self) -> bool:
         """Returns whether the calling thread or task holds the lock through this object.
 
-        In `aio`, it is also true in a task that the holder has started under the lock, unless that
-        task has called `acquire` itself.
+        It is false in a task that the holder has started, which can outlast the hold. Use
+        `Held.valid` there.
         """
-        caller = self._caller()
-        holds = self._holds.owned_by(caller, frame_of_user()) or self._inherited(caller)
+        holds = self._holds.owned_by(self._caller(), frame_of_user())
         return any(hold.native.is_valid() for hold in holds)
 
     def __reduce__(self) -> NoReturn:
@@ -158,9 +157,6 @@ class BaseLock:
     @staticmethod
     def _caller() -> object:
         raise NotImplementedError
-
-    def _inherited(self, caller: object) -> list[Hold]:
-        return []
 
     def _start(
         self, timeout: float | EllipsisType | None, blocking: bool, caller: object

@@ -5,6 +5,7 @@ import weakref
 from collections.abc import Callable
 from dataclasses import dataclass
 from types import FrameType
+from typing import Any
 
 from . import _native, _process
 from ._origin import GENERATOR, Origin
@@ -41,6 +42,8 @@ class Hold:
 
 # The holds of a store, by the kind and the name of the lock.
 Index = dict[tuple[str, str], list[Hold]]
+# The callers whose last `acquire` has not succeeded, each with the coroutine that may still do so.
+_Failures = weakref.WeakKeyDictionary[object, weakref.ref[Any] | None]
 
 
 class Holds:
@@ -56,7 +59,7 @@ class Holds:
     def __init__(self, index: Index, kind: str, name: str, capacity: float) -> None:
         self._index, self._key, self.capacity = index, (kind, name), capacity
         self._list: list[Hold] = []
-        self._failed: weakref.WeakSet[object] | None = None
+        self._failed: _Failures | None = None
 
     def add(self, native: _native.Held, origin: Origin, in_block: bool) -> Hold:
         hold = Hold(native, self, origin, origin, in_block)
@@ -64,15 +67,17 @@ class Holds:
         self._list.append(hold)
         self._index.setdefault(self._key, []).append(hold)
         if self._failed:
-            self._failed.discard(origin.caller)
+            self._failed.pop(origin.caller, None)
         return hold
 
-    def add_failure(self, caller: object) -> None:
+    def add_failure(self, caller: object, after: object = None) -> None:
+        """Records a failed `acquire`. With a coroutine `after`, it counts once that has ended."""
         # Created first, so that no other thread runs between the test and the assignment.
-        new: weakref.WeakSet[object] = weakref.WeakSet()
+        new: _Failures = weakref.WeakKeyDictionary()
         if self._failed is None:
             self._failed = new
-        self._failed.add(caller)
+        # The coroutine refers to the caller, so a strong reference would keep the entry permanently.
+        self._failed[caller] = weakref.ref(after) if after else None
 
     def forget(self, hold: Hold) -> None:
         hold.entry = hold.origin
@@ -92,7 +97,7 @@ class Holds:
         # A generator can continue in another thread or task.
         if frame.f_code.co_flags & GENERATOR and (own := [h for h in holds if h.origin.frame is frame]):
             return own
-        if caller in (self._failed or ()):
+        if self._has_failed(caller):
             return [hold for hold in holds if hold.is_of_job(caller)]
         return [hold for hold in holds if hold.origin.caller is caller]
 
@@ -108,7 +113,7 @@ class Holds:
         if own := self.owned_by(caller, frame):
             return own[-1]
         holds = self.unreleased()
-        if len(holds) != 1 or caller in (self._failed or ()):
+        if len(holds) != 1 or self._has_failed(caller):
             raise RuntimeError(
                 f"this thread or task has not acquired {self._key[1]!r}; to release in another one, "
                 "keep the result of `acquire`, and call `held.release()`"
@@ -127,6 +132,12 @@ class Holds:
         # The block can have released the lock, and acquired it again.
         later = [h for h in holds[holds.index(block) :] if h.origin.caller is caller and not h.in_block]
         return (later or [block])[-1]
+
+    def _has_failed(self, caller: object) -> bool:
+        if not self._failed or caller not in self._failed:
+            return False
+        attempt = reference() if (reference := self._failed.get(caller)) else None
+        return attempt is None or attempt.cr_frame is None
 
     def _of_wrapper(self, holds: list[Hold], caller: object, frame: FrameType) -> Hold:
         """Returns the hold of a class or an `ExitStack` that enters and leaves in two functions."""

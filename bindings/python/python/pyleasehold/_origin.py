@@ -17,13 +17,11 @@ _BEFORE_WITH, _LOAD_SPECIAL = dis.opmap.get("BEFORE_WITH"), dis.opmap.get("LOAD_
 class Origin:
     """The call of `acquire`, `__enter__` or `__aenter__` that creates this object."""
 
-    __slots__ = ("block", "caller", "frame", "number")
+    __slots__ = ("block", "caller", "frame")
 
     def __init__(self, caller: object, is_entry: bool) -> None:
         # The thread, task or greenlet.
         self.caller = caller
-        # Orders the requests of tasks.
-        self.number = 0
         # The function that has made the call.
         self.frame: FrameType | None = (frame := frame_of_user(3))
         # The function with the `with` statement that ends the hold, if that is known.
@@ -52,7 +50,9 @@ class Origin:
 
 def frame_of_user(depth: int = 2) -> FrameType:
     """Returns the frame that has called the caller of this function, also through an `ExitStack`."""
-    frame = sys._getframe(depth)
+    method = sys._getframe(depth - 1)
+    # `atexit` and gevent call a method without a Python frame.
+    frame = method.f_back or method
     while frame.f_globals.get("__name__") == "contextlib" and frame.f_back:
         frame = frame.f_back
     return frame

@@ -7,16 +7,14 @@ import builtins
 import functools
 import os
 import threading
-import weakref
 from collections.abc import Awaitable, Callable, Coroutine
 from types import EllipsisType
 from typing import Any, ParamSpec, Self, TypeVar
 
-from . import _native, _settings, _subtasks
+from . import _native, _settings
 from ._base import BaseHeld, BaseLock, BaseStore, BaseTransaction, Holder, Leader, Value, report
 from ._decorator import check_function, checked
 from ._event_loop import run
-from ._holds import Hold
 from ._origin import Origin, frame_of_user
 from .errors import Error
 
@@ -57,10 +55,6 @@ async def open(
 class Lock(BaseLock):
     """A lock, a semaphore or an election. It is a context manager and a decorator, and not reentrant."""
 
-    def __init__(self, *arguments: Any) -> None:
-        super().__init__(*arguments)
-        self._requesters: weakref.WeakSet[object] = weakref.WeakSet()
-
     def acquire(
         self, timeout: float | EllipsisType | None = ..., *, blocking: bool = True
     ) -> Coroutine[Any, Any, Held]:
@@ -71,10 +65,11 @@ class Lock(BaseLock):
         for its own `with` block without a timeout.
         """
         # The owner is the calling task, also if `wait_for` or `shield` runs the coroutine in another.
-        origin = self._record(Origin(self._caller(), False))
-        # It has failed until it succeeds, because a task can be cancelled before the coroutine starts.
-        self._holds.add_failure(origin.caller)
-        return self._acquire(timeout, blocking, origin, False)
+        origin = Origin(self._caller(), False)
+        attempt = self._acquire(timeout, blocking, origin, False)
+        # If its task is cancelled before it starts, the coroutine cannot record the failure itself.
+        self._holds.add_failure(origin.caller, after=attempt)
+        return attempt
 
     def release(self) -> Coroutine[Any, Any, None]:
         """Releases the caller's last acquisition, as `Held.release` does.
@@ -114,7 +109,7 @@ class Lock(BaseLock):
         return locked
 
     async def __aenter__(self) -> Held:
-        return await self._acquire(..., True, self._record(Origin(self._caller(), True)), True)
+        return await self._acquire(..., True, Origin(self._caller(), True), True)
 
     async def __aexit__(self, kind: object, raised: BaseException | None, traceback: object) -> None:
         try:
@@ -130,17 +125,6 @@ class Lock(BaseLock):
         except RuntimeError:
             # No loop runs yet in `asyncio.run(lock.acquire())`.
             return threading.current_thread()
-
-    def _record(self, origin: Origin) -> Origin:
-        self._requesters.add(origin.caller)
-        _subtasks.record(origin)
-        return origin
-
-    def _inherited(self, caller: object) -> builtins.list[Hold]:
-        # Otherwise `if lock.owned(): await lock.release()` could release the hold of another task.
-        if caller in self._requesters:
-            return []
-        return [hold for hold in self._holds.unreleased() if _subtasks.was_started_after(hold.origin)]
 
     async def _acquire(
         self, timeout: float | EllipsisType | None, blocking: bool, origin: Origin, in_block: bool
