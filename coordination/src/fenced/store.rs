@@ -15,8 +15,8 @@ pub(super) const MAX_ATTEMPTS: u32 = 100;
 /// The time limit of one call to the store. A call that hangs is retried.
 const MAX_CALL_TIME: Duration = Duration::from_secs(10);
 
-/// The maximum number of cached keys, of about 1 kB each. Beyond it the cache is cleared, which
-/// costs one read for each.
+/// The maximum number of cached keys, of about 1 kB each. A put of a key that was evicted
+/// costs one read more.
 const MAX_KEYS: usize = 65_536;
 
 /// A store in which every write carries a fencing token and is conditional.
@@ -26,7 +26,8 @@ const MAX_KEYS: usize = 65_536;
 ///
 /// Clones and [namespaces](FencedStore::namespace) share one cache. Their writers of one key wait
 /// for each other, except in transactions. So create the store once, and clone it for each task. A
-/// write whose future is not polled delays the other writers of its key by up to two seconds.
+/// write whose future is not polled delays the other writers of its key by up to two seconds, and
+/// can then be applied after them.
 ///
 /// # Guarantee
 /// After a holder has read or written a key, no holder with an older fencing token can change that
@@ -273,7 +274,10 @@ impl FencedStore {
     pub(super) fn cache(&self, key: &Key, version: RecordVersion) {
         let (path, mut sealed) = (self.path(key), self.sealed.0.lock());
         if sealed.len() >= MAX_KEYS && !sealed.contains_key(&path) {
-            sealed.clear();
+            // The order of a hash map is random. Clearing it would make nearly all writes miss if
+            // there are only a few keys too many.
+            let mut position = 0..;
+            sealed.retain(|_, _| position.next().is_some_and(|position| position % 16 != 0));
         }
         sealed.insert(path, version);
     }

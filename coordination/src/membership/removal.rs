@@ -130,9 +130,16 @@ impl Remover {
         }
         let since = |it: &MemberView| self.dead_since.get(&it.node).copied().unwrap_or(now);
         self.dead_since = dead(view).map(|it| (it.node.clone(), since(it))).collect();
+        // A process that runs for less than a time to live confirms nothing, and the records must
+        // still not pile up. The store has accepted later heartbeats of too many other nodes.
+        let mut silences: Vec<_> = dead(view).map(|it| it.silent).collect();
+        silences.sort_unstable();
+        let is_outlived = |it: &MemberView| {
+            silences.get(MAX_DEAD_NODES).is_some_and(|silent| it.silent > *silent + it.ttl.get() * 2)
+        };
         let may_remove = |it: &&MemberView| match self.removal {
             Removal::Never => false,
-            Removal::Confirmed => now >= self.dead_since[&it.node] + it.ttl.get(),
+            Removal::Confirmed => now >= self.dead_since[&it.node] + it.ttl.get() || is_outlived(it),
             Removal::AtOnce => true,
         };
         let are_many = self.dead_since.len() > MAX_DEAD_NODES;

@@ -8,7 +8,10 @@ mod start;
 mod table;
 mod task;
 
-use std::{fmt, sync::Arc};
+use std::{
+    fmt,
+    sync::{Arc, atomic::Ordering},
+};
 
 use futures_util::FutureExt;
 use leasehold_core::{Error, ErrorKind, Result, Store};
@@ -121,15 +124,16 @@ impl<S> ShardRouter<S> {
     /// [`route`](Self::route) continues to return the other owners.
     ///
     /// # Errors
-    /// Those of [`ShardCoordinator::leave`]. The router has stopped nevertheless.
+    /// Those of [`ShardCoordinator::leave`], which only one call returns. The router has stopped
+    /// nevertheless.
     ///
     /// # Cancel safety
-    /// If it is cancelled, the shutdown continues in the background. Each further call waits for
-    /// it, and returns the same result.
+    /// If it is cancelled, the shutdown continues in the background. A further call waits for it.
     pub async fn shutdown(&self) -> Result<()> {
         let left = self.leave.result.clone().await;
         self.stopped().await;
-        left
+        // A retry cannot succeed, so a loop around this call would never end.
+        if self.leave.is_reported.swap(true, Ordering::Relaxed) { Ok(()) } else { left }
     }
 
     /// Waits until the router has released all shards and routes no more keys.

@@ -62,6 +62,7 @@ pub(crate) struct Bucket {
     /// The time for which each get or put occupies the server.
     service_time: Duration,
     busy_until: Arc<Mutex<Option<Instant>>>,
+    paused_until: Arc<Mutex<Option<Instant>>>,
     /// The number of connections, which is the seed of the last one.
     connections: Arc<AtomicU64>,
     written: Arc<Mutex<HashMap<Key, Instant>>>,
@@ -87,7 +88,16 @@ impl Bucket {
         self.is_full.store(is_full, Ordering::Relaxed);
     }
 
+    /// Delays all gets and puts until `time` has passed, as a stopped process does.
+    pub(crate) fn pause(&self, time: Duration) {
+        *self.paused_until.lock() = Some(Instant::now() + time);
+    }
+
     async fn wait_for_server(&self) {
+        let paused_until = self.paused_until.lock().filter(|end| *end > Instant::now());
+        if let Some(end) = paused_until {
+            sleep_until(end).await;
+        }
         if !self.service_time.is_zero() {
             let now = Instant::now();
             let end = self.busy_until.lock().unwrap_or(now).max(now) + self.service_time;

@@ -2,6 +2,7 @@
 
 use std::{future::pending, panic::resume_unwind};
 
+use futures_util::future::join_all;
 use leasehold_coordination::Wait;
 use leasehold_core::metrics::v24::set_default_local_recorder;
 use leasehold_testkit::CapturedLog;
@@ -11,7 +12,7 @@ use tracing::Level;
 
 use crate::{
     cluster::{Bucket, Kind, SECOND},
-    service::{Service, assert_agree, local},
+    service::{Service, assert_agree, keys, local},
 };
 
 #[tokio::test(start_paused = true)]
@@ -162,4 +163,25 @@ async fn handover_that_waits_is_logged_and_counted() {
     drop(request);
     a.shutdown().await.unwrap();
     assert_eq!(change_of_stuck_shards(), DebugValue::Gauge((-1.0).into()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn cancelled_move_opens_a_shard_with_a_stuck_request() {
+    let service = Service::new(Kind::Leader, 2, Bucket::default());
+    let (a, _) = service.start("a").await;
+    let _stuck = join_all(keys(2).into_iter().map(|key| a.route(key, Wait::Forever))).await;
+    let (b, _) = service.start("b").await;
+    sleep(5 * SECOND).await;
+    b.shutdown().await.unwrap();
+    sleep(35 * SECOND).await;
+    assert_agree(&[&a]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn retry_of_a_failed_shutdown_ends() {
+    let service = Service::new(Kind::Lease, 1, Bucket::default());
+    let (a, network) = service.start("a").await;
+    network.set_disconnected(true);
+    a.shutdown().await.unwrap_err();
+    a.shutdown().await.unwrap();
 }

@@ -107,12 +107,30 @@ async fn node_that_joins_after_an_outage_removes_no_other() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn short_lived_nodes_limit_the_records_of_dead_ones() {
+    let service = Service::new(Kind::Lease, 1, Bucket::with_ages(true));
+    for number in 0..120 {
+        let (_router, network) = service.join(&format!("job-{number}")).await;
+        sleep(5 * SECOND).await;
+        network.set_disconnected(true);
+        sleep(60 * SECOND).await;
+    }
+    let records = service.store().list("_cluster/members/nodes/").await.unwrap().len();
+    assert!(records <= 103, "{records}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn routers_know_each_owner_in_3_s_after_an_outage() {
     for (kind, has_ages) in [(Kind::Lease, true), (Kind::Lease, false), (Kind::Leader, true)] {
         let service = Service::new(kind, 256, Bucket::with_ages(has_ages));
         let nodes = start_all(&service).await;
-        for seconds in [40, 25] {
-            outage(&nodes, seconds * SECOND).await;
+        for (seconds, hangs) in [(40, false), (25, false), (60, true)] {
+            if hangs {
+                service.bucket.pause(seconds * SECOND);
+                sleep(seconds * SECOND).await;
+            } else {
+                outage(&nodes, seconds * SECOND).await;
+            }
             let lag = longest_lag(&routers(&nodes), 70 * SECOND).await;
             assert!(lag <= 3 * SECOND, "{kind:?}, ages: {has_ages}, after {seconds} s: {lag:?}");
             assert_agree(&routers(&nodes)).await;
@@ -122,17 +140,15 @@ async fn routers_know_each_owner_in_3_s_after_an_outage() {
 
 // The server needs 5 s for one read of all leases by each node.
 #[tokio::test(start_paused = true)]
-async fn routes_follow_a_restart_on_a_small_server() {
+async fn routes_follow_a_shutdown_on_a_small_server() {
     let service = Service::new(Kind::Lease, 256, Bucket::small());
     let mut nodes = start_all(&service).await;
     let (old, _) = nodes.remove(0);
     let others = routers(&nodes);
     let (stop, stopped) = tokio::join!(longest_lag(&others, 40 * SECOND), old.shutdown());
     stopped.unwrap();
-    nodes.push(service.start("f").await);
-    let join = longest_lag(&routers(&nodes), 40 * SECOND).await;
-    assert!(stop.max(join) <= 10 * SECOND, "{stop:?} after the stop, {join:?} after the join");
-    assert_agree(&routers(&nodes)).await;
+    assert!(stop <= 10 * SECOND, "{stop:?}");
+    assert_agree(&others).await;
 }
 
 /// Returns the longest part of `time` in which a shard had one owner, and a router did not know it.

@@ -190,18 +190,17 @@ async fn shards_of_a_router_share_one_limit_of_versions() {
         let Route::Local(shard) = a.route(&key, Wait::Forever).await.unwrap() else { panic!("remote") };
         stores.push(shard.store().namespace(key).unwrap());
     }
-    // Only a put whose version is not cached reads the key, which doubles its time.
-    let reads_first = async || {
-        let start = tokio::time::Instant::now();
-        stores[0].put("0", "").await.unwrap();
-        start.elapsed() > Duration::from_millis(45)
-    };
-    assert_eq!([reads_first().await, reads_first().await], [true, false]);
-    for store in &stores {
+    let put_all = async |store: &FencedStore, keys| {
         let put = async |number: u32| store.put(number.to_string(), "").await.unwrap();
-        stream::iter(1..33_000).for_each_concurrent(256, put).await;
-    }
-    assert_eq!([reads_first().await, reads_first().await], [true, false]);
+        stream::iter(0..keys).for_each_concurrent(256, put).await;
+    };
+    put_all(&stores[0], 33_000).await;
+    put_all(&stores[1], 33_000).await;
+    service.bucket.take_requests();
+    // A put reads its key only if the version was evicted.
+    put_all(&stores[0], 3_200).await;
+    let gets = service.bucket.take_requests().gets;
+    assert!((100..400).contains(&gets), "{gets}");
 }
 
 #[tokio::test(start_paused = true)]

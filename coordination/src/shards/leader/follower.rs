@@ -103,17 +103,13 @@ impl ShardNode {
         if session.validity().end_reason().is_some() {
             return;
         }
-        let has_left = self.has_left();
+        let (has_left, now) = (self.has_left(), self.store().environment().clock.monotonic());
         let mut assigned = Vec::new();
         let mut revoked = Vec::new();
         let mut owned = self.owned.lock();
         owned.retain(|shard, owned| {
             let current = map.shard(*shard).filter(|shard| shard.owner() == Some(&owner));
-            // A cancelled move starts the next epoch with the same owner. The guard of the old one
-            // stays valid until its release, so that the program can still save its work.
-            let is_owned = current.is_some_and(|shard| {
-                shard.epoch() == owned.epoch || shard.epoch() > owned.epoch && owned.is_served()
-            });
+            let is_owned = current.is_some_and(|shard| owned.continues_in(shard.epoch(), now));
             if !is_owned {
                 let by = Token::new(map.shard(*shard).map_or(owned.epoch, Shard::epoch));
                 owned.validity.end(EndReason::Superseded { by });
@@ -129,7 +125,16 @@ impl ShardNode {
                     let validity = Arc::new(Validity::within(session.validity().clone()));
                     let (id, epoch) = (shard.id(), shard.epoch());
                     assigned.push((id, epoch, validity.clone(), revocation));
-                    owned.insert(id, OwnedShard { epoch, validity, revoke, state: OwnedState::Served });
+                    owned.insert(
+                        id,
+                        OwnedShard {
+                            epoch,
+                            validity,
+                            revoke,
+                            state: OwnedState::Served,
+                            superseded_at: None,
+                        },
+                    );
                 }
                 (None, _) => {
                     // The shard is already moving away, or this node has left: release it without
@@ -138,7 +143,10 @@ impl ShardNode {
                     let validity = Arc::new(Validity::within(session.validity().clone()));
                     validity.end(EndReason::Released);
                     let state = OwnedState::Released { reply: None, is_reported: false };
-                    owned.insert(shard.id(), OwnedShard { epoch: shard.epoch(), validity, revoke, state });
+                    owned.insert(
+                        shard.id(),
+                        OwnedShard { epoch: shard.epoch(), validity, revoke, state, superseded_at: None },
+                    );
                 }
                 (Some(owned), _) => {
                     let has_to_release = shard.moving_to().is_some() || shard.epoch() != owned.epoch;

@@ -1,6 +1,6 @@
 //! The state of this node, shared by its coordinator handle and its background tasks.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use leasehold_core::{Store, metrics::Gauge};
 use parking_lot::Mutex;
@@ -26,6 +26,9 @@ pub(super) const ELECTION: &str = "shards";
 
 /// The member label that contains the name of the node in the shard map.
 pub(in crate::shards) const OWNER_LABEL: &str = "shard-session";
+
+/// The time that a program has to release a shard after its move was cancelled.
+const MAX_CANCELLED_HANDOVER: Duration = Duration::from_secs(30);
 
 /// The state of this node.
 pub(super) struct ShardNode {
@@ -72,6 +75,8 @@ pub(super) struct OwnedShard {
     pub(super) validity: Arc<Validity>,
     pub(super) revoke: watch::Sender<bool>,
     pub(super) state: OwnedState,
+    /// The monotonic time since which the map has a later epoch with the same owner.
+    pub(super) superseded_at: Option<Duration>,
 }
 
 pub(super) enum OwnedState {
@@ -90,6 +95,17 @@ impl OwnedShard {
     /// Returns whether the guard of the shard may still be valid.
     pub(super) fn is_served(&self) -> bool {
         matches!(self.state, OwnedState::Served) && self.validity.end_reason().is_none()
+    }
+
+    /// Returns whether the guard stays valid, if the map gives the shard to this node in `epoch`.
+    ///
+    /// A cancelled move starts the next epoch with the same owner. The program may still save its
+    /// work, but one that never releases the guard must not keep the shard closed.
+    pub(super) fn continues_in(&mut self, epoch: u64, now: Duration) -> bool {
+        if epoch <= self.epoch {
+            return epoch == self.epoch;
+        }
+        self.is_served() && now < *self.superseded_at.get_or_insert(now) + MAX_CANCELLED_HANDOVER
     }
 }
 

@@ -30,13 +30,28 @@ const MAX_INTERVAL_PER_SHARD: Duration = Duration::from_secs(4);
 /// The time after a change for which shards without a healthy holder are polled, in times to live.
 const POLLED_TTLS: u32 = 3;
 
+/// The time of a response above which the store had an outage, and is not only busy.
+const MAX_RESPONSE_TIME: Duration = Duration::from_secs(3);
+
 /// Returns the routes, and again after each change.
 pub(super) fn follow(balancer: &Balancer) -> BoxStream<'_, Routes> {
     let mut signals = balancer.signal.subscribe();
     signals.mark_changed();
-    let (leases, acquired_at, failed, healthy, routes, changed_at, read_all_at) = Default::default();
-    let table =
-        Table { balancer, signals, leases, acquired_at, failed, healthy, routes, changed_at, read_all_at };
+    let (leases, acquired_at, failed, healthy, routes) = Default::default();
+    let [changed_at, read_all_at, no_read_until, no_scan_until] = [Duration::ZERO; 4];
+    let table = Table {
+        balancer,
+        signals,
+        leases,
+        acquired_at,
+        failed,
+        healthy,
+        routes,
+        changed_at,
+        read_all_at,
+        no_read_until,
+        no_scan_until,
+    };
     stream::unfold(table, async |mut table| Some((table.next().await, table))).boxed()
 }
 
@@ -55,6 +70,10 @@ struct Table<'a> {
     changed_at: Duration,
     /// The monotonic time at which all leases must be read again.
     read_all_at: Duration,
+    /// The monotonic time before which no lease is read.
+    no_read_until: Duration,
+    /// The monotonic time before which only the shards without a healthy holder are read.
+    no_scan_until: Duration,
 }
 
 impl Table<'_> {
@@ -103,7 +122,10 @@ impl Table<'_> {
             (self.healthy, self.changed_at, self.read_all_at) = (healthy, now, now);
         }
         let (all, quiet_for) = ((0..count).map(ShardId::new), now.saturating_sub(self.changed_at));
-        if now >= self.read_all_at {
+        if now < self.no_read_until {
+            return Vec::new();
+        }
+        if now >= self.read_all_at.max(self.no_scan_until) {
             self.read_all_at = now + quiet_for.max(ttl.renewal()).min(MAX_INTERVAL_PER_SHARD * count);
             return all.collect();
         }
@@ -120,13 +142,26 @@ impl Table<'_> {
 
     async fn read(&mut self, shards: Vec<ShardId>) {
         let (leases, clock) = (&self.balancer.leases, self.balancer.clock());
-        let read = |shard| async move { (shard, leases.observe(lease_name(shard)).await) };
+        let (start, is_scan) = (clock.monotonic(), shards.len() == self.balancer.count as usize);
+        let read = |shard| async move {
+            let sent = clock.monotonic();
+            (shard, leases.observe(lease_name(shard)).await, clock.monotonic().saturating_sub(sent))
+        };
+        let (reads, now) = (Window::default().send_all(clock, shards, read).await, clock.monotonic());
+        // On a slow store, routes must leave most of the time to the nodes that lack shards. But the
+        // time of an outage says nothing about the store, and the routes are needed right after it.
+        if reads.iter().all(|(.., time)| *time < MAX_RESPONSE_TIME) {
+            match is_scan {
+                true => self.no_scan_until = now + now.saturating_sub(start) * 2,
+                false => self.no_read_until = now + now.saturating_sub(start) * 3,
+            }
+        }
         self.failed.clear();
-        for (shard, lease) in Window::default().send_all(clock, shards, read).await {
+        for (shard, lease, _) in reads {
             match lease {
                 Ok(Some(lease)) => {
                     if self.leases.get(&shard).is_some_and(|last| last.token != lease.token) {
-                        self.acquired_at.insert(lease.holder.clone(), clock.monotonic());
+                        self.acquired_at.insert(lease.holder.clone(), now);
                     }
                     self.leases.insert(shard, lease);
                 }

@@ -1,6 +1,10 @@
 //! The background task of a router, which starts a task for each ownership.
 
-use std::{collections::BTreeMap, future::pending, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    future::pending,
+    sync::{Arc, atomic::AtomicBool},
+};
 
 use futures_util::{
     FutureExt, StreamExt,
@@ -19,6 +23,8 @@ use crate::shards::{coordinator::ShardCoordinator, events::ShardEvent};
 pub(super) struct Leave {
     pub(super) result: Shared<BoxFuture<'static, Result<()>>>,
     has_started: watch::Receiver<bool>,
+    /// Whether a caller has received the result.
+    pub(super) is_reported: Arc<AtomicBool>,
 }
 
 impl Leave {
@@ -28,7 +34,7 @@ impl Leave {
             start.send_replace(true);
             coordinator.leave().await
         };
-        Self { result: leave.boxed().shared(), has_started }
+        Self { result: leave.boxed().shared(), has_started, is_reported: Arc::default() }
     }
 }
 
