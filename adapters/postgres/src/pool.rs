@@ -4,8 +4,8 @@
 //!
 //! - They take a connection back when its caller is cancelled. Here it is closed, and counts
 //!   towards the limit until the server has ended its statement.
-//! - They open a connection for each call of a short burst. Here the calls share the open ones
-//!   while one more is opened, because a server has few connections for all its clients.
+//! - They open a connection for each call of a short burst. Here the calls share a few [`Lanes`],
+//!   because a server has few connections for all its clients.
 //! - A call waits for a connection for as long as other calls make progress, not for a fixed time.
 
 use std::{
@@ -19,7 +19,7 @@ use std::{
 };
 
 use futures_util::{FutureExt, future};
-use leasehold_core::{Environment, Error, ErrorKind, Key, Result, safety::InternalFolder};
+use leasehold_core::{Environment, Error, ErrorKind, Result};
 use parking_lot::Mutex;
 use tokio::{
     runtime::Handle,
@@ -32,7 +32,10 @@ use uuid::Uuid;
 use crate::{
     attempts::BACKOFF,
     connector::Connector,
+    error::shared_session,
     io_thread::IoThread,
+    lanes::{Admitted, Lanes, Target},
+    prepared::PreparedStatements,
     session::{Access, Session},
     statements::{Parameter, Statements},
 };
@@ -69,6 +72,7 @@ pub(crate) struct Pool {
     changed: Notify,
     /// Closes idle connections.
     _closer: JoinSet<()>,
+    lanes: Lanes,
     permits: Arc<Semaphore>,
     /// Calls wait here first, except those for locks. These wait only for the next free connection.
     queue: tokio::sync::Mutex<()>,
@@ -101,6 +105,7 @@ impl Pool {
         let (idle, mut closer) = (Arc::<Mutex<_>>::default(), JoinSet::new());
         closer.spawn_on(close_idle(idle.clone(), environment.clone(), forget.clone()), &thread.runtime);
         Self {
+            lanes: Lanes::new(environment.clock.clone()),
             connector,
             thread,
             environment,
@@ -124,14 +129,15 @@ impl Pool {
     /// - [`Timeout`](ErrorKind::Timeout) if the calls that use the connections make no progress.
     /// - The errors of [`Connector::connect`].
     pub(crate) async fn get(&self, access: Access) -> Result<Connection<'_>> {
-        self.get_for(None, access).await
+        self.get_for(Target::Other, access).await
     }
 
     /// Works like [`get`](Self::get). A call for a record of locks or clusters overtakes others.
-    pub(crate) async fn get_for(&self, key: Option<&Key>, access: Access) -> Result<Connection<'_>> {
+    pub(crate) async fn get_for(&self, target: Target<'_>, access: Access) -> Result<Connection<'_>> {
         Handle::try_current()
             .map_err(|_| Error::invalid_input("a PostgreSQL store needs a running Tokio runtime"))?;
-        let permit = self.permit(key.is_some_and(|key| InternalFolder::is_coordination(key))).await?;
+        let admitted = self.lanes.admit(target, access).await;
+        let permit = self.permit(target.is_record()).await?;
         let pooled = match self.take_idle() {
             Some(pooled) => pooled,
             None => {
@@ -145,8 +151,12 @@ impl Pool {
             let message = "the role is read-only, because default_transaction_read_only is on; use a role that may write";
             return Err(Error::new(ErrorKind::PermissionDenied, message));
         }
+        if pooled.session.prepared.as_ref().is_some_and(PreparedStatements::has_collided) {
+            return Err(shared_session());
+        }
         pooled.session.set_awaited(Some(access));
-        Ok(Connection { pool: self, used: Some((pooled, permit)), since: self.environment.clock.monotonic() })
+        let since = self.environment.clock.monotonic();
+        Ok(Connection { pool: self, used: Some((pooled, permit)), since, _admitted: admitted })
     }
 
     /// Waits until a connection may be used. Otherwise each call would wait for the timeouts of all
@@ -236,6 +246,7 @@ pub(crate) struct Connection<'a> {
     used: Option<(Pooled, OwnedSemaphorePermit)>,
     /// The monotonic time at which the call has received it.
     since: Duration,
+    _admitted: Admitted<'a>,
 }
 
 impl Connection<'_> {

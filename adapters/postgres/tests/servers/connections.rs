@@ -103,6 +103,29 @@ async fn holder_and_waiter_of_a_lock_settle_at_two_connections() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn waiter_behind_ten_holders_keeps_two_connections() {
+    let Some(server) = Server::shared() else { return };
+    let connect = async |name: &str, application: &str| {
+        let store = server.open(&format!("ten&application_name={application}&max_connections=10")).await;
+        Locks::connect(store, Node::new(name).unwrap()).await.unwrap()
+    };
+    let mut held = Vec::new();
+    for number in 0..10 {
+        let locks = connect(&format!("holder-{number}"), "ten_holders").await;
+        held.push((locks.semaphore("pool", 10).await.unwrap(), locks));
+    }
+    let waiter = connect("waiter", "ten_waiter").await;
+    let measure = async {
+        tokio::time::sleep(Duration::from_secs(15)).await;
+        processes(server, "ten_waiter").await.len()
+    };
+    tokio::select! {
+        result = waiter.semaphore("pool", 10).into_future() => panic!("no permit is free: {result:?}"),
+        open = measure => assert!(open <= 2, "{open} connections"),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn forty_holders_that_start_together_fit_into_a_default_server() {
     let Some(server) = Server::start(&["-A", "trust"], &["-c", "max_connections=100"]) else { return };
