@@ -151,6 +151,12 @@ impl SuperviseArgs {
         }
     }
 
+    /// Returns the longest time to live of a holder that is observed although it is not overdue.
+    pub(crate) fn max_observed_ttl(&self) -> Duration {
+        // This does not depend on the time that is left, which the start can use up.
+        if self.wait() == Wait::Try { Duration::from_secs(15) } else { Duration::ZERO }
+    }
+
     pub(crate) fn node(&self) -> Result<Node, CliError> {
         // The user knows the watchdog, not this process.
         let default = || node_name::of_process(self.watchdog.unwrap_or_default());

@@ -60,6 +60,12 @@ impl<T> Campaign<T> {
         self
     }
 
+    /// Works like [`Acquire::observe_holder_up_to`].
+    pub fn observe_holder_up_to(mut self, max_ttl: Duration) -> Self {
+        self.acquire = self.acquire.map(|acquire| acquire.observe_holder_up_to(max_ttl));
+        self
+    }
+
     /// Does not wait: returns `None` if another node leads.
     pub fn try_now(self) -> Campaign<Option<Leadership>> {
         self.wait(Wait::Try)

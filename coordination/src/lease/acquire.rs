@@ -89,13 +89,14 @@ struct AcquireOptions {
     key: Result<(String, Key)>,
     ttl: Ttl,
     wait: Wait,
-    observes_holder: bool,
+    /// The argument of `observe_holder_up_to`.
+    observes_holder: Option<Duration>,
 }
 
 impl Acquire {
     pub(super) fn new(inner: Arc<LeasesInner>, key: Result<(String, Key)>) -> Self {
         let options =
-            AcquireOptions { inner, key, ttl: Ttl::default(), wait: Wait::Forever, observes_holder: false };
+            AcquireOptions { inner, key, ttl: Ttl::default(), wait: Wait::Forever, observes_holder: None };
         Self { options, returns: PhantomData }
     }
 }
@@ -116,8 +117,16 @@ impl<T> Acquire<T> {
     /// record changes, and acquires the lease after its time to live otherwise. After
     /// [`within`](Self::within), it does that only if the renewal is overdue by the clocks of the
     /// machines. Other stores need it only if their clock disagrees with those.
-    pub fn observe_holder(mut self) -> Self {
-        self.options.observes_holder = true;
+    pub fn observe_holder(self) -> Self {
+        self.observe_holder_up_to(Duration::MAX)
+    }
+
+    /// Works like [`observe_holder`](Self::observe_holder), but observes a holder with a time to
+    /// live above `max_ttl` only if its renewal is overdue.
+    ///
+    /// A live holder then delays the request by at most a third of `max_ttl`.
+    pub fn observe_holder_up_to(mut self, max_ttl: Duration) -> Self {
+        self.options.observes_holder = Some(max_ttl);
         self
     }
 
@@ -162,10 +171,8 @@ impl AcquireOptions {
             let Self { inner, key, ttl, wait, observes_holder } = self;
             let (name, key) = key?;
             let lease = AcquireTask::new(&inner, name.clone(), key.clone(), ttl, wait).run().await?;
-            if lease.is_some() || !observes_holder {
-                return Ok(lease);
-            }
-            let (leases, suspects) = (Leases { inner }, Suspects::after(wait));
+            let Some(max_ttl) = observes_holder.filter(|_| lease.is_none()) else { return Ok(lease) };
+            let (leases, suspects) = (Leases { inner }, Suspects::after(wait, max_ttl));
             let mut holder = Observation::start(&leases, vec![name.clone()], suspects, None).await?;
             if holder.next_expired().await?.is_empty() {
                 return Ok(None);

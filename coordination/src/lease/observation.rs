@@ -28,18 +28,21 @@ const READS: u32 = 30;
 const AGE_MARGIN: Duration = Duration::from_secs(5);
 
 /// The leases that are observed if the store reports no ages.
+///
+/// These are always those whose renewal is overdue by the clocks of the machines. A live holder then
+/// causes no delay, and a wrong clock causes no takeover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Suspects {
-    All,
-    /// Those whose renewal is overdue by the clocks of the machines. A live holder then causes no
-    /// delay, and a wrong clock causes no takeover.
-    Overdue,
+pub(crate) struct Suspects {
+    /// The longest time to live of the leases that are observed although they are not overdue.
+    max_ttl: Duration,
 }
 
 impl Suspects {
+    pub(crate) const OVERDUE: Self = Self { max_ttl: Duration::ZERO };
+
     /// Returns the suspects of a request that has reached its time limit.
-    pub(crate) fn after(wait: Wait) -> Self {
-        if wait == Wait::Try { Self::All } else { Self::Overdue }
+    pub(crate) fn after(wait: Wait, max_ttl: Duration) -> Self {
+        if wait == Wait::Try { Self { max_ttl } } else { Self::OVERDUE }
     }
 }
 
@@ -124,7 +127,7 @@ impl Suspect {
 fn is_suspect(record: &Record, by_store: Option<Duration>, suspects: Suspects, now_ms: u64) -> bool {
     let by_machines = record.written_ms.map(|time| Duration::from_millis(now_ms.saturating_sub(time)));
     match by_store {
-        None => suspects == Suspects::All || by_machines.is_none_or(|age| age > record.ttl.get()),
+        None => record.ttl.get() <= suspects.max_ttl || by_machines.is_none_or(|age| age > record.ttl.get()),
         // The two ages disagree, or a request would have used them.
         Some(age) => age.max(by_machines.unwrap_or_default()) > record.ttl.takeover_delay() + AGE_MARGIN,
     }

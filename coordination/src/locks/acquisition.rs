@@ -38,7 +38,7 @@ pub(super) struct LockOptions {
     pub(super) mode: LockMode,
     pub(super) wait: Wait,
     pub(super) fair: bool,
-    pub(super) observes_holder: bool,
+    pub(super) observes_holder: Option<Duration>,
 }
 
 impl LockOptions {

@@ -53,19 +53,13 @@ struct MultiLockOptions {
     names: Vec<String>,
     wait: Wait,
     fair: bool,
-    observes_holder: bool,
+    observes_holder: Option<Duration>,
 }
 
 impl MultiLockRequest {
     pub(super) fn new(inner: Arc<LocksInner>, owner: Arc<Owner>, names: Vec<String>) -> Self {
-        let options = MultiLockOptions {
-            inner,
-            owner,
-            names,
-            wait: Wait::Forever,
-            fair: false,
-            observes_holder: false,
-        };
+        let options =
+            MultiLockOptions { inner, owner, names, wait: Wait::Forever, fair: false, observes_holder: None };
         Self { options, returns: PhantomData }
     }
 }
@@ -79,8 +73,13 @@ impl<T> MultiLockRequest<T> {
 
     /// Exceeds the time limit if that is necessary to replace a dead holder; see
     /// [`Acquire::observe_holder`](crate::Acquire::observe_holder).
-    pub fn observe_holder(mut self) -> Self {
-        self.options.observes_holder = true;
+    pub fn observe_holder(self) -> Self {
+        self.observe_holder_up_to(Duration::MAX)
+    }
+
+    /// Works like [`Acquire::observe_holder_up_to`](crate::Acquire::observe_holder_up_to).
+    pub fn observe_holder_up_to(mut self, max_ttl: Duration) -> Self {
+        self.options.observes_holder = Some(max_ttl);
         self
     }
 

@@ -92,7 +92,7 @@ pub struct LockRequest<T = Lock> {
 impl LockRequest {
     pub(super) fn new(inner: Arc<LocksInner>, owner: Arc<Owner>, name: &str, mode: LockMode) -> Self {
         let (name, wait) = (name.to_owned(), Wait::Forever);
-        let options = LockOptions { inner, owner, name, mode, wait, fair: false, observes_holder: false };
+        let options = LockOptions { inner, owner, name, mode, wait, fair: false, observes_holder: None };
         Self { options, returns: PhantomData }
     }
 }
@@ -110,8 +110,13 @@ impl<T> LockRequest<T> {
 
     /// Exceeds the time limit if that is necessary to replace a dead holder; see
     /// [`Acquire::observe_holder`](crate::Acquire::observe_holder).
-    pub fn observe_holder(mut self) -> Self {
-        self.options.observes_holder = true;
+    pub fn observe_holder(self) -> Self {
+        self.observe_holder_up_to(Duration::MAX)
+    }
+
+    /// Works like [`Acquire::observe_holder_up_to`](crate::Acquire::observe_holder_up_to).
+    pub fn observe_holder_up_to(mut self, max_ttl: Duration) -> Self {
+        self.options.observes_holder = Some(max_ttl);
         self
     }
 

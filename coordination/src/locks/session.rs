@@ -185,7 +185,7 @@ pub(super) async fn abandoned(leases: &Leases) -> Result<Vec<String>> {
         abandoned.extend(session.seems_expired().then_some(id));
     }
     let deadline = leases.store().environment().clock.monotonic() + MAX_CLEANUP_WAIT;
-    let mut observation = Observation::start(leases, doubtful, Suspects::Overdue, Some(deadline)).await?;
+    let mut observation = Observation::start(leases, doubtful, Suspects::OVERDUE, Some(deadline)).await?;
     loop {
         let expired = observation.next_expired().await?;
         if expired.is_empty() {

@@ -24,6 +24,7 @@ pub(super) struct SessionChecks {
     wait: Wait,
     /// The monotonic time after which the request must not observe a session.
     deadline: Option<Duration>,
+    suspects: Suspects,
     /// Expired sessions of other processes whose claims are still in the record.
     pub(super) expired: ExpiredSessions,
     /// The monotonic time at which the sessions in the queue were last read.
@@ -32,10 +33,11 @@ pub(super) struct SessionChecks {
 }
 
 impl SessionChecks {
-    pub(super) fn new(inner: Arc<LocksInner>, wait: Wait, observes_holder: bool) -> Self {
+    pub(super) fn new(inner: Arc<LocksInner>, wait: Wait, observes_holder: Option<Duration>) -> Self {
         let now = inner.store().environment().clock.monotonic();
-        let deadline = wait.deadline(now).filter(|_| !observes_holder);
-        Self { inner, wait, deadline, expired: Vec::new(), queue_read_at: None, observation: None }
+        let deadline = wait.deadline(now).filter(|_| observes_holder.is_none());
+        let suspects = Suspects::after(wait, observes_holder.unwrap_or_default());
+        Self { inner, wait, deadline, suspects, expired: Vec::new(), queue_read_at: None, observation: None }
     }
 
     fn now(&self) -> Duration {
@@ -101,8 +103,7 @@ impl SessionChecks {
                 let queued = if self.wait == Wait::Try { state.queue.len() } else { MAX_QUEUE_READS };
                 let claims = state.claims().take(state.holders.len() + queued);
                 let names = sessions(claims, own).iter().map(|id| session::name(id)).collect();
-                let start =
-                    Observation::start(&self.inner.leases, names, Suspects::after(self.wait), self.deadline);
+                let start = Observation::start(&self.inner.leases, names, self.suspects, self.deadline);
                 self.observation.insert(Box::pin(start).await?)
             }
         };

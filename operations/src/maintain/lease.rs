@@ -25,14 +25,14 @@ pub(super) enum Turn {
     Unsupported,
 }
 
-/// Requests the lease for `stack`, which is open as `store`. Waits only for a dead holder.
+/// Requests the lease for `stack`, which is open as `store`. Waits only for an overdue holder.
 pub(super) async fn acquire(stack: &Stack, store: &Store) -> Result<Turn> {
     let leases = match Leases::connect(place(stack, store).await?, Node::new(node_name::process())?).await {
         Err(error) if matches!(error.kind(), ErrorKind::Unsupported(_)) => return Ok(Turn::Unsupported),
         leases => leases?,
     };
-    let request = leases.acquire(MAINTENANCE_LEASE).ttl(Ttl::new(TTL)?).try_now().observe_holder();
-    if let Some(lease) = request.await? {
+    let request = leases.acquire(MAINTENANCE_LEASE).ttl(Ttl::new(TTL)?).try_now();
+    if let Some(lease) = request.observe_holder_up_to(Duration::ZERO).await? {
         return Ok(Turn::Own(lease));
     }
     let view = leases.observe(MAINTENANCE_LEASE).await.ok().flatten();

@@ -5,7 +5,7 @@ use std::{
     sync::atomic::{AtomicU64, Ordering::Relaxed},
 };
 
-use futures_util::TryStreamExt;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use leasehold_coordination::membership::Members;
 use leasehold_core::{Entry, Result, Store, safety::Membership};
 use leasehold_log::Log;
@@ -23,6 +23,9 @@ use crate::{
     },
     stores::standing::is_member,
 };
+
+/// On a store without ages, each group with a dead worker is observed for its time to live.
+const MAX_CONCURRENT_GROUPS: usize = 16;
 
 /// The things that one list of all keys has found.
 #[derive(Default)]
@@ -87,8 +90,9 @@ pub(super) async fn run(
             emit(Task::Blocks.ended(Some(name), result));
         }
     }
-    for group in found.logs.groups {
-        let result = remove_workers(cx, store, &group).await;
+    let remove = async |group: String| (remove_workers(cx, store, &group).await, group);
+    let mut groups = stream::iter(found.logs.groups).map(remove).buffered(MAX_CONCURRENT_GROUPS);
+    while let Some((result, group)) = groups.next().await {
         if !matches!(result, Ok(0)) {
             emit(Task::Workers.ended(Some(group), result.map(Work::RemovedWorkers)));
         }

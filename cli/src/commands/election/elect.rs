@@ -55,7 +55,8 @@ pub(crate) async fn run_elect(arguments: ElectArgs, url: String) -> Result<u8, C
         view.is_led().then(|| leader_sentence(&view))
     };
     let campaign = async || {
-        let request = elections.campaign(&name).ttl(ttl).wait(deadline.remaining()).observe_holder();
+        let request = elections.campaign(&name).ttl(ttl).wait(deadline.remaining());
+        let request = request.observe_holder_up_to(options.max_observed_ttl());
         let won = supervise::with_wait_message(request.into_future(), &leader).await?;
         if let Some(leadership) = won {
             return Ok(leadership);

@@ -101,7 +101,7 @@ impl LockRequest {
             })?,
             _ => locks.owner(),
         };
-        if let Some(held) = self.send(&owner, deadline.remaining()).await? {
+        if let Some(held) = self.send(&owner, deadline.remaining(), options).await? {
             return Ok(held);
         }
         let views = self.views(locks).await?;
@@ -112,17 +112,22 @@ impl LockRequest {
     }
 
     /// Requests the locks once. Returns `None` if they were not free within `wait`.
-    async fn send(&self, owner: &Locks, wait: Wait) -> leasehold::Result<Option<Vec<Lock>>> {
+    async fn send(
+        &self,
+        owner: &Locks,
+        wait: Wait,
+        options: &SuperviseArgs,
+    ) -> leasehold::Result<Option<Vec<Lock>>> {
         let request = match (self.names.as_slice(), self.mode) {
             ([name], LockMode::Exclusive) => owner.exclusive(name),
             ([name], LockMode::Shared) => owner.shared(name),
             ([name], LockMode::Semaphore { permits }) => owner.semaphore(name, permits),
             (names, _) => {
-                let all = owner.all(names).wait(wait).observe_holder();
+                let all = owner.all(names).wait(wait).observe_holder_up_to(options.max_observed_ttl());
                 return if self.fair { all.fair() } else { all }.await;
             }
         };
-        let request = request.wait(wait).observe_holder();
+        let request = request.wait(wait).observe_holder_up_to(options.max_observed_ttl());
         let request = if self.fair { request.fair() } else { request };
         Ok(request.await?.map(|lock| vec![lock]))
     }

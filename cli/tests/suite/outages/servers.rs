@@ -215,6 +215,44 @@ async fn no_wait_replaces_dead_holder_without_store_clock() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn live_holder_with_a_long_ttl_delays_no_command() {
+    let Some((_cluster, url)) = etcd().await else { return };
+    let holders =
+        ["lock a", "elect b", "semaphore c --permits 1"].map(|it| start(&url, &format!("{it} --ttl 1h")));
+    assert!(holders.iter().all(|holder| holder.next_line() == "held"));
+    let leases = Leases::connect(leasehold::open(&url).await.unwrap(), Node::new("other").unwrap());
+    let request = leases.await.unwrap().acquire("leasehold-maintain").ttl("1h".parse().unwrap());
+    let _maintenance = request.await.unwrap();
+    // Each of these would wait for a renewal, and so exceed the time limit of the test.
+    for line in ["lock a -n", "lock a -w 1ms", "lock a d -n", "elect b -n", "elect b -w 1ms"] {
+        start(&url, line).wait().expect(75);
+    }
+    start(&url, "semaphore c --permits 2 -n").wait().expect(2);
+    Running::start(command(&url, "maintain")).wait().expect(75);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn maintain_observes_dead_workers_together() {
+    let Some((_cluster, url)) = etcd().await else { return };
+    call(&url, "log create jobs").expect(0);
+    let store = leasehold::open(&url).await.unwrap();
+    let group = |number| store.namespace(format!("_cluster/logs/jobs/0/groups/group-{number}")).unwrap();
+    for number in 0..16 {
+        drop(
+            Members::join(group(number), Node::new("dead").unwrap())
+                .ttl("5s".parse().unwrap())
+                .await
+                .unwrap(),
+        );
+        group(number).put("_cluster/members/heartbeats/dead", "id 0").await.unwrap();
+    }
+    // One after another, they need 85 s.
+    let start = tokio::time::Instant::now();
+    assert_eq!(call(&url, "maintain").expect(0).stdout.matches("removed 1 dead worker").count(), 16);
+    assert!(start.elapsed() < Duration::from_secs(60));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn timers_run_after_each_kill_without_store_clock() {
     let Some((_cluster, url)) = etcd().await else { return };
     let jobs = [
