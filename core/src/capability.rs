@@ -205,7 +205,7 @@ impl Capabilities {
             bits: self.bits & other.bits,
             limits: self.limits.min(other.limits),
             is_volatile: self.is_volatile || other.is_volatile,
-            has_single_puts: self.has_single_puts || other.has_single_puts,
+            has_single_puts: self.has_single_puts && other.has_single_puts,
             encoding: self.encoding.beside(other.encoding),
             inode: NO_INODE,
             removed_by: array::from_fn(|number| self.removed_by[number].or(other.removed_by[number])),
@@ -338,6 +338,14 @@ mod tests {
             assert_eq!(common.limits(), limits);
             assert_eq!(common.weakened_by(Capability::Watch), Some("the cache"));
         }
+    }
+
+    #[test]
+    fn intersection_has_single_puts_only_if_both_have() {
+        let database = Capabilities::none(Limits::default());
+        let bucket = database.with_single_puts();
+        assert!(bucket.intersection(bucket).has_single_puts());
+        assert!(!bucket.intersection(database).has_single_puts());
     }
 
     #[test]

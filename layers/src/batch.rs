@@ -42,7 +42,7 @@ const MAX_IN_FLIGHT: usize = 4;
 /// write-behind mode, each write is first held for 100 ms. All these limits can be changed.
 ///
 /// A bucket [needs a request for each put](leasehold_core::Capabilities::has_single_puts). There,
-/// group commit collects only deletes, and a put waits only for earlier writes of its key.
+/// group commit collects only deletes, and sends up to 256 puts at a time.
 ///
 /// # Order of writes
 ///

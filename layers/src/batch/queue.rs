@@ -19,6 +19,10 @@ use std::{
 
 use leasehold_core::{Bytes, DeleteOptions, Key, Operation, Precondition, PutOptions};
 
+/// Each single write needs a connection. More of them exhaust the files of a process, and a limit
+/// below the layer.
+const MAX_SINGLES_IN_FLIGHT: usize = 256;
+
 /// Limits that decide when a batch is sent.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct BatchLimits {
@@ -295,11 +299,10 @@ impl<W> Queue<W> {
     }
 
     /// Returns the next single write or batch, with the slot that it occupies.
-    ///
-    /// As many single writes can be in flight as all batches could contain.
     pub(super) fn next_request(&mut self, now: Duration) -> Option<(Vec<QueuedWrite<W>>, Slot)> {
         self.release_due(now);
-        if self.singles_in_flight < self.limits.max_in_flight.saturating_mul(self.limits.max_entries)
+        let in_all_batches = self.limits.max_in_flight.saturating_mul(self.limits.max_entries);
+        if self.singles_in_flight < MAX_SINGLES_IN_FLIGHT.min(in_all_batches)
             && let Some(write) = self.singles.pop_front()
         {
             self.total_size.remove(write.request.bytes());

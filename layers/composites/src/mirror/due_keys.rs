@@ -45,6 +45,8 @@ struct State {
     /// The keys that no call is copying, by the time at which that can start and by their number.
     queue: BTreeMap<(Duration, u64), Key>,
     last_number: u64,
+    /// The number of successful copies.
+    copies: u64,
     /// The number of times that a key was not added because the set was full.
     overflows: u64,
     /// The number of overflows before the start of the last complete sync.
@@ -216,8 +218,14 @@ impl DueKeys {
     }
 
     /// Waits until `count` more keys can be remembered, or until the replica makes no progress.
+    ///
+    /// Puts do not wait, and can take each free place. So it also ends after twice as many copies.
     pub(super) async fn wait_for_capacity(&self, count: usize, clock: &dyn Clock) {
-        let is_full = || self.state.lock().keys.len() + count.min(MAX_KEYS) > MAX_KEYS;
+        let enough_copies = self.state.lock().copies + 2 * count as u64;
+        let is_full = || {
+            let state = self.state.lock();
+            state.keys.len() + count.min(MAX_KEYS) > MAX_KEYS && state.copies < enough_copies
+        };
         let has_capacity = async {
             loop {
                 let finished = self.finished.notified();
@@ -282,6 +290,7 @@ impl DueKeys {
     pub(crate) fn finish(&self, Claim { key, number, .. }: Claim, is_copied: bool, now: Duration) {
         let mut state = self.state.lock();
         let state = &mut *state;
+        state.copies += u64::from(is_copied);
         self.finished.notify_waiters();
         // If the key was written again in the meantime, it is in the queue already.
         let Some(due) = state.keys.get_mut(&key).filter(|due| due.number == number) else { return };

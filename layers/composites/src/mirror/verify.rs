@@ -89,12 +89,18 @@ impl Replica {
         };
         let (mut index, mut batches) = (Index::new(&self.link, location), self.pairs(&omitted));
         while let Some(batch) = batches.try_next().await? {
-            let mut unknown = Vec::new();
+            let (mut unchanged, mut unknown) = (Vec::new(), Vec::new());
             for pair in batch {
                 match self.is_unchanged(&pair, &mut index).await? {
-                    true => check.lock().compared += 1,
+                    true => unchanged.push(pair),
                     false => unknown.push(pair),
                 }
+            }
+            // A file keeps its version if it loses its attributes or becomes unreadable. In a
+            // bucket, neither happens, and each request costs money.
+            match self.store.capabilities().has_single_puts() {
+                true => check.lock().compared += unchanged.len() as u64,
+                false => visit_pairs(unchanged, |pair| self.check_mark(pair.key, all, check)).await?,
             }
             visit_pairs(unknown, |pair| self.check_key(pair.key, mode, rules, all, check)).await?;
         }
@@ -115,6 +121,17 @@ impl Replica {
                 .all(|it| it.capabilities().supports(Capability::ExactListSizes));
         Ok(!has_other_size
             && index.contains(key, fingerprint(&self.link, key, home.as_ref(), stored)).await?)
+    }
+
+    /// Compares an unchanged key only if the replica no longer shows that it is a copy.
+    async fn check_mark(&self, key: Key, all: &[Arc<Self>], check: &Mutex<MirrorCheck>) -> Result<()> {
+        if let Ok(Some(stored)) = self.store.head(&key).await
+            && let Ok(Stored::Copy(_) | Stored::Tombstone(_)) = self.read_stored(stored)
+        {
+            check.lock().compared += 1;
+            return Ok(());
+        }
+        self.check_key(key, CheckMode::Versions, None, all, check).await
     }
 
     /// Compares one key, and repairs it if there are `rules`.

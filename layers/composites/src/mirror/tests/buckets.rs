@@ -8,8 +8,8 @@ use futures_util::{
 };
 use leasehold_conformance::ContentVersions;
 use leasehold_core::{
-    Body, Bytes, Clock, Environment, GetOptions, GetResult, Key, Result, StorageAdapter, Store, SystemClock,
-    async_trait,
+    Body, BoxStream, Bytes, Capabilities, Clock, Entry, Environment, GetOptions, GetResult, Key, ListOptions,
+    Metadata, Result, StorageAdapter, Store, SystemClock, async_trait,
 };
 use leasehold_layers::{FaultInjection, Metrics, OperationKind};
 use leasehold_memory::Memory;
@@ -65,11 +65,64 @@ async fn first_write_of_a_process_takes_nine_round_trips() {
     assert_eq!(text(&copy, "k").await.unwrap(), "4");
 }
 
+/// A store that declares itself a bucket.
+struct SinglePuts(Store);
+
+impl Hooks for SinglePuts {
+    fn inner(&self) -> &dyn StorageAdapter {
+        &**self.0.adapter()
+    }
+
+    fn capabilities(&self) -> Capabilities {
+        self.0.capabilities().with_single_puts()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn verify_notices_lost_attributes_outside_of_buckets() {
+    let (home, copy, calls) = (bucket(), bucket(), Metrics::new());
+    // Without times, the lists show no trace of the change below.
+    let replica = Store::new(Hooked(WithoutTimes(copy.clone()))).with_environment(environment());
+    fill(&home, 100).await;
+    let mirror = open(&home.layer(calls.clone()), &replica).await;
+    mirror.run().await.unwrap();
+    copy.put("k/1", "v").await.unwrap();
+    let before = calls.snapshot();
+    let check = mirror.verify().await.unwrap();
+    assert_eq!((check.compared, &*check.keys), (100, &[Key::new("k/1").unwrap()][..]));
+    assert!(calls.snapshot().since(&before).total() < 5, "the primary can be a bucket");
+}
+
+/// A store that reports no times.
+struct WithoutTimes(Store);
+
+#[async_trait]
+impl Hooks for WithoutTimes {
+    fn inner(&self) -> &dyn StorageAdapter {
+        &**self.0.adapter()
+    }
+
+    async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
+        let mut metadata = self.inner().head(key).await?;
+        metadata.iter_mut().for_each(|metadata| metadata.modified = None);
+        Ok(metadata)
+    }
+
+    fn list(&self, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
+        let without_time = |mut entry: Entry| {
+            entry.metadata.modified = None;
+            entry
+        };
+        self.inner().list(options).map(move |entry| entry.map(without_time)).boxed()
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn verify_of_unchanged_keys_needs_only_lists() {
     let (home, copy, calls) = (bucket(), bucket(), Metrics::new());
     fill(&home, 2_000).await;
-    let mirror = open(&home.clone().layer(calls.clone()), &copy.clone().layer(calls.clone())).await;
+    let replica = Store::new(Hooked(SinglePuts(copy.clone()))).with_environment(environment());
+    let mirror = open(&home.clone().layer(calls.clone()), &replica.layer(calls.clone())).await;
     mirror.run().await.unwrap();
     let before = calls.snapshot();
     let check = mirror.verify().await.unwrap();
@@ -151,6 +204,27 @@ async fn large_delete_reaches_a_slow_replica_without_trash() {
     drop(mirror);
     let mirror = open(&home, &copy).await;
     assert_eq!((mirror.run().await.unwrap().deleted, kept_texts(&mirror).await.len()), (0, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_delete_ends_while_puts_fill_the_backlog() {
+    let (home, copy) = (bucket(), bucket());
+    fill(&home, 100).await;
+    let mirror = open(&home, &slow(&copy, 10 * LATENCY)).await;
+    let write = async {
+        for number in 0..100_000 {
+            mirror.store().put(format!("new/{number}"), "v").await.unwrap();
+            sleep(SECOND / 1000).await;
+        }
+    };
+    let delete = async {
+        sleep(5 * SECOND).await;
+        mirror.store().delete_prefix("k/").await.unwrap()
+    };
+    tokio::select! {
+        () = write => panic!("the delete still waits"),
+        deleted = delete => assert_eq!(deleted, 100),
+    }
 }
 
 #[tokio::test(start_paused = true)]
