@@ -69,6 +69,17 @@ async fn tier_status_counts_the_hits_of_all_processes() {
     assert_eq!(used.run(&["tier", "status", "--json"]).expect(0).json()["promoted"]["hits"], 1);
 }
 
+#[test]
+fn dry_run_with_promotion_prints_no_warning() {
+    let used = Used::new();
+    let file = used.path("stack.toml");
+    fs::write(&file, fs::read_to_string(&file).unwrap().replace("grace", "promote = \"64MiB\", grace"))
+        .unwrap();
+    used.run(&["get", "report"]).expect(0);
+    let stderr = used.run(&["export", "--dry-run", "out"]).expect(0).stderr;
+    assert!(!stderr.contains("cache"), "{stderr}");
+}
+
 /// A tiered store in which `report` was moved, and `recent` was not.
 struct Used(TempDir);
 

@@ -70,6 +70,9 @@ impl Middleware for Diverted {
         body: Body,
         mut options: PutOptions,
     ) -> Result<Version> {
+        if is_promoted(key) {
+            return Ok(Version::new("discarded"));
+        }
         if !is_record(key) {
             return inner.put(key, body, options).await;
         }
@@ -80,11 +83,19 @@ impl Middleware for Diverted {
     }
 
     async fn delete(&self, inner: &dyn StorageAdapter, key: &Key, options: DeleteOptions) -> Result<()> {
-        if is_record(key) { self.0.delete(key).await } else { inner.delete(key, options).await }
+        if is_record(key) || is_promoted(key) {
+            self.0.delete(key).await
+        } else {
+            inner.delete(key, options).await
+        }
     }
 }
 
-/// Returns `false` for the keys of callers, and for cached cold values, which can be large.
 fn is_record(key: &Key) -> bool {
-    InternalFolder::Leasehold.contains(key) && !key.contains("_leasehold/promoted/")
+    InternalFolder::Leasehold.contains(key) && !is_promoted(key)
+}
+
+/// Returns `true` for cached cold values. They can be large, and their cache warns of a refusal.
+fn is_promoted(key: &Key) -> bool {
+    key.contains("_leasehold/promoted/")
 }

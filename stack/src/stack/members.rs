@@ -253,8 +253,9 @@ fn deferred(member: &Stack, stack: &Stack, role: &str) -> Store {
     let mut capabilities =
         expected.into_iter().reduce(Capabilities::intersection).expect("a stack has a store");
     if !matches!(member.source, Source::Url(_)) {
-        // Stubs, and the layers of the inner underlying stores, change the sizes in lists.
-        capabilities = capabilities.without(Capability::ExactListSizes);
+        // Stubs, and the layers of the inner underlying stores, change the sizes in lists. A batch
+        // can span several stores.
+        capabilities = capabilities.without(Capability::ExactListSizes).without(Capability::AtomicBatch);
     }
     if reads_copies(member) {
         capabilities = capabilities.without(Capability::Linearizable);
@@ -292,8 +293,8 @@ fn composite_depth(stack: &Stack) -> u8 {
 /// Returns what a store of this kind offers. [`Deferred`] compares it at the first contact.
 fn expected_capabilities(url: StoreUrl<'_>) -> Capabilities {
     use Capability::{
-        AllKeys, Attributes, ConditionalDelete, ConditionalPut, Durable, ExactListSizes, Linearizable,
-        UniqueVersions,
+        AllKeys, AtomicBatch, Attributes, ConditionalDelete, ConditionalPut, Durable, ExactListSizes,
+        Linearizable, UniqueVersions,
     };
 
     let scheme = url.scheme().unwrap_or("fs");
@@ -302,7 +303,8 @@ fn expected_capabilities(url: StoreUrl<'_>) -> Capabilities {
         (Linearizable, true),
         (ConditionalPut, true),
         (ExactListSizes, true),
-        (Attributes, scheme != "etcd"),
+        (Attributes, true),
+        (AtomicBatch, matches!(scheme, "etcd" | "postgres" | "postgresql" | "sqlite")),
         (Durable, !url.parameters().any(|parameter| parameter == ("durable", "false"))),
         (ConditionalDelete, !is_bucket),
         (UniqueVersions, !is_bucket),
@@ -312,4 +314,48 @@ fn expected_capabilities(url: StoreUrl<'_>) -> Capabilities {
         is_offered.into_iter().filter_map(|(capability, is_offered)| is_offered.then_some(capability));
     let capabilities = offered.fold(Capabilities::none(Limits::default()), Capabilities::with);
     if is_bucket { capabilities.with_single_puts() } else { capabilities }
+}
+
+#[cfg(all(test, unix, feature = "etcd", feature = "postgres", feature = "s3", feature = "sqlite"))]
+mod tests {
+    use leasehold_testkit::{etcd::Cluster, postgres::Server};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn expected_capabilities_are_those_of_each_adapter() {
+        let (directory, etcd) = (tempfile::tempdir().unwrap(), Cluster::start(1).await);
+        let path = directory.path().display();
+        let mut urls = vec![
+            format!("fs:{path}/a"),
+            format!("fs:{path}/b?durable=false"),
+            format!("sqlite:{path}/c.db"),
+            format!("sqlite:{path}/d.db?durable=false"),
+        ];
+        urls.extend(etcd.iter().map(|cluster| format!("etcd://{}", cluster.address(0))));
+        urls.extend(Server::shared().map(|server| server.url("expected")));
+        // Opening a bucket sends no request.
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        urls.push(format!(
+            "s3://bucket?region=auto&anonymous=true&endpoint=http://{}",
+            silent.local_addr().unwrap()
+        ));
+        for url in urls {
+            let if_missing = if url.starts_with("s3:") { IfMissing::Fail } else { IfMissing::Create };
+            let store =
+                crate::url::open_url(&url, if_missing, &crate::url::Variables::default()).await.unwrap();
+            // Notifications depend on the machine, and callers work without them.
+            let offered = store.capabilities().without(Capability::Watch);
+            let offered = match StoreUrl(&url).scheme() {
+                // The server of the tests does not sync its files.
+                Some("postgres") => offered.with(Capability::Durable),
+                // The keys that a bucket accepts depend on its service.
+                Some("s3") => offered.without(Capability::AllKeys),
+                _ => offered,
+            };
+            let expected = expected_capabilities(StoreUrl(&url));
+            assert_eq!(Vec::from_iter(expected.iter()), Vec::from_iter(offered.iter()), "{url}");
+            assert_eq!(expected.has_single_puts(), offered.has_single_puts(), "{url}");
+        }
+    }
 }
