@@ -144,6 +144,7 @@ pub struct WriteResolver {
     uncertainty: Uncertainty,
     is_slow: bool,
     is_repeatable: bool,
+    must_not_be_late: bool,
     client_retries: bool,
     last_error: Option<Error>,
 }
@@ -161,6 +162,7 @@ impl WriteResolver {
             uncertainty: Uncertainty::None,
             is_slow: false,
             is_repeatable: false,
+            must_not_be_late: false,
             client_retries: false,
             last_error: None,
         }
@@ -181,6 +183,15 @@ impl WriteResolver {
     #[must_use]
     pub fn repeatable(mut self, is_repeatable: bool) -> Self {
         self.is_repeatable = is_repeatable;
+        self
+    }
+
+    /// Declares that a late copy of a [repeatable](Self::repeatable) write does harm.
+    ///
+    /// The write is then sent again only if no copy can still be applied.
+    #[must_use]
+    pub fn must_not_be_late(mut self, must_not_be_late: bool) -> Self {
+        self.must_not_be_late = must_not_be_late;
         self
     }
 
@@ -262,6 +273,11 @@ impl WriteResolver {
             // and is not there, so it can be sent again.
             ReadBack::Other if !self.conditional && self.uncertainty == Uncertainty::Unlikely => {
                 self.send_again()
+            }
+            ReadBack::Other
+                if !self.conditional && self.must_not_be_late && self.uncertainty == Uncertainty::Pending =>
+            {
+                self.unknown(None)
             }
             ReadBack::Other if !self.conditional && self.is_repeatable => self.send_again(),
             ReadBack::Other if self.conditional && self.uncertainty == Uncertainty::None => {

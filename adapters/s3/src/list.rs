@@ -158,7 +158,8 @@ fn name_before(key: &str) -> Option<String> {
     // No character of a key is less than a space.
     let mut name = key.trim_end_matches(' ').to_owned();
     let last = name.pop()?;
-    name.extend((' '..last).rfind(|it| !it.is_control()));
+    // SeaweedFS takes the part before a slash for a directory, and may then list nothing.
+    name.extend((' '..last).rfind(|it| !it.is_control() && *it != '/'));
     if name.len() + char::MAX.len_utf8() <= MAX_KEY_BYTES {
         name.push(char::MAX);
     }

@@ -8,7 +8,9 @@ use crc_fast::CrcAlgorithm;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 use leasehold_core::{
     Attributes, ErrorKind, Key, Precondition, ReadBack, Result, SendOutcome, Version, WriteError,
-    WriteResolver, safety::is_job_key, transfer::Link,
+    WriteResolver,
+    safety::{UNFINISHED_RESTORE, is_job_key},
+    transfer::Link,
 };
 use serde::Deserialize;
 
@@ -73,6 +75,7 @@ impl<'a> PendingWrite<'a> {
             true => WriteResolver::new(&Precondition::Absent, client.retry.max_attempts).slow(),
             false => WriteResolver::new(self.precondition, client.retry.max_attempts),
         };
+        let resolver = resolver.must_not_be_late(self.key.ends_with(UNFINISHED_RESTORE));
         resolve(client, self, resolver.repeatable(is_job_key(self.key))).await
     }
 

@@ -16,7 +16,8 @@ const RECORDS: [&str; 9] =
 /// Returns `true` if no write of an application can have `key`, in any namespace.
 ///
 /// The value of such a key never changes, or only informs a later job. So a second or a late
-/// copy of a write loses no data.
+/// copy of a write loses no data. But a late put of [`UNFINISHED_RESTORE`] makes a finished restore
+/// look unfinished.
 pub fn is_job_key(key: &str) -> bool {
     let is_below = |folder: &str, names: &[&str]| {
         key.rsplit_once(folder).is_some_and(|(namespace, name)| {

@@ -34,8 +34,9 @@ const MIN_PARALLEL_BYTES: u64 = 4 * RANGE_BYTES;
 /// The number of bytes between two failures that count as progress.
 const MIN_PROGRESS_BYTES: u64 = 4 << 10;
 
-/// The time after which a response that is not read is replaced. MinIO closes it after 30 s.
-const MAX_UNREAD_TIME: Duration = Duration::from_secs(5);
+/// The time after which a response that is not read is replaced. MinIO closes it after 30 s, and
+/// the caller can pause just before this time. Each replacement wastes the buffer of a socket.
+const MAX_UNREAD_TIME: Duration = Duration::from_secs(15);
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(2));
 
@@ -193,7 +194,8 @@ impl Download {
         let (parallel, unread) = (self.parallel.as_mut()?, self.position..self.rest.unread.end);
         loop {
             let next = poll_fn(|context| {
-                if !unread.is_empty() && parallel.renewal.poll_unpin(context).is_ready() {
+                let may_need_rest = !unread.is_empty() && !parallel.has_all_bytes();
+                if may_need_rest && parallel.renewal.poll_unpin(context).is_ready() {
                     return Poll::Ready(None);
                 }
                 parallel.poll_next(context).map(Some)
@@ -241,6 +243,13 @@ impl ParallelRanges {
             ranges: VecDeque::new(),
             renewal: source.link.environment.clock.sleep(MAX_UNREAD_TIME),
         })
+    }
+
+    fn has_all_bytes(&self) -> bool {
+        let is_complete = |(chunks, arrived): &(Fuse<Chunks>, VecDeque<Result<Bytes>>)| {
+            chunks.is_done() && arrived.back().is_none_or(Result::is_ok)
+        };
+        self.not_started.is_empty() && self.ranges.iter().all(is_complete)
     }
 
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<Bytes>>> {

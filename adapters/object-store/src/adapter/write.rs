@@ -5,7 +5,7 @@ use std::future::ready;
 use leasehold_core::{
     Attributes, Backoff, Body, Capability, DeleteOptions, Error, ErrorKind, Key, Part, PartReader,
     Precondition, PutOptions, ReadBack, Result, SendOutcome, Version, WriteResolver, WriteStep,
-    safety::is_job_key,
+    safety::{UNFINISHED_RESTORE, is_job_key},
 };
 use object_store::{
     Attributes as ObjectAttributes, ObjectStoreExt, PutMode, PutOptions as PutRequest, PutPayload, PutResult,
@@ -65,7 +65,8 @@ impl ProfiledStore {
         if self.profile.signs_metadata {
             attributes::check_signable(&attributes)?;
         }
-        Ok(PendingWrite { path, mode, attributes, id, is_repeatable: is_job_key(key) })
+        let is_repeatable = is_job_key(key) && !key.ends_with(UNFINISHED_RESTORE);
+        Ok(PendingWrite { path, mode, attributes, id, is_repeatable })
     }
 
     /// Writes a value in one request, or in parts if it is long.

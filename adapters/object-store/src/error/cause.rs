@@ -42,6 +42,9 @@ pub(super) enum Cause {
     Io(io::ErrorKind),
     #[cfg(any(feature = "azure-base", feature = "gcp-base"))]
     Http(object_store::client::HttpErrorKind),
+    /// A TLS handshake that has failed.
+    #[cfg(any(feature = "azure-base", feature = "gcp-base"))]
+    Tls,
     Unknown,
 }
 
@@ -57,7 +60,12 @@ impl Cause {
             }
             #[cfg(any(feature = "azure-base", feature = "gcp-base"))]
             if let Some(error) = error.downcast_ref::<object_store::client::HttpError>() {
-                return Self::Http(error.kind());
+                let is_connect = error.kind() == object_store::client::HttpErrorKind::Connect;
+                return if is_connect && chain(error).any(is_tls) {
+                    Self::Tls
+                } else {
+                    Self::Http(error.kind())
+                };
             }
             let text = error.to_string();
             let status = text.strip_prefix(STATUS_PREFIX).and_then(|rest| rest.get(..3)?.parse().ok());
@@ -82,6 +90,14 @@ pub(super) fn is_missing_container(error: &(dyn error::Error + 'static)) -> bool
 /// Returns whether a service reported that the object must be restored from an archive.
 pub(super) fn is_archived(error: &(dyn error::Error + 'static)) -> bool {
     has_code(error, &ARCHIVED_CODES)
+}
+
+/// Returns whether `error` is the one with which rustls ends a connection.
+#[cfg(any(feature = "azure-base", feature = "gcp-base"))]
+fn is_tls(error: &(dyn error::Error + 'static)) -> bool {
+    let Some(error) = error.downcast_ref::<io::Error>() else { return false };
+    // The source of an `io::Error` skips the error that it wraps.
+    error.kind() == io::ErrorKind::InvalidData || error.get_ref().is_some_and(|inner| is_tls(inner))
 }
 
 fn has_code(error: &(dyn error::Error + 'static), codes: &[&str]) -> bool {

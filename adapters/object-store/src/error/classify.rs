@@ -94,6 +94,12 @@ fn classify_cause(cause: Cause) -> ErrorClass {
         Cause::Io(kind) => classify_io(kind),
         #[cfg(any(feature = "azure-base", feature = "gcp-base"))]
         Cause::Http(kind) => classify_http(kind),
+        #[cfg(any(feature = "azure-base", feature = "gcp-base"))]
+        Cause::Tls => ErrorClass::not_applied(
+            ErrorKind::Unavailable,
+            "the TLS handshake failed; check the endpoint, and that its certificate is trusted and uses \
+             neither P-521 nor ECDSA with SHA-512",
+        ),
         Cause::Unknown => {
             ErrorClass::indeterminate(ErrorKind::Unexpected, "the object store failed; see the cause")
         }

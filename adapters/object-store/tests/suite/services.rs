@@ -194,3 +194,26 @@ async fn invalid_settings_fail_without_secrets_in_error() {
     assert!(!format!("{builders:?}").contains("hush"));
     azure("$web").await.unwrap();
 }
+
+#[tokio::test]
+async fn failed_tls_handshake_names_the_certificate() {
+    // A server with a P-521 key sends this alert, because the client offers no signature for it.
+    const HANDSHAKE_FAILURE: [u8; 7] = [21, 3, 3, 0, 2, 2, 40];
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let bucket = Google::bucket("photos").endpoint(format!("https://{}", listener.local_addr().unwrap()));
+    let store = Store::new(bucket.anonymous().throttling_backoff(BACKOFF).await.unwrap());
+    let refuse = async {
+        loop {
+            let (mut connection, _) = listener.accept().await.unwrap();
+            connection.write_all(&HANDSHAKE_FAILURE).await.unwrap();
+            _ = connection.read_to_end(&mut Vec::new()).await;
+        }
+    };
+    tokio::select! {
+        () = refuse => {}
+        result = store.head("key") => {
+            let error = result.unwrap_err();
+            assert!(error.kind() == ErrorKind::Unavailable && error.message().contains("P-521"), "{error}");
+        }
+    }
+}

@@ -241,3 +241,8 @@ fn name_before_a_key_is_not_too_long() {
     }
     assert_eq!(name_before("  "), None);
 }
+
+#[test]
+fn name_before_a_zero_names_no_other_directory() {
+    assert_eq!(name_before("users/0").unwrap(), "users/.\u{10ffff}");
+}

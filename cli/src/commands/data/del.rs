@@ -116,7 +116,7 @@ impl DelArgs {
         let max_batch = MAX_BATCH.min(store.capabilities().limits().max_batch_operations);
         let omitted = OmittedNames::default();
         let mut batches = self.find(store, targets, &omitted).try_chunks(max_batch);
-        let mut refused = Ok(());
+        let (mut refused, mut late) = (Ok(()), None);
         while let Some(batch) = batches.next().await {
             // If the list fails, this also leaves the keys that were listed after the last batch.
             let mut keys = batch.map_err(|error| error.1)?;
@@ -131,7 +131,7 @@ impl DelArgs {
                 continue;
             }
             let mut failed = None;
-            for (key, result) in keys.iter().zip(self.delete_batch(store, &keys).await) {
+            for (key, result) in keys.iter().zip(self.delete_batch(store, &keys, &mut late).await) {
                 match result {
                     Ok(_) if self.json => require_printed(self.print(key, true))?,
                     Ok(_) => {}
@@ -146,13 +146,25 @@ impl DelArgs {
             let names = output::count(omitted.count(), "name that is", "names that are");
             output::print_warning(&format!("left {names} not valid as a key; use the tools of the store"));
         }
+        if let Some(error) = late {
+            let message = "the keys are deleted, but an earlier request for some of them can still arrive and \
+                           delete new values; wait before you write them again";
+            return Err(Error::new(error.kind(), message).indeterminate().with_source(error).into());
+        }
         refused.map_err(|error: CliError| {
             CliError::usage(format!("only keys that are not internal are deleted: {}", error.message))
         })
     }
 
     /// Deletes `keys`. With `--recursive`, repeats the deletes whose outcome is unknown.
-    async fn delete_batch(&self, store: &Store, keys: &[Key]) -> Vec<leasehold::Result<Outcome>> {
+    ///
+    /// Sets `late` to the error of a repeated request that may still be applied.
+    async fn delete_batch(
+        &self,
+        store: &Store,
+        keys: &[Key],
+        late: &mut Option<Error>,
+    ) -> Vec<leasehold::Result<Outcome>> {
         let version = self.if_match.as_ref().map(Version::new);
         let options = version.map_or_else(DeleteOptions::default, DeleteOptions::matching);
         let delete = |key: &Key| Operation::Delete(key.clone(), options.clone());
@@ -169,7 +181,8 @@ impl DelArgs {
                 unknown.into_iter().zip(store.batch(deletes, BatchOptions::default()).await)
             {
                 // A refusal of this attempt proves nothing about the first one.
-                results[index] = result.map_err(Error::indeterminate);
+                let first = std::mem::replace(&mut results[index], result.map_err(as_unknown));
+                *late = late.take().or(first.err().filter(|error| !error.is_retryable()));
             }
         }
         results
@@ -202,6 +215,12 @@ impl DelArgs {
             false => output::print_line(key),
         }
     }
+}
+
+/// Marks the outcome as unknown, and keeps whether this attempt may still be applied.
+fn as_unknown(error: Error) -> Error {
+    let has_ended = !error.is_indeterminate() || error.is_retryable();
+    error.indeterminate().retryable(has_ended)
 }
 
 /// Returns `true` if `key` exists in the store that decides its writes.

@@ -205,6 +205,7 @@ fn faults(request: &RecordedRequest, index: usize) -> Vec<Fault> {
 
 const IMPORT: &str = "import files";
 const CREATE: &str = "snapshot create b.toml";
+const RESTORE: &str = "--store c.toml snapshot restore b.toml";
 const NONE: [&str; 0] = [];
 
 #[test]
@@ -212,10 +213,24 @@ fn snapshot_jobs_outlast_each_failed_request() {
     assert_eq!(Site::start(&[IMPORT]).fail_each_request(CREATE), NONE);
     let site = Site::start(&[IMPORT, CREATE, "put one 1", "put two 2", CREATE]);
     assert_eq!(site.fail_each_request("snapshot prune b.toml --keep 1"), NONE);
-    assert_eq!(
-        Site::start(&[IMPORT, CREATE]).fail_each_request("--store c.toml snapshot restore b.toml"),
-        NONE
-    );
+    let unknown = Site::start(&[IMPORT, CREATE]).fail_each_request(RESTORE);
+    assert!(unknown.iter().all(|request| request == "PUT /bucket/c/_snapshots/restoring"), "{unknown:?}");
+}
+
+// A gateway can deliver the request after its response.
+#[test]
+fn request_that_can_still_arrive_is_reported() {
+    let timeout = Fault::Reject(ErrorResponse::new(504, "GatewayTimeout", "Try again."));
+    for (fault, code) in [(timeout, 3), (Fault::Reject(ErrorResponse::internal_error()), 0)] {
+        let site = Site::start(&[IMPORT, CREATE, "put d/1 1", "put d/2 2", "put e/1 1"]);
+        site.proxy.script(RequestMatcher::method("POST"), [fault.clone()]);
+        site.run("del --recursive d").expect(code);
+        site.proxy.script(RequestMatcher::method("DELETE"), [fault.clone()]);
+        site.run("del --recursive e").expect(code);
+        assert_eq!(site.run("ls").stdout, "one\ntwo\n");
+        site.proxy.script(RequestMatcher::method("PUT").path_contains("/restoring"), [fault]);
+        site.run(RESTORE).expect(code);
+    }
 }
 
 #[test]
@@ -253,7 +268,9 @@ fn lock_and_append_outlast_each_failed_request() {
 fn recursive_del_outlasts_each_failed_request_and_key() {
     let setup = ["put d/1 1", "put d/2 2", "put e/1 1"];
     for command in ["del --recursive d", "del --recursive e"] {
-        assert_eq!(Site::start(&setup).fail_each_request(command), NONE);
+        // After a lost response, the command deletes all keys and reports the late request.
+        let unknown = Site::start(&setup).fail_each_request(command);
+        assert!(unknown.iter().all(|it| it.starts_with("POST") || it.starts_with("DELETE")), "{unknown:?}");
     }
     let site = Site::start(&setup);
     // The server reports `InternalError` for the first key, and `ServiceUnavailable` for the other.
