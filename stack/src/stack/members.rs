@@ -317,45 +317,4 @@ fn expected_capabilities(url: StoreUrl<'_>) -> Capabilities {
 }
 
 #[cfg(all(test, unix, feature = "etcd", feature = "postgres", feature = "s3", feature = "sqlite"))]
-mod tests {
-    use leasehold_testkit::{etcd::Cluster, postgres::Server};
-
-    use super::*;
-
-    #[tokio::test]
-    async fn expected_capabilities_are_those_of_each_adapter() {
-        let (directory, etcd) = (tempfile::tempdir().unwrap(), Cluster::start(1).await);
-        let path = directory.path().display();
-        let mut urls = vec![
-            format!("fs:{path}/a"),
-            format!("fs:{path}/b?durable=false"),
-            format!("sqlite:{path}/c.db"),
-            format!("sqlite:{path}/d.db?durable=false"),
-        ];
-        urls.extend(etcd.iter().map(|cluster| format!("etcd://{}", cluster.address(0))));
-        urls.extend(Server::shared().map(|server| server.url("expected")));
-        // Opening a bucket sends no request.
-        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        urls.push(format!(
-            "s3://bucket?region=auto&anonymous=true&endpoint=http://{}",
-            silent.local_addr().unwrap()
-        ));
-        for url in urls {
-            let if_missing = if url.starts_with("s3:") { IfMissing::Fail } else { IfMissing::Create };
-            let store =
-                crate::url::open_url(&url, if_missing, &crate::url::Variables::default()).await.unwrap();
-            // Notifications depend on the machine, and callers work without them.
-            let offered = store.capabilities().without(Capability::Watch);
-            let offered = match StoreUrl(&url).scheme() {
-                // The server of the tests does not sync its files.
-                Some("postgres") => offered.with(Capability::Durable),
-                // The keys that a bucket accepts depend on its service.
-                Some("s3") => offered.without(Capability::AllKeys),
-                _ => offered,
-            };
-            let expected = expected_capabilities(StoreUrl(&url));
-            assert_eq!(Vec::from_iter(expected.iter()), Vec::from_iter(offered.iter()), "{url}");
-            assert_eq!(expected.has_single_puts(), offered.has_single_puts(), "{url}");
-        }
-    }
-}
+mod tests;
