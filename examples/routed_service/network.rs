@@ -49,7 +49,8 @@ impl Listener {
         *self.accepts_clients.write().await = false;
     }
 
-    /// Accepts requests until shortly after `stop` has completed, and then waits for the running ones.
+    /// Accepts requests until shortly after `stop` has completed, and then waits for the running
+    /// ones.
     pub(crate) async fn serve_until<T, F>(
         &self,
         stop: impl Future<Output = T>,

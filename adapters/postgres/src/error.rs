@@ -63,7 +63,11 @@ pub(crate) fn from_postgres(error: tokio_postgres::Error) -> Error {
         "53100" => (StorageFull, "free some space on the server and try again"),
         "53300" => (Unavailable, "raise max_connections of the server, or lower max_connections in the URL"),
         // A prepared statement is missing, exists already, or has another text.
-        "26000" | "42P05" | "2201W" => return shared_session().with_source(error),
+        "26000" | "42P05" | "2201W" => {
+            let message = "a pooler mixes up the prepared statements of its clients; connect to the server without \
+                           it, or remove prepare=true";
+            return Error::new(InvalidInput, message).with_source(error);
+        }
         "54000" | "22001" => (InvalidInput, "the value is too large"),
         "XX001" | "XX002" => (Corrupt, "the database is damaged; restore a backup"),
         _ if code.starts_with("08")
@@ -93,13 +97,6 @@ fn connection_error(error: tokio_postgres::Error) -> Error {
         message += "; check sslrootcert, and that the URL has the host name of the server's certificate";
     }
     Error::new(ErrorKind::Unavailable, message).with_source(error)
-}
-
-/// The error of a store with prepared statements whose session on the server has other clients.
-pub(crate) fn shared_session() -> Error {
-    let message = "a pooler mixes up the prepared statements of its clients; connect to the server without it, or \
-                   remove prepare=true";
-    Error::new(ErrorKind::InvalidInput, message)
 }
 
 /// The error of a store whose connections lead to a standby.

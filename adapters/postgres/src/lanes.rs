@@ -24,7 +24,13 @@ const MAX_GAP: Duration = Duration::from_millis(20);
 /// The longest time that a call waits. The connections of its lane may have been dropped.
 const MAX_WAIT: Duration = Duration::from_secs(1);
 /// The time after a lasting load for which there are no limits.
-const UNLIMITED_FOR: Duration = Duration::from_secs(3);
+const UNLIMITED_FOR: Duration = Duration::from_secs(5);
+
+/// The time after a pause of a lane in which each of its bursts counts as short. A command that runs
+/// once, or a request with a time limit, must not pay for the connections of an idle process.
+const START: Duration = Duration::from_secs(8);
+/// The time without a call that counts as such a pause. An idle process polls more often.
+const PAUSE: Duration = Duration::from_secs(60);
 
 /// The folders with the messages of logs, which can be large.
 const MESSAGES: [&str; 3] = ["/slots/", "/segments/", "/blocks/"];
@@ -70,6 +76,8 @@ struct Load {
     calls: usize,
     /// The monotonic start and end of the last time in which they exceeded the width of the lane.
     burst: (Duration, Duration),
+    /// The monotonic times of the first call after a pause, and of the last call.
+    active: Option<(Duration, Duration)>,
 }
 
 /// A call that may use a connection until this is dropped.
@@ -119,15 +127,19 @@ impl Lanes {
         let (mut load, now) = (lane.load.lock(), self.clock.monotonic());
         let before = load.calls;
         load.calls = before.saturating_add_signed(change);
-        let mut wait = lane.max_burst;
+        let since = load.active.filter(|(_, last)| now < *last + PAUSE).map_or(now, |(since, _)| since);
+        load.active = Some((since, now));
+        let mut burst = Duration::ZERO;
         if before.max(load.calls) > lane.width {
             let is_new = before <= lane.width && now > load.burst.1 + MAX_GAP;
             load.burst = (if is_new { now } else { load.burst.0 }, now);
-            wait = wait.saturating_sub(now.saturating_sub(load.burst.0));
+            burst = now.saturating_sub(load.burst.0);
         }
         let mut unlimited_until = self.unlimited_until.lock();
+        let wait = if now < since + START { SHORT_BURST } else { lane.max_burst }.saturating_sub(burst);
         if wait.is_zero() {
-            *unlimited_until = now + UNLIMITED_FOR;
+            let end = if burst < lane.max_burst { since + START } else { now + UNLIMITED_FOR };
+            *unlimited_until = end.max(*unlimited_until);
         }
         if now < *unlimited_until { Duration::ZERO } else { wait.min(MAX_WAIT) }
     }

@@ -137,8 +137,9 @@
 //!   value over 1 MiB or of bytes, the server reads and sends only the range.
 //! - The store opens up to 10 connections, and another one for notifications. All threads and
 //!   runtimes share them. Except for the last one, they close after 5 seconds without a call.
-//! - A short burst of calls shares two connections. More are opened when calls have kept waiting for
-//!   250 ms, or for 4 seconds if they are lists, or reads of locks and logs.
+//! - A short burst of calls shares two connections. More are opened when calls have kept waiting
+//!   for 250 ms, or for 4 seconds if they are lists, or reads of locks and logs, in a process
+//!   that keeps sending those.
 //! - The connections run on a thread of the store, so a busy runtime does not block them.
 //!
 //! # Limitations
@@ -152,7 +153,7 @@
 //!   database with this setting is refused, because it may be a former primary.
 //! - PgBouncer works in all modes except statement pooling. Notifications need a direct connection
 //!   or session pooling. So does `prepare=true`, unless the pooler tracks prepared statements
-//!   (`max_prepared_statements`). Otherwise calls fail.
+//!   (`max_prepared_statements`). Otherwise calls can fail.
 //! - The server must be PostgreSQL 14 or newer, and the encoding of the database UTF-8.
 
 // The adapter: how a store is opened, and how its calls start.

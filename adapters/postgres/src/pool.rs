@@ -32,10 +32,8 @@ use uuid::Uuid;
 use crate::{
     attempts::BACKOFF,
     connector::Connector,
-    error::shared_session,
     io_thread::IoThread,
     lanes::{Admitted, Lanes, Target},
-    prepared::PreparedStatements,
     session::{Access, Session},
     statements::{Parameter, Statements},
 };
@@ -150,9 +148,6 @@ impl Pool {
             // Closes the connection, because only a new one sees a changed setting.
             let message = "the role is read-only, because default_transaction_read_only is on; use a role that may write";
             return Err(Error::new(ErrorKind::PermissionDenied, message));
-        }
-        if pooled.session.prepared.as_ref().is_some_and(PreparedStatements::has_collided) {
-            return Err(shared_session());
         }
         pooled.session.set_awaited(Some(access));
         let since = self.environment.clock.monotonic();

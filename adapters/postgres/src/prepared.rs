@@ -3,7 +3,6 @@
 use std::{
     collections::HashMap,
     hash::{DefaultHasher, Hasher},
-    sync::atomic::{AtomicBool, Ordering},
 };
 
 use futures_util::future;
@@ -20,10 +19,7 @@ const MAX_USES: u32 = 1_000;
 
 /// The statements that a connection has prepared, by their SQL.
 #[derive(Default)]
-pub(crate) struct PreparedStatements {
-    entries: Mutex<HashMap<String, Entry>>,
-    has_collided: AtomicBool,
-}
+pub(crate) struct PreparedStatements(Mutex<HashMap<String, Entry>>);
 
 #[derive(Default)]
 struct Entry {
@@ -34,11 +30,6 @@ struct Entry {
 }
 
 impl PreparedStatements {
-    /// Returns `true` if another client has used the name of a statement in this session.
-    pub(crate) fn has_collided(&self) -> bool {
-        self.has_collided.load(Ordering::Relaxed)
-    }
-
     /// Runs a statement. The first poll sends it, so the statements of a batch keep their order.
     pub(crate) async fn query(
         &self,
@@ -46,7 +37,7 @@ impl PreparedStatements {
         sql: &str,
         parameters: &[Parameter<'_>],
     ) -> Result<Vec<Row>, Error> {
-        let known = self.entries.lock().get_mut(sql).and_then(|entry| {
+        let known = self.0.lock().get_mut(sql).and_then(|entry| {
             entry.remaining_uses = entry.remaining_uses.checked_sub(1)?;
             Some(entry.statement.clone())
         });
@@ -67,25 +58,21 @@ impl PreparedStatements {
         sql: &str,
         parameters: &[Parameter<'_>],
     ) -> Result<Vec<Row>, Error> {
-        self.entries.lock().insert(sql.to_owned(), Entry { statement: None, remaining_uses: MAX_USES });
+        self.0.lock().insert(sql.to_owned(), Entry { statement: None, remaining_uses: MAX_USES });
         let types: Vec<_> = parameters.iter().map(|(_, kind)| kind.clone()).chain([Type::INT8]).collect();
         let (guarded, hash) = guard(sql, types.len());
         // In the other order, a failure to prepare would roll back a statement that has succeeded.
         match future::join(client.prepare_typed(&guarded, &types), client.query_typed(sql, parameters)).await
         {
             (Ok(statement), rows) => {
-                self.entries.lock().entry(sql.to_owned()).or_default().statement = Some((statement, hash));
+                self.0.lock().entry(sql.to_owned()).or_default().statement = Some((statement, hash));
                 rows
             }
             (Err(cause), Err(error)) if error.code() == Some(&SqlState::IN_FAILED_SQL_TRANSACTION) => {
                 Err(cause)
             }
-            (Err(cause), rows) => {
-                // The statement may have been applied, so only the next call can fail.
-                let has_collided = cause.code() == Some(&SqlState::DUPLICATE_PSTATEMENT);
-                self.has_collided.fetch_or(has_collided, Ordering::Relaxed);
-                rows
-            }
+            // Another client of a pooler can have the name. The next calls use no name then.
+            (Err(_), rows) => rows,
         }
     }
 }
@@ -106,7 +93,7 @@ mod tests {
     use leasehold_testkit::postgres::Server;
 
     use super::*;
-    use crate::error::{from_postgres, shared_session};
+    use crate::error::from_postgres;
 
     const INSERT: &str = "INSERT INTO pg_temp.TABLE VALUES ($1)";
 
@@ -132,25 +119,27 @@ mod tests {
         }
         {
             // As behind a pooler, each name now means the other statement.
-            let mut entries = prepared.entries.lock();
+            let mut entries = prepared.0.lock();
             let mut statements = entries.values_mut().map(|entry| &mut entry.statement.as_mut().unwrap().0);
             std::mem::swap(statements.next().unwrap(), statements.next().unwrap());
         }
         // The server changes to a generic plan after five calls.
         for _ in 0..10 {
             let error = from_postgres(insert(&prepared, &client, "a").await.unwrap_err());
-            assert_eq!(error.message(), shared_session().message());
+            assert!(error.message().ends_with("remove prepare=true"), "{error}");
         }
         assert_eq!(client.query("TABLE pg_temp.b", &[]).await.unwrap().len(), 1);
     }
 
     #[tokio::test]
-    async fn name_of_another_client_is_noticed() {
+    async fn name_of_another_client_is_not_used() {
         let Some(client) = connect().await else { return };
         let names: Vec<_> = (0..1000).map(|number| format!("PREPARE s{number} AS SELECT")).collect();
         client.batch_execute(&names.join(";")).await.unwrap();
         let prepared = PreparedStatements::default();
-        insert(&prepared, &client, "a").await.unwrap();
-        assert!(prepared.has_collided());
+        for _ in 0..2 {
+            insert(&prepared, &client, "a").await.unwrap();
+        }
+        assert_eq!(client.query_typed("TABLE pg_temp.a", &[]).await.unwrap().len(), 2);
     }
 }

@@ -29,8 +29,8 @@ const AGE_MARGIN: Duration = Duration::from_secs(5);
 
 /// The leases that are observed if the store reports no ages.
 ///
-/// These are always those whose renewal is overdue by the clocks of the machines. A live holder then
-/// causes no delay, and a wrong clock causes no takeover.
+/// These are always those whose renewal is overdue by the clocks of the machines. A live holder
+/// then causes no delay, and a wrong clock causes no takeover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Suspects {
     /// The longest time to live of the leases that are observed although they are not overdue.

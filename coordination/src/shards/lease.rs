@@ -88,8 +88,8 @@ impl JoinLeaseCoordinator {
         self
     }
 
-    /// Works like [`remove_dead_nodes`](Self::remove_dead_nodes), but trusts a single list. It suits
-    /// processes that run for less than a time to live.
+    /// Works like [`remove_dead_nodes`](Self::remove_dead_nodes), but trusts a single list. It
+    /// suits processes that run for less than a time to live.
     ///
     /// After a long outage of the store, it also removes healthy nodes. Use it only if all nodes
     /// join again by themselves.

@@ -139,7 +139,8 @@ async fn failed_load_is_returned_and_retried_with_a_backoff() {
     }
 }
 
-/// Starts a node with 256 shards whose loads take `time`. Returns the shards whose load has started.
+/// Starts a node with 256 shards whose loads take `time`. Returns the shards whose load has
+/// started.
 async fn slow_loads(service: &Service, time: Duration) -> (ShardRouter, Arc<Mutex<Vec<u32>>>) {
     let started = Arc::<Mutex<Vec<_>>>::default();
     let recorded = started.clone();

@@ -119,6 +119,22 @@ async fn waiter_behind_many_holders_needs_two_connections() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn many_holders_do_not_extend_a_short_wait() {
+    let (server, clock, mut held) = (Memory::new(), TokioClock::new(), Vec::new());
+    for number in 0..65 {
+        let locks = Locks::connect(Client::connect(&server, &clock).1, node(number)).await.unwrap();
+        held.push((locks.semaphore("pool", 65).await.unwrap(), locks));
+    }
+    let waiter = Locks::connect(Client::connect(&server, &clock).1, node(65)).await.unwrap();
+    for _ in 0..2 {
+        let start = Instant::now();
+        assert!(waiter.semaphore("pool", 65).within(SECOND).await.unwrap().is_none());
+        assert!(start.elapsed() < SECOND * 3 / 2, "{:?}", start.elapsed());
+        sleep(PAUSE).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn idle_worker_needs_three_connections() {
     for (workers, partitions) in [(1, 12), (3, 12), (12, 12), (30, 12), (12, 64)] {
         let (server, clock) = (Memory::new(), TokioClock::new());
@@ -167,6 +183,8 @@ async fn call_that_hangs_delays_only_its_lane_and_not_for_long() {
         let start = Instant::now();
         (lanes.admit(Target::Key(&session), access).await, start.elapsed())
     };
+    drop((admit(Access::Read).await, admit(Access::Write).await));
+    sleep(START).await;
     let _hanging_read = admit(Access::Read).await;
     assert_eq!(admit(Access::Read).await.1, MAX_WAIT);
     let (_hanging_write, wait) = admit(Access::Write).await;

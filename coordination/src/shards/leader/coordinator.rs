@@ -154,8 +154,8 @@ impl IntoFuture for JoinLeaderCoordinator {
 /// 2. The old owner finishes its work and releases the guard.
 /// 3. The leader assigns the shard to the new owner, in the next epoch.
 ///
-/// A dead node loses its shards when its session ends, not earlier. If the new owner leaves during a
-/// move, the old one has 30 s more to release its guard, and then gets the shard again.
+/// A dead node loses its shards when its session ends, not earlier. If the new owner leaves during
+/// a move, the old one has 30 s more to release its guard, and then gets the shard again.
 ///
 /// The leader moves as few shards as possible, and only a limited number at the same time; see
 /// [`plan`](crate::shards::plan()).

@@ -148,8 +148,9 @@ impl Table<'_> {
             (shard, leases.observe(lease_name(shard)).await, clock.monotonic().saturating_sub(sent))
         };
         let (reads, now) = (Window::default().send_all(clock, shards, read).await, clock.monotonic());
-        // On a slow store, routes must leave most of the time to the nodes that lack shards. But the
-        // time of an outage says nothing about the store, and the routes are needed right after it.
+        // On a slow store, routes must leave most of the time to the nodes that lack shards. But
+        // the time of an outage says nothing about the store, and the routes are needed right after
+        // it.
         if reads.iter().all(|(.., time)| *time < MAX_RESPONSE_TIME) {
             match is_scan {
                 true => self.no_scan_until = now + now.saturating_sub(start) * 2,

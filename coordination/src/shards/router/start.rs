@@ -59,8 +59,8 @@ impl StartShardRouter {
     /// error, as do further requests until the router calls it again after a
     /// [backoff](Self::max_load_backoff). If the shard is lost meanwhile, the load is cancelled.
     ///
-    /// The state can keep a clone of [`LocalShard::store`]. It must not keep the shard itself, which
-    /// would delay each handover like a request that never ends.
+    /// The state can keep a clone of [`LocalShard::store`]. It must not keep the shard itself,
+    /// which would delay each handover like a request that never ends.
     pub fn load<S, F>(self, load: impl Fn(LocalShard) -> F + Send + Sync + 'static) -> StartShardRouter<S>
     where
         F: Future<Output = Result<S>> + Send + 'static,
@@ -99,7 +99,8 @@ impl StartShardRouter {
 }
 
 impl<S> StartShardRouter<S> {
-    /// Calls `save` once when this node loses a shard that it has loaded; see [above](Self#handover).
+    /// Calls `save` once when this node loses a shard that it has loaded; see
+    /// [above](Self#handover).
     ///
     /// If it fails or panics, the router logs a warning and releases the shard. After an expiry or
     /// a crash, nothing can be saved, so write what must not be lost before you acknowledge it.
@@ -143,7 +144,7 @@ impl<S> StartShardRouter<S> {
         self
     }
 
-    /// Sets how long a [handover](Self#handover) waits for [`save`](Self::save). The default is 10 s.
+    /// Sets how long a [handover](Self#handover) waits for `save`. The default is 10 s.
     pub fn save_timeout(mut self, timeout: Duration) -> Self {
         self.limits.save_timeout = Some(timeout);
         self

@@ -63,7 +63,8 @@ impl<S> Table<S> {
     /// Returns the result of a request for `shard`, or `None` if the request has to wait.
     pub(super) fn route(&self, shard: ShardId) -> Option<Result<Route<S>>> {
         match self.local.get(&shard) {
-            // After a pause of the process, a request can run before the task that removes the shard.
+            // After a pause of the process, a request can run before the task that removes the
+            // shard.
             Some(Slot::Ready(local)) if local.is_valid() => Some(Ok(Route::Local(local.clone()))),
             Some(Slot::Failed(error)) => Some(Err(error.clone())),
             Some(Slot::Loading) => None,

@@ -96,9 +96,10 @@ impl Replica {
                     false => unknown.push(pair),
                 }
             }
-            // A file keeps its version if it loses its attributes or becomes unreadable. In a
-            // bucket, neither happens, and each request costs money.
-            match self.store.capabilities().has_single_puts() {
+            // A file keeps its version if it loses its attributes or becomes unreadable. That
+            // does not happen in a bucket or a database, where each request costs money or time.
+            let replica = self.store.capabilities();
+            match replica.has_single_puts() || replica.supports(Capability::AtomicBatch) {
                 true => check.lock().compared += unchanged.len() as u64,
                 false => visit_pairs(unchanged, |pair| self.check_mark(pair.key, all, check)).await?,
             }

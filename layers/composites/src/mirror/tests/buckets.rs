@@ -8,8 +8,8 @@ use futures_util::{
 };
 use leasehold_conformance::ContentVersions;
 use leasehold_core::{
-    Body, BoxStream, Bytes, Capabilities, Clock, Entry, Environment, GetOptions, GetResult, Key, ListOptions,
-    Metadata, Result, StorageAdapter, Store, SystemClock, async_trait,
+    Body, BoxStream, Bytes, Capabilities, Capability, Clock, Entry, Environment, GetOptions, GetResult, Key,
+    ListOptions, Metadata, Result, StorageAdapter, Store, SystemClock, async_trait,
 };
 use leasehold_layers::{FaultInjection, Metrics, OperationKind};
 use leasehold_memory::Memory;
@@ -74,12 +74,12 @@ impl Hooks for SinglePuts {
     }
 
     fn capabilities(&self) -> Capabilities {
-        self.0.capabilities().with_single_puts()
+        self.0.capabilities().without(Capability::AtomicBatch).with_single_puts()
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn verify_notices_lost_attributes_outside_of_buckets() {
+async fn verify_notices_lost_attributes_of_files() {
     let (home, copy, calls) = (bucket(), bucket(), Metrics::new());
     // Without times, the lists show no trace of the change below.
     let replica = Store::new(Hooked(WithoutTimes(copy.clone()))).with_environment(environment());
@@ -93,13 +93,17 @@ async fn verify_notices_lost_attributes_outside_of_buckets() {
     assert!(calls.snapshot().since(&before).total() < 5, "the primary can be a bucket");
 }
 
-/// A store that reports no times.
+/// A store that reports no times, and has no atomic batches, like a directory.
 struct WithoutTimes(Store);
 
 #[async_trait]
 impl Hooks for WithoutTimes {
     fn inner(&self) -> &dyn StorageAdapter {
         &**self.0.adapter()
+    }
+
+    fn capabilities(&self) -> Capabilities {
+        self.0.capabilities().without(Capability::AtomicBatch)
     }
 
     async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
