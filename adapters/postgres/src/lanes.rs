@@ -26,8 +26,8 @@ const MAX_WAIT: Duration = Duration::from_secs(1);
 /// The time after a lasting load for which there are no limits.
 const UNLIMITED_FOR: Duration = Duration::from_secs(5);
 
-/// The time after a pause of a lane in which each of its bursts counts as short. A command that runs
-/// once, or a request with a time limit, must not pay for the connections of an idle process.
+/// The time after a pause of a lane in which each of its bursts counts as short. Otherwise the
+/// narrow lanes would slow down a command that runs once, and a request with a time limit.
 const START: Duration = Duration::from_secs(8);
 /// The time without a call that counts as such a pause. An idle process polls more often.
 const PAUSE: Duration = Duration::from_secs(60);
