@@ -1,7 +1,10 @@
 //! A protocol with one line for a request, and one for its response.
 //!
-//! A request is `count KEY`, or `forwarded KEY` between nodes. The response is `ok COUNT`,
-//! `unavailable` if nothing was counted, or `error MESSAGE` if the outcome is unknown.
+//! A request is `count KEY`. The response is `ok COUNT`, `unavailable` if nothing was counted, or
+//! `error MESSAGE` if the outcome is unknown.
+//!
+//! A node sends `forwarded KEY`, receives `ready`, and confirms with `go`. An owner that exits
+//! resets the connections that it has not accepted. Without `ready`, their outcome would be unknown.
 
 use std::time::Duration;
 
@@ -19,7 +22,7 @@ const MAX_LINE_BYTES: u64 = 2048;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(40);
 
-/// The time for which other nodes can still forward requests to a node that has stopped.
+/// The time for which clients and other nodes can still send requests to a node that has stopped.
 const OUTDATED_ROUTES: Duration = Duration::from_secs(3);
 
 pub(crate) struct Request {
@@ -82,7 +85,11 @@ impl Listener {
         F: Future<Output = Result<Option<i64>>>,
     {
         let result = match read_line(&mut connection).await?.split_once(' ') {
-            Some(("forwarded", key)) => count(Request { key: key.into(), is_forwarded: true }).await,
+            Some(("forwarded", key)) => {
+                connection.write_all(b"ready\n").await?;
+                read_line(&mut connection).await?;
+                count(Request { key: key.into(), is_forwarded: true }).await
+            }
             Some(("count", key)) => match self.accepts_clients.try_read() {
                 Ok(accepts) if *accepts => count(Request { key: key.into(), is_forwarded: false }).await,
                 _ => Ok(None),
@@ -102,7 +109,11 @@ impl Listener {
 pub(crate) async fn forward(address: Option<&str>, key: &str) -> Result<Option<i64>> {
     let connect = TcpStream::connect(address.ok_or("the owner has no address")?);
     let Ok(Ok(mut connection)) = timeout(CONNECT_TIMEOUT, connect).await else { return Ok(None) };
-    connection.write_all(format!("forwarded {key}\n").as_bytes()).await?;
+    let sent = connection.write_all(format!("forwarded {key}\n").as_bytes()).await;
+    if sent.is_err() || read_line(&mut connection).await.is_err() {
+        return Ok(None);
+    }
+    connection.write_all(b"go\n").await?;
     let response = read_line(&mut connection).await?;
     match response.split_once(' ') {
         Some(("ok", count)) => Ok(Some(count.parse()?)),

@@ -24,7 +24,7 @@ use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
     net::TcpStream,
     process::{Child, Command},
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 use crate::examples::example_path;
@@ -50,7 +50,7 @@ struct Client {
     last: u64,
     /// The requests since the last success that may have been executed.
     unknown: u64,
-    /// The responses without a count, from nodes that were not asked to stop.
+    /// The responses without a count and their times, from nodes that were not asked to stop.
     failures: Vec<String>,
 }
 
@@ -59,7 +59,7 @@ impl Client {
     async fn count(&mut self, addresses: &RefCell<Vec<String>>) {
         loop {
             let address = fastrand::choice(addresses.borrow().iter()).unwrap().clone();
-            let mut response = String::new();
+            let (mut response, start) = (String::new(), Instant::now());
             if let Ok(mut connection) = TcpStream::connect(&address).await {
                 let _ = connection.write_all(format!("count {}\n", self.key).as_bytes()).await;
                 let _ = connection.read_to_string(&mut response).await;
@@ -75,7 +75,11 @@ impl Client {
             }
             // A node that stops refuses a request which reaches it after the signal.
             if response != "unavailable\n" || addresses.borrow().contains(&address) {
-                self.failures.push(response);
+                self.failures.push(format!(
+                    "{} at {address} after {:?}: {response}",
+                    self.key,
+                    start.elapsed()
+                ));
             }
             sleep(PAUSE).await;
         }
