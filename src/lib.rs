@@ -61,6 +61,7 @@
 //! | `s3` | Amazon S3 and compatible servers: `s3://` URLs and the module `s3` |
 //! | `aws` | `s3`, configured by the `SdkConfig` of the AWS SDK |
 //! | `r2` | Cloudflare R2: `r2://` URLs and the module `r2` |
+//! | `s3-base`, `r2-base`, `aws-base` | the same without `ring`; the program installs a TLS provider |
 //! | `sqlite` | SQLite databases: `sqlite:` URLs and the module `sqlite` (not on Windows) |
 //! | `etcd` | etcd clusters: `etcd://` URLs and the module `etcd` |
 //! | `raft` | Raft clusters: the module `raft` |
@@ -164,7 +165,7 @@ pub use leasehold_object_store as object_store;
 #[cfg(feature = "postgres")]
 pub use leasehold_postgres as postgres;
 /// Stores in a bucket on Cloudflare R2.
-#[cfg(feature = "r2")]
+#[cfg(feature = "r2-base")]
 pub use leasehold_r2 as r2;
 /// Stores that a Raft cluster replicates.
 #[cfg(all(feature = "raft", unix))]
@@ -173,7 +174,7 @@ pub use leasehold_raft as raft;
 #[cfg(feature = "remote")]
 pub use leasehold_remote as remote;
 /// Stores in a bucket on Amazon S3 or a compatible server.
-#[cfg(feature = "s3")]
+#[cfg(feature = "s3-base")]
 pub use leasehold_s3 as s3;
 /// Shards whose data is on the hosts themselves.
 #[cfg(feature = "shard-data")]
@@ -210,6 +211,10 @@ mod documents {
     #[cfg(feature = "gossip")]
     #[doc = include_str!("../docs/gossip.md")]
     struct Gossip;
+
+    #[cfg(feature = "object-store")]
+    #[doc = include_str!("../docs/leader.md")]
+    struct Leader;
 
     #[cfg(feature = "log")]
     #[doc = include_str!("../docs/log.md")]

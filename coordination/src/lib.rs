@@ -17,6 +17,7 @@
 //! | Wait for a number of events | [`Latch`] |
 //! | Wait until a number of processes are ready | [`Locks::barrier`] |
 //! | Be notified when a key or prefix changes | [`Watch`] |
+//! | Find out whether a bucket is safe for compare-and-swap | [`test_conditional_writes`] |
 //! | Test a takeover without waiting for it | [`TokioClock`] |
 //!
 //! [`Leases`] and [`Locks`] both provide mutual exclusion. A lease is renewed on its own and costs
@@ -76,6 +77,7 @@ pub use lease::{Acquire, EndReason, Lease, LeaseState, LeaseView, Leases};
 pub use locks::{Deadlock, Lock, Locks};
 pub use name::NodeName;
 pub use node::Node;
+pub use preflight::test_conditional_writes;
 pub use sequences::{Counter, IdAllocator, IdRange, IdSkip, SequenceRecord};
 pub use token::Token;
 pub use tokio_clock::TokioClock;

@@ -131,6 +131,38 @@ impl StoreCheck {
     }
 }
 
+/// Tests whether the conditional writes of `store` are safe for locks, counters and manifests.
+///
+/// Concurrent puts with one condition must have exactly one winner, a read must return its value,
+/// and puts with an outdated condition must fail. Unlike [`Leases::connect`](crate::Leases::connect),
+/// this always runs the whole test, and saves no result. It uses one key under `_locks/.preflight/`,
+/// and deletes it. To find rare faults of a server, use `leasehold-conformance`.
+///
+/// # Errors
+/// - [`Unsupported`](ErrorKind::Unsupported) if the store is not safe. The message names the reason.
+/// - Any other error of the store, such as a missing permission. The result is then unknown.
+///   Transient errors are retried for 10 s.
+///
+/// # Cancel safety
+/// If it is cancelled, its key can remain.
+///
+/// # Cost
+/// About 20 small writes, and at most as many reads.
+///
+/// # Examples
+/// ```
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold_core::Result<()> {
+/// # let store = leasehold_core::Store::new(leasehold_memory::Memory::new());
+/// leasehold_coordination::test_conditional_writes(&store).await?;
+/// # Ok(()) }
+/// ```
+pub async fn test_conditional_writes(store: &Store) -> Result<()> {
+    check_capabilities(store)?;
+    let environment = store.environment();
+    let test = || read_with_timeout(&*environment.clock, TEST_WITHIN, Box::pin(races::test_store(store)));
+    retry_transient(environment, test).await.map_err(|error| with_context(error, store))
+}
+
 /// Checks the capabilities of `store`, and tests its conditional writes. If it has passed the test
 /// before at the same place, only one write is tested.
 ///

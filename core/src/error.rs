@@ -145,9 +145,13 @@ impl Error {
     /// Creates an error of the kind [`Unsupported`](ErrorKind::Unsupported). An adapter returns it
     /// only if it has written nothing.
     pub fn unsupported(capability: Capability) -> Self {
+        let remedy = match capability {
+            Capability::ConditionalDelete => "write a value that means \"deleted\" instead",
+            _ => "see its capabilities",
+        };
         Self::new(
             ErrorKind::Unsupported(capability),
-            format!("this store does not offer {capability}; see its capabilities"),
+            format!("this store does not offer {capability}; {remedy}"),
         )
     }
 

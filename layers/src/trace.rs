@@ -23,6 +23,9 @@ use crate::intercept::{Call, Intercepted, Interceptor, Priority, Reply};
 /// - `leasehold.key`: the key, unless the layer was created [`without_keys`](Trace::without_keys)
 /// - `error.type` and `leasehold.indeterminate`: for failed calls only
 ///
+/// With `tracing-opentelemetry`, the fields `otel.name`, `otel.kind` and `otel.status_code` show it
+/// as the span of a client, with the name of the operation, and mark a failed call as an error.
+///
 /// Spans never contain values or attributes. The span of a list is only entered while the list
 /// waits for an entry.
 ///
@@ -89,6 +92,9 @@ impl TraceInterceptor {
             leasehold.key = Empty,
             error.r#type = Empty,
             leasehold.indeterminate = Empty,
+            otel.name = call.kind.name(),
+            otel.kind = "client",
+            otel.status_code = Empty,
         );
         if span.is_disabled() {
             return span;
@@ -106,6 +112,7 @@ impl TraceInterceptor {
 fn record_error(span: &Span, error: &Error) {
     span.record("error.type", tracing::field::display(error.kind()));
     span.record("leasehold.indeterminate", error.is_indeterminate());
+    span.record("otel.status_code", "ERROR");
 }
 
 impl Interceptor for TraceInterceptor {

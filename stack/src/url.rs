@@ -1,15 +1,15 @@
 //! Opens a store by URL.
 
 mod atomic_guard;
-#[cfg(any(feature = "s3", feature = "r2", feature = "gcs-base", feature = "azure-base"))]
+#[cfg(any(feature = "s3-base", feature = "r2-base", feature = "gcs-base", feature = "azure-base"))]
 mod bucket;
 #[cfg(feature = "etcd")]
 mod etcd;
 pub(crate) mod mistaken_path;
 #[cfg(any(
     unix,
-    feature = "s3",
-    feature = "r2",
+    feature = "s3-base",
+    feature = "r2-base",
     feature = "gcs-base",
     feature = "azure-base",
     feature = "etcd",
@@ -216,7 +216,7 @@ async fn open_with(url: &str, if_missing: IfMissing) -> Result<Store> {
 
 /// Opens a store without layers.
 #[cfg_attr(
-    not(any(feature = "s3", feature = "r2", feature = "postgres")),
+    not(any(feature = "s3-base", feature = "r2-base", feature = "postgres")),
     expect(unused_variables, reason = "only these adapters accept variables")
 )]
 pub(crate) async fn open_url(url: &str, if_missing: IfMissing, variables: &Variables) -> Result<Store> {
@@ -232,9 +232,9 @@ pub(crate) async fn open_url(url: &str, if_missing: IfMissing, variables: &Varia
         "etcd" => etcd::open(url, if_missing).await,
         #[cfg(feature = "postgres")]
         "postgres" | "postgresql" => open_table(url, if_missing, variables).await,
-        #[cfg(feature = "s3")]
+        #[cfg(feature = "s3-base")]
         "s3" => bucket::s3(url, if_missing, variables).await,
-        #[cfg(feature = "r2")]
+        #[cfg(feature = "r2-base")]
         "r2" => bucket::r2(url, variables).await,
         #[cfg(feature = "gcs-base")]
         "gs" => bucket::gs(url).await,
@@ -252,9 +252,9 @@ pub(crate) async fn open_url(url: &str, if_missing: IfMissing, variables: &Varia
         "etcd" => Err(missing_feature(scheme, "etcd")),
         #[cfg(not(feature = "postgres"))]
         "postgres" | "postgresql" => Err(missing_feature(scheme, "postgres")),
-        #[cfg(not(feature = "s3"))]
+        #[cfg(not(feature = "s3-base"))]
         "s3" => Err(missing_feature(scheme, "s3")),
-        #[cfg(not(feature = "r2"))]
+        #[cfg(not(feature = "r2-base"))]
         "r2" => Err(missing_feature(scheme, "r2")),
         #[cfg(not(feature = "gcs-base"))]
         "gs" => Err(missing_feature(scheme, "gcs")),
@@ -275,8 +275,8 @@ pub(crate) async fn open_url(url: &str, if_missing: IfMissing, variables: &Varia
     feature = "etcd",
     feature = "remote",
     feature = "postgres",
-    feature = "s3",
-    feature = "r2",
+    feature = "s3-base",
+    feature = "r2-base",
     feature = "gcs-base",
     feature = "azure-base"
 )))]

@@ -7,6 +7,32 @@
 //!
 //! Two optional features open buckets directly: `gcp` adds `Google` for Google Cloud Storage, and
 //! `azure` adds `Azure` for Azure Blob Storage.
+//!
+//! # A client for leases
+//!
+//! Build a second client from the builder of your program, without idle connections or retries:
+//!
+//! ```
+//! # use std::sync::Arc;
+//! # use leasehold_core::Store;
+//! # use leasehold_object_store::{ObjectStoreAdapter, StoreProfile};
+//! use object_store::{ClientConfigKey, RetryConfig};
+//! use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+//!
+//! fn store_for_leases(builder: AmazonS3Builder) -> object_store::Result<Store> {
+//!     let client = builder
+//!         .with_config(AmazonS3ConfigKey::Client(ClientConfigKey::PoolMaxIdlePerHost), "0")
+//!         .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
+//!         .build()?;
+//!     let profile = StoreProfile::s3().without_internal_retries();
+//!     Ok(Store::new(ObjectStoreAdapter::new(Arc::new(client), profile)))
+//! }
+//! ```
+//!
+//! Leases are renewed on a runtime of their own, and a connection belongs to the runtime that
+//! opened it. With a shared pool, a blocked runtime of the program stops the renewals, and the end
+//! of the last lease breaks the program's downloads. A client that retries by itself makes each
+//! conflict [indeterminate](StoreProfile::with_internal_retries).
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 

@@ -14,6 +14,7 @@ use crate::key_names::KeyNames;
 /// | object store | preset |
 /// |---|---|
 /// | `InMemory` | [`in_memory`](Self::in_memory) |
+/// | `AmazonS3` | [`s3`](Self::s3) |
 /// | `GoogleCloudStorage` | [`google`](Self::google) |
 /// | `MicrosoftAzure` | [`azure`](Self::azure) |
 /// | `LocalFileSystem` | [`local_file_system`](Self::local_file_system) |
@@ -126,6 +127,19 @@ impl StoreProfile {
             .lists_ascending()
             .max_metadata_bytes(usize::MAX)
             .without_internal_retries()
+    }
+
+    /// Returns the profile of `AmazonS3`, for Amazon S3 and servers with its conditional writes.
+    ///
+    /// It suits a client with default settings. Leases, locks and elections work through that
+    /// client, but are more reliable with [one of their own](crate#a-client-for-leases).
+    ///
+    /// Versions are ETags, which repeat if a value does. The profile does not claim
+    /// [`lists_ascending`](Self::lists_ascending), because directory buckets have another order.
+    ///
+    /// This profile has been tested against MinIO, but not against Amazon S3.
+    pub const fn s3() -> Self {
+        Self::unknown().linearizable().durable().conditional_puts().attributes()
     }
 
     /// Returns the profile of Google Cloud Storage.

@@ -103,7 +103,8 @@ impl TlsSettings {
     /// Reads the files, and returns the configuration of a new connection.
     pub(crate) fn load(&self) -> Result<ClientConfig> {
         #[expect(deprecated, reason = "the other provider, aws-lc, takes minutes to compile")]
-        let provider = Arc::new(ring::default_provider());
+        let provider =
+            CryptoProvider::get_default().cloned().unwrap_or_else(|| Arc::new(ring::default_provider()));
         let verifier = Verifier {
             roots: (self.check != Check::Nothing).then(|| self.roots()).transpose()?,
             checks_host: self.check == Check::AuthorityAndHost,
@@ -111,7 +112,11 @@ impl TlsSettings {
         };
         let builder = ClientConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&self.versions)
-            .expect("there is a version, and ring offers its cipher suites")
+            .map_err(|source| {
+                let message =
+                    "the installed TLS provider supports no allowed version of TLS; install another";
+                Error::invalid_input(message).with_source(source)
+            })?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier));
         let mut config = match &self.certificate_file {

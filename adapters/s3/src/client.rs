@@ -191,7 +191,7 @@ impl S3Client {
                 payload_hash,
             };
             let now = self.environment.clock.wall();
-            sign::sign(&canonical, &mut headers, credentials, &self.region, now);
+            sign::sign(&canonical, &mut headers, credentials, sign::Scope::s3(&self.region), now);
         }
         // hyper adds the length of a body only if it is not empty.
         if request.body.is_empty() && [Method::PUT, Method::POST].contains(&request.method) {

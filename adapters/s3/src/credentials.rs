@@ -6,6 +6,7 @@
 mod cache;
 mod chain;
 mod container;
+mod credential;
 mod failure;
 mod instance;
 mod order;
@@ -67,12 +68,7 @@ impl CredentialProvider {
     async fn load(&self, is_renewal: bool) -> Result<SigningCredentials> {
         match self {
             Self::AccessKey { id, secret } => SigningCredentials::new(id, secret, None, None),
-            Self::Chain(chain) => {
-                let credential = chain.load(is_renewal).await?;
-                let (id, secret) = (&credential.access_key_id, &credential.secret_access_key);
-                let expires_at = credential.expires_in.map(|time| time.as_system_time());
-                SigningCredentials::new(id, secret, credential.session_token.as_deref(), expires_at)
-            }
+            Self::Chain(chain) => chain.load(is_renewal).await?.for_signing(),
             #[cfg(feature = "aws")]
             Self::Sdk(provider) => {
                 let credentials = provider.provide_credentials().await.map_err(|source| {

@@ -18,7 +18,20 @@ const DATE: HeaderName = HeaderName::from_static("x-amz-date");
 const PAYLOAD_HASH: HeaderName = HeaderName::from_static("x-amz-content-sha256");
 const SESSION_TOKEN: HeaderName = HeaderName::from_static("x-amz-security-token");
 
-/// An access key with its last signing key.
+/// The region and the service for which a signature is valid.
+#[derive(Clone, Copy)]
+pub(crate) struct Scope<'a> {
+    pub(crate) region: &'a str,
+    pub(crate) service: &'a str,
+}
+
+impl<'a> Scope<'a> {
+    pub(crate) fn s3(region: &'a str) -> Self {
+        Self { region, service: "s3" }
+    }
+}
+
+/// An access key with its last signing key, so it must sign for one [`Scope`] only.
 pub(crate) struct SigningCredentials {
     access_key_id: String,
     secret_access_key: String,
@@ -86,7 +99,7 @@ impl SigningCredentials {
     /// Returns the signing key for a request at `unix_time`.
     ///
     /// Deriving a key needs four of the six hashes of a signature, so this is done once a day.
-    fn signing_key(&self, unix_time: u64, region: &str) -> SigningKey {
+    fn signing_key(&self, unix_time: u64, scope: Scope<'_>) -> SigningKey {
         let mut last_key = self.last_key.lock();
         if let Some(key) = last_key.as_ref().filter(|key| key.unix_time == unix_time) {
             return key.clone();
@@ -96,14 +109,14 @@ impl SigningCredentials {
         let date = &timestamp[..8];
         let key = match last_key.as_ref().filter(|key| key.date() == date) {
             Some(same_day) => same_day.key.clone(),
-            None => self.derive_key(date, region),
+            None => self.derive_key(date, scope),
         };
         last_key.insert(SigningKey { unix_time, timestamp: ascii_header(&timestamp), key }).clone()
     }
 
-    fn derive_key(&self, date: &str, region: &str) -> Hmac<Sha256> {
+    fn derive_key(&self, date: &str, scope: Scope<'_>) -> Hmac<Sha256> {
         let secret = [b"AWS4", self.secret_access_key.as_bytes()].concat();
-        let key = [date, region, "s3", "aws4_request"]
+        let key = [date, scope.region, scope.service, "aws4_request"]
             .iter()
             .fold(secret, |key, part| hmac(&key).chain_update(part).finalize().into_bytes().to_vec());
         hmac(&key)
@@ -139,11 +152,11 @@ pub(crate) fn sign(
     request: &CanonicalRequest<'_>,
     headers: &mut HeaderMap,
     credentials: &SigningCredentials,
-    region: &str,
+    scope: Scope<'_>,
     now: SystemTime,
 ) {
     let unix_time = now.duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO).as_secs();
-    let key = credentials.signing_key(unix_time, region);
+    let key = credentials.signing_key(unix_time, scope);
     headers.insert(DATE, key.timestamp.clone());
     headers.insert(PAYLOAD_HASH, request.payload_hash.clone());
     if let Some(token) = &credentials.session_token {
@@ -176,7 +189,7 @@ pub(crate) fn sign(
     }
 
     let mut string_to_sign = String::with_capacity(192);
-    let scope = ["/", region, "/s3/aws4_request"];
+    let scope = ["/", scope.region, "/", scope.service, "/aws4_request"];
     string_to_sign.extend([ALGORITHM, "\n", key.timestamp(), "\n", key.date()]);
     string_to_sign.extend(scope);
     string_to_sign.push('\n');
@@ -246,7 +259,7 @@ mod tests {
             CanonicalRequest { method: &Method::GET, path: "/k", query: "", payload_hash: &payload_hash };
         let mut headers = HeaderMap::new();
         let now = UNIX_EPOCH + Duration::from_secs(unix_time);
-        sign(&request, &mut headers, credentials, "eu-west-1", now);
+        sign(&request, &mut headers, credentials, Scope::s3("eu-west-1"), now);
         headers[header::AUTHORIZATION].clone()
     }
 
@@ -296,7 +309,7 @@ mod tests {
             };
             for _ in 0..2 {
                 let mut headers = headers.clone();
-                sign(&request, &mut headers, &credentials, "eu-west-1", now);
+                sign(&request, &mut headers, &credentials, Scope::s3("eu-west-1"), now);
                 let actual = headers["authorization"].to_str().unwrap();
                 prop_assert!(actual.ends_with(&format!("Signature={expected}")), "{actual} {expected}");
             }

@@ -92,8 +92,9 @@ impl Roster {
         silences: &BTreeMap<String, Duration>,
         now: Duration,
     ) -> Vec<(String, MemberChange)> {
-        let left = self.members.extract_if(.., |name, _| !listing.contains_key(name));
-        let mut changes: Vec<_> = left.map(|(name, _)| (name, MemberChange::Left)).collect();
+        let left = self.members.keys().filter(|name| !listing.contains_key(*name));
+        let mut changes: Vec<_> = left.map(|name| (name.clone(), MemberChange::Left)).collect();
+        self.members.retain(|name, _| listing.contains_key(name));
         let mut has_changed = !changes.is_empty();
         for (name, member) in &mut self.members {
             let Some(listed) = listing.remove(name) else { continue };

@@ -24,7 +24,7 @@ pub(super) async fn test_store(store: &Store) -> Result<()> {
     for is_probe in [true, false] {
         // A new key for each run: late writes of an earlier run cannot disturb this one.
         let key = format!("{PREFIX}/probe-{}", store.environment().random_id());
-        let result = test_conditional_writes(store, &key, is_probe).await;
+        let result = test_key(store, &key, is_probe).await;
         let deleted = remove(store, &Key::new(&key)?).await;
         let had_winners = result?;
         deleted?;
@@ -36,7 +36,7 @@ pub(super) async fn test_store(store: &Store) -> Result<()> {
 }
 
 /// Returns `false` if the store has rejected all puts of a race.
-async fn test_conditional_writes(store: &Store, key: &str, is_probe: bool) -> Result<bool> {
+async fn test_key(store: &Store, key: &str, is_probe: bool) -> Result<bool> {
     let absent = options(Precondition::Absent, is_probe);
     let Some((_, created)) = race(store, key, &absent).await? else { return Ok(false) };
     let matches = options(Precondition::Matches(created), is_probe);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::support::*;
-use leasehold_coordination::{Leases, Node};
+use leasehold_coordination::{Leases, Node, test_conditional_writes};
 use leasehold_core::{Capability, ErrorKind, Store};
 use leasehold_layers::FaultInjection;
 use leasehold_memory::Memory;
@@ -35,6 +35,28 @@ async fn store_that_ignores_conditions_is_rejected() {
         refusal(&probe).await.to_string().contains("conditional"),
         "no result is stored, so the store is tested again"
     );
+}
+
+#[tokio::test]
+async fn public_test_ignores_the_saved_result() {
+    let (probe, _clock, store, _leases) = world("a").await;
+    let keys = store.list("").await.unwrap().len();
+    probe.take();
+    test_conditional_writes(&store).await.unwrap();
+    assert!(probe.take().puts >= 18);
+    assert_eq!(store.list("").await.unwrap().len(), keys);
+
+    // `connect` accepts this store for a reader.
+    probe.all_puts(Some(Fault::Denied));
+    assert_eq!(test_conditional_writes(&store).await.unwrap_err().kind(), ErrorKind::PermissionDenied);
+}
+
+#[tokio::test]
+async fn public_test_names_the_fault() {
+    let store = store(&Probe::ignoring_conditions(), &ManualClock::default());
+    let error = test_conditional_writes(&store).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Unsupported(Capability::ConditionalPut));
+    assert!(error.message().contains("more than one of 8 concurrent puts"), "{error}");
 }
 
 #[tokio::test]

@@ -28,16 +28,16 @@ impl<'a> KnownKey<'a> {
             |folder, depth| split(depth).and_then(|(start, name)| Some((namespace_of(start, folder)?, name)));
         let is_in_log = |depth| below(log::LOGS, depth).is_some();
         let in_partition = |folder| below(folder, 1).filter(|_| is_in_log(5));
-        Some(match split(1)? {
-            (folder, log::SETTINGS) if is_in_log(2) => (folder, Self::Settings),
-            (folder, log::ROOT) if is_in_log(4) => (folder, Self::Root),
-            _ if let Some((folder, name)) = in_partition(log::SLOTS) => (folder, Self::Slot(name)),
-            _ if let Some((folder, name)) = in_partition(log::SEGMENTS) => (folder, Self::Segment(name)),
-            _ if let Some(namespace) = namespace_of(key, snapshots::CATALOG) => (namespace, Self::Catalog),
-            _ if let Some((namespace, name)) = below(snapshots::INDEXES, 2) => (namespace, Self::Index(name)),
-            _ if let Some((namespace, name)) = below(snapshots::DATA, 2) => (namespace, Self::Data(name)),
-            _ => return None,
-        })
+        match split(1)? {
+            (folder, log::SETTINGS) if is_in_log(2) => Some((folder, Self::Settings)),
+            (folder, log::ROOT) if is_in_log(4) => Some((folder, Self::Root)),
+            _ => in_partition(log::SLOTS)
+                .map(|(folder, name)| (folder, Self::Slot(name)))
+                .or_else(|| in_partition(log::SEGMENTS).map(|(folder, name)| (folder, Self::Segment(name))))
+                .or_else(|| namespace_of(key, snapshots::CATALOG).map(|namespace| (namespace, Self::Catalog)))
+                .or_else(|| below(snapshots::INDEXES, 2).map(|(start, name)| (start, Self::Index(name))))
+                .or_else(|| below(snapshots::DATA, 2).map(|(start, name)| (start, Self::Data(name)))),
+        }
     }
 }
 

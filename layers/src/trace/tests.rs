@@ -20,14 +20,15 @@ async fn span_contains_operation_key_and_error() {
     let lines = logged_spans(Trace::new()).await;
     let expected = [
         &["db.operation.name=\"put\"", "leasehold.key=\"users/7\"", "db.namespace=\"mem:\""][..],
-        &["error.type=conflict", "leasehold.indeterminate=false"],
-        &["db.operation.name=\"list\""],
+        &["error.type=conflict", "leasehold.indeterminate=false", "otel.status_code=\"ERROR\""],
+        &["db.operation.name=\"list\"", "otel.name=\"list\"", "otel.kind=\"client\""],
         &["db.operation.name=\"batch\"", "db.operation.batch.size=2"],
     ];
     assert_eq!(lines.len(), expected.len(), "{lines:?}");
     for (line, expected) in lines.iter().zip(expected) {
         assert!(expected.iter().all(|part| line.contains(part)), "{line} lacks one of {expected:?}");
         assert!(!line.contains("secret"), "{line}");
+        assert_eq!(line.contains("otel.status_code"), line.contains("error.type"), "{line}");
     }
 }
 

@@ -14,7 +14,7 @@ fn with_prefix(adapter: impl StorageAdapter, prefix: &str) -> Result<Store> {
 }
 
 /// The environment variables with the credentials for S3.
-#[cfg(any(feature = "s3", feature = "r2"))]
+#[cfg(any(feature = "s3-base", feature = "r2-base"))]
 const S3_CREDENTIALS: &str = "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
 
 /// Returns the bucket and the prefix of a URL.
@@ -37,13 +37,13 @@ fn duration(parameters: &mut Parameters, name: &str) -> Result<Option<std::time:
     duration.map_err(|_| Error::invalid_input(format!("{name} must be a duration, such as 200ms")))
 }
 
-#[cfg(any(feature = "s3", feature = "r2"))]
+#[cfg(any(feature = "s3-base", feature = "r2-base"))]
 fn part_bytes(parameters: &mut Parameters) -> Result<Option<u64>> {
     let size = parameters.text("part_bytes").map(|text| text.parse().map(|bytesize::ByteSize(bytes)| bytes));
     size.transpose().map_err(|_| Error::invalid_input("part_bytes must be a size, such as 64MiB"))
 }
 
-#[cfg(feature = "s3")]
+#[cfg(feature = "s3-base")]
 const S3_PARAMETERS: &[&str] = &[
     "endpoint",
     "region",
@@ -65,7 +65,7 @@ const S3_PARAMETERS: &[&str] = &[
     super::parameters::CREATE,
 ];
 
-#[cfg(feature = "s3")]
+#[cfg(feature = "s3-base")]
 pub(super) async fn s3(
     url: StoreUrl<'_>,
     if_missing: super::IfMissing,
@@ -139,7 +139,7 @@ pub(super) async fn s3(
     with_prefix(builder.create(create).await?, prefix)
 }
 
-#[cfg(feature = "r2")]
+#[cfg(feature = "r2-base")]
 pub(super) async fn r2(url: StoreUrl<'_>, variables: &super::Variables) -> Result<Store> {
     const TOKEN: &str = "LEASEHOLD_R2_EDGE_TOKEN";
     let path = bucket_path(url, S3_CREDENTIALS)?;

@@ -42,8 +42,8 @@ impl Parameters {
 
     /// Returns a parameter as text, or `None` if the URL does not have it.
     #[cfg(any(
-        feature = "s3",
-        feature = "r2",
+        feature = "s3-base",
+        feature = "r2-base",
         feature = "gcs-base",
         feature = "azure-base",
         feature = "etcd",

@@ -17,6 +17,8 @@ mod fixed_age;
 #[cfg(target_os = "linux")]
 pub mod fuse;
 mod hooks;
+#[cfg(feature = "minio")]
+pub mod minio;
 mod mounted;
 #[cfg(feature = "poor-network")]
 pub mod poor_network;

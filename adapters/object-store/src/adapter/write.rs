@@ -32,7 +32,7 @@ pub(super) struct PendingWrite {
 impl ProfiledStore {
     pub(super) async fn put(&self, key: &Key, body: Body, options: PutOptions) -> Result<Version> {
         self.capabilities().check_put(&options)?;
-        let PutOptions { precondition, attributes, .. } = options;
+        let PutOptions { precondition, attributes, is_probe, .. } = options;
         let path = self.path(key)?;
         self.profile.key_names.check_new(key)?;
         let mode = match &precondition {
@@ -49,7 +49,7 @@ impl ProfiledStore {
         if precondition == Precondition::None {
             self.put_unconditionally(&write, body).await
         } else {
-            self.put_conditionally(&write, body, &precondition).await
+            self.put_conditionally(&write, body, &precondition, is_probe).await
         }
     }
 
@@ -97,11 +97,14 @@ impl ProfiledStore {
         write: &PendingWrite,
         body: Body,
         precondition: &Precondition,
+        is_probe: bool,
     ) -> Result<Version> {
         let max_bytes = self.limits.max_value_bytes.min(self.max_single_put_bytes);
         let payload = payload(PartReader::new(body, max_bytes)?.next(usize::MAX).await?);
+        // The test of a store needs certain losers. No later put replaces the winner of its race, so
+        // a winner whose request was retried still finds its id.
         let mut resolver = WriteResolver::new(precondition, self.resolve_backoff.max_attempts)
-            .client_retries(self.profile.has_internal_retries);
+            .client_retries(self.profile.has_internal_retries && !is_probe);
         let (mut step, mut delays) = (WriteStep::Send { delay: None }, 0);
         loop {
             if let WriteStep::Send { delay: Some(_) } | WriteStep::ReadBack { delay: Some(_) } = step {

@@ -40,10 +40,8 @@ pub(super) enum Cause {
     /// An error response with status 503 for a request that was probably not applied.
     Overloaded,
     Io(io::ErrorKind),
-    #[cfg(any(feature = "azure-base", feature = "gcp-base"))]
     Http(object_store::client::HttpErrorKind),
     /// A TLS handshake that has failed.
-    #[cfg(any(feature = "azure-base", feature = "gcp-base"))]
     Tls,
     Unknown,
 }
@@ -58,7 +56,6 @@ impl Cause {
             if let Some(error) = error.downcast_ref::<io::Error>() {
                 cause = Self::Io(error.kind());
             }
-            #[cfg(any(feature = "azure-base", feature = "gcp-base"))]
             if let Some(error) = error.downcast_ref::<object_store::client::HttpError>() {
                 let is_connect = error.kind() == object_store::client::HttpErrorKind::Connect;
                 return if is_connect && chain(error).any(is_tls) {
@@ -93,7 +90,6 @@ pub(super) fn is_archived(error: &(dyn error::Error + 'static)) -> bool {
 }
 
 /// Returns whether `error` is the one with which rustls ends a connection.
-#[cfg(any(feature = "azure-base", feature = "gcp-base"))]
 fn is_tls(error: &(dyn error::Error + 'static)) -> bool {
     let Some(error) = error.downcast_ref::<io::Error>() else { return false };
     // The source of an `io::Error` skips the error that it wraps.

@@ -92,9 +92,7 @@ fn classify_cause(cause: Cause) -> ErrorClass {
         Cause::Busy => classify_status(429),
         Cause::Overloaded => classify_status(503),
         Cause::Io(kind) => classify_io(kind),
-        #[cfg(any(feature = "azure-base", feature = "gcp-base"))]
         Cause::Http(kind) => classify_http(kind),
-        #[cfg(any(feature = "azure-base", feature = "gcp-base"))]
         Cause::Tls => ErrorClass::not_applied(
             ErrorKind::Unavailable,
             "the TLS handshake failed; check the endpoint, and that its certificate is trusted and uses \
@@ -186,7 +184,6 @@ fn classify_io(kind: io::ErrorKind) -> ErrorClass {
     }
 }
 
-#[cfg(any(feature = "azure-base", feature = "gcp-base"))]
 fn classify_http(kind: object_store::client::HttpErrorKind) -> ErrorClass {
     use object_store::client::HttpErrorKind;
     match kind {

@@ -1,5 +1,6 @@
 //! Both directions of the bridge: conformance, lost requests and responses, and cloud services.
 
+mod amazon_s3;
 mod conformance;
 mod integration;
 mod integration_suite;

@@ -7,9 +7,8 @@ use std::{
 
 use leasehold_core::{BoxFuture, Environment, Error, ErrorKind, Result};
 use parking_lot::Mutex;
-use reqsign_aws_v4::Credential;
 
-use super::{order::Setup, preview_3, process, source::Source, sts::TokenService};
+use super::{credential::Credential, order::Setup, preview_3, process, source::Source, sts::TokenService};
 use crate::{http::Network, shared_config::SharedConfig, variables::Variables};
 
 /// The warnings that this process has logged. Its buckets usually share one source.
@@ -127,7 +126,8 @@ impl CredentialChain {
                 }
                 Source::WebIdentity { role, token_file } => sts.assume_with_token(role, token_file).await,
                 Source::Role { role, source } => {
-                    sts.assume(role, &self.load_from(source, endpoints, is_renewal).await?).await
+                    let source = self.load_from(source, endpoints, is_renewal).await?;
+                    sts.assume(role, &source, self.environment.clock.wall()).await
                 }
                 Source::Container(container) => container.load(network).await,
                 Source::Instance(service) => service

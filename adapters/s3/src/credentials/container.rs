@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Request, header};
-use reqsign_aws_v4::Credential;
 
 use super::{
+    credential::Credential,
     failure::Failure,
     service::{self, IssuedKey},
 };

@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use http::{Request, header};
 use leasehold_core::{Environment, ErrorKind};
-use reqsign_aws_v4::Credential;
 
 use super::{
+    credential::Credential,
     failure::{Cause, Failure},
     service::{self, IssuedKey},
 };

@@ -6,9 +6,11 @@
 use std::fs;
 
 use leasehold_core::{Error, Result};
-use reqsign_aws_v4::Credential;
 
-use super::{container::Container, instance::MetadataService, source::Source, sso::SingleSignOn, sts::Role};
+use super::{
+    container::Container, credential::Credential, instance::MetadataService, source::Source,
+    sso::SingleSignOn, sts::Role,
+};
 use crate::{
     shared_config::{ConfigFile, Profile, Section, SharedConfig},
     variables::Variables,
@@ -231,7 +233,7 @@ fn key(
         }
         (Some(access_key_id), Some(secret_access_key)) => {
             let session_token = tokens.iter().find_map(|name| get(name)).filter(|token| !token.is_empty());
-            let key = Credential { access_key_id, secret_access_key, session_token, expires_in: None };
+            let key = Credential { access_key_id, secret_access_key, session_token, expires_at: None };
             return Ok(Some(Source::Key { place, key }));
         }
     };

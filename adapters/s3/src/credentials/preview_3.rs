@@ -4,9 +4,8 @@
 
 use std::fs;
 
-use reqsign_aws_v4::Credential;
-
 use super::{
+    credential::Credential,
     order::{self, Setup},
     source::Source,
     sso::SingleSignOn,

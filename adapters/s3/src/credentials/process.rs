@@ -12,11 +12,11 @@ use std::{
     time::Duration,
 };
 
-use reqsign_aws_v4::Credential;
 use serde::Deserialize;
 use tokio::sync::oneshot;
 
 use super::{
+    credential::Credential,
     failure::{Cause, Failure},
     service::{self, IssuedKey},
 };

@@ -1,15 +1,20 @@
 //! The parts of requests and responses that all services for credentials share.
 
-use std::{fs, time::Duration};
+use std::{
+    fs,
+    time::{Duration, SystemTime},
+};
 
 use bytes::Bytes;
 use http::{Request, Response, request::Builder};
+use jiff::Timestamp;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use reqsign_aws_v4::Credential;
-use reqsign_core::time::Timestamp;
 use serde::{Deserialize, de::DeserializeOwned};
 
-use super::failure::{Cause, Failure};
+use super::{
+    credential::Credential,
+    failure::{Cause, Failure},
+};
 use crate::http::{Network, is_link_local};
 
 /// The time limit for a response of a service.
@@ -38,7 +43,7 @@ impl From<IssuedKey> for Credential {
             secret_access_key: key.secret_access_key,
             session_token: key.session_token.or(key.token),
             // Without a time, the credentials are replaced when the server rejects them.
-            expires_in: key.expiration.as_deref().and_then(parse_time),
+            expires_at: key.expiration.as_deref().and_then(parse_time),
         }
     }
 }
@@ -74,8 +79,9 @@ pub(super) fn parse_json<T: DeserializeOwned>(document: &[u8]) -> Result<T, Fail
 }
 
 /// Parses a time in the format of RFC 3339. Older versions of the AWS CLI end it with `UTC`.
-pub(super) fn parse_time(text: &str) -> Option<Timestamp> {
-    text.strip_suffix("UTC").map_or_else(|| text.parse(), |time| format!("{time}Z").parse()).ok()
+pub(super) fn parse_time(text: &str) -> Option<SystemTime> {
+    let time = text.strip_suffix("UTC").map_or_else(|| text.parse(), |time| format!("{time}Z").parse());
+    time.ok().and_then(|time: Timestamp| time.try_into().ok())
 }
 
 /// Encodes the parameters of a query or a form.

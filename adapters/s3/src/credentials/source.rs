@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-use reqsign_aws_v4::Credential;
-
-use super::{container::Container, instance::MetadataService, sso::SingleSignOn, sts::Role};
+use super::{
+    container::Container, credential::Credential, instance::MetadataService, sso::SingleSignOn, sts::Role,
+};
 
 /// A source of credentials, with all its settings.
 pub(super) enum Source {

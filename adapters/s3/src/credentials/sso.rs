@@ -4,12 +4,13 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use http::Request;
+use jiff::Timestamp;
 use leasehold_core::Result;
-use reqsign_aws_v4::Credential;
-use reqsign_core::{hash::hex_sha1, time::Timestamp};
 use serde::Deserialize;
+use sha1::{Digest, Sha1};
 
 use super::{
+    credential::Credential,
     failure::{Cause, Failure},
     service,
 };
@@ -106,7 +107,9 @@ impl SingleSignOn {
             access_key_id: role.access_key_id,
             secret_access_key: role.secret_access_key,
             session_token: Some(role.session_token),
-            expires_in: Timestamp::from_millisecond(role.expiration).ok(),
+            expires_at: Timestamp::from_millisecond(role.expiration)
+                .ok()
+                .and_then(|time| time.try_into().ok()),
         })
     }
 
@@ -117,9 +120,16 @@ impl SingleSignOn {
         let token: CachedToken = text
             .and_then(|text| service::parse_json(text.as_bytes()))
             .map_err(|_| Failure::new(Cause::Unclear, format!("it has no token; {advice}")))?;
-        if service::parse_time(&token.expires_at).is_none_or(|time| time.as_system_time() <= now) {
+        if service::parse_time(&token.expires_at).is_none_or(|time| time <= now) {
             return Err(Failure::new(Cause::Refusal, format!("its token has expired; {advice}")));
         }
         Ok(token.access_token)
     }
+}
+
+/// Returns the SHA-1 of a text in hexadecimal, as the AWS CLI names its cache files.
+pub(super) fn hex_sha1(text: &[u8]) -> String {
+    let mut hex = String::new();
+    crate::sign::push_hex(&mut hex, &Sha1::digest(text));
+    hex
 }

@@ -2,17 +2,23 @@
 //!
 //! Only the server checks the ARN of a role, because each one has its own format.
 
+use std::time::SystemTime;
+
 use bytes::Bytes;
-use http::{Request, Response, header};
-use reqsign_aws_v4::{Credential, RequestSigner};
-use reqsign_core::{Context, SignRequest};
+use http::{HeaderValue, Request, Response, header};
 use serde::Deserialize;
 
 use super::{
+    credential::Credential,
     failure::{Cause, Failure},
     service::{self, IssuedKey},
 };
-use crate::{aws_host, http::Network, sign, xml};
+use crate::{
+    aws_host,
+    http::Network,
+    sign::{self, CanonicalRequest, Scope},
+    xml,
+};
 
 /// The codes with which STS reports an outage, although the status is 400.
 const OUTAGE_CODES: [&str; 7] = [
@@ -74,13 +80,26 @@ struct FailureDetails {
 
 impl TokenService<'_> {
     /// Assumes `role` with the credentials of another identity.
-    pub(super) async fn assume(&self, role: &Role, source: &Credential) -> Result<Credential, Failure> {
+    pub(super) async fn assume(
+        &self,
+        role: &Role,
+        source: &Credential,
+        now: SystemTime,
+    ) -> Result<Credential, Failure> {
         let (mut head, body) = self.request("AssumeRole", role, None)?.into_parts();
-        head.headers.insert("x-amz-content-sha256", sign::payload_hash(&body));
-        let (signer, context) = (RequestSigner::new("sts", self.region), Context::new());
-        signer.sign_request(&context, &mut head, Some(source), None).await.map_err(|_| {
+        let credentials = source.for_signing().map_err(|_| {
             Failure::new(Cause::Invalid, "the credentials of its source cannot sign a request; check them")
         })?;
+        let host = head.uri.authority().and_then(|host| HeaderValue::from_str(host.as_str()).ok());
+        head.headers.extend(host.map(|host| (header::HOST, host)));
+        let request = CanonicalRequest {
+            method: &head.method,
+            path: head.uri.path(),
+            query: head.uri.query().unwrap_or_default(),
+            payload_hash: &sign::payload_hash(&body),
+        };
+        let scope = Scope { region: self.region, service: "sts" };
+        sign::sign(&request, &mut head.headers, &credentials, scope, now);
         let response = service::send(self.network, Request::from_parts(head, body)).await?;
         parse(&response, "AssumeRoleResponse", source.session_token.as_deref())
     }

@@ -5,7 +5,7 @@ use std::{env, error::Error as StdError, ffi::OsStr, io, sync::Arc};
 use leasehold_core::{Error, ErrorKind, Result};
 use rustls::{
     ClientConfig, RootCertStore,
-    crypto::ring,
+    crypto::CryptoProvider,
     pki_types::{CertificateDer, pem::PemObject},
 };
 
@@ -14,8 +14,13 @@ use rustls::{
 ///
 /// # Errors
 /// - [`InvalidInput`](ErrorKind::InvalidInput) if that file cannot be read or holds no certificate.
+/// - [`InvalidInput`](ErrorKind::InvalidInput) if there is no usable provider of cryptography.
 /// - [`Unavailable`](ErrorKind::Unavailable) if there are no CAs.
 pub(super) fn client_config(default_bundle: Option<&str>) -> Result<ClientConfig> {
+    let builder = ClientConfig::builder_with_provider(provider()?).with_safe_default_protocol_versions();
+    let builder = builder.map_err(|source| {
+        Error::invalid_input("the installed TLS provider is not usable; install another").with_source(source)
+    })?;
     let mut roots = RootCertStore::empty();
     let native = rustls_native_certs::load_native_certs();
     roots.add_parsable_certificates(native.certs);
@@ -28,11 +33,21 @@ pub(super) fn client_config(default_bundle: Option<&str>) -> Result<ClientConfig
         let message = "this machine has no root certificates; install ca-certificates, or set AWS_CA_BUNDLE";
         return Err(Error::new(ErrorKind::Unavailable, message));
     }
+    Ok(builder.with_root_certificates(roots).with_no_client_auth())
+}
+
+/// Returns the provider that the program has installed, or else `ring`.
+fn provider() -> Result<Arc<CryptoProvider>> {
+    let provider = CryptoProvider::get_default().cloned();
+    #[cfg(feature = "ring")]
     #[expect(deprecated, reason = "the other provider, aws-lc, takes minutes to compile")]
-    let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .expect("ring offers the cipher suites of every default version");
-    Ok(config.with_root_certificates(roots).with_no_client_auth())
+    let provider = provider.or_else(|| Some(Arc::new(rustls::crypto::ring::default_provider())));
+    provider.ok_or_else(|| {
+        Error::invalid_input(
+            "https needs a TLS provider; call CryptoProvider::install_default of rustls first, or enable the \
+             feature s3 or r2 of leasehold, or ring of leasehold-s3",
+        )
+    })
 }
 
 /// Returns the reason why a TLS handshake failed and what to do, or `None` if `error` has another

@@ -12,7 +12,10 @@ use leasehold_conformance::{Effort, Fixture, Options, Subject, run};
 use leasehold_core::{ErrorKind, Store};
 use leasehold_memory::Memory;
 use rcgen::{CertifiedKey, KeyPair, generate_simple_self_signed};
-use rustls::{ServerConfig, crypto::ring};
+use rustls::{
+    ServerConfig,
+    crypto::{GetRandomFailed, SecureRandom, ring},
+};
 use tokio::{
     io::copy_bidirectional,
     net::{TcpListener, TcpStream},
@@ -91,6 +94,29 @@ async fn sequential_requests_reuse_one_tls_connection() {
         assert!(store.get("k").await.unwrap().unwrap().bytes().await.unwrap() == value, "{bytes} bytes");
         assert_eq!(store.list("").await.unwrap().len(), 1);
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn client_uses_the_installed_provider() {
+    #[derive(Debug)]
+    struct CountedRandom(&'static dyn SecureRandom);
+    static CALLS: AtomicUsize = AtomicUsize::new(0);
+    impl SecureRandom for CountedRandom {
+        fn fill(&self, buffer: &mut [u8]) -> Result<(), GetRandomFailed> {
+            CALLS.fetch_add(1, Ordering::SeqCst);
+            self.0.fill(buffer)
+        }
+    }
+    let Some(url) = server_url_from_parent() else {
+        assert_eq!(run_with_tls_server("tls::client_uses_the_installed_provider", true).await, 1);
+        return;
+    };
+    #[expect(deprecated, reason = "the other provider, aws-lc, takes minutes to compile")]
+    let mut provider = ring::default_provider();
+    provider.secure_random = Box::leak(Box::new(CountedRandom(provider.secure_random)));
+    provider.install_default().unwrap();
+    Store::new(bucket(url).await.unwrap()).head("k").await.unwrap();
+    assert!(CALLS.load(Ordering::SeqCst) > 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -80,7 +80,8 @@ impl Search {
     /// Acquires the leases that have expired since they were read.
     pub(super) async fn resume(&mut self, balancer: &Arc<Balancer>) {
         let now = balancer.clock().monotonic();
-        let due = self.expiries.extract_if(.., |(time, _)| *time <= now).map(|(_, shard)| shard).collect();
+        let later = self.expiries.split_off(&(now + Duration::from_nanos(1), ShardId::new(0)));
+        let due = std::mem::replace(&mut self.expiries, later).into_iter().map(|(_, shard)| shard).collect();
         let mut leases = self.read(balancer, due).await;
         // A lease that was released meanwhile may be parked.
         leases.retain(|(_, lease)| !lease.is_released);

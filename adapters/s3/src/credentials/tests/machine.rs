@@ -3,8 +3,9 @@
 use std::{collections::BTreeMap, fs, sync::Arc, time::Duration};
 
 use leasehold_core::{Environment, Result};
-use reqsign_aws_v4::Credential;
 use serde_json::json;
+
+use crate::credentials::credential::Credential;
 use tempfile::TempDir;
 
 use super::services::{EXPIRATION, REGION, Services};

@@ -17,11 +17,10 @@ use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
-use reqsign_core::hash::hex_sha1;
 use serde_json::json;
 use tokio::net::TcpListener;
 
-use crate::credentials::service::parse_time;
+use crate::credentials::{service::parse_time, sso::hex_sha1};
 
 pub(super) const REGION: &str = "eu-west-1";
 pub(super) const EXPIRATION: &str = "2099-01-01T00:00:00Z";
@@ -138,7 +137,7 @@ fn signer(head: &Parts, form: &str) -> Option<String> {
     let authorization = header(head, "authorization");
     let field = |name: &str| authorization.split_once(name)?.1.split([',', '/']).next();
     let (id, date) = (field("Credential=")?, header(head, "x-amz-date"));
-    let time = parse_time(date)?.as_system_time();
+    let time = parse_time(date)?;
     let identity = Credentials::new(id, "hush", None, None, "test").into();
     let settings = SigningSettings::default();
     let builder = SigningParams::builder().identity(&identity).region(REGION).name("sts").time(time);
