@@ -25,6 +25,7 @@ use crate::intercept::{Call, Intercepted, Interceptor, Priority, Reply};
 ///
 /// With `tracing-opentelemetry`, the fields `otel.name`, `otel.kind` and `otel.status_code` show it
 /// as the span of a client, with the name of the operation, and mark a failed call as an error.
+/// A [lost race](Error::is_lost_race) is not marked.
 ///
 /// Spans never contain values or attributes. The span of a list is only entered while the list
 /// waits for an entry.
@@ -112,7 +113,10 @@ impl TraceInterceptor {
 fn record_error(span: &Span, error: &Error) {
     span.record("error.type", tracing::field::display(error.kind()));
     span.record("leasehold.indeterminate", error.is_indeterminate());
-    span.record("otel.status_code", "ERROR");
+    // A lost race is an expected result of compare-and-swap.
+    if !error.is_lost_race() {
+        span.record("otel.status_code", "ERROR");
+    }
 }
 
 impl Interceptor for TraceInterceptor {

@@ -181,7 +181,7 @@ pub(crate) fn sign(
     for (name, value) in &sorted {
         canonical_hash.update(name.as_str());
         canonical_hash.update(":");
-        update_with_single_spaces(&mut canonical_hash, value.as_bytes());
+        update_with_single_spaces(&mut canonical_hash, value.as_bytes().trim_ascii());
         canonical_hash.update("\n");
     }
     for part in ["\n".as_bytes(), signed_headers.as_bytes(), b"\n", request.payload_hash.as_bytes()] {

@@ -73,6 +73,15 @@ impl Elections {
         Campaign::new(self.leases.store().clone(), name, acquire)
     }
 
+    /// Waits until the cancelled campaigns are withdrawn. Call it before the process exits.
+    ///
+    /// A campaign can win while it is dropped, and then resigns in the background. If the process
+    /// exits first, the other nodes wait for the time to live. This does not end a
+    /// [`Leadership`](crate::Leadership), and returns at once unless a write was in flight.
+    pub async fn close(self) {
+        self.leases.withdrawn().await;
+    }
+
     /// Returns the monotonic time at which the leader of the last lost campaign expires, unless it
     /// renews its lease.
     pub(crate) fn expires_at(&self, name: &str) -> Option<Duration> {

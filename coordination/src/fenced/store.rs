@@ -50,6 +50,8 @@ const MAX_KEYS: usize = 65_536;
 ///   with [`Fenced`](ErrorKind::Fenced).
 /// - Two leases with the same name in two stores are not distinguished. Use one lease for each set
 ///   of keys.
+/// - Each request must end within 10 s, and before the lease would expire. Store a value that takes
+///   longer under a new plain key, and write only that key through the fenced store.
 ///
 /// # Stored format
 /// A record is one line of text with the lease, the token and the operation ID, followed by the

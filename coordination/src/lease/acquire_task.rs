@@ -172,8 +172,10 @@ impl Drop for AcquireTask {
         let driver = self.inner.driver(&self.key);
         let (store, key) = (self.inner.store.clone(), self.key.clone());
         let deletion = self.creates.as_ref().map(|count_deletion| count_deletion());
+        let withdrawal = self.inner.withdrawals.subscribe();
         // If the thread cannot be started, the lease is free after its time to live.
         let _ = self.inner.renewal_thread.spawn(Box::pin(async move {
+            let _withdrawal = withdrawal;
             let cancelled = Error::new(ErrorKind::Timeout, "the caller stopped waiting").indeterminate();
             machine.stop_waiting();
             let mut event = Event::Failed(cancelled);

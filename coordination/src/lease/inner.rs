@@ -3,6 +3,7 @@
 use std::{fmt, sync::Arc};
 
 use leasehold_core::{Key, Store};
+use tokio::sync::watch;
 
 use super::{cache::RecordCache, driver::Driver, holder_process::HolderProcess, renewal::RenewalThread};
 use crate::{Node, preflight::StoreCheck};
@@ -16,6 +17,8 @@ pub(crate) struct LeasesInner {
     pub(super) process: Arc<HolderProcess>,
     pub(crate) cache: Arc<RecordCache>,
     pub(crate) renewal_thread: Arc<RenewalThread>,
+    /// Has a receiver for each dropped request whose write is taken back in the background.
+    pub(crate) withdrawals: watch::Sender<()>,
 }
 
 impl LeasesInner {

@@ -90,9 +90,9 @@ impl Leases {
     }
 
     fn new(store: Store, node: Node, prefix: &'static str, check: StoreCheck) -> Self {
-        let (process, cache) = Default::default();
+        let (process, cache, withdrawals) = Default::default();
         let renewal_thread = RenewalThread::new(&store);
-        let inner = LeasesInner { store, check, prefix, node, process, cache, renewal_thread };
+        let inner = LeasesInner { store, check, prefix, node, process, cache, renewal_thread, withdrawals };
         Self { inner: Arc::new(inner) }
     }
 
@@ -141,13 +141,18 @@ impl Leases {
         self.inner.driver(&Key::new(format!("{}/{name}", self.inner.prefix))?).record().await
     }
 
+    /// Waits until the writes of all dropped requests are taken back, or have failed.
+    pub(crate) async fn withdrawn(&self) {
+        self.inner.withdrawals.closed().await;
+    }
+
     /// Returns the leases under another prefix, for the same node and renewal thread.
     pub(crate) fn under(&self, prefix: &'static str) -> Self {
         let LeasesInner { store, check, node, process, renewal_thread, .. } = &*self.inner;
         let (store, check, node) = (store.clone(), check.clone(), node.clone());
         let (process, renewal_thread) = (process.clone(), renewal_thread.clone());
-        let inner =
-            LeasesInner { store, check, prefix, node, process, cache: Arc::default(), renewal_thread };
+        let (cache, withdrawals) = Default::default();
+        let inner = LeasesInner { store, check, prefix, node, process, cache, renewal_thread, withdrawals };
         Self { inner: Arc::new(inner) }
     }
 

@@ -49,7 +49,7 @@ async fn main() -> Result<()> {
     println!("listening on {address}");
     let server = axum::serve(listener, http::router(current_database));
     let server = async { Ok(server.with_graceful_shutdown(shutdown.cancelled_owned()).await?) };
-    tokio::try_join!(server, service.run(&elections)).map(drop)
+    tokio::try_join!(server, service.run(elections)).map(drop)
 }
 
 /// Builds a client that shares no connection with the program, and that sends each request once.
@@ -78,7 +78,7 @@ struct Service {
 
 impl Service {
     /// Leads whenever it can, until the shutdown.
-    async fn run(&self, elections: &Elections) -> Result<()> {
+    async fn run(&self, elections: Elections) -> Result<()> {
         while let Some(won) =
             self.shutdown.run_until_cancelled(elections.campaign("writer").into_future()).await
         {
@@ -88,6 +88,8 @@ impl Service {
             let _ = leadership.resign().await;
             result?;
         }
+        // The cancelled campaign may just have won.
+        elections.close().await;
         Ok(())
     }
 

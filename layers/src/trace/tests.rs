@@ -20,7 +20,7 @@ async fn span_contains_operation_key_and_error() {
     let lines = logged_spans(Trace::new()).await;
     let expected = [
         &["db.operation.name=\"put\"", "leasehold.key=\"users/7\"", "db.namespace=\"mem:\""][..],
-        &["error.type=conflict", "leasehold.indeterminate=false", "otel.status_code=\"ERROR\""],
+        &["error.type=conflict", "leasehold.indeterminate=false"],
         &["db.operation.name=\"list\"", "otel.name=\"list\"", "otel.kind=\"client\""],
         &["db.operation.name=\"batch\"", "db.operation.batch.size=2"],
     ];
@@ -28,8 +28,15 @@ async fn span_contains_operation_key_and_error() {
     for (line, expected) in lines.iter().zip(expected) {
         assert!(expected.iter().all(|part| line.contains(part)), "{line} lacks one of {expected:?}");
         assert!(!line.contains("secret"), "{line}");
-        assert_eq!(line.contains("otel.status_code"), line.contains("error.type"), "{line}");
+        assert!(!line.contains("otel.status_code"), "{line}");
     }
+}
+
+#[tokio::test]
+async fn span_of_a_failed_call_has_the_status_error() {
+    let log = CapturedLog::start(tracing::Level::DEBUG);
+    Store::new(Memory::new()).layer(crate::ReadOnly).layer(Trace::new()).delete("k").await.unwrap_err();
+    assert!(log.text().contains("otel.status_code=\"ERROR\""), "{}", log.text());
 }
 
 #[tokio::test]

@@ -13,9 +13,9 @@ use std::{
 
 use futures_util::future::join_all;
 use leasehold_conformance::{Effort, Options, Subject, run};
-use leasehold_coordination::{Elections, Leases, Locks, Node, Token, Ttl, test_conditional_writes};
+use leasehold_coordination::{Elections, Leases, Locks, Node, Token, Ttl, Wait, test_conditional_writes};
 use leasehold_core::{Capability, ErrorKind, Store};
-use leasehold_fault_proxy::{Bug, ErrorResponse, Fault, FaultProxy, Rates, RequestMatcher};
+use leasehold_fault_proxy::{Bug, ErrorResponse, Fault, FaultProxy, Rates, RequestMatcher, Until};
 use leasehold_memory::Memory;
 use leasehold_object_store::{ObjectStoreAdapter, StoreProfile};
 use leasehold_s3::S3;
@@ -200,6 +200,24 @@ async fn download_of_the_program_outlives_its_leases() {
     for download in downloads {
         assert!(download.unwrap().bytes().await.unwrap() == value);
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn close_waits_until_a_cancelled_campaign_has_resigned() {
+    let server = anonymous_server().await;
+    let proxy = FaultProxy::start(server.address());
+    let connect =
+        |address| Elections::connect(store_for_leases(builder(address).with_skip_signature(true)), node(0));
+    let (observer, elections) =
+        (connect(server.address()).await.unwrap(), connect(proxy.address()).await.unwrap());
+    proxy.set_latency(Duration::from_millis(30));
+    proxy.script(RequestMatcher::method("PUT"), [Fault::HoldReply(Until::ClientGone)]);
+    tokio::select! {
+        won = elections.campaign("writer").into_future() => panic!("{won:?}"),
+        view = observer.changed("writer", None, Wait::Forever) => assert!(view.unwrap().unwrap().is_led()),
+    }
+    elections.close().await;
+    assert!(!observer.observe("writer").await.unwrap().unwrap().is_led());
 }
 
 /// The comparison in the README.

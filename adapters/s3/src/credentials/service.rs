@@ -24,6 +24,9 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// error.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The characters that AWS requires to be percent-encoded.
+pub(super) const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+
 /// Credentials as STS, a container, an instance and a process return them.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -86,7 +89,6 @@ pub(super) fn parse_time(text: &str) -> Option<SystemTime> {
 
 /// Encodes the parameters of a query or a form.
 pub(super) fn encode(parameters: &[(&str, &str)]) -> String {
-    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
     let pairs =
         parameters.iter().map(|(name, value)| format!("{name}={}", utf8_percent_encode(value, RESERVED)));
     pairs.collect::<Vec<_>>().join("&")

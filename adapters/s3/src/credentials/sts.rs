@@ -5,7 +5,8 @@
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use http::{HeaderValue, Request, Response, header};
+use http::{HeaderValue, Request, Response, Uri, header};
+use percent_encoding::utf8_percent_encode;
 use serde::Deserialize;
 
 use super::{
@@ -92,10 +93,11 @@ impl TokenService<'_> {
         })?;
         let host = head.uri.authority().and_then(|host| HeaderValue::from_str(host.as_str()).ok());
         head.headers.extend(host.map(|host| (header::HOST, host)));
+        let (path, query) = canonical_target(&head.uri);
         let request = CanonicalRequest {
             method: &head.method,
-            path: head.uri.path(),
-            query: head.uri.query().unwrap_or_default(),
+            path: &path,
+            query: &query,
             payload_hash: &sign::payload_hash(&body),
         };
         let scope = Scope { region: self.region, service: "sts" };
@@ -151,6 +153,16 @@ impl TokenService<'_> {
     }
 }
 
+/// Returns the path and the query of an endpoint as STS signs them. It encodes the path once more.
+fn canonical_target(uri: &Uri) -> (String, String) {
+    let segments = uri.path().split('/').map(|it| utf8_percent_encode(it, service::RESERVED).to_string());
+    let pairs = uri.query().unwrap_or_default().split_terminator('&');
+    let mut pairs = Vec::from_iter(pairs.map(|pair| pair.split_once('=').unwrap_or((pair, ""))));
+    pairs.sort_unstable();
+    let pairs = pairs.iter().map(|(name, value)| format!("{name}={value}"));
+    (Vec::from_iter(segments).join("/"), Vec::from_iter(pairs).join("&"))
+}
+
 /// Returns the credentials in a response. An error omits `secret`, which the request contained.
 fn parse(response: &Response<Bytes>, root: &str, secret: Option<&str>) -> Result<Credential, Failure> {
     let (status, document) = (response.status(), response.body());
@@ -185,6 +197,13 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+
+    #[test]
+    fn endpoint_is_signed_encoded_and_sorted() {
+        let target = |url: &str| canonical_target(&url.parse().unwrap());
+        assert_eq!(target("https://host"), ("/".into(), String::new()));
+        assert_eq!(target("https://host/t:1/a%20b?b=1&a"), ("/t%3A1/a%2520b".into(), "a=&b=1".into()));
+    }
 
     #[test]
     fn url_depends_on_partition_and_fips() {

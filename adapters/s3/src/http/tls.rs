@@ -4,6 +4,7 @@ use std::{env, error::Error as StdError, ffi::OsStr, io, sync::Arc};
 
 use leasehold_core::{Error, ErrorKind, Result};
 use rustls::{
+    AlertDescription::{HandshakeFailure, ProtocolVersion},
     ClientConfig, RootCertStore,
     crypto::CryptoProvider,
     pki_types::{CertificateDer, pem::PemObject},
@@ -61,6 +62,11 @@ pub(super) fn explain(error: &(dyn StdError + 'static)) -> Option<&'static str> 
         rustls::Error::InvalidCertificate(_) => Some(
             "the certificate of the server is not trusted; check the endpoint, or name the file of its \
              CA in AWS_CA_BUNDLE",
+        ),
+        rustls::Error::PeerIncompatible(_)
+        | rustls::Error::AlertReceived(HandshakeFailure | ProtocolVersion) => Some(
+            "the server accepts no version or cipher of TLS that this client offers; \
+                 check the server, and the TLS provider that the program has installed",
         ),
         _ => None,
     }
