@@ -121,7 +121,7 @@ impl<I: Interceptor> StorageAdapter for Intercepted<I> {
             && matches!(options.precondition, Precondition::Matches(_))
         {
             call.priority =
-                if key.contains("_locks/.sessions/") { Priority::Session } else { Priority::Update };
+                if leasehold_formats::locks::is_session(key) { Priority::Session } else { Priority::Update };
         }
         self.interceptor.call(call, self.inner.put(key, body, options)).await
     }

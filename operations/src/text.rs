@@ -29,7 +29,7 @@ pub fn messages(number: u64) -> String {
 }
 
 /// Formats a size, such as "1.50 KiB".
-pub(crate) fn size(bytes: u64) -> String {
+pub fn size(bytes: u64) -> String {
     format!("{:.2}", bytesize::ByteSize(bytes))
 }
 

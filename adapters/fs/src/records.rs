@@ -13,6 +13,7 @@ use leasehold_core::{
     ErrorKind, Key, Result,
     safety::{InternalFolder, is_mark_content},
 };
+use leasehold_formats::{locks, namespace_of, snapshots::CATALOG};
 use rustix::fs::{self, AtFlags, FallocateFlags};
 
 use crate::{
@@ -27,6 +28,9 @@ use crate::{
 const RESERVED_FILES: u32 = 16;
 /// The size of a reserved file. A record needs less, but another program may take a part.
 const RESERVED_BYTES: u64 = 16 << 10;
+/// The size of the largest catalog of snapshots that fits. A larger one would release all files in
+/// vain.
+const MAX_CATALOG_BYTES: u64 = (RESERVED_FILES as u64 - 2) * RESERVED_BYTES;
 
 /// Returns whether `key` is below `_locks/` or `_cluster/`, perhaps in a namespace.
 pub(crate) fn is_record(key: &Key) -> bool {
@@ -35,11 +39,13 @@ pub(crate) fn is_record(key: &Key) -> bool {
     segments.any(|segment| matches!(segment, "_locks" | "_cluster"))
 }
 
-/// Returns whether a write may use the reserve: a record, or what a tier run needs to free space.
+/// Returns whether a write may use the reserve: a record, or what a tier run or a prune needs to
+/// free space.
 pub(crate) fn may_use_reserve(key: &Key, value: &[u8]) -> bool {
     is_record(key)
         || is_mark_content(value)
         || value.len() as u64 <= RESERVED_BYTES && InternalFolder::Leasehold.contains(key)
+        || value.len() as u64 <= MAX_CATALOG_BYTES && namespace_of(key, CATALOG).is_some()
 }
 
 /// Returns whether `key` is the session of a process that uses locks.
@@ -47,9 +53,7 @@ pub(crate) fn may_use_reserve(key: &Key, value: &[u8]) -> bool {
 /// Their directory stays if it is empty. Otherwise each short process would create, sync and remove
 /// it.
 pub(crate) fn is_session(key: &Key) -> bool {
-    let mut segments = key.segments();
-    segments.next_back();
-    segments.next_back() == Some(".sessions") && segments.next_back() == Some("_locks")
+    locks::is_session(key)
 }
 
 /// Returns whether a write failed because the filesystem is full. Nothing was changed then.

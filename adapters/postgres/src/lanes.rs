@@ -112,7 +112,7 @@ impl Lanes {
             _ if !target.is_record() => &self.values,
             (Target::Key(key), Access::Write) if MESSAGES.iter().any(|it| key.contains(it)) => &self.values,
             (_, Access::Write) => &self.record_writes,
-            (Target::Key(key), _) if key.contains("/.sessions/") => &self.session_reads,
+            (Target::Key(key), _) if leasehold_formats::locks::is_session(key) => &self.session_reads,
             _ => &self.record_reads,
         };
         let (wait, mut admitted) = (self.count(lane, 1), Admitted { lanes: self, lane, permit: None });

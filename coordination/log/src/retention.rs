@@ -109,7 +109,7 @@ impl Retention {
     }
 
     /// Returns the offset from which the segments have the size to keep, or 0.
-    fn first_by_size(&self, segments: &[(SegmentId, Entry)]) -> u64 {
+    pub(crate) fn first_by_size(&self, segments: &[(SegmentId, Entry)]) -> u64 {
         let (mut start, mut bytes) = (u64::MAX, 0);
         for (SegmentId { offsets, block }, entry) in segments.iter().rev() {
             // Overlapping segments have the same messages, which count once.

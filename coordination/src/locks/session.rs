@@ -32,7 +32,7 @@ const MAX_REMOVALS: usize = 30;
 const REMOVAL_PAUSE: Duration = Duration::from_millis(500);
 
 /// The prefix of the names of session leases.
-const SESSIONS: &str = ".sessions";
+const SESSIONS: &str = leasehold_formats::locks::SESSIONS.split_at(crate::lease::PREFIX.len() + 1).1;
 
 /// A session of this process: a lease whose name is never used again.
 pub(crate) struct Session {
@@ -304,5 +304,5 @@ fn delete_in_background(lease: Lease, leases: &Leases, pending: impl Send + 'sta
 }
 
 pub(crate) fn name(id: &str) -> String {
-    format!("{SESSIONS}/{id}")
+    format!("{SESSIONS}{id}")
 }

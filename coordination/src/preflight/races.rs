@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 use leasehold_core::{
     Backoff, Body, Bytes, Capability, Error, ErrorKind, Key, Precondition, PutOptions, Result, Store, Version,
 };
+use leasehold_formats::locks::PROBES;
 
 use crate::call::{CALL_WITHIN, read_with_timeout, remove, retry_transient, write_with_timeout};
 
@@ -23,7 +24,7 @@ pub(super) async fn test_store(store: &Store) -> Result<()> {
     // A probe costs one request less. But a proxy that sends it twice hides the winner of a race.
     for is_probe in [true, false] {
         // A new key for each run: late writes of an earlier run cannot disturb this one.
-        let key = format!("{PREFIX}/probe-{}", store.environment().random_id());
+        let key = format!("{PROBES}{}", store.environment().random_id());
         let result = test_key(store, &key, is_probe).await;
         let deleted = remove(store, &Key::new(&key)?).await;
         let had_winners = result?;

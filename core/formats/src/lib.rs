@@ -5,7 +5,9 @@
 //! This crate is outside of the promise of compatibility. Its formats are inside.
 
 pub mod atomic;
+pub mod jobs;
 mod known_key;
+pub mod locks;
 pub mod log;
 pub mod mirror;
 pub mod snapshots;

@@ -121,8 +121,9 @@ impl Pair {
         if current < seen.generation {
             let message = format!(
                 "{decider} is an old copy (generation {current}, but {target} has seen {}), so nothing was \
-                 deleted or overwritten; use the current store, or see `leasehold detach --help` for staging, \
-                 and `leasehold adopt --help` for a backup that replaces the store",
+                 deleted or overwritten; use the current store, or see `leasehold detach --help` for staging \
+                 (if this store replaces the other one, after a move or as its backup, stop the jobs of that one, \
+                 and run `leasehold adopt --accept-older`)",
                 seen.generation
             );
             return Err(Error::invalid_input(message).with_refusal(Refusal::OldCopy));

@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
+use leasehold_formats::jobs::{DEFERRED, KEPT};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -76,8 +77,8 @@ impl KeptValues {
     }
 
     pub(super) fn new(target: &Records, name: &str) -> Self {
-        let prefix = |kind| format!("{}{kind}/{name}/", target.folder);
-        Self { store: target.store.clone(), kept: prefix("kept"), deferred: prefix("deferred") }
+        let prefix = |kind| format!("{}{kind}{name}/", target.folder);
+        Self { store: target.store.clone(), kept: prefix(KEPT), deferred: prefix(DEFERRED) }
     }
 
     /// Lists the values in the trash, the oldest first.

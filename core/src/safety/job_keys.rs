@@ -1,17 +1,14 @@
 //! The keys that only jobs write, so that an adapter may repeat a write with an unknown outcome.
 
-use leasehold_formats::snapshots::{self, DATA, HISTORY, INDEXES, UNFINISHED_RESTORE};
+use leasehold_formats::{
+    jobs,
+    snapshots::{self, DATA, HISTORY, INDEXES, UNFINISHED_RESTORE},
+};
 
 use super::FOLDER;
 
 /// The starts of the keys of snapshots: data, indexes, and the markers in a saved store.
 const SNAPSHOTS: [&str; 4] = [DATA, INDEXES, UNFINISHED_RESTORE, HISTORY];
-
-/// The starts of the names below `_leasehold/`: the trash, and the records of tier runs and syncs.
-///
-/// Ids, roles and origins are missing, because programs write them too.
-const RECORDS: [&str; 9] =
-    ["deferred/", "hot-store", "index-of-", "kept/", "last-pass", "outer/", "pass-of-", "reads/", "restore"];
 
 /// Returns `true` if no write of an application can have `key`, in any namespace.
 ///
@@ -26,7 +23,7 @@ pub fn is_job_key(key: &str) -> bool {
         })
     };
     is_below(snapshots::FOLDER, &SNAPSHOTS.map(|key| &key[snapshots::FOLDER.len()..]))
-        || is_below(FOLDER, &RECORDS)
+        || is_below(FOLDER, &jobs::ALL)
         || is_cold_value(key)
 }
 

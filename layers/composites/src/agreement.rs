@@ -218,7 +218,7 @@ impl Found {
         is_hidden: Option<IsHidden<'_>>,
     ) -> Result<(ReservedKeys, Vec<Store>)> {
         self.refuse_replaced_route(members, settings)?;
-        self.fail_foreign_replicas(members);
+        self.fail_lost_replicas(members).await;
         let known = self.check(members, settings)?;
         let is_new = known.as_ref().is_none_or(|known| known.phase == Phase::New);
         let is_incomplete = is_new || (0..members.len()).any(|index| self.lacks_record(index));
@@ -266,7 +266,8 @@ impl Found {
         ))
     }
 
-    fn fail_foreign_replicas(&mut self, members: &[Member<'_>]) {
+    /// Lets the replicas count as failed that were emptied, or that belong to other stores.
+    async fn fail_lost_replicas(&mut self, members: &[Member<'_>]) {
         let is_home = |record: &Record| record.role == Role::Home && record.phase == Phase::Active;
         let Some(home) = self.records[0].clone().filter(is_home) else { return };
         for (index, member) in members.iter().enumerate().skip(1) {
@@ -274,6 +275,8 @@ impl Found {
                 self.records[index].as_ref().map(|record| record.check_follows(member.store, &home))
             {
                 (self.records[index], self.failures[index]) = (None, Some(error));
+            } else if self.lacks_record(index) {
+                self.failures[index] = check_not_emptied(member).await.err();
             }
         }
     }
@@ -296,6 +299,16 @@ impl Found {
     }
 }
 
+/// Fails if a replica without a record has no keys, as after its bucket was created again.
+async fn check_not_emptied(Member { role, store, .. }: &Member<'_>) -> Result<()> {
+    if !matches!(role, Role::Replica(_)) || has_keys(store).await? {
+        return Ok(());
+    }
+    let message = "the replica has neither keys nor a record, so nothing is copied to it; check its URL, or fill \
+                   it again with `leasehold mirror set-copies`";
+    Err(Error::new(ErrorKind::Unavailable, message).with_store(*store))
+}
+
 /// Returns a handle for an underlying store that has failed. Its record is compared before its
 /// first call with `known`, the record of `first`.
 fn check_later(member: &Member<'_>, first: &Store, known: Record, depth: usize) -> Store {
@@ -305,7 +318,10 @@ fn check_later(member: &Member<'_>, first: &Store, known: Record, depth: usize) 
         async move {
             let member = Member { role, store: &store, can_join: false };
             let (key, record) = find(&store).await?;
-            let record = record.ok_or_else(|| replaced(&member, known.settings()))?;
+            let Some(record) = record else {
+                check_not_emptied(&member).await?;
+                return Err(replaced(&member, known.settings()));
+            };
             // The clone ID may have been renewed since this process has started.
             if record.is_other_clone(&known) {
                 known = find(&first).await?.1.filter(|current| current.id == known.id).unwrap_or(known);

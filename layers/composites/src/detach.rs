@@ -82,7 +82,9 @@ pub(crate) async fn erase_records(store: &Store) -> Result<()> {
     // gone.
     store.delete(format!("{folder}id")).await?;
     store.flush().await?;
-    let is_erased = |key: &Key| *key != record && !key.trim_start_matches(FOLDER).starts_with("kept/");
+    let is_erased = |key: &Key| {
+        *key != record && !key.trim_start_matches(FOLDER).starts_with(leasehold_formats::jobs::KEPT)
+    };
     let erase =
         async |entry: Entry| if is_erased(&entry.key) { store.delete(entry.key).await } else { Ok(()) };
     visit_all(store.list(folder).stream(), erase).await?;

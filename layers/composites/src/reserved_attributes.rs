@@ -2,7 +2,7 @@
 
 use leasehold_core::{Attributes, Error, Metadata, Result, Version};
 
-use crate::reserved_keys::ReservedKeys;
+use crate::{marks::MARK_BYTES, reserved_keys::ReservedKeys};
 
 /// The size of the attributes that a combined store needs for itself, in bytes.
 pub(crate) const ATTRIBUTE_BYTES: usize = 256;
@@ -49,6 +49,13 @@ impl ReservedAttributes {
     pub(crate) fn get<'a>(&self, attributes: &'a Attributes, name: &str) -> Option<&'a str> {
         let is_searched = |full: &str| full.strip_prefix(&*self.prefix) == Some(name);
         attributes.iter().find(|(full, _)| is_searched(full)).map(|(_, value)| value)
+    }
+
+    /// Returns the attribute that makes a value a mark, if the value also has the size of one.
+    ///
+    /// `cp -a` overwrites an existing file in place, so a value can have the attribute of a mark.
+    pub(crate) fn of_mark<'a>(&self, metadata: &'a Metadata, name: &str) -> Option<&'a str> {
+        self.get(&metadata.attributes, name).filter(|_| metadata.size == MARK_BYTES)
     }
 
     /// Returns `attributes` with one more.
@@ -110,7 +117,7 @@ impl ReservedAttributes {
 
     /// Returns `true` if the value is a tombstone.
     pub(crate) fn is_tombstone(&self, metadata: &Metadata) -> bool {
-        self.get(&metadata.attributes, TOMBSTONE).is_some()
+        self.of_mark(metadata, TOMBSTONE).is_some()
     }
 }
 
@@ -148,5 +155,6 @@ mod tests {
         let metadata = metadata.attributes(inner.tombstone());
         assert_eq!(metadata.attributes.get("leasehold-tombstone"), Some("1"));
         assert!(inner.is_tombstone(&metadata) && !outer.is_tombstone(&metadata));
+        assert!(!inner.is_tombstone(&Metadata::new(Version::new("2"), 5).attributes(inner.tombstone())));
     }
 }

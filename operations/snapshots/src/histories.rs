@@ -1,6 +1,6 @@
 //! Sorts snapshots by the store from which they come. A name alone is no evidence.
 
-use std::{collections::HashMap, future::ready};
+use std::{collections::HashMap, future::ready, time::SystemTime};
 
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
@@ -9,10 +9,11 @@ use leasehold_core::{
 };
 
 use crate::{
-    Snapshot,
+    OwnSnapshots, Snapshot,
     index::{SavedValue, part_key, read_damaged, read_index},
     origin::read_record,
     parts::{original, parts},
+    source::if_readable,
 };
 
 /// The finished snapshots of each store, returned by
@@ -24,13 +25,15 @@ pub struct Histories {
     pub(crate) parts: Vec<Vec<Snapshot>>,
     /// The id of the newest snapshot in each part that has an original beside it.
     passed_over: Vec<String>,
+    read_at: SystemTime,
 }
 
 impl Histories {
     pub(crate) async fn read(repository: &Store, snapshots: Vec<Snapshot>) -> Result<Self> {
         let order: HashMap<_, _> =
             snapshots.iter().map(|snapshot| snapshot.id.clone()).zip(0_usize..).collect();
-        let mut all = Self { parts: Vec::new(), passed_over: Vec::new() };
+        let read_at = repository.environment().clock.wall();
+        let mut all = Self { parts: Vec::new(), passed_over: Vec::new(), read_at };
         for history in histories(repository, snapshots).await? {
             let mut parts = parts(history);
             parts.iter_mut().for_each(|part| part.sort_by_key(|snapshot| order[&snapshot.id]));
@@ -67,16 +70,60 @@ impl Histories {
     /// The errors of [`Store::get`].
     pub async fn part_of(&self, store: &Store) -> Result<Option<&[Snapshot]>> {
         let Some(record) = read_record(store).await? else { return Ok(None) };
-        let is_clone = Identity::is_clone(store).await.unwrap_or(false);
+        let is_clone = if_readable(Identity::is_clone(store).await)?.unwrap_or(false);
         let evidence = |snapshot: &Snapshot| {
             let origin = snapshot.origin.as_ref().filter(|origin| origin.id.as_ref() == Some(&record.id))?;
             let is_own = record.descends_from(origin);
-            Some((!origin.is_undone, is_own, is_own || origin.is_clone == is_clone, origin.generation))
+            let is_alike = is_own || origin.is_clone == is_clone;
+            Some(Evidence {
+                is_not_undone: !origin.is_undone,
+                is_own,
+                is_alike,
+                generation: origin.generation,
+            })
         };
         let rated =
             self.parts.iter().filter_map(|part| Some((part.iter().filter_map(evidence).max()?, part)));
         Ok(rated.max_by_key(|(evidence, _)| *evidence).map(|(_, part)| part.as_slice()))
     }
+
+    /// Works like [`part_of`](Self::part_of), but separates the newer snapshots of the clones of
+    /// `store`. Use it to choose the snapshot for a restore.
+    ///
+    /// # Errors
+    /// The errors of [`Store::get`].
+    pub async fn of_store(&self, store: &Store) -> Result<Option<OwnSnapshots>> {
+        let Some(part) = self.part_of(store).await? else { return Ok(None) };
+        let Some(record) = read_record(store).await? else { return Ok(None) };
+        let is_clone = if_readable(Identity::is_clone(store).await)?.unwrap_or(false);
+        let own = record.instance_of(store, is_clone);
+        Ok(Some(OwnSnapshots::new(part, &self.with_id(Some(&record.id)), own, self.read_at)))
+    }
+
+    /// Returns the newest complete snapshot of the store from which that of `snapshot` was copied.
+    /// Returns `None` if there is none.
+    pub fn newest_of_parent(&self, snapshot: &Snapshot) -> Option<&Snapshot> {
+        let parent = snapshot.instance()?.parent?;
+        let is_of_parent =
+            |it: &&Snapshot| it.is_complete() && it.instance().is_some_and(|it| it.id == parent);
+        self.with_id(snapshot.source_id()).into_iter().rfind(is_of_parent)
+    }
+
+    /// Returns the snapshots of all parts of the history `id`.
+    pub(crate) fn with_id(&self, id: Option<&str>) -> Vec<&Snapshot> {
+        self.parts.iter().flatten().filter(|snapshot| snapshot.source_id() == id).collect()
+    }
+}
+
+/// The reasons to take a snapshot for one of a store. An earlier field outweighs the later ones.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Evidence {
+    is_not_undone: bool,
+    /// The store, or one that it was copied from, has saved the snapshot.
+    is_own: bool,
+    /// The snapshot is its own, or both are clones, or both are originals.
+    is_alike: bool,
+    generation: u64,
 }
 
 /// Adds the failures that the catalog does not have: a missing key, and those of format 1.

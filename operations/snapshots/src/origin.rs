@@ -39,7 +39,8 @@ pub(crate) struct Origin {
     /// Whether the source was a clone of another store.
     #[serde(rename = "is_copy", default, skip_serializing_if = "is_default")]
     pub(crate) is_clone: bool,
-    /// Whether the source was an original, and a clone had saved the snapshot before this one.
+    /// Whether a clone had saved the snapshot before this one, and the source was an original or had
+    /// saved before. Release 0.1.3 and earlier ones set it only for an original.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) follows_clone: bool,
     /// `None` if release 0.1.2 or an earlier one has written the snapshot, or the catalog after it.
@@ -119,6 +120,11 @@ impl SourceRecord {
         self.saver.filter(is_same).map(|saver| saver.instance)
     }
 
+    /// Returns the instance that has saved last: this store, or the one that it was copied from.
+    pub(crate) fn last_saver(&self) -> Option<Instance> {
+        self.saver.map(|saver| saver.instance)
+    }
+
     /// Returns `true` if this store has saved the snapshot, or one that it was copied from.
     pub(crate) fn descends_from(&self, origin: &Origin) -> bool {
         self.has_saved(origin) || self.saver.is_some_and(|saver| origin.instance == Some(saver.instance))
@@ -183,8 +189,9 @@ impl Origin {
                 },
             };
             let last = seen(&record.id);
-            origin.follows_clone =
-                !is_clone && last.is_some_and(|last| last.is_clone && !record.has_saved(last));
+            let has_saved_before = record.instance_of(source, is_clone).is_some();
+            origin.follows_clone = (!is_clone || has_saved_before)
+                && last.is_some_and(|last| last.is_clone && !record.has_saved(last));
             // A store that was set back would otherwise sort its new snapshots before the old ones.
             record.generation =
                 record.generation.max(last.map_or(0, |last| last.generation)).saturating_add(1);
@@ -193,7 +200,7 @@ impl Origin {
             let stamp = source.environment().random.next_u64() as u32;
             record.stamps.insert(0, stamp);
             record.stamps.truncate(MAX_STAMPS);
-            let parent = record.saver.map(|saver| saver.instance.id);
+            let parent = record.last_saver().map(|instance| instance.id);
             let new = Instance { id: stamp, since: record.generation, parent };
             let instance = record.instance_of(source, is_clone).unwrap_or(new);
             record.saver = Some(Saver { instance, place: place(source), is_clone });

@@ -1,9 +1,9 @@
 //! [`Prune`]: chooses the snapshots to delete, and stops when in doubt.
 
-use std::{collections::HashSet, time::Duration};
+use std::{collections::HashSet, time::SystemTime};
 
 use futures_util::stream::TryStreamExt;
-use leasehold_core::{Error, ErrorKind, Result, Store, safety::Identity};
+use leasehold_core::{Error, ErrorKind, Result, Store};
 
 use crate::{
     AffectedKeys, KeepReason, KeepRule, PruneStats, Snapshot, SnapshotProgress,
@@ -12,17 +12,15 @@ use crate::{
     histories::Histories,
     index::{SavedValue, read_index},
     keep_rules::Quotas,
-    origin::read_record,
     repair::read_current,
     sharing::check_is_readable,
+    spared::find_spared,
     sweep::sweep,
     verify::{find_damaged, find_missing, with_same_damage},
 };
 
 /// The number of attempts if other processes delete snapshots at the same time.
 const MAX_ATTEMPTS: u32 = 5;
-/// The time in which an original creates its next snapshot, even if it is saved only monthly.
-const MAX_SILENCE: Duration = Duration::from_secs(35 * 24 * 60 * 60);
 
 /// The result of a [`Prune`]. After a dry run, it has what would happen.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -53,12 +51,14 @@ pub struct Prune {
     is_dry_run: bool,
     /// The store whose snapshots the rules may delete, or `None` for all.
     source: Option<Store>,
+    default_name: Option<String>,
     progress: SnapshotProgress,
 }
 
 impl Prune {
     pub(crate) fn new(repository: Store) -> Self {
-        Self { repository, is_dry_run: false, source: None, progress: SnapshotProgress::default() }
+        let progress = SnapshotProgress::default();
+        Self { repository, is_dry_run: false, source: None, default_name: None, progress }
     }
 
     /// Checks everything and reports the result, but writes and deletes nothing.
@@ -71,9 +71,18 @@ impl Prune {
     /// [of `source`](Snapshot::is_of).
     ///
     /// Use it in a clone or a restored store that shares the repository with its original. A clone
-    /// also keeps the snapshots of each store before it, until that has saved nothing for 35 days.
+    /// also keeps the snapshots of each other store that has saved within 35 days. If that store has
+    /// another name, it also keeps those of the stores from which that one was copied. Otherwise its
+    /// rules also cover the earlier clones of its parent.
     pub fn only_of(mut self, source: &Store) -> Self {
         self.source = Some(source.clone());
+        self
+    }
+
+    /// Sets the name that the source of [`only_of`](Self::only_of) has until its first snapshot. The
+    /// default is its URL.
+    pub fn default_name(mut self, name: impl Into<String>) -> Self {
+        self.default_name = Some(name.into());
         self
     }
 
@@ -210,33 +219,12 @@ impl Prune {
     /// Returns the ids of the snapshots that the rules must not delete through [`Self::source`].
     async fn find_foreign(&self, histories: &Histories) -> Result<HashSet<String>> {
         let Some(source) = &self.source else { return Ok(HashSet::new()) };
-        let is_clone = Identity::is_clone(source).await.unwrap_or(false);
-        let own_part = histories.part_of(source).await?.unwrap_or_default();
-        let record = read_record(source).await?;
-        let own = record.as_ref().and_then(|record| record.instance_of(source, is_clone));
-        let mut recent = Vec::from_iter(histories.parts.iter().flatten().filter(|it| self.is_recent(it)));
-        recent.retain(|it| it.source_id() == record.as_ref().map(|record| &*record.id));
-        // The source may be for staging, so a store before it may only be waiting for its timer.
-        let is_of_live_store = |old: &Snapshot| match old.is_of_a_copy() {
-            true => old.instance().is_some_and(|instance| {
-                Some(instance) != own && recent.iter().any(|it| it.instance() == Some(instance))
-            }),
-            false => recent.iter().any(|it| !it.is_of_a_copy()),
-        };
-        let mut foreign = HashSet::new();
-        for part in &histories.parts {
-            // A read-only clone gives its snapshots no identity.
-            let is_own = part.last() == own_part.last()
-                || is_clone && part.last().is_some_and(|it| it.is_of_a_copy() && it.source_id().is_none());
-            let others = part.iter().filter(|it| !is_own || is_clone && is_of_live_store(it));
-            foreign.extend(others.map(|snapshot| snapshot.id.clone()));
-        }
-        Ok(foreign)
+        let name = self.default_name.clone().unwrap_or_else(|| source.to_string());
+        find_spared(histories, source, &name, self.now()).await
     }
 
-    fn is_recent(&self, snapshot: &Snapshot) -> bool {
-        let now = self.repository.environment().clock.wall();
-        now.duration_since(snapshot.started).unwrap_or_default() < MAX_SILENCE
+    fn now(&self) -> SystemTime {
+        self.repository.environment().clock.wall()
     }
 
     /// Returns the reasons to keep each snapshot of one store. Only good ones count for a rule.
@@ -308,7 +296,7 @@ impl Prune {
             let before = complete.windows(2).rfind(|pair| is_change([pair[0].1, pair[1].1]))?[0].0;
             // Count from the snapshot before the change. Those after it are pruned, so counting
             // from the first of them would restart the period each time.
-            self.is_recent(&history[before]).then_some((before + 1, reason))
+            history[before].is_recent(self.now()).then_some((before + 1, reason))
         };
         let clone = last(|it| !it[0].is_of_a_copy() && it[1].is_of_a_copy(), KeepReason::LastBeforeClone);
         clone
@@ -372,7 +360,7 @@ impl Prune {
         let mut after = before.clone();
         match dry_run {
             true => _ = delete(&mut after)?,
-            false => after = Catalog::change(store, delete).await?,
+            false => after = Catalog::change(store, delete).await.map_err(explain_full)?,
         }
         report.stats = sweep(store, &after, dry_run, &self.progress).await?;
         let is_deleted = |id: &&String| after.deleted.contains(id) && before.knows(id);
@@ -380,6 +368,17 @@ impl Prune {
         report.remaining = after.snapshots.iter().filter(|snapshot| snapshot.is_complete()).count() as u64;
         Ok(report)
     }
+}
+
+/// Adds the next step to an error that would advise to delete something.
+fn explain_full(error: Error) -> Error {
+    if error.kind() != ErrorKind::StorageFull {
+        return error;
+    }
+    let message = "the repository is full, and a prune must write its catalog before it deletes anything; raise \
+                   the quota for one prune, or free some space outside of the repository";
+    let explained = Error::new(ErrorKind::StorageFull, message);
+    if error.is_indeterminate() { explained.indeterminate() } else { explained }.with_source(error)
 }
 
 /// Returns the names that the newest snapshots of several stores have.

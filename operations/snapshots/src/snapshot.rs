@@ -143,6 +143,11 @@ impl Snapshot {
         self.origin.as_ref().map_or(0, |origin| origin.generation)
     }
 
+    /// Returns `true` if its store may only be waiting for its timer, which can be monthly.
+    pub(crate) fn is_recent(&self, now: SystemTime) -> bool {
+        now.duration_since(self.started).unwrap_or_default().as_secs() < 35 * 24 * 60 * 60
+    }
+
     fn recovery(&self) -> Option<Checksum> {
         self.origin.as_ref()?.recovery
     }

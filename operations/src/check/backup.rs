@@ -12,7 +12,7 @@ use super::report::CheckedPart;
 use crate::{
     Context, Progress,
     health::{self, times::MAX_CLOCK_DIFFERENCE},
-    snapshot::repository::may_lack_cold_data,
+    snapshot::{repository::may_lack_cold_data, select::passed_over},
     stores::{standing::is_replaced, traces::is_used},
     text::{count, first_keys, size, values},
 };
@@ -30,6 +30,7 @@ pub(super) struct Backup {
     snapshots: Vec<Snapshot>,
     /// The number of all other ones.
     others: u64,
+    passed_over: Option<String>,
 }
 
 impl Backup {
@@ -42,19 +43,16 @@ impl Backup {
             ));
         }
         let repository = SnapshotRepository::new(store.clone())?;
-        let (mut snapshots, mut others) = (Vec::new(), 0);
         let histories = repository.histories().await?;
-        let own = histories.part_of(source).await?;
+        let own = histories.of_store(source).await?.unwrap_or_default();
+        let mut snapshots = own.to_check();
         for history in histories.parts() {
-            let is_own = match history.last() {
-                Some(snapshot) if history.iter().all(|it| it.source_id().is_none()) => {
-                    name == Some(snapshot.source.as_str()) && !snapshot.is_apart_from_store(source).await?
-                }
-                _ => own == Some(history.as_slice()),
-            };
-            match is_own {
-                true => snapshots.extend_from_slice(history),
-                false => others += history.len() as u64,
+            if let Some(snapshot) = history.last()
+                && history.iter().all(|it| it.source_id().is_none())
+                && name == Some(snapshot.source.as_str())
+                && !snapshot.is_apart_from_store(source).await?
+            {
+                snapshots.extend_from_slice(history);
             }
         }
         // A restore chooses by this order, and not by the clocks of the hosts.
@@ -67,8 +65,9 @@ impl Backup {
             repository,
             is_encrypted: stack.encrypts(),
             may_lack_cold_data,
+            others: finished.len().saturating_sub(snapshots.len()) as u64,
             snapshots,
-            others,
+            passed_over: passed_over(&own),
         })
     }
 
@@ -99,6 +98,9 @@ impl Backup {
             return Ok(());
         };
         part.add(health::snapshots::section(newest, &[], max_age));
+        if let Some(fact) = &self.passed_over {
+            part.note(format!("The check has {fact}"), "give staging a repository of its own".to_owned());
+        }
         let Some(snapshot @ Snapshot { id, values: saved, .. }) = self.newest_complete() else {
             return Ok(());
         };

@@ -7,7 +7,7 @@ use std::{
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use leasehold_coordination::membership::Members;
-use leasehold_core::{Entry, Result, Store, safety::Membership};
+use leasehold_core::{Entry, Key, Result, Store, safety::Membership};
 use leasehold_log::Log;
 
 use super::{
@@ -35,6 +35,7 @@ struct Inventory {
     with_sessions: BTreeSet<String>,
     /// The prefixes that are underlying stores of other combined stores.
     foreign: Vec<String>,
+    last_key: Option<Key>,
 }
 
 impl Inventory {
@@ -49,6 +50,7 @@ impl Inventory {
                 self.foreign.extend(is_current.then(|| format!("{prefix}/")));
             }
             listed.fetch_add(1, Relaxed);
+            self.last_key = Some(key);
         }
         Ok(())
     }
@@ -64,6 +66,9 @@ pub(super) async fn run(
     let progress = || Progress::Keys(listed.load(Relaxed), "keys searched for logs");
     if let Err(error) = cx.track(found.fill(store, &listed), progress).await {
         emit(Task::List.ended(None, Err(error)));
+        // The list may have ended in a prefix before its record.
+        let folder = found.last_key.as_ref().and_then(|key| key.split_inclusive('/').next());
+        found.foreign.extend(folder.map(str::to_owned));
     }
     // A write would bypass the combined store of such a prefix, which has its own timer.
     let is_own = |namespace: &str| !found.foreign.iter().any(|prefix| namespace.starts_with(prefix));

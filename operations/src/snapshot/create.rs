@@ -194,7 +194,7 @@ async fn check_below_layers(stack: &Stack) -> Result<()> {
 }
 
 /// Returns the default name of `source` in its snapshots.
-fn name_of(stack: &Stack, source: &Store) -> String {
+pub(super) fn name_of(stack: &Stack, source: &Store) -> String {
     // Several machines can have a store at the same path.
     match stack.stores().into_iter().any(is_on_this_machine) {
         true => format!("{source} on {}", node_name::host()),

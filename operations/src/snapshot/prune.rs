@@ -1,19 +1,21 @@
 //! Deletes old snapshots, and the data that only they use.
 
-use leasehold_core::{Error, Result, Store, async_trait};
+use leasehold_core::{Error, Result, Store, async_trait, safety::Identity};
 use leasehold_snapshots::{
     KeepReason, KeepRule, PruneReport, Snapshot, SnapshotProgress, SnapshotRepository, UnfinishedSnapshot,
 };
+use leasehold_stack::Stack;
 use serde::Serialize;
 use serde_json::json;
 
 use super::{
+    create::name_of,
     repository::{check_may_write, open_repository, run_with_progress},
     select::find_id,
 };
 use crate::{
     Context, Emit, Mode, Operation, Plan, Report, Severity, Summary,
-    stores::{open::open_existing, standing::is_clone, traces::has_predecessor},
+    stores::{open::open_existing, traces::has_predecessor},
     text::{count, rfc3339, size, values},
 };
 
@@ -36,7 +38,7 @@ pub struct PrunePlan {
 }
 
 enum Choice {
-    Keep { rules: Vec<(KeepRule, usize)>, only_of: Option<Store> },
+    Keep { rules: Vec<(KeepRule, usize)>, only_of: Option<(Store, String)> },
     Delete(Vec<String>),
 }
 
@@ -58,15 +60,26 @@ impl Operation for PruneSnapshots {
         let repository = open_repository(cx, &self.repository).await?;
         let choice = match self.rules.is_empty() {
             true => Choice::Delete(self.find_named(&repository).await?),
-            false => {
-                Choice::Keep { rules: self.rules, only_of: find_descendant(cx, self.url.as_deref()).await }
-            }
+            false => self.choose_by_rules(cx, &repository).await?,
         };
         Ok(PrunePlan { repository, choice })
     }
 }
 
 impl PruneSnapshots {
+    async fn choose_by_rules(self, cx: &Context, repository: &SnapshotRepository) -> Result<Choice> {
+        let Some(url) = &self.url else { return Ok(Choice::Keep { rules: self.rules, only_of: None }) };
+        Ok(match find_descendant(cx, url).await {
+            Err(error) if is_shared(repository).await? => {
+                cx.warn(&format!(
+                    "all snapshots are kept, because the store cannot be read, and may be for staging ({error})"
+                ));
+                Choice::Keep { rules: vec![(KeepRule::Last, usize::MAX)], only_of: None }
+            }
+            only_of => Choice::Keep { rules: self.rules, only_of: only_of.unwrap_or(None) },
+        })
+    }
+
     /// Returns the ids of the snapshots that the request names.
     async fn find_named(&self, repository: &SnapshotRepository) -> Result<Vec<String>> {
         let mut ids = Vec::from_iter(repository.finished().await?.into_iter().map(|snapshot| snapshot.id));
@@ -100,7 +113,9 @@ impl Plan for PrunePlan {
         let prune = if cx.is_dry_run() { prune.dry_run() } else { prune };
         emit(match self.choice {
             Choice::Keep { rules, only_of } => {
-                let prune = only_of.iter().fold(prune, |prune, store| prune.only_of(store));
+                let prune = only_of
+                    .iter()
+                    .fold(prune, |prune, (store, name)| prune.only_of(store).default_name(name));
                 let report = run_with_progress(cx, prune.keep_by(&rules), &progress, None).await?;
                 Pruned { report, unfinished: self.repository.unfinished().await? }
             }
@@ -116,7 +131,9 @@ impl Plan for PrunePlan {
 impl Report for Pruned {
     fn summary(&self, mode: Mode) -> Summary {
         let PruneReport { deleted, remaining, stats, damaged, kept, shared_names, .. } = &self.report;
-        let keeps_others = kept.iter().any(|(_, reasons)| reasons.contains(&KeepReason::OfOriginal));
+        let is_for_clone =
+            |it: &KeepReason| matches!(it, KeepReason::OfOriginal | KeepReason::LastBeforeClone);
+        let keeps_others = kept.iter().any(|(_, reasons)| reasons.first().is_some_and(is_for_clone));
         let kept = Vec::from_iter(
             kept.iter().map(Kept::finished).chain(self.unfinished.iter().map(Kept::unfinished)),
         );
@@ -151,7 +168,8 @@ impl Report for Pruned {
             .message_if(
                 keeps_others,
                 Severity::Note,
-                "the store is a clone or was restored, so the snapshots of other stores are kept",
+                "a store is a clone or was restored, so the snapshots of other stores are kept; after a move, run \
+                 `leasehold adopt --skip-ids 0`, and give staging a repository of its own",
             )
             .messages(Severity::Note, shared_names)
             .problems(damaged)
@@ -179,8 +197,17 @@ impl<'a> Kept<'a> {
     }
 }
 
-/// Returns the store at `url` if it is a clone or was restored, and so may be for staging.
-async fn find_descendant(cx: &Context, url: Option<&str>) -> Option<Store> {
-    let store = open_existing(cx, url?).await.ok()?;
-    (is_clone(&store).await.if_unknown(false) || has_predecessor(&store).await).then_some(store)
+/// Returns the store at `url` and its name if it is a clone or was restored, and so may be for
+/// staging.
+async fn find_descendant(cx: &Context, url: &str) -> Result<Option<(Store, String)>> {
+    let store = open_existing(cx, url).await?;
+    let is_descendant = Identity::is_clone(&store).await? || has_predecessor(&store).await?;
+    let name = name_of(&Stack::from_url(url)?, &store);
+    Ok(is_descendant.then_some((store, name)))
+}
+
+/// Returns `true` if `repository` has snapshots of a clone, or of several stores.
+async fn is_shared(repository: &SnapshotRepository) -> Result<bool> {
+    let parts = repository.by_source().await?;
+    Ok(parts.len() > 1 || parts.iter().flatten().any(Snapshot::is_of_a_copy))
 }

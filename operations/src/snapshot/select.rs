@@ -1,7 +1,8 @@
 //! Finds the snapshot that an operation uses.
 
-use leasehold_core::{Error, Result};
-use leasehold_snapshots::{Histories, Snapshot, SnapshotRepository};
+use leasehold_composites::Deferred;
+use leasehold_core::{Error, ErrorKind, Result};
+use leasehold_snapshots::{Histories, OwnSnapshots, Snapshot, SnapshotRepository};
 use leasehold_stack::Stack;
 
 use crate::{Context, text::rfc3339};
@@ -23,8 +24,14 @@ pub(super) async fn for_restore(
     overwrites: bool,
 ) -> Result<Snapshot> {
     let all = repository.histories().await?;
-    let own = own_part(&all, Some(store)).await;
-    let histories = own.map_or_else(|| all.current_parts(), |own| vec![own]);
+    let own = match own_snapshots(&all, store).await {
+        // The snapshot of another store could be chosen in its place.
+        Err(error) if Deferred::is_outage(&error) && error.kind() != ErrorKind::StoreNotFound => {
+            return Err(error);
+        }
+        own => own.unwrap_or(None),
+    };
+    let histories = own.as_ref().map_or_else(|| all.current_parts(), |own| vec![&own.part]);
     let newest_of_each = newest_of_each(cx, &histories)?;
     let newest = newest_of_each.last().expect("there is a complete snapshot");
     let is_same = |other: &Snapshot| {
@@ -35,12 +42,22 @@ pub(super) async fn for_restore(
                 && !other.is_apart_from(newest)
     };
     if !newest_of_each.iter().all(is_same) {
-        let describe = |it: &Snapshot| format!("{} of {} from {}", it.id, it.source, rfc3339(it.started));
+        // A part ends with the newest clone, which hides the store that it was copied from.
+        let clone = newest_of_each.iter().rfind(|it| it.is_of_a_copy());
+        let parent = clone.and_then(|it| all.newest_of_parent(it)).filter(|it| !newest_of_each.contains(it));
         return Err(Error::invalid_input(format!(
             "the repository has snapshots of several stores, and the newest of each are {}; name one",
-            Vec::from_iter(newest_of_each.iter().map(describe)).join(", ")
+            describe(parent.into_iter().chain(&newest_of_each))
         )));
     }
+    if let Some(OwnSnapshots { of_clones, may_have_moved: true, .. }) = &own {
+        return Err(Error::invalid_input(format!(
+            "the store may have moved, because only its clones have saved since its snapshot {}, last {}; name one",
+            describe([newest]),
+            describe(of_clones.iter().rev().take(2))
+        )));
+    }
+    own.iter().for_each(|own| note_clone(cx, own));
     if newest.values == 0 && histories.iter().copied().flatten().any(|snapshot| snapshot.values > 0) {
         return Err(Error::invalid_input(format!(
             "the newest complete snapshot {} is empty, and others are not; name one, as leasehold snapshot list \
@@ -61,16 +78,34 @@ pub(super) async fn for_verify(
     store: Option<&Stack>,
 ) -> Result<Vec<Snapshot>> {
     let all = repository.histories().await?;
-    match own_part(&all, store).await {
-        Some(own) => newest_of_each(cx, &[own]),
-        None => newest_of_each(cx, &Vec::from_iter(all.parts().iter().map(Vec::as_slice))),
+    if let Some(store) = store
+        && let Ok(Some(own)) = own_snapshots(&all, store).await
+    {
+        note_clone(cx, &own);
+        return newest_of_each(cx, &[&own.to_check()]);
     }
+    newest_of_each(cx, &Vec::from_iter(all.parts().iter().map(Vec::as_slice)))
 }
 
-/// Returns the snapshots of `store`, if one of them is complete. A store that is lost has none.
-async fn own_part<'a>(histories: &'a Histories, store: Option<&Stack>) -> Option<&'a [Snapshot]> {
-    let store = store?.open_existing().await.ok()?.store;
-    histories.part_of(&store).await.ok()?.filter(|part| part.iter().any(Snapshot::is_complete))
+/// Returns the snapshots of `store`, if one of them is complete.
+async fn own_snapshots(histories: &Histories, store: &Stack) -> Result<Option<OwnSnapshots>> {
+    let own = histories.of_store(&store.open_existing().await?.store).await?;
+    Ok(own.filter(|own| own.part.iter().any(Snapshot::is_complete)))
+}
+
+/// Returns a sentence about the newer snapshot of a clone, if one does not count.
+pub(crate) fn passed_over(own: &OwnSnapshots) -> Option<String> {
+    let newest = own.of_clones.last().filter(|_| !own.may_have_moved)?;
+    Some(format!("passed over the newer snapshot {}, which is of a clone", describe([newest])))
+}
+
+fn note_clone(cx: &Context, own: &OwnSnapshots) {
+    passed_over(own).iter().for_each(|note| cx.note(note));
+}
+
+fn describe<'a>(snapshots: impl IntoIterator<Item = &'a Snapshot>) -> String {
+    let describe = |it: &Snapshot| format!("{} of {} from {}", it.id, it.source, rfc3339(it.started));
+    Vec::from_iter(snapshots.into_iter().map(describe)).join(", ")
 }
 
 /// Returns the newest complete snapshot of each history that has one. Fails if none has.

@@ -41,8 +41,8 @@ pub async fn uses_atomic(store: &Store) -> bool {
 /// Returns `true` if `store` was ever restored, recovered or detached, and so may be for staging.
 ///
 /// Each of these raises the ids, and that record moves with the values.
-pub(crate) async fn has_predecessor(store: &Store) -> bool {
-    store.list(records::STORE_FLOOR).await.is_ok_and(|records| !records.is_empty())
+pub(crate) async fn has_predecessor(store: &Store) -> Result<bool> {
+    Ok(!store.list(records::STORE_FLOOR).await?.is_empty())
 }
 
 /// Returns `true` if a restore into `stack`, or into the store around its namespace, has not ended.

@@ -165,3 +165,14 @@ fn commands_that_remove_need_adopt_first() {
     adopt(&clone);
     site.app_in("new").move_tier_from("clone").succeeds();
 }
+
+#[test]
+fn refusal_after_a_late_old_timer_names_the_way_out() {
+    let (site, old) = maintained(MIRROR, &[]);
+    let moved = site.clone_app();
+    old.maintain().succeeds();
+    let error = Adopt { skip_ids: KEEP_IDS, ..moved.adopt() }.run().is_refused("adopt --accept-older");
+    assert!(!error.message().contains("mirror run"), "{error}");
+    moved.adopt_older().succeeds();
+    moved.maintain().succeeds();
+}

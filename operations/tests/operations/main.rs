@@ -9,6 +9,8 @@ mod adopt;
 mod check;
 mod detach;
 mod dry_run;
+#[cfg(target_os = "linux")]
+mod failed_reads;
 mod fixture;
 mod geo;
 mod log_repair;

@@ -120,3 +120,14 @@ fn adoption_after_a_recovery_raises_other_namespaces() {
         assert!(other.allocate() > used + 10);
     }
 }
+
+#[test]
+fn value_that_was_copied_over_its_stub_is_returned() {
+    let (site, app) = setup(TIERS, &[]);
+    app.put("a", &large()).run_tiers().succeeds();
+    let copy = site.clone_app();
+    app.put("a", "new");
+    // `cp` keeps the attribute of the stub that it overwrites.
+    site.copy("data/.", "clone");
+    assert_eq!(copy.get("a"), "new");
+}

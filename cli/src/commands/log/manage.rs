@@ -6,7 +6,10 @@ use bytesize::ByteSize;
 use clap::Args;
 use leasehold::log::{Log, Retention, Scaling};
 use leasehold_operations::{
-    Report, Summary, logs::scaling::describe_scaling, maintain::Work, text::describe_retention,
+    Report, Severity, Summary,
+    logs::scaling::describe_scaling,
+    maintain::Work,
+    text::{describe_retention, size},
 };
 use serde_json::json;
 
@@ -136,6 +139,9 @@ pub(super) struct ScalingArgs {
     #[arg(long, conflicts_with_all = ["min_partitions", "max_partitions", "max_rate"])]
     #[arg(conflicts_with_all = ["max_partition_size", "min_interval"])]
     off: bool,
+    /// Lower --max-partitions although --max-size then removes unread messages
+    #[arg(long)]
+    force: bool,
     /// Print one line of JSON
     #[arg(long)]
     json: bool,
@@ -148,8 +154,29 @@ impl ScalingArgs {
             (scaling.max_rate, scaling.max_bytes) = (self.max_rate, self.max_partition_size);
             scaling.with_min_interval(self.min_interval.unwrap_or(scaling.min_interval))
         });
-        open_existing(url, &self.name).await?.set_scaling(scaling).await?;
-        print_result(&describe_scaling(scaling), self.json).map(drop)
+        let log = open_existing(url, &self.name).await?;
+        let mut summary = describe_scaling(scaling);
+        if let Some(new) = scaling
+            && let Some(bytes) = log.retention().await?.max_bytes()
+        {
+            let total = format!("about {} in all", size(bytes.saturating_mul(new.max_partitions.into())));
+            // Damaged rules must stay replaceable.
+            let old = log.scaling().await.ok().flatten();
+            let is_lower = old.is_none_or(|old| new.max_partitions < old.max_partitions);
+            if is_lower
+                && !self.force
+                && let unread @ 1.. = log.count_unread_beyond(new).await?
+            {
+                return Err(CliError::usage(format!(
+                    "the log would keep {total}, and lose {} that a group has not read; if they may be lost, add --force",
+                    messages(unread)
+                )));
+            }
+            summary =
+                summary.messages(Severity::Note, [format!("with its --max-size, the log keeps {total}")]);
+        }
+        log.set_scaling(scaling).await?;
+        print_result(&summary, self.json).map(drop)
     }
 }
 

@@ -45,3 +45,22 @@ fn show_and_maintain_print_the_reason_of_a_resize() {
     }
     assert_eq!(workspace.run("$LH log show jobs --json").expect(0).json()["scaling"]["last_resize"], resize);
 }
+
+#[test]
+fn lower_limit_needs_force_only_for_unread_messages() {
+    let workspace = Workspace::new(
+        r#"echo 'store = "fs:data?durable=false"' > stack.toml
+         $LH log create jobs --partitions 4 --max-size 8KiB
+         $LH log scaling jobs --max-partitions 4 --max-rate 1000
+         for round in 1 2 3 4; do
+           for key in $(seq 16); do head -c 150 /dev/urandom | base64 -w0 | $LH log append jobs --key $key; done
+           $LH log compact jobs
+         done"#,
+    );
+    let lower = "$LH log scaling jobs --max-rate 1000 --max-partitions";
+    assert!(workspace.run(&format!("{lower} 3")).expect(0).stderr.contains("24"));
+    workspace.run(&format!("{lower} 1")).expect_error(2, "add --force");
+    workspace.run(&format!("{lower} 1 --force; {lower} 4")).expect(0);
+    workspace.run("$LH log consume jobs --group g --ttl 10m --until-empty -- true").expect(0);
+    workspace.run(&format!("{lower} 1")).expect(0);
+}

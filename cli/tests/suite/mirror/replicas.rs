@@ -1,6 +1,9 @@
 //! Which stores can become replicas, and what commands may do with a replica.
 
-use crate::support::workspace::{Workspace, workspace};
+use crate::support::{
+    bucket::Bucket,
+    workspace::{Workspace, workspace},
+};
 
 #[test]
 fn removed_replica_stops_no_program_of_the_primary() {
@@ -16,6 +19,22 @@ fn removed_replica_stops_no_program_of_the_primary() {
     }
     workspace.run("$LH snapshot create backup").expect(0);
     workspace.run("$LH mirror set-copies; $LH check --read").expect(0);
+}
+
+#[test]
+fn emptied_replica_stops_no_program_of_the_primary() {
+    let bucket = Bucket::start();
+    let workspace = workspace(&format!(
+        r#"{}; stack stack.toml "{{ home = 'data', copies = ['s3://tests/replica'] }}"; $LH put a 1; $LH maintain
+        rm -r "$objects/replica%""#,
+        bucket.shell_settings()
+    ));
+    let run = |commands: &str| workspace.run(&format!("{}; {commands}", bucket.shell_settings()));
+    assert_eq!(run("$LH put b 2 >&2 && $LH lock job -- $LH get a").expect(0).stdout, "1");
+    assert!(run("$LH maintain").expect(4).stderr.contains("mirror set-copies"));
+    run(r#"test ! -e "$objects/replica%""#).expect(0);
+    run("$LH mirror set-copies && $LH check --read").expect(0);
+    assert_eq!(run("$LH --store s3://tests/replica get b").expect(0).stdout, "2");
 }
 
 #[test]

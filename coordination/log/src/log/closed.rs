@@ -7,12 +7,14 @@ use leasehold_core::Result;
 
 use super::{Log, PartitionStatus, scale::stored_bytes};
 use crate::{
-    Retention,
+    Retention, Scaling,
+    compaction::{Goal, compact},
     partition::{MAX_CONCURRENT_REQUESTS, Partition},
     progress::{owed_offset, read_groups},
-    retention::delete_segments,
+    retention::{delete_segments, list_segments},
     settings::Settings,
     start::store_all,
+    tail::Tail,
 };
 
 impl Log {
@@ -20,16 +22,53 @@ impl Log {
     ///
     /// Each has the number of bytes that it may keep. The newest generations keep theirs first.
     pub(super) async fn find_excess(&self, settings: &Settings) -> Result<Vec<(Partition, u64)>> {
+        if settings.retention.max_bytes().is_none() || settings.generations.len() == 1 {
+            return Ok(Vec::new());
+        }
+        let Some(scaling) = self.scaling().await? else { return Ok(Vec::new()) };
+        self.excess_for(settings, scaling.max_partitions, false).await
+    }
+
+    /// Returns the number of unread messages that the size of the log would remove under `scaling`.
+    ///
+    /// A log that resizes itself keeps about [`max_partitions`](Scaling::max_partitions) times the
+    /// [size of a partition](Retention::with_max_bytes). Call this before you lower that number.
+    /// Without a group, all messages are unread.
+    ///
+    /// # Errors
+    /// Those of [`maintain`](Self::maintain), because it compacts the partitions that are too large.
+    pub async fn count_unread_beyond(&self, scaling: Scaling) -> Result<u64> {
+        let settings = self.settings().await?.without_empty();
+        let will_close = settings.current().partitions > scaling.max_partitions;
+        let excess = self.excess_for(&settings, scaling.max_partitions, will_close).await?;
+        let (groups, mut unread) = (read_groups(self, &settings).await?, 0);
+        for (partition, bytes) in excess {
+            compact(&partition, Goal::Reach(Tail::at_end(&partition).await?.cursor)).await?;
+            let segments = list_segments(&partition, u64::MAX).await?;
+            let PartitionStatus { first, end, .. } = PartitionStatus::read(partition).await?;
+            let limit = Retention::default().with_max_bytes(bytes);
+            let kept = if bytes == 0 { end.offset } else { limit.first_by_size(&segments) };
+            let owed = groups.values().map(|offsets| owed_offset(offsets, end).unwrap_or(u64::MAX)).min();
+            unread += kept.saturating_sub(owed.unwrap_or(0).max(first.offset));
+        }
+        Ok(unread)
+    }
+
+    /// Finds the excess for `max_partitions`. With `will_close`, the current generation counts, too.
+    async fn excess_for(
+        &self,
+        settings: &Settings,
+        max_partitions: u32,
+        will_close: bool,
+    ) -> Result<Vec<(Partition, u64)>> {
         let mut excess = Vec::new();
-        let limit = settings.retention.max_bytes().filter(|_| settings.generations.len() > 1);
-        let Some(limit) = limit else { return Ok(excess) };
-        let Some(scaling) = self.scaling().await? else { return Ok(excess) };
+        let Some(limit) = settings.retention.max_bytes() else { return Ok(excess) };
         let sizes = stream::iter(self.all_partitions(settings)).map(stored_bytes);
         let mut sizes: Vec<u64> = sizes.buffered(MAX_CONCURRENT_REQUESTS).try_collect().await?;
-        let mut free = limit.saturating_mul(scaling.max_partitions.into());
+        let mut free = limit.saturating_mul(max_partitions.into());
         for &generation in settings.generations.iter().rev() {
             let size: u64 = sizes.drain(sizes.len() - generation.partitions as usize..).sum();
-            if size > free && generation != settings.current() {
+            if size > free && (will_close || generation != settings.current()) {
                 let share = free / u64::from(generation.partitions);
                 excess.extend(self.partitions(generation).map(|partition| (partition, share)));
             }

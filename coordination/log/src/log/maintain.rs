@@ -86,6 +86,11 @@ impl Log {
         retention::trim(&partition, position.offset).await
     }
 
+    /// Returns the retention.
+    pub async fn retention(&self) -> Result<Retention> {
+        Ok(self.settings().await?.retention)
+    }
+
     /// Replaces the retention. The next compaction applies it.
     ///
     /// # Errors

@@ -13,6 +13,7 @@ use std::{
 };
 
 use leasehold_core::{Capability, ErrorKind, Key, Metadata, Result};
+use leasehold_formats::jobs::INDEX_OF;
 use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher13;
 
@@ -85,7 +86,7 @@ impl<'a> Index<'a> {
     }
 
     fn key(&self, slot: u8, part: u64) -> String {
-        format!("{}index-of-{}/{slot}-{part}", self.link.folder, self.link.name)
+        format!("{}{INDEX_OF}{}/{slot}-{part}", self.link.folder, self.link.name)
     }
 }
 

@@ -16,6 +16,9 @@ use crate::gates::PartGates;
 const OLDER_HOME_ADVICE: &str = "if the current primary is lost, run `leasehold mirror restore` with a new, empty \
                                  store; `leasehold mirror run --help` explains how to accept the older one";
 
+const RESTORE_ADVICE: &str =
+    "if the current primary is lost, run `leasehold mirror restore` with a new, empty store";
+
 /// A primary and one of its replicas.
 #[derive(Clone, Debug)]
 pub(super) struct Link {
@@ -290,8 +293,9 @@ impl Link {
 fn explain_refusal(error: Error) -> Error {
     match Refusal::of(&error) {
         Some(refusal @ (Refusal::OldCopy | Refusal::Foreign)) => {
-            Error::invalid_input(format!("{}, or, {OLDER_HOME_ADVICE}", error.message()))
-                .with_refusal(refusal)
+            // The error for an old copy names its own way to accept it, which also works for a clone.
+            let advice = if refusal == Refusal::OldCopy { RESTORE_ADVICE } else { OLDER_HOME_ADVICE };
+            Error::invalid_input(format!("{}, or, {advice}", error.message())).with_refusal(refusal)
         }
         _ => error,
     }

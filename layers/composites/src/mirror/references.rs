@@ -16,7 +16,7 @@ use leasehold_core::{
     versioned,
 };
 use leasehold_formats::{
-    KnownKey,
+    KnownKey, locks,
     log::{self, root::Root},
     snapshots::{self, Extent, Finished, PartSeal},
 };
@@ -171,9 +171,5 @@ pub(super) fn may_be_final(key: &str) -> bool {
 
 /// Returns `true` for a session of locks, and for a value with which they have tested the store.
 fn has_random_name(key: &str) -> bool {
-    match Vec::from_iter(key.split('/'))[..] {
-        [.., "_locks", ".sessions", _] => true,
-        [.., "_locks", ".preflight", name] => name.starts_with("probe-"),
-        _ => false,
-    }
+    locks::is_session(key) || locks::is_probe(key)
 }

@@ -1,6 +1,7 @@
 //! The record of what the last sync over a replica has found and missed.
 
 use leasehold_core::{ErrorKind, Result, versioned};
+use leasehold_formats::jobs::SYNC_OF;
 use serde::{Deserialize, Serialize};
 
 use super::{index::IndexLocation, link::Link};
@@ -66,7 +67,7 @@ impl Link {
     }
 
     fn report_key(&self) -> String {
-        format!("{}pass-of-{}", self.folder, self.name)
+        format!("{}{SYNC_OF}{}", self.folder, self.name)
     }
 }
 

@@ -10,7 +10,7 @@ use crate::{agreement::check_clone_ids, gates::PartGates};
 /// The name of the deletion guard through which runs delete.
 pub(crate) const GATE: &str = "tier";
 /// The record in the cold store with the name of the hot store that its deletion guards accept.
-const HOT_NAME: &str = "hot-store";
+const HOT_NAME: &str = leasehold_formats::jobs::HOT_STORE;
 
 /// The stores between which the deletion guards are.
 #[derive(Clone, Copy, Debug)]

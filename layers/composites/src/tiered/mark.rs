@@ -29,7 +29,7 @@ impl Mark {
     /// # Errors
     /// Returns [`Corrupt`](ErrorKind::Corrupt) if the stub has another format.
     pub(super) fn read(metadata: &Metadata, reserved: &ReservedAttributes) -> Result<Option<Self>> {
-        let Some(text) = reserved.get(&metadata.attributes, ATTRIBUTE) else { return Ok(None) };
+        let Some(text) = reserved.of_mark(metadata, ATTRIBUTE) else { return Ok(None) };
         let parse = || {
             // In format 1, the name follows from the version.
             let (name, rest) = match text.strip_prefix('@') {

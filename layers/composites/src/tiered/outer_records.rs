@@ -12,7 +12,7 @@ use super::tiers::Tiers;
 use crate::{partitioned::TABLE_RECORD, reserved_keys::FOLDER};
 
 /// The folder of the saved records, below that of the tiered store.
-const SAVED: &str = "outer/";
+const SAVED: &str = leasehold_formats::jobs::OUTER_RECORDS;
 /// The replacement of [`FOLDER`] in a saved name, which must not look like a nested store.
 const LEVEL: &str = "outer-";
 

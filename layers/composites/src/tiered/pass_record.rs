@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use leasehold_core::{Json, Key, Result, versioned};
+use leasehold_formats::jobs::LAST_TIER_RUN;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -114,7 +115,7 @@ impl Tiers {
     }
 
     fn pass_key(&self) -> Result<Key> {
-        Key::new(format!("{}last-pass", self.reserved.folder()))
+        Key::new(format!("{}{LAST_TIER_RUN}", self.reserved.folder()))
     }
 }
 

@@ -6,6 +6,7 @@ use leasehold_core::{
     Attributes, ByteRange, Entry, Environment, Error, ErrorKind, GetOptions, GetResult, Key, Metadata,
     Object, Result, StorageAdapter, Store, Version,
 };
+use leasehold_formats::jobs::READS;
 
 use tokio::sync::Mutex;
 
@@ -57,7 +58,7 @@ pub(super) struct Tiers {
 impl Tiers {
     pub(super) fn new(hot: Store, cold: Store, reserved: ReservedKeys, policy: Policy) -> Self {
         let environment = hot.environment().clone();
-        let folder = format!("{}reads/", reserved.folder());
+        let folder = format!("{}{READS}", reserved.folder());
         let promoted = Promoted::new(&hot, reserved.folder());
         Self {
             promotion: policy.promote_bytes.map(|bytes| Promotion::new(promoted.clone(), &cold, bytes.get())),

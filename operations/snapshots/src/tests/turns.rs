@@ -1,6 +1,6 @@
 //! Stores that take turns in one history: a move, a clone for staging, their timers and adoptions.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use leasehold_core::{Clock, Store, SystemClock, safety::Identity};
 use leasehold_memory::Memory;
@@ -11,6 +11,7 @@ use crate::{
     Histories, Snapshot, SnapshotRepository, UnfinishedSnapshot,
     catalog::Catalog,
     origin::{Origin, SOURCE},
+    spared::find_spared,
 };
 
 /// The value without which a store is a clone.
@@ -135,20 +136,32 @@ async fn snapshots_of_0_1_2_are_continued_by_their_stores() {
     assert_eq!(histories.current_parts().len(), 2);
 }
 
-/// The original `o`, its copy `m` after a move, and the copy `s` of the newer one for staging.
+/// The original `o`, its copy `m` after a move, and two copies of the newer one for staging. The copy
+/// `t` replaces `s`.
 struct World {
-    stores: Vec<(char, Store)>,
+    stores: Vec<Member>,
     /// Only their entries in a catalog, so that a step is fast.
     snapshots: Vec<Snapshot>,
     steps: Vec<String>,
 }
+
+#[derive(Clone)]
+struct Member {
+    name: char,
+    store: Store,
+    /// The stores from which it was copied, if they had saved by then. Its parent is the last.
+    ancestors: String,
+}
+
+/// The time between two snapshots. The last four are recent.
+const INTERVAL: Duration = Duration::from_secs(8 * 24 * 3600);
 
 impl World {
     /// Checks the state, and those after all orders of `depth` further steps. Undoes each step.
     async fn search(&mut self, depth: usize) {
         self.check().await;
         let Some(depth) = depth.checked_sub(1) else { return };
-        for (name, source) in self.stores.clone() {
+        for Member { name, store: source, .. } in self.running() {
             let record = source.get(SOURCE).await.unwrap();
             self.save(name, &source).await;
             self.continue_after(format!("save {name}"), depth).await;
@@ -160,14 +173,34 @@ impl World {
                 source.delete(WITNESS).await.unwrap();
             }
         }
-        for name in ['m', 's'] {
-            if self.stores.iter().all(|(other, _)| *other != name) {
-                let (_, production) = self.stores.iter().rfind(|(name, _)| *name != 's').unwrap();
-                self.stores.push((name, clone_of(production, &name.to_string()).await));
+        for name in ['m', 's', 't'] {
+            let has_saved = |name| letters(&self.snapshots).contains(name);
+            if self.member(name).is_none() && (name != 't' || has_saved('s')) {
+                let production = self.member('m').unwrap_or(&self.stores[0]);
+                let mut ancestors = production.ancestors.clone();
+                ancestors.extend(has_saved(production.name).then_some(production.name));
+                let store = clone_of(&production.store, &name.to_string()).await;
+                self.stores.push(Member { name, store, ancestors });
                 self.continue_after(format!("copy to {name}"), depth).await;
                 self.stores.pop();
             }
         }
+    }
+
+    fn member(&self, name: char) -> Option<&Member> {
+        self.stores.iter().find(|member| member.name == name)
+    }
+
+    fn running(&self) -> Vec<Member> {
+        self.stores.iter().filter(|it| it.name != 's' || self.member('t').is_none()).cloned().collect()
+    }
+
+    fn now(&self) -> SystemTime {
+        SystemTime::UNIX_EPOCH + INTERVAL * self.snapshots.len() as u32
+    }
+
+    fn recent(&self) -> String {
+        letters(&self.snapshots[self.snapshots.len().saturating_sub(4)..])
     }
 
     async fn continue_after(&mut self, step: String, depth: usize) {
@@ -179,31 +212,44 @@ impl World {
     async fn save(&mut self, name: char, source: &Store) {
         let last = self.snapshots.last().and_then(|last| last.origin.as_ref());
         let origin = Some(Origin::advance(source, |_| last).await.unwrap());
-        let (id, started) = (self.snapshots.len().to_string(), SystemClock.wall());
+        let (id, started) = (self.snapshots.len().to_string(), self.now());
         let new = UnfinishedSnapshot { id, source: name.to_string(), started, base: None, origin };
         self.snapshots.push(new.to_snapshot());
     }
 
     async fn check(&self) {
-        let histories = Histories::read(&self.stores[0].1, self.snapshots.clone()).await.unwrap();
+        let now = self.now();
+        let repository = self.stores[0].store.clone().with_environment(with_wall_time(move || now));
+        let histories = Histories::read(&repository, self.snapshots.clone()).await.unwrap();
+        let parts = Vec::from_iter(histories.parts().iter().map(|it| letters(it)));
+        let state = format!("{:?} has {parts:?}", self.steps);
+        self.check_parts(&histories, &state);
+        for member in self.running() {
+            let state = format!("{} in {state}", member.name);
+            if letters(&self.snapshots).contains(member.name) {
+                self.check_restore(&histories, &member, &state).await;
+            }
+            if Identity::is_clone(&member.store).await.unwrap() {
+                self.check_prune(&histories, &member, &state).await;
+            }
+        }
+    }
+
+    /// Checks the parts, and the choice of a third store.
+    fn check_parts(&self, histories: &Histories, state: &str) {
         let (all, parts) =
             (letters(&self.snapshots), Vec::from_iter(histories.parts().iter().map(|it| letters(it))));
-        let state = format!("{:?} has {parts:?}", self.steps);
         let is_around = |one: char, other: char| {
             all.find(one).zip(all.rfind(one)).is_some_and(|(first, last)| all[first..last].contains(other))
         };
         let mut has_turns = false;
-        for (one, other) in [('o', 'm'), ('o', 's'), ('m', 's')] {
+        for (one, other) in [('o', 'm'), ('o', 's'), ('o', 't'), ('m', 's'), ('m', 't')] {
             if is_around(one, other) || is_around(other, one) {
                 has_turns = true;
                 assert!(!parts.iter().any(|part| part.contains(one) && part.contains(other)), "{state}");
             }
         }
         assert_eq!(parts.len() > 1, has_turns, "{state}");
-        for (name, source) in self.stores.iter().filter(|(name, _)| all.contains(*name)) {
-            let own = letters(histories.part_of(source).await.unwrap().unwrap());
-            assert_eq!(own.matches(*name).count(), all.matches(*name).count(), "{name} in {state}");
-        }
         let is_usable = |part: &[Snapshot]| {
             let newest = part.last().unwrap();
             !newest.is_of_a_copy() && self.snapshots.iter().rev().take(2).any(|it| it == newest)
@@ -213,6 +259,46 @@ impl World {
             // Two stores can both claim to be the original.
             _ => assert!(histories.parts().iter().filter(|part| is_usable(part)).count() != 1, "{state}"),
         }
+        let parent = self.member(all.chars().next_back().unwrap()).unwrap().ancestors.chars().next_back();
+        let expected = parent.map(|parent| &self.snapshots[all.rfind(parent).unwrap()]);
+        assert_eq!(histories.newest_of_parent(self.snapshots.last().unwrap()), expected, "{state}");
+    }
+
+    async fn check_restore(&self, histories: &Histories, member: &Member, state: &str) {
+        let Member { name, store, ancestors } = member;
+        let (all, own) = (letters(&self.snapshots), histories.of_store(store).await.unwrap().unwrap());
+        assert_eq!(letters(&own.part).matches(*name).count(), all.matches(*name).count(), "{state}");
+        if !self.recent().contains(*name) {
+            assert_eq!(Some(&own.part[..]), histories.part_of(store).await.unwrap(), "{state}");
+            return assert!(!own.may_have_moved, "{state}");
+        }
+        assert!(letters(&own.part).ends_with(*name), "{state}");
+        let is_clone = |other: char| self.member(other).unwrap().ancestors.contains(*name);
+        let (before, after) = all.rsplit_once(*name).unwrap();
+        assert_eq!(letters(&own.of_clones), String::from_iter(after.matches(is_clone)), "{state}");
+        if own.of_clones.len() < 2 || before.contains(is_clone) {
+            assert!(!own.may_have_moved, "{state}");
+        } else if before.trim_end_matches(*name).chars().all(|it| ancestors.contains(it)) {
+            assert!(own.may_have_moved && own.to_check().last() == own.of_clones.last(), "{state}");
+        }
+    }
+
+    async fn check_prune(&self, histories: &Histories, member: &Member, state: &str) {
+        let (all, name) = (letters(&self.snapshots), member.name.to_string());
+        let spared = find_spared(histories, &member.store, &name, self.now()).await.unwrap();
+        let live = self.recent().replace(&name, "");
+        for (snapshot, owner) in self.snapshots.iter().zip(all.chars()) {
+            let is_spared = spared.contains(&snapshot.id);
+            let is_ancestor = live.chars().any(|it| self.member(it).unwrap().ancestors.contains(owner));
+            let parents = &self.member(owner).unwrap().ancestors;
+            if owner == member.name {
+                assert!(!is_spared, "{state}");
+            } else if live.contains(owner) || is_ancestor {
+                assert!(is_spared, "{owner} through {state}");
+            } else if owner == 's' && member.name == 't' && *parents == member.ancestors {
+                assert!(!is_spared, "{owner} through {state}");
+            }
+        }
     }
 }
 
@@ -220,7 +306,8 @@ impl World {
 async fn all_orders_of_eight_steps_follow_the_rule() {
     let original = store("o");
     Identity::record(&original).await.unwrap();
-    let mut world = World { stores: vec![('o', original.clone())], snapshots: Vec::new(), steps: Vec::new() };
+    let stores = vec![Member { name: 'o', store: original.clone(), ancestors: String::new() }];
+    let mut world = World { stores, snapshots: Vec::new(), steps: Vec::new() };
     world.save('o', &original).await;
     world.search(8).await;
 }

@@ -236,3 +236,69 @@ fn clone_of_an_unsaved_store_keeps_its_newest_snapshot() {
     site.at("new").restore("backup").succeeds();
     assert_eq!(site.at("new").get("a"), "4");
 }
+
+#[test]
+fn production_ignores_the_snapshots_of_its_staging() {
+    let (site, app) = saved(SINGLE, &[]);
+    let staging = site.clone_app();
+    let newer = staging.put("a", "staging").save("backup").report().id;
+    let restore = || RestoreSnapshot { replace: true, ..app.put("a", "mistake").restore("backup") };
+    restore().succeeds().mentions(&format!("passed over the newer snapshot {newer}"));
+    assert_eq!(app.get("a"), "1");
+    assert!(app.check_with("backup").passes().findings().any(|it| it.fact.contains(&newer)));
+
+    let newest = staging.save("backup").report().id;
+    restore().is_refused(&format!("last {newest} of "));
+    assert!(format!("{:?}", app.check_with("backup").passes()).contains(&format!(") of {newest}")));
+
+    app.put("a", "2").save("backup").succeeds();
+    for _ in 0..2 {
+        site.remove("clone").clone_app().put("a", "staging").save("backup").succeeds();
+    }
+    restore().succeeds();
+    assert_eq!(app.get("a"), "2");
+}
+
+#[test]
+fn third_store_lists_the_moved_production() {
+    let (site, app) = saved(SINGLE, &[]);
+    site.copy("data", "moved").rename("moved", "data");
+    app.save("backup").succeeds();
+    site.clone_app().save("backup").succeeds();
+    let production = app.save("backup").report().id;
+    site.remove("clone").clone_app().save("backup").succeeds();
+    site.at("new").restore("backup").is_refused(&production);
+}
+
+#[test]
+fn prune_through_an_unmounted_clone_keeps_all() {
+    let (site, app) = saved(SINGLE, &[]);
+    app.save("backup").succeeds();
+    site.without("data", || assert_eq!(app.prune("backup", 1).report().report.deleted.len(), 1));
+    app.save("backup").succeeds();
+    let staging = site.clone_app();
+    for _ in 0..2 {
+        staging.save("backup").succeeds();
+    }
+    site.without("clone", || staging.prune("backup", 1).succeeds().mentions("all snapshots are kept"));
+    assert_eq!(sizes(&site).len(), 4);
+    staging.prune("backup", 1).succeeds().mentions("adopt --skip-ids 0");
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn prune_frees_a_full_repository() {
+    use std::io::Write;
+
+    let Some(disk) = leasehold_testkit::Mounted::ext4(4096) else { return };
+    let (site, app) = setup(SINGLE, &[]);
+    std::os::unix::fs::symlink(disk.path().join("repository"), site.path("small")).unwrap();
+    std::fs::create_dir(disk.path().join("repository")).unwrap();
+    site.at("small").init();
+    for value in [large(), large() + "!"] {
+        app.put("a", &value).save("small").succeeds();
+    }
+    let mut filler = std::fs::File::create(disk.path().join("filler")).unwrap();
+    while filler.write_all(&[0; 4096]).and_then(|()| filler.sync_data()).is_ok() {}
+    assert_eq!(app.prune("small", 1).report().report.deleted.len(), 1);
+}

@@ -116,7 +116,8 @@ async fn plan_copies_adds_and_removes_copies() {
     mirror.store().put("k", "1").await.unwrap();
     mirror.run().await.unwrap();
     let extended = Mirror::new(home.clone()).copy(first.clone()).copy(second.clone());
-    assert_eq!(extended.clone().open().await.unwrap_err().kind(), ErrorKind::InvalidInput);
+    let error = extended.clone().open().await.unwrap().run().await.unwrap_err();
+    assert!(error.message().contains("mirror set-copies"), "{error}");
     let plan = extended.plan_copies().await.unwrap();
     assert_eq!(plan.is_new, [false, true]);
     assert_eq!(second.list("").await.unwrap(), []);
