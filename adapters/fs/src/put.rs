@@ -93,7 +93,7 @@ impl Inner {
         options: &PutOptions,
         wait: &LockWait,
     ) -> Result<Version, WriteError> {
-        self.reserve.run(&self.root, key, bytes, || {
+        self.reserve.run(&self.root, self.layout.path_encoding, key, bytes, || {
             let (version, pending) = self.put_unsynced(key, bytes, options, wait)?;
             self.sync_parent(pending)?;
             Ok(version.to_version())

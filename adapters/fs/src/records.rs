@@ -19,6 +19,8 @@ use rustix::fs::{self, AtFlags, FallocateFlags};
 use crate::{
     error::{WriteError, from_errno},
     internal_files::{RESERVE_DIR, open_internal_dir, open_internal_file},
+    path::PathEncoding,
+    read,
     root::Root,
 };
 
@@ -39,13 +41,20 @@ pub(crate) fn is_record(key: &Key) -> bool {
     segments.any(|segment| matches!(segment, "_locks" | "_cluster"))
 }
 
-/// Returns whether a write may use the reserve: a record, or what a tier run or a prune needs to
-/// free space.
+/// Returns whether a write may use the reserve: a record, or what a tier run needs to free space.
 pub(crate) fn may_use_reserve(key: &Key, value: &[u8]) -> bool {
     is_record(key)
         || is_mark_content(value)
         || value.len() as u64 <= RESERVED_BYTES && InternalFolder::Leasehold.contains(key)
-        || value.len() as u64 <= MAX_CATALOG_BYTES && namespace_of(key, CATALOG).is_some()
+}
+
+/// Returns whether a write is that of a prune, which shortens a catalog before it frees space.
+///
+/// A new snapshot must not start on a full disk, because it would stay unfinished.
+fn shortens(root: &Root, path: &str, catalog: &[u8]) -> bool {
+    let size = catalog.len() as u64;
+    size <= MAX_CATALOG_BYTES
+        && read::head(root, path).is_ok_and(|old| old.is_some_and(|old| size <= old.size))
 }
 
 /// Returns whether `key` is the session of a process that uses locks.
@@ -75,12 +84,17 @@ impl Reserve {
     pub(crate) fn run<T>(
         &self,
         root: &Root,
+        encoding: PathEncoding,
         key: &Key,
         value: &[u8],
         write: impl Fn() -> Result<T, WriteError>,
     ) -> Result<T, WriteError> {
         let mut result = write();
-        if !may_use_reserve(key, value) {
+        let is_catalog = namespace_of(key, CATALOG).is_some();
+        if !may_use_reserve(key, value) && !is_catalog {
+            return result;
+        }
+        if is_catalog && is_full(&result) && !shortens(root, encoding.key_path(key).as_str(), value) {
             return result;
         }
         for _ in 0..RESERVED_FILES {

@@ -43,10 +43,14 @@ pub(crate) async fn find_spared(
             || !old.is_of_a_copy() && has_live_original
             || (own.is_none() || old.instance() != own) && lineage.contains(old)
     };
+    let adopted: HashSet<_> =
+        history.iter().filter(|it| !it.is_of_a_copy()).filter_map(|it| it.instance()).collect();
     let is_earlier_copy = |old: &Snapshot| {
         let is_earlier = |it: Instance| it.parent == parent && own.is_none_or(|own| it.since < own.since);
         let is_in_history = history.first().is_some_and(|it| it.source_id() == old.source_id());
-        parent.is_some() && is_in_history && old.is_of_a_copy() && other(old).is_some_and(is_earlier)
+        parent.is_some()
+            && is_in_history
+            && other(old).is_some_and(|it| is_earlier(it) && !adopted.contains(&it))
     };
     let mut spared = HashSet::new();
     for part in histories.parts() {

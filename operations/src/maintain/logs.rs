@@ -7,7 +7,10 @@ use std::{
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use leasehold_coordination::membership::Members;
-use leasehold_core::{Entry, Key, Result, Store, safety::Membership};
+use leasehold_core::{
+    Entry, Key, Result, Store,
+    safety::{FOLDER, Membership},
+};
 use leasehold_log::Log;
 
 use super::{
@@ -67,8 +70,10 @@ pub(super) async fn run(
     if let Err(error) = cx.track(found.fill(store, &listed), progress).await {
         emit(Task::List.ended(None, Err(error)));
         // The list may have ended in a prefix before its record.
-        let folder = found.last_key.as_ref().and_then(|key| key.split_inclusive('/').next());
-        found.foreign.extend(folder.map(str::to_owned));
+        let last = found.last_key.as_deref().unwrap_or_default();
+        let folders = last.match_indices('/').map(|(slash, _)| last.split_at(slash + 1));
+        let unfinished = folders.filter(|(_, rest)| *rest < FOLDER || rest.starts_with(FOLDER));
+        found.foreign.extend(unfinished.map(|(folder, _)| folder.to_owned()));
     }
     // A write would bypass the combined store of such a prefix, which has its own timer.
     let is_own = |namespace: &str| !found.foreign.iter().any(|prefix| namespace.starts_with(prefix));

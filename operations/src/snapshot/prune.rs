@@ -209,5 +209,7 @@ async fn find_descendant(cx: &Context, url: &str) -> Result<Option<(Store, Strin
 /// Returns `true` if `repository` has snapshots of a clone, or of several stores.
 async fn is_shared(repository: &SnapshotRepository) -> Result<bool> {
     let parts = repository.by_source().await?;
-    Ok(parts.len() > 1 || parts.iter().flatten().any(Snapshot::is_of_a_copy))
+    // A read-only copy gives its snapshots no identity. It is often removed before the prune.
+    let is_of_clone = |it: &Snapshot| it.is_of_a_copy() && it.source_id().is_some();
+    Ok(parts.len() > 1 || parts.iter().flatten().any(is_of_clone))
 }

@@ -1,6 +1,5 @@
 //! Finds the snapshot that an operation uses.
 
-use leasehold_composites::Deferred;
 use leasehold_core::{Error, ErrorKind, Result};
 use leasehold_snapshots::{Histories, OwnSnapshots, Snapshot, SnapshotRepository};
 use leasehold_stack::Stack;
@@ -26,7 +25,7 @@ pub(super) async fn for_restore(
     let all = repository.histories().await?;
     let own = match own_snapshots(&all, store).await {
         // The snapshot of another store could be chosen in its place.
-        Err(error) if Deferred::is_outage(&error) && error.kind() != ErrorKind::StoreNotFound => {
+        Err(error) if error.is_outage() || error.kind() == ErrorKind::Unexpected => {
             return Err(error);
         }
         own => own.unwrap_or(None),

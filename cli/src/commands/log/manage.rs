@@ -6,7 +6,7 @@ use bytesize::ByteSize;
 use clap::Args;
 use leasehold::log::{Log, Retention, Scaling};
 use leasehold_operations::{
-    Report, Severity, Summary,
+    Report, Summary,
     logs::scaling::describe_scaling,
     maintain::Work,
     text::{describe_retention, size},
@@ -155,7 +155,6 @@ impl ScalingArgs {
             scaling.with_min_interval(self.min_interval.unwrap_or(scaling.min_interval))
         });
         let log = open_existing(url, &self.name).await?;
-        let mut summary = describe_scaling(scaling);
         if let Some(new) = scaling
             && let Some(bytes) = log.retention().await?.max_bytes()
         {
@@ -172,11 +171,10 @@ impl ScalingArgs {
                     messages(unread)
                 )));
             }
-            summary =
-                summary.messages(Severity::Note, [format!("with its --max-size, the log keeps {total}")]);
+            crate::output::print_note(&format!("with its --max-size, the log keeps {total}"));
         }
         log.set_scaling(scaling).await?;
-        print_result(&summary, self.json).map(drop)
+        print_result(&describe_scaling(scaling), self.json).map(drop)
     }
 }
 

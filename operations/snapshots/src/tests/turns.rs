@@ -71,6 +71,20 @@ async fn clone_prunes_its_predecessor_only_after_35_days() {
 }
 
 #[tokio::test]
+async fn staging_spares_an_adopted_copy_of_its_parent() {
+    let [target, ..] = stores();
+    let (repository, old) = (repository(&target), store("o"));
+    save(&repository, &old, 1).await;
+    let (moved, staging) = (clone_of(&old, "m").await, clone_of(&old, "s").await);
+    save(&repository, &moved, 3).await;
+    save(&repository, &staging, 1).await;
+    Identity::adopt(&moved).await.unwrap();
+    save(&repository, &moved, 1).await;
+    let report = after_days(&target, 36).pruning().only_of(&staging).keep(1).await.unwrap();
+    assert_eq!(letters(&repository.list().await.unwrap()).matches('m').count(), 4, "{report:?}");
+}
+
+#[tokio::test]
 async fn pruned_snapshots_still_count_as_newer_and_as_turns() {
     let (repository, old) = (repository(&stores()[0]), store("o"));
     save(&repository, &old, 1).await;

@@ -300,5 +300,29 @@ fn prune_frees_a_full_repository() {
     }
     let mut filler = std::fs::File::create(disk.path().join("filler")).unwrap();
     while filler.write_all(&[0; 4096]).and_then(|()| filler.sync_data()).is_ok() {}
-    assert_eq!(app.prune("small", 1).report().report.deleted.len(), 1);
+    app.save("small").fails();
+    let pruned = app.prune("small", 1).report();
+    assert_eq!((pruned.report.deleted.len(), pruned.unfinished.len()), (1, 0));
+}
+
+#[test]
+fn snapshots_of_a_removed_read_only_copy_are_pruned() {
+    let (site, _) = saved(SINGLE, &[]);
+    site.at("nightly").init();
+    for _ in 0..2 {
+        let job = site.copy("data", "copy").stack("job.toml", "<copy>", &[READ_ONLY]);
+        Save { name: Some("app".into()), ..job.save("nightly") }.succeeds();
+        site.remove("copy");
+        assert_eq!(job.prune("nightly", 1).report().report.remaining, 1);
+    }
+}
+
+#[test]
+fn restore_combines_empty_stores_that_exist() {
+    let (site, _) = saved(SINGLE, &[]);
+    site.at("hot").init();
+    site.at("cold").init();
+    let new = site.stack("new.toml", "{ hot = <hot>, cold = <cold> }", &[]);
+    new.restore("backup").succeeds();
+    assert_eq!(new.get("a"), "1");
 }
