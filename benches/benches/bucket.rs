@@ -4,11 +4,14 @@
 //! cargo bench --manifest-path benches/Cargo.toml --bench bucket [put|get]
 //! scripts/servers run --only ministack -- \
 //!     cargo bench --manifest-path benches/Cargo.toml --bench bucket server
+//! scripts/servers run --only minio -- \
+//!     cargo bench --manifest-path benches/Cargo.toml --bench bucket folders
 //! ```
 //!
 //! `put` and `get` compare clients. They use a server that returns a fixed response, so that it
 //! needs little CPU time. `server` compares `leasehold-s3-server`, with a
-//! store in memory, with MiniStack. The servers run in other processes.
+//! store in memory, with MiniStack. `folders` lists one level on MinIO. The servers run in other
+//! processes.
 
 #![expect(clippy::unwrap_used, reason = "a benchmark fails by panicking")]
 
@@ -27,7 +30,8 @@ use hyper_util::rt::TokioIo;
 use leasehold::{Store, memory::Memory, s3::S3};
 use leasehold_benches::{Comparison, Metric, ServerProcess, is_selected, print_summary, runtime};
 use leasehold_s3_server::S3Server;
-use object_store::{ObjectStoreExt, aws::AmazonS3Builder, path::Path as ObjectPath};
+use leasehold_testkit::minio::{self, Minio};
+use object_store::{ObjectStore, ObjectStoreExt, aws::AmazonS3Builder, path::Path as ObjectPath};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
@@ -37,8 +41,8 @@ use tokio::{
 const VALUE_BYTES: usize = 4096;
 /// The number of different objects.
 const OBJECTS: usize = 512;
-const ACCESS_KEY_ID: &str = "access";
-const SECRET_ACCESS_KEY: &str = "secret";
+const ACCESS_KEY_ID: &str = minio::ACCESS_KEY_ID;
+const SECRET_ACCESS_KEY: &str = minio::SECRET_ACCESS_KEY;
 
 fn main() {
     if let Some(kind) = ServerProcess::settings() {
@@ -56,6 +60,9 @@ fn main() {
     }
     if is_selected("server") {
         all_goals_met &= compare_servers(&runtime);
+    }
+    if is_selected("folders") {
+        all_goals_met &= compare_folders(&runtime);
     }
     print_summary(all_goals_met);
 }
@@ -133,6 +140,25 @@ fn compare_servers(runtime: &Runtime) -> bool {
         }
     }
     all_goals_met
+}
+
+/// Lists 200 folders of 300 keys each, in a store that is opened by its URL.
+fn compare_folders(runtime: &Runtime) -> bool {
+    let Some(server) = runtime.block_on(Minio::start()) else { return true };
+    let endpoint = format!("http://{}", server.address());
+    let url = format!("s3://bucket?endpoint={endpoint}&region=us-east-1");
+    let store = runtime.block_on(leasehold::open(&url)).unwrap();
+    let values = (0..60_000).map(|number| (format!("{:03}/{}", number % 200, number / 200), ""));
+    assert!(runtime.block_on(store.put_many(values)).iter().all(Result::is_ok));
+    let ObjectStoreClient(objects) = object_store(&endpoint);
+    let repeat = |lists, count: &dyn Fn() -> usize| (0..lists).for_each(|_| assert_eq!(count(), 200));
+    let level = || runtime.block_on(store.list("").delimiter('/').allow_empty_prefixes().into_future());
+    let folders = || runtime.block_on(objects.list_with_delimiter(None));
+    Comparison::new("a list of 200 folders of 300 keys", 20, 1)
+        .contender("leasehold", |lists, _| repeat(lists, &|| level().unwrap().len()))
+        .contender("object_store", |lists, _| repeat(lists, &|| folders().unwrap().common_prefixes.len()))
+        .goal("object_store", Metric::Rate, 1.0 / 1.5)
+        .run()
 }
 
 /// Returns the work of a contender: calls of `client` from concurrent tasks.

@@ -86,6 +86,7 @@ impl fmt::Display for ContentVersions {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for ContentVersions {
+    forward_calls!([list_level] to None);
     forward_calls!([increment, flush, process_registry] to self.inner);
 
     fn capabilities(&self) -> Capabilities {

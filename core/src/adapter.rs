@@ -7,8 +7,8 @@ use futures_util::stream::BoxStream;
 
 use crate::{
     BatchOptions, Body, Capabilities, ChangeStream, DeleteOptions, Entry, GetOptions, GetResult, Key,
-    ListOptions, Metadata, Operation, Outcome, ProcessRegistry, PutOptions, Result, Version, WatchScope,
-    batch_by_key::default_batch, counter::default_increment, forward_calls,
+    ListItem, ListOptions, Metadata, Operation, Outcome, ProcessRegistry, PutOptions, Result, Version,
+    WatchScope, batch_by_key::default_batch, counter::default_increment, forward_calls,
 };
 
 /// A backend that stores values under keys, or a layer around another adapter.
@@ -139,6 +139,20 @@ pub trait StorageAdapter: fmt::Debug + fmt::Display + Send + Sync + 'static {
     /// [`ExactListSizes`](crate::Capability::ExactListSizes).
     fn list(&self, options: ListOptions) -> BoxStream<'static, Result<Entry>>;
 
+    /// Lists one level with the server's own list, or returns `None` if there is none.
+    ///
+    /// Each key with a `/` after the prefix is replaced by its start up to that slash. The items
+    /// ascend by their [names](ListItem::name), and all names are greater than
+    /// [`start_after`](ListOptions::start_after). They equal those that follow from
+    /// [`list`](Self::list), except that a common prefix may have no key.
+    ///
+    /// The default returns `None`, and the caller then uses `list`. A layer passes the call on only
+    /// if it neither hides nor adds keys, or if it treats the entries as in `list` and adds no keys.
+    fn list_level(&self, options: ListOptions) -> Option<BoxStream<'static, Result<ListItem>>> {
+        let _ = options;
+        None
+    }
+
     /// Adds `delta` to a counter and returns the sum.
     ///
     /// A counter is a value that contains a decimal integer as text. A missing key counts as 0. No
@@ -226,5 +240,5 @@ pub trait StorageAdapter: fmt::Debug + fmt::Display + Send + Sync + 'static {
 #[deny(clippy::missing_trait_methods)]
 impl<A: StorageAdapter + ?Sized> StorageAdapter for Arc<A> {
     forward_calls!([capabilities, head, get, put, delete, list, increment, batch] to self.as_ref());
-    forward_calls!([accepts_conditions, flush, watch, process_registry] to self.as_ref());
+    forward_calls!([list_level, accepts_conditions, flush, watch, process_registry] to self.as_ref());
 }

@@ -6,16 +6,27 @@
 /// ```text
 /// forward_calls!([list, flush] to self.inner);
 /// forward_calls!(async [head, get] to self.connect().await?);
+/// forward_calls!([list_level] to None);
 /// ```
 ///
 /// The first form returns the future of the other adapter, whereas an `async fn` would allocate a
-/// second one. The second form allocates one, so its target may wait and fail.
+/// second one. The second form allocates one, so its target may wait and fail. The third one keeps
+/// the default.
 ///
 /// A trait with defaults would also forward each method that is added later, past the layer. With
 /// this list, `clippy::missing_trait_methods` requires a decision for each layer.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! forward_calls {
+    ([list_level] to None) => {
+        /// Returns `None`, so that the caller uses `list`.
+        fn list_level(
+            &self,
+            _: $crate::ListOptions,
+        ) -> Option<$crate::BoxStream<'static, $crate::Result<$crate::ListItem>>> {
+            None
+        }
+    };
     ([$($method:ident),+] to $this:ident $($rest:tt)*) => {
         $crate::forward_calls!(@each [$($method)+] (direct $this $this $($rest)*));
     };
@@ -46,6 +57,10 @@ macro_rules! forward_calls {
     (@list $to:tt) => {
         $crate::forward_calls!(@fn $to list(options: $crate::ListOptions)
             -> $crate::BoxStream<'static, $crate::Result<$crate::Entry>>);
+    };
+    (@list_level $to:tt) => {
+        $crate::forward_calls!(@fn $to list_level(options: $crate::ListOptions)
+            -> Option<$crate::BoxStream<'static, $crate::Result<$crate::ListItem>>>);
     };
     (@increment $to:tt) => {
         $crate::forward_calls!(@async $to increment<'b>(key: &'b $crate::Key, delta: i64)

@@ -92,7 +92,7 @@ pub use key::{IntoKey, Key, Prefix};
 pub use key_pattern::KeyPattern;
 pub use layer::Layer;
 pub use limits::{Limits, MAX_KEY_BYTES, MAX_STORED_KEY_BYTES};
-pub use list_with_sizes::list_with_sizes;
+pub use list_with_sizes::{list_level_with_sizes, list_with_sizes};
 pub use loopback::is_loopback;
 pub use middleware::Middleware;
 pub use namespace::Namespace;

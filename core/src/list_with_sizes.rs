@@ -7,7 +7,9 @@ use futures_util::{
     stream::{self, BoxStream, StreamExt},
 };
 
-use crate::{Attributes, Capability, Entry, ErrorKind, ListOptions, Metadata, Result, StorageAdapter};
+use crate::{
+    Attributes, Capability, Entry, ErrorKind, ListItem, ListOptions, Metadata, Result, StorageAdapter,
+};
 
 /// The number of `head` requests that run at the same time.
 const MAX_CONCURRENT_HEADS: usize = 16;
@@ -28,25 +30,40 @@ pub fn list_with_sizes(
     adapter: &Arc<dyn StorageAdapter>,
     options: ListOptions,
 ) -> BoxStream<'static, Result<Entry>> {
-    let entries = adapter.list(options);
+    with_sizes(adapter, adapter.list(options), |entry| Some(entry))
+}
+
+/// Works like [`list_with_sizes`] for [one level](StorageAdapter::list_level).
+pub fn list_level_with_sizes(
+    adapter: &Arc<dyn StorageAdapter>,
+    options: ListOptions,
+) -> Option<BoxStream<'static, Result<ListItem>>> {
+    Some(with_sizes(adapter, adapter.list_level(options)?, |item| match item {
+        ListItem::Entry(entry) => Some(entry),
+        ListItem::Prefix(_) => None,
+    }))
+}
+
+fn with_sizes<T: Send + 'static>(
+    adapter: &Arc<dyn StorageAdapter>,
+    entries: BoxStream<'static, Result<T>>,
+    entry_of: fn(&mut T) -> Option<&mut Entry>,
+) -> BoxStream<'static, Result<T>> {
     if adapter.capabilities().supports(Capability::ExactListSizes) {
         return entries;
     }
     let adapter = adapter.clone();
-    let with_size = move |entry: Result<Entry>| {
+    let with_size = move |mut item: Result<T>| {
         let adapter = adapter.clone();
         async move {
-            let mut entry = match entry {
-                Ok(entry) => entry,
-                Err(error) => return Some(Err(error)),
-            };
+            let Some(entry) = item.as_mut().ok().and_then(entry_of) else { return Some(item) };
             match adapter.head(&entry.key).await.transpose()? {
                 Ok(metadata) => entry.metadata = Metadata { attributes: Attributes::new(), ..metadata },
                 // One value that cannot be read must not hide the others.
                 Err(error) if matches!(error.kind(), ErrorKind::Corrupt | ErrorKind::PermissionDenied) => {}
                 Err(error) => return Some(Err(error)),
             }
-            Some(Ok(entry))
+            Some(item)
         }
     };
     // All requests of a group finish before its first entry is returned. Otherwise requests would

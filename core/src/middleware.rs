@@ -141,6 +141,7 @@ impl<M> fmt::Display for MiddlewareAdapter<M> {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl<M: Middleware> StorageAdapter for MiddlewareAdapter<M> {
+    forward_calls!([list_level] to None);
     forward_calls!([flush, watch, process_registry] to self.inner);
 
     fn capabilities(&self) -> Capabilities {

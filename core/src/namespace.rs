@@ -7,8 +7,8 @@ use futures_util::stream::{BoxStream, StreamExt};
 
 use crate::{
     BatchOptions, Body, Capabilities, ChangeStream, DeleteOptions, Entry, Error, GetOptions, GetResult,
-    IntoKey, Key, Layer, Limits, ListOptions, Metadata, Operation, Outcome, Prefix, PutOptions, Result,
-    StorageAdapter, Version, WatchScope, forward_calls, store_url::StoreUrl,
+    IntoKey, Key, Layer, Limits, ListItem, ListOptions, Metadata, OmittedNames, Operation, Outcome, Prefix,
+    PutOptions, Result, StorageAdapter, Version, WatchScope, forward_calls, store_url::StoreUrl,
 };
 
 /// A layer that stores the key `k` as `name/k`, so that several users can share a store.
@@ -75,9 +75,35 @@ impl Namespaced {
         })
     }
 
+    /// Returns the options of a list in the store below, or `None` if the prefix is too long for any
+    /// key. Leaves out a start that is too long, so the caller must skip the entries up to it.
+    fn stored_options(&self, options: &ListOptions) -> Option<ListOptions> {
+        let prefix = Prefix::new(format!("{}/{}", self.name, options.prefix)).ok()?;
+        let max_key_bytes = self.inner.capabilities().limits().max_key_bytes;
+        let start_after = options.start_after.as_ref().and_then(|key| self.stored_key(key).ok());
+        let start_after = start_after.filter(|key| key.len() <= max_key_bytes);
+        Some(ListOptions {
+            prefix,
+            start_after,
+            omitted: options.omitted.clone(),
+            is_latest: options.is_latest,
+        })
+    }
+
     fn map_error(&self, error: Error) -> Error {
         remove_namespace(&self.name, error)
     }
+}
+
+/// Removes the namespace from a listed key. Returns `None` for the marker of its folder, which other
+/// programs write.
+fn own_entry(name: &Key, entry: Entry, omitted: Option<&OmittedNames>) -> Result<Option<Entry>> {
+    let key = &entry.key[name.len() + 1..];
+    if key.is_empty() {
+        omitted.inspect(|omitted| omitted.add(1));
+        return Ok(None);
+    }
+    Ok(Some(Entry::new(Key::from_stored(key)?, entry.metadata)))
 }
 
 /// Replaces the stored key in an error with the caller's key.
@@ -115,35 +141,12 @@ impl StorageAdapter for Namespaced {
     }
 
     fn list(&self, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
-        let Ok(prefix) = Prefix::new(format!("{}/{}", self.name, options.prefix)) else {
-            // The prefix is too long for any key of this namespace.
-            return futures_util::stream::empty().boxed();
-        };
-        // `start_after` can be too long to be stored in this namespace. In this case, list from the
-        // start and skip the entries up to it.
-        let max_key_bytes = self.inner.capabilities().limits().max_key_bytes;
-        let start_after = options.start_after.as_ref().and_then(|key| self.stored_key(key).ok());
-        let start_after = start_after.filter(|key| key.len() <= max_key_bytes);
-        let skip_up_to = options.start_after.filter(|_| start_after.is_none());
-        let omitted = options.omitted;
-        let name = self.name.clone();
-        let inner_options =
-            ListOptions { prefix, start_after, omitted: omitted.clone(), is_latest: options.is_latest };
-        let entries = self.inner.list(inner_options).filter_map(move |entry| {
-            let entry = match entry {
-                // Other programs mark a folder with a key that ends with a slash.
-                Ok(Entry { key, .. }) if key.len() == name.len() + 1 => {
-                    if let Some(omitted) = &omitted {
-                        omitted.add(1);
-                    }
-                    None
-                }
-                Ok(Entry { key, metadata }) => {
-                    Some(Key::from_stored(&key[name.len() + 1..]).map(|key| Entry::new(key, metadata)))
-                }
-                Err(error) => Some(Err(remove_namespace(&name, error))),
-            };
-            std::future::ready(entry)
+        let Some(inner) = self.stored_options(&options) else { return futures_util::stream::empty().boxed() };
+        let skip_up_to = options.start_after.filter(|_| inner.start_after.is_none());
+        let (name, omitted) = (self.name.clone(), options.omitted);
+        let entries = self.inner.list(inner).filter_map(move |entry| {
+            let entry = entry.map_err(|error| remove_namespace(&name, error));
+            std::future::ready(entry.and_then(|entry| own_entry(&name, entry, omitted.as_ref())).transpose())
         });
         match skip_up_to {
             None => entries.boxed(),
@@ -151,6 +154,22 @@ impl StorageAdapter for Namespaced {
                 .filter(move |entry| std::future::ready(!matches!(entry, Ok(entry) if entry.key <= last)))
                 .boxed(),
         }
+    }
+
+    fn list_level(&self, options: ListOptions) -> Option<BoxStream<'static, Result<ListItem>>> {
+        let inner = self.stored_options(&options);
+        let inner = inner.filter(|inner| inner.start_after.is_some() == options.start_after.is_some())?;
+        let (name, omitted) = (self.name.clone(), options.omitted);
+        let own = move |item: Result<ListItem>| match item.map_err(|error| remove_namespace(&name, error))? {
+            ListItem::Entry(entry) => Ok(own_entry(&name, entry, omitted.as_ref())?.map(ListItem::Entry)),
+            ListItem::Prefix(it) => Ok(Some(ListItem::Prefix(Prefix::new(&it.as_str()[name.len() + 1..])?))),
+        };
+        Some(
+            self.inner
+                .list_level(inner)?
+                .filter_map(move |item| std::future::ready(own(item).transpose()))
+                .boxed(),
+        )
     }
 
     async fn increment(&self, key: &Key, delta: i64) -> Result<i64> {

@@ -3,9 +3,9 @@
 use std::{fmt, sync::Arc};
 
 use leasehold_core::{
-    BatchOptions, Body, BoxStream, DeleteOptions, Entry, Error, GetOptions, GetResult, Key, ListOptions,
-    Metadata, Operation, Outcome, Precondition, PutOptions, Result, StorageAdapter, Version, async_trait,
-    forward_calls, safety::InternalFolder,
+    BatchOptions, Body, BoxStream, DeleteOptions, Entry, Error, GetOptions, GetResult, Key, ListItem,
+    ListOptions, Metadata, Operation, Outcome, Precondition, PutOptions, Result, StorageAdapter, Version,
+    async_trait, forward_calls, safety::InternalFolder,
 };
 
 use crate::OperationKind;
@@ -79,7 +79,10 @@ pub(crate) trait Interceptor: fmt::Debug + Send + Sync + 'static {
     ) -> impl Future<Output = R> + Send;
 
     /// Wraps a list. The list starts when its first entry is requested.
-    fn list(&self, entries: BoxStream<'static, Result<Entry>>) -> BoxStream<'static, Result<Entry>>;
+    fn list<T: Send + 'static>(
+        &self,
+        entries: BoxStream<'static, Result<T>>,
+    ) -> BoxStream<'static, Result<T>>;
 }
 
 /// An adapter that passes every call through an [`Interceptor`].
@@ -132,6 +135,10 @@ impl<I: Interceptor> StorageAdapter for Intercepted<I> {
 
     fn list(&self, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
         self.interceptor.list(self.inner.list(options))
+    }
+
+    fn list_level(&self, options: ListOptions) -> Option<BoxStream<'static, Result<ListItem>>> {
+        Some(self.interceptor.list(self.inner.list_level(options)?))
     }
 
     async fn increment(&self, key: &Key, delta: i64) -> Result<i64> {

@@ -9,7 +9,7 @@ use futures_util::{
     future::{Either, select},
     stream::{self, StreamExt},
 };
-use leasehold_core::{BoxStream, Entry, Environment, Error, ErrorKind, Layer, Result, StorageAdapter};
+use leasehold_core::{BoxStream, Environment, Error, ErrorKind, Layer, Result, StorageAdapter};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -261,7 +261,10 @@ impl Interceptor for Limit {
         }
     }
 
-    fn list(&self, entries: BoxStream<'static, Result<Entry>>) -> BoxStream<'static, Result<Entry>> {
+    fn list<T: Send + 'static>(
+        &self,
+        entries: BoxStream<'static, Result<T>>,
+    ) -> BoxStream<'static, Result<T>> {
         let state = (entries, self.clone(), 1);
         stream::try_unfold(state, |(mut entries, limit, calls)| async move {
             let permit =

@@ -11,8 +11,8 @@ use futures_util::{
 };
 use leasehold_core::{
     BatchOptions, Body, BoxStream, ChangeStream, DeleteOptions, Entry, Environment, Error, ErrorKind,
-    GetOptions, GetResult, Key, Layer, ListOptions, Metadata, Object, Operation, Outcome, PutOptions, Result,
-    StorageAdapter, Version, WatchScope, async_trait, forward_calls,
+    GetOptions, GetResult, Key, Layer, ListItem, ListOptions, Metadata, Object, Operation, Outcome,
+    PutOptions, Result, StorageAdapter, Version, WatchScope, async_trait, forward_calls,
 };
 
 /// Ends calls that take longer than a limit, with an [`ErrorKind::Timeout`] error.
@@ -170,6 +170,19 @@ impl TimeoutAdapter {
     }
 }
 
+impl TimeoutAdapter {
+    fn limit_list<T: Send + 'static>(
+        &self,
+        entries: BoxStream<'static, Result<T>>,
+    ) -> BoxStream<'static, Result<T>> {
+        let store = self.to_string();
+        let entries = self.timeout.limit_stream(entries);
+        entries
+            .map(move |entry| entry.map_err(|error| error.with_operation("list").with_store(&store)))
+            .boxed()
+    }
+}
+
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for TimeoutAdapter {
@@ -193,11 +206,11 @@ impl StorageAdapter for TimeoutAdapter {
     }
 
     fn list(&self, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
-        let store = self.to_string();
-        let entries = self.timeout.limit_stream(self.inner.list(options));
-        entries
-            .map(move |entry| entry.map_err(|error| error.with_operation("list").with_store(&store)))
-            .boxed()
+        self.limit_list(self.inner.list(options))
+    }
+
+    fn list_level(&self, options: ListOptions) -> Option<BoxStream<'static, Result<ListItem>>> {
+        Some(self.limit_list(self.inner.list_level(options)?))
     }
 
     async fn increment(&self, key: &Key, delta: i64) -> Result<i64> {

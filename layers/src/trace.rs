@@ -6,7 +6,7 @@ mod tests;
 use std::sync::Arc;
 
 use futures_util::stream::{self, StreamExt};
-use leasehold_core::{BoxStream, Entry, Error, Layer, Result, StorageAdapter};
+use leasehold_core::{BoxStream, Error, Layer, Result, StorageAdapter};
 use tracing::{Instrument, Span, debug_span, field::Empty};
 
 use crate::intercept::{Call, Intercepted, Interceptor, Priority, Reply};
@@ -132,7 +132,10 @@ impl Interceptor for TraceInterceptor {
         reply
     }
 
-    fn list(&self, entries: BoxStream<'static, Result<Entry>>) -> BoxStream<'static, Result<Entry>> {
+    fn list<T: Send + 'static>(
+        &self,
+        entries: BoxStream<'static, Result<T>>,
+    ) -> BoxStream<'static, Result<T>> {
         let span = self.span(Call {
             kind: crate::OperationKind::List,
             key: None,

@@ -103,6 +103,16 @@ pub(crate) async fn list() -> Cost {
     bucket.measure(async { assert_eq!(store.list("users/").await.unwrap().len(), 2500) }).await
 }
 
+pub(crate) async fn folders() -> Cost {
+    let bucket = ServedBucket::start().await;
+    let store = leasehold::open(&bucket.url("app")).await.unwrap();
+    let values = (0..60_000).map(|number| (format!("app/{:03}/{}", number % 200, number / 200), ""));
+    assert!(bucket.values.put_many(values).await.iter().all(Result::is_ok));
+    store.head("users/0000").await.unwrap();
+    let list = store.list("").delimiter('/').allow_empty_prefixes();
+    bucket.measure(async { assert_eq!(list.await.unwrap().len(), 200) }).await
+}
+
 pub(crate) async fn put_on_mirror() -> Cost {
     let (mirror, meter) = mirror().await;
     let put = async |key| {

@@ -17,7 +17,7 @@ use crate::{
     table::Cost,
 };
 
-const HOUR: Duration = Duration::from_hours(1);
+const HOUR: Duration = Duration::from_secs(3600);
 
 pub(crate) async fn snapshot() -> Cost {
     let (store, meter) = single(Kind::Bucket);

@@ -50,6 +50,7 @@ fn measure() -> Table {
         ("1,000 appends to a log, bucket", paused(data::appends())),
         ("a reader of 64 MiB at 1 MiB/s, bucket", paused(data::slow_reader())),
         ("a list of 2,500 keys, S3", real_time(data::list())),
+        ("a list of 200 folders of 300 keys, S3", real_time(data::folders())),
         ("a put, mirror of two buckets", paused(data::put_on_mirror())),
         ("a lock, mirror of two buckets", paused(cluster::lock_on_mirror())),
         ("a lock, bucket", paused(cluster::lock_on_bucket())),

@@ -25,7 +25,7 @@ impl ServedBucket {
     pub(crate) async fn start() -> Self {
         // A sync reads values again if they are only seconds old. So each write here has the same
         // time, an hour ago, and no figure depends on the time between two steps.
-        let clock = TestClock::manual().starting_at(SystemClock.wall() - Duration::from_hours(1));
+        let clock = TestClock::manual().starting_at(SystemClock.wall() - Duration::from_secs(3600));
         let environment = clock.with_sleep(|_| Box::pin(async {})).environment();
         let values = Meter::default().connect(&Server::new("values", Kind::Database, &environment));
         let server = S3Server::new(values.clone().with_clock(SystemClock)).anonymous().bucket("bucket");

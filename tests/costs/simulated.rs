@@ -66,7 +66,7 @@ impl Meter {
 
     /// Returns the cost of one minute, after the intervals of all polls have stopped growing.
     pub(crate) async fn measure_idle_minute(&self) -> Cost {
-        sleep(Duration::from_mins(4)).await;
-        self.measure(sleep(Duration::from_mins(1))).await
+        sleep(Duration::from_secs(4 * 60)).await;
+        self.measure(sleep(Duration::from_secs(60))).await
     }
 }

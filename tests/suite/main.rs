@@ -7,6 +7,7 @@ mod coordination;
 mod examples;
 mod histories;
 mod layers;
+mod list_levels;
 mod members;
 mod open;
 mod random_stacks;

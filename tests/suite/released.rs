@@ -15,6 +15,7 @@ mod fields;
 mod group;
 mod records;
 mod router;
+#[expect(clippy::incompatible_msrv, reason = "the program is never changed")]
 mod router_program;
 mod s3_endpoint;
 mod sample;

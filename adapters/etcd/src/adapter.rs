@@ -1,12 +1,10 @@
 //! The [`StorageAdapter`] implementation.
 
-use std::sync::Arc;
-
 use leasehold_core::{
     Attributes, Backoff, BatchOptions, Body, BoxStream, Bytes, Capabilities, Capability, ChangeStream,
     DeleteOptions, Entry, Error, ErrorKind, GetOptions, GetResult, Key, ListOptions, Metadata, Operation,
-    Outcome, Precondition, ProcessRegistry, PutOptions, Result, StorageAdapter, Version, WatchScope,
-    WriteError, async_trait, increment_with_cas,
+    Outcome, Precondition, PutOptions, Result, StorageAdapter, Version, WatchScope, WriteError, async_trait,
+    increment_with_cas,
 };
 
 use crate::{
@@ -82,11 +80,6 @@ impl StorageAdapter for Etcd {
     async fn watch(&self, scope: &WatchScope) -> Result<Option<ChangeStream>> {
         let changes = self.watch_scope(scope).await;
         changes.map(Some).map_err(|error| error.with_operation("watch").with_store(self))
-    }
-
-    /// Returns `None`, because the clients of etcd run on many machines.
-    fn process_registry(&self) -> Option<Arc<dyn ProcessRegistry>> {
-        None
     }
 }
 

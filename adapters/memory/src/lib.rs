@@ -10,9 +10,9 @@ use std::{fmt, sync::Arc};
 use futures_util::stream::{self, BoxStream, StreamExt};
 use leasehold_core::{
     BatchOptions, BatchStep, Body, Capabilities, Capability, ChangeStream, Clock, DeleteOptions, Entry,
-    Error, GetOptions, GetResult, Key, Limits, ListOptions, Metadata, Operation, Outcome, ProcessRegistry,
-    PutOptions, Random, Result, StorageAdapter, SystemClock, SystemRandom, Version, WatchRegistry,
-    WatchScope, async_trait, validate_batch,
+    Error, GetOptions, GetResult, Key, Limits, ListOptions, Metadata, Operation, Outcome, PutOptions, Random,
+    Result, StorageAdapter, SystemClock, SystemRandom, Version, WatchRegistry, WatchScope, async_trait,
+    validate_batch,
 };
 use parking_lot::RwLock;
 pub use state::{State, StoredValue};
@@ -200,9 +200,5 @@ impl StorageAdapter for Memory {
 
     async fn watch(&self, scope: &WatchScope) -> Result<Option<ChangeStream>> {
         Ok(Some(self.watches.watch(scope)))
-    }
-
-    fn process_registry(&self) -> Option<Arc<dyn ProcessRegistry>> {
-        None
     }
 }

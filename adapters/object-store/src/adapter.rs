@@ -1,6 +1,8 @@
 //! An object store as a Leasehold adapter.
 
 mod batch;
+#[cfg(any(feature = "azure-base", feature = "gcp-base"))]
+mod level;
 mod list;
 mod multipart;
 #[cfg(any(feature = "azure-base", feature = "gcp-base"))]
@@ -14,9 +16,9 @@ use std::{fmt, sync::Arc};
 use async_trait::async_trait;
 use futures_util::stream::BoxStream;
 use leasehold_core::{
-    Backoff, BatchOptions, Body, Capabilities, ChangeStream, DeleteOptions, Entry, Environment, Error,
-    GetOptions, GetResult, Key, ListOptions, Metadata, Operation, Outcome, ProcessRegistry, PutOptions,
-    Result, StorageAdapter, Version, WatchScope, increment_with_cas,
+    Backoff, BatchOptions, Body, Capabilities, DeleteOptions, Entry, Environment, Error, GetOptions,
+    GetResult, Key, ListOptions, Metadata, Operation, Outcome, PutOptions, Result, StorageAdapter, Version,
+    increment_with_cas,
 };
 use object_store::ObjectStore;
 
@@ -231,6 +233,14 @@ impl StorageAdapter for ObjectStoreAdapter {
         list::list(self.store.clone(), options)
     }
 
+    #[cfg(any(feature = "azure-base", feature = "gcp-base"))]
+    fn list_level(
+        &self,
+        options: ListOptions,
+    ) -> Option<BoxStream<'static, Result<leasehold_core::ListItem>>> {
+        level::level(self.store.clone(), options)
+    }
+
     async fn increment(&self, key: &Key, delta: i64) -> Result<i64> {
         increment_with_cas(self, key, delta, &Backoff::default(), &self.store.environment)
             .await
@@ -244,14 +254,5 @@ impl StorageAdapter for ObjectStoreAdapter {
     /// Returns immediately, because a write is never acknowledged before it is stored.
     async fn flush(&self) -> Result<()> {
         Ok(())
-    }
-
-    /// Returns `None`, because `object_store` has no change notifications.
-    async fn watch(&self, _: &WatchScope) -> Result<Option<ChangeStream>> {
-        Ok(None)
-    }
-
-    fn process_registry(&self) -> Option<Arc<dyn ProcessRegistry>> {
-        None
     }
 }

@@ -22,6 +22,8 @@ pub(crate) async fn read(response: HttpResponse) -> Result<HttpResponse, HttpErr
     let is_hierarchical = page.contains("<ResourceType>");
     let page = without_foreign_names(&page, "Contents", "Key", &mut foreign_names);
     let page = without_foreign_names(&page, "Blob", "Name", &mut foreign_names);
+    let page = without_foreign_names(&page, "CommonPrefixes", "Prefix", &mut foreign_names);
+    let page = without_foreign_names(&page, "BlobPrefix", "Name", &mut foreign_names);
     // On Azure, `object_store` omits the name that equals the prefix, because it is not longer. It
     // removes a leading slash only after that comparison.
     let page = page.replace("<Name>", "<Name>/");
@@ -41,8 +43,12 @@ fn without_foreign_names(page: &str, entry: &str, name: &str, removed: &mut Vec<
             let (attributes, text) =
                 element.split_once(&name_end)?.0.split_once(&name_start)?.1.split_once('>')?;
             let name = quick_xml::escape::unescape(text).ok();
+            let is_valid = |name: &str| match entry.contains("Prefix") {
+                true => name.strip_suffix('/').is_some_and(|folder| !folder.is_empty() && is_path(folder)),
+                false => is_path(name),
+            };
             // Azure encodes names that XML cannot represent.
-            let is_foreign = attributes.contains("true") || !name.as_deref().is_some_and(is_path);
+            let is_foreign = attributes.contains("true") || !name.as_deref().is_some_and(is_valid);
             is_foreign.then(|| (before, name.as_deref().unwrap_or(text).to_owned()))
         });
         kept.push_str(foreign.as_ref().map_or(piece, |(before, _)| before));
@@ -69,5 +75,11 @@ mod tests {
         let mut removed = Vec::new();
         assert_eq!(without_foreign_names(&all, "Blob", "Name", &mut removed), page(&[">a&amp;b", ">z"]));
         assert_eq!(removed, ["/a", "a/", "a//b", "a\n", "%EF"]);
+
+        let page = |names: &[&str]| {
+            String::from_iter(names.iter().map(|it| format!("<BlobPrefix><Name>{it}</Name></BlobPrefix>")))
+        };
+        let all = page(&["/", "a/", "a//", "../"]);
+        assert_eq!(without_foreign_names(&all, "BlobPrefix", "Name", &mut removed), page(&["a/"]));
     }
 }

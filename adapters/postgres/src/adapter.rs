@@ -1,11 +1,9 @@
 //! The [`StorageAdapter`] implementation.
 
-use std::sync::Arc;
-
 use leasehold_core::{
     Backoff, BatchOptions, Body, BoxStream, Capabilities, ChangeStream, DeleteOptions, Entry, Error,
-    GetOptions, GetResult, Key, ListOptions, Metadata, Operation, Outcome, ProcessRegistry, PutOptions,
-    Result, StorageAdapter, Version, WatchScope, async_trait, increment_with_cas,
+    GetOptions, GetResult, Key, ListOptions, Metadata, Operation, Outcome, PutOptions, Result,
+    StorageAdapter, Version, WatchScope, async_trait, increment_with_cas,
 };
 use tokio_postgres::types::Type;
 
@@ -71,11 +69,6 @@ impl StorageAdapter for Postgres {
         let Some(listener) = &self.0.listener else { return Ok(None) };
         // Without a connection for it, the caller polls.
         Ok(listener.watch(scope).await.ok())
-    }
-
-    /// Returns `None`: the server does not know the processes behind a connection pooler.
-    fn process_registry(&self) -> Option<Arc<dyn ProcessRegistry>> {
-        None
     }
 }
 

@@ -56,6 +56,8 @@ impl StorageAdapter for R2 {
         self.bucket.list(options)
     }
 
+    leasehold_core::forward_calls!([list_level] to self.bucket);
+
     async fn increment(&self, key: &Key, delta: i64) -> Result<i64> {
         self.write_and_purge(key, self.bucket.increment(key, delta)).await
     }

@@ -11,9 +11,8 @@ use std::{
 use futures_util::stream::{self, BoxStream, StreamExt};
 use leasehold_core::{
     BatchOptions, Body, BoxFuture, Capabilities, Capability, ChangeStream, DeleteOptions, Entry, Error,
-    ErrorKind, GetOptions, GetResult, Key, Limits, ListOptions, Metadata, Operation, Outcome,
-    ProcessRegistry, PutOptions, Result, StorageAdapter, Version, WatchScope, async_trait, batch_by_key,
-    validate_batch,
+    ErrorKind, GetOptions, GetResult, Key, Limits, ListOptions, Metadata, Operation, Outcome, PutOptions,
+    Result, StorageAdapter, Version, WatchScope, async_trait, batch_by_key, validate_batch,
 };
 use leasehold_grpc::{Answer, IncomingCall};
 use leasehold_remote::protocol::{
@@ -286,11 +285,6 @@ impl StorageAdapter for GroupStore {
 
     async fn watch(&self, scope: &WatchScope) -> Result<Option<ChangeStream>> {
         Ok(Some(self.group.replica.watches.watch(scope)))
-    }
-
-    /// Returns `None`, because the members run on several hosts.
-    fn process_registry(&self) -> Option<Arc<dyn ProcessRegistry>> {
-        None
     }
 }
 

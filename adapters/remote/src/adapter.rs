@@ -7,8 +7,8 @@ use std::{
 
 use leasehold_core::{
     BatchOptions, Body, BoxStream, Capabilities, ChangeStream, DeleteOptions, Entry, Error, GetOptions,
-    GetResult, Key, ListOptions, Metadata, Operation, Outcome, ProcessRegistry, PutOptions, Result,
-    StorageAdapter, Version, WatchScope, async_trait, transfer::Link,
+    GetResult, Key, ListOptions, Metadata, Operation, Outcome, PutOptions, Result, StorageAdapter, Version,
+    WatchScope, async_trait, transfer::Link,
 };
 use tokio::{sync::Semaphore, task::JoinSet};
 use tonic::Status;
@@ -159,11 +159,6 @@ impl StorageAdapter for Remote {
         });
         // Dropping the set aborts the task, which ends the call.
         Ok(Some(changes.guarded_by(task)))
-    }
-
-    /// Returns `None`, because the clients run on other hosts than the processes of the store.
-    fn process_registry(&self) -> Option<Arc<dyn ProcessRegistry>> {
-        None
     }
 }
 

@@ -1,13 +1,11 @@
 //! The [`StorageAdapter`] implementation. Each method hands the call over to the file of its
 //! operation.
 
-use std::sync::Arc;
-
 use futures_util::stream::{BoxStream, StreamExt};
 use leasehold_core::{
-    BatchOptions, Body, Capabilities, Capability, ChangeStream, DeleteOptions, Entry, Error, GetOptions,
-    GetResult, Key, Limits, ListOptions, MAX_KEY_BYTES, Metadata, Operation, Outcome, Precondition,
-    ProcessRegistry, PutOptions, Result, StorageAdapter, Version, WatchScope, async_trait,
+    BatchOptions, Body, Capabilities, Capability, DeleteOptions, Entry, Error, GetOptions, GetResult, Key,
+    Limits, ListItem, ListOptions, MAX_KEY_BYTES, Metadata, Operation, Outcome, Precondition, PutOptions,
+    Result, StorageAdapter, Version, async_trait,
 };
 
 use crate::{
@@ -68,6 +66,12 @@ impl StorageAdapter for S3 {
             .boxed()
     }
 
+    fn list_level(&self, options: ListOptions) -> Option<BoxStream<'static, Result<ListItem>>> {
+        let store = self.clone();
+        let explain = move |error: Error| error.with_operation("list").with_store(&store);
+        Some(list::level(self, options).map(move |item| item.map_err(&explain)).boxed())
+    }
+
     async fn increment(&self, key: &Key, delta: i64) -> Result<i64> {
         increment::increment(&self.client, key, delta).await.map_err(self.annotate("increment", key))
     }
@@ -78,13 +82,5 @@ impl StorageAdapter for S3 {
 
     async fn flush(&self) -> Result<()> {
         Ok(())
-    }
-
-    async fn watch(&self, _: &WatchScope) -> Result<Option<ChangeStream>> {
-        Ok(None)
-    }
-
-    fn process_registry(&self) -> Option<Arc<dyn ProcessRegistry>> {
-        None
     }
 }

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use futures_util::stream::{self, BoxStream, StreamExt};
 use leasehold_core::{
-    Attributes, Entry, Error, ErrorKind, Key, ListOptions, MAX_KEY_BYTES, Metadata, Result,
+    Attributes, Entry, Error, ErrorKind, Key, ListItem, ListOptions, MAX_KEY_BYTES, Metadata, Prefix, Result,
 };
 
 use self::pages::Pages;
@@ -41,13 +41,19 @@ struct Listing {
 ///
 /// Leaves out names with control characters, which are not valid keys.
 pub(crate) fn list(store: &S3, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
-    if options.prefix.as_str().len() > MAX_KEY_BYTES {
-        return stream::empty().boxed();
-    }
-    stream::try_unfold(Listing::new(store, options), |mut listing| async move {
-        Ok(listing.next().await?.map(|entry| (entry, listing)))
-    })
-    .boxed()
+    Listing::new(store, options).stream()
+}
+
+/// Lists the keys and the common prefixes of one level.
+pub(crate) fn level(store: &S3, options: ListOptions) -> BoxStream<'static, Result<ListItem>> {
+    let mut listing = Listing::new(store, options);
+    listing.pages.is_level = true;
+    let pages = listing.pages.clone();
+    let item = move |entry: Entry| match pages.is_common_prefix(&entry.key) {
+        true => Prefix::new(entry.key.as_str()).map(ListItem::Prefix),
+        false => Ok(ListItem::Entry(entry)),
+    };
+    listing.stream().map(move |entry| entry.and_then(&item)).boxed()
 }
 
 impl Listing {
@@ -66,6 +72,13 @@ impl Listing {
             waiting: BTreeMap::new(),
             options,
         }
+    }
+
+    fn stream(self) -> BoxStream<'static, Result<Entry>> {
+        if self.options.prefix.as_str().len() > MAX_KEY_BYTES {
+            return stream::empty().boxed();
+        }
+        stream::try_unfold(self, async |mut it| Ok(it.next().await?.map(|entry| (entry, it)))).boxed()
     }
 
     async fn next(&mut self) -> Result<Option<Entry>> {
@@ -90,6 +103,8 @@ impl Listing {
         for (name, metadata) in self.pages.next().await? {
             match &self.greatest {
                 Some(greatest) if self.has_late_keys && name < *greatest && greatest.starts_with(&name) => {}
+                // The start of the list, or of the page, can be inside of a common prefix.
+                Some(greatest) if self.pages.is_common_prefix(&name) && greatest.starts_with(&name) => {}
                 Some(greatest) if name <= *greatest => {
                     let message =
                         "the server does not list keys in the order of their bytes, so some may be missing";

@@ -1,11 +1,9 @@
 //! The [`StorageAdapter`] implementation.
 
-use std::sync::Arc;
-
 use leasehold_core::{
     BatchOptions, Body, BoxStream, Capabilities, Capability, ChangeStream, DeleteOptions, Entry, Error,
-    GetOptions, GetResult, Key, ListOptions, Metadata, Operation, Outcome, ProcessRegistry, PutOptions,
-    Result, StorageAdapter, Version, WatchScope, async_trait,
+    GetOptions, GetResult, Key, ListOptions, Metadata, Operation, Outcome, PutOptions, Result,
+    StorageAdapter, Version, WatchScope, async_trait,
 };
 
 use crate::{
@@ -95,11 +93,6 @@ impl StorageAdapter for Sqlite {
         // Without a thread or a connection for it, the caller polls.
         let changes = self.0.read(move |connection| inner.watches.add(connection, scope, || inner.connect()));
         Ok(changes.await.ok())
-    }
-
-    /// Returns `None`: a database has no place for locks that end with a process.
-    fn process_registry(&self) -> Option<Arc<dyn ProcessRegistry>> {
-        None
     }
 }
 

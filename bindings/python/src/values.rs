@@ -63,14 +63,24 @@ impl Values {
         Ok(Call::new(self.0.process, async move { with_store!(target, |store| store.delete(key).await) }))
     }
 
-    fn list(&self, prefix: String) -> PyResult<Call> {
+    fn list(&self, prefix: String, delimiter: Option<char>) -> PyResult<Call> {
         let Target { connection, fenced } = self.0.get()?.clone();
         Ok(Call::new::<Vec<String>>(self.0.process, async move {
             if let Some(fenced) = fenced {
-                return fenced.list(prefix).stream().map_ok(|(key, _)| key.to_string()).try_collect().await;
+                // Only the values show which keys are deleted, so all of them are read.
+                let below = |key: &str| Some(key[prefix.len()..].split_once(delimiter?)?.1.len());
+                let name = |key: &str| key[..key.len() - below(key).unwrap_or(0)].to_owned();
+                let names = fenced.list(&prefix).stream().map_ok(|(key, _)| name(&key));
+                let mut names: Vec<_> = names.try_collect().await?;
+                names.dedup();
+                return Ok(names);
             }
-            let entries = connection.store().await?.list(prefix).stream();
-            entries.map_ok(|entry| entry.key.to_string()).try_collect().await
+            let list = connection.store().await?.list(prefix);
+            let Some(delimiter) = delimiter else {
+                return list.stream().map_ok(|entry| entry.key.to_string()).try_collect().await;
+            };
+            let items = list.delimiter(delimiter).allow_empty_prefixes().stream();
+            items.map_ok(|item| item.name().to_owned()).try_collect().await
         }))
     }
 

@@ -13,6 +13,14 @@ from pyleasehold import Conflict, Error, InvalidInput, Store, Transaction
 from support import SECRET, stack_file
 
 
+def test_list_with_a_delimiter_returns_one_level(store: Store) -> None:
+    with store.lock("job") as held:
+        for values in (store, held.fenced("fenced")):
+            for key in ["a/b/1", "a/b/2", "a/c", "a/d/"]:
+                values.put(key, b"1")
+            assert values.list("a/", delimiter="/") == ["a/b/", "a/c", "a/d/"]
+
+
 def test_values_are_written_listed_and_deleted(store: Store) -> None:
     large = bytes(range(256)) * 4096
     store.put("a/ä", bytearray(large))

@@ -197,6 +197,6 @@ fn invalid_options_are_refused_before_any_write() {
 #[test]
 fn list_and_run_select_the_same_cases() {
     let outcome = run(&mut leasehold(["conformance", "mem:", "--filter", "C9"])).expect(0);
-    let summary = format!("{} passed, 0 failed, 0 skipped", c9_cases().len());
+    let summary = format!("{} passed, 0 failed, 1 skipped", c9_cases().len() - 1);
     assert!(outcome.stdout.contains(&summary), "{}", outcome.stdout);
 }

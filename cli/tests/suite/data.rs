@@ -339,6 +339,28 @@ fn del_recursive_deletes_more_keys_than_a_batch() {
 }
 
 #[test]
+fn ls_with_a_delimiter_prints_one_level() {
+    let (store, bucket) = (TestStore::new(), crate::support::bucket::Bucket::start());
+    let on_bucket = |arguments: &[&str]| bucket.command(arguments);
+    let on_directory = |arguments: &[&str]| store.command(arguments);
+    for command in [&on_bucket as &dyn Fn(&[&str]) -> _, &on_directory] {
+        let run =
+            |arguments: &[&str]| String::from_utf8(command(arguments).output().unwrap().stdout).unwrap();
+        for key in ["a/b/1", "a/b/2", "a/c", "d"] {
+            run(&["put", key, "v"]);
+        }
+        run(&["lock", "job", "--", "true"]);
+        assert_eq!(run(&["ls", "--delimiter", "/"]), "a/\nd\n");
+        assert_eq!(run(&["ls", "--delimiter", "/", "a/"]), "a/b/\na/c\n");
+        assert!(run(&["ls", "--delimiter", "/", "--all"]).contains("_locks/\na/"));
+        assert_eq!(run(&["ls", "--delimiter", "/", "--json", "--limit", "1"]), "{\"prefix\":\"a/\"}\n");
+    }
+    assert!(
+        bucket.proxy.count_of(&leasehold_fault_proxy::RequestMatcher::any().query_contains("delimiter")) >= 4
+    );
+}
+
+#[test]
 fn ls_hides_internal_keys() {
     let store = TestStore::new();
     store.run(["put", "k", "v"]).expect(0);

@@ -130,6 +130,8 @@ impl fmt::Display for DefectiveAdapter {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for DefectiveAdapter {
+    leasehold_core::forward_calls!([list_level] to None);
+
     fn capabilities(&self) -> Capabilities {
         let capabilities = self.inner.capabilities();
         match self.defect {

@@ -93,18 +93,17 @@ async fn read_during_writes(
     Ok(())
 }
 
+async fn expect_complete_value(store: Store) -> CaseResult {
+    if let Some(bytes) = read_value(&store, "k").await? {
+        let actual = check_pattern(&bytes);
+        ensure!(actual.is_ok(), "a read during writes returned an incomplete or mixed value: {actual:?}");
+    }
+    Ok(())
+}
+
 async fn get_during_overwrites_returns_complete_values(context: CaseContext) -> CaseResult {
     read_during_writes(&context, &[16, 60_000, 300, 250_000, 4096], false, |store| {
-        Box::pin(async move {
-            if let Some(bytes) = read_value(&store, "k").await? {
-                let actual = check_pattern(&bytes);
-                ensure!(
-                    actual.is_ok(),
-                    "a read during writes returned an incomplete or mixed value: {actual:?}"
-                );
-            }
-            Ok(())
-        })
+        Box::pin(expect_complete_value(store))
     })
     .await
 }
@@ -142,17 +141,6 @@ async fn get_range_during_overwrites_reads_one_value(context: CaseContext) -> Ca
 }
 
 async fn get_during_puts_and_deletes_returns_complete_values(context: CaseContext) -> CaseResult {
-    read_during_writes(&context, &[16, 60_000, 5000], true, |store| {
-        Box::pin(async move {
-            if let Some(bytes) = read_value(&store, "k").await? {
-                let actual = check_pattern(&bytes);
-                ensure!(
-                    actual.is_ok(),
-                    "a read during writes returned an incomplete or mixed value: {actual:?}"
-                );
-            }
-            Ok(())
-        })
-    })
-    .await
+    read_during_writes(&context, &[16, 60_000, 5000], true, |store| Box::pin(expect_complete_value(store)))
+        .await
 }

@@ -11,7 +11,7 @@ use std::{
 };
 
 use futures_util::stream::StreamExt;
-use leasehold_core::{ErrorKind, Key, Prefix, Result, Store};
+use leasehold_core::{ErrorKind, Key, ListItem, ListOptions, Prefix, Result, Store};
 
 use super::unusual_keys::UNUSUAL_KEYS;
 use crate::{
@@ -34,6 +34,7 @@ pub(super) const CASES: &[Case] = &[
     case!(C9, list_during_writes_returns_unchanged_keys_once),
     case!(C9, list_dropped_midway_leaves_the_store_usable),
     case!(C9, list_in_pages_returns_every_key),
+    case!(C9, list_level_has_the_items_of_the_exact_list),
 ];
 
 async fn list_keys(store: &Store, prefix: &str, after: Option<&str>) -> Result<Vec<String>> {
@@ -76,6 +77,26 @@ async fn put_random_keys(context: &CaseContext, count: usize) -> CaseResult<BTre
         }
     }
     Ok(keys)
+}
+
+async fn list_level_has_the_items_of_the_exact_list(context: CaseContext) -> CaseResult {
+    let store = context.store();
+    if store.adapter().list_level(ListOptions::default()).is_none() {
+        return Err(CaseError::Skipped("the store has no list of one level".to_owned()));
+    }
+    let names = ["a/", "b", "c d/", "cd", "ä/"];
+    for key in ["l/a/1", "l/a/2/3", "l/b", "l/c d/1", "l/cd", "l/ä/1", "m/1"] {
+        store.put(key, "value").await?;
+    }
+    for (prefix, after) in [("", "!"), ("c", "!"), ("", "a/"), ("", "a/1"), ("", "b"), ("", "ä/")] {
+        let list = store.list(format!("l/{prefix}")).start_after(format!("l/{after}"));
+        let items = list.delimiter('/').allow_empty_prefixes().await?;
+        let expected = names.iter().filter(|name| name.starts_with(prefix) && **name > after);
+        let expected = Vec::from_iter(expected.map(|name| format!("l/{name}")));
+        let listed = Vec::from_iter(items.iter().map(ListItem::name));
+        expect_keys(&listed, &expected, &format!("the level \"l/{prefix}\" after \"l/{after}\""))?;
+    }
+    Ok(())
 }
 
 async fn list_without_matching_keys_is_empty(context: CaseContext) -> CaseResult {

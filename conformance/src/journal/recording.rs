@@ -156,6 +156,8 @@ impl StorageAdapter for Recording {
         stream::unfold(list, RecordedList::next).fuse().boxed()
     }
 
+    leasehold_core::forward_calls!([list_level] to self.inner);
+
     async fn increment(&self, key: &Key, delta: i64) -> Result<i64> {
         let id = self.begin(key, Request::Increment, format!("increment {:?} by {delta}", key.as_str()))?;
         let (result, ids) = with_ids(&self.journal, self.inner.increment(key, delta)).await;

@@ -280,6 +280,8 @@ impl fmt::Display for ShardAdapter {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for ShardAdapter {
+    leasehold_core::forward_calls!([list_level] to None);
+
     fn capabilities(&self) -> Capabilities {
         self.capabilities
     }

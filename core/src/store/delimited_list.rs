@@ -8,7 +8,8 @@ use futures_util::{
 };
 
 use crate::{
-    Entry, IntoKey, Key, ListOptions, Prefix, Result, StorageAdapter, list_with_sizes, safety::InternalFolder,
+    Entry, IntoKey, Key, ListOptions, Prefix, Result, StorageAdapter, list_level_with_sizes, list_with_sizes,
+    safety::InternalFolder,
 };
 
 /// The number of skipped keys after which a new list request is cheaper than reading on.
@@ -23,7 +24,8 @@ const MAX_SKIPPED_KEYS: usize = 256;
 /// The errors of [`List`](crate::List).
 ///
 /// # Cost
-/// The list reads up to 256 keys of each common prefix. Then a new request skips the others.
+/// The list reads up to 256 keys of each common prefix. Then a new request skips the others. On a
+/// bucket, [`allow_empty_prefixes`](Self::allow_empty_prefixes) is much cheaper.
 /// The cost of [`with_sizes`](crate::List::with_sizes) applies to each key that is read.
 ///
 /// # Examples
@@ -47,6 +49,7 @@ pub struct DelimitedList<'a> {
     pub(super) hides_internal: bool,
     pub(super) limit: usize,
     pub(super) delimiter: char,
+    pub(super) allows_empty: bool,
 }
 
 /// A key or a common prefix in a [`DelimitedList`].
@@ -83,19 +86,37 @@ impl DelimitedList<'_> {
         self
     }
 
+    /// Lets the server list the level, although it may return common prefixes without a key.
+    ///
+    /// Some servers keep empty folders, and a folder can have only names that are no valid keys. All
+    /// other items are the same. This only has an effect for the delimiter `/`, on a store that
+    /// [has such a list](StorageAdapter::list_level): S3, R2, Google Cloud Storage and Azure.
+    ///
+    /// # Cost
+    /// About one request for 1,000 items, however many keys the common prefixes have.
+    pub fn allow_empty_prefixes(mut self) -> Self {
+        self.allows_empty = true;
+        self
+    }
+
     /// Returns the items one by one. The stream ends after an error.
     pub fn stream(self) -> BoxStream<'static, Result<ListItem>> {
-        let Self { adapter, options, exact_sizes, hides_internal, limit, delimiter } = self;
+        let Self { adapter, options, exact_sizes, hides_internal, limit, delimiter, allows_empty } = self;
         let options = match options {
             Ok(options) => options,
             Err(error) => return stream::once(async { Err(error.with_operation("list")) }).boxed(),
+        };
+        let of_server = match (allows_empty && delimiter == '/', exact_sizes) {
+            (false, _) => None,
+            (true, false) => adapter.list_level(options.clone()),
+            (true, true) => list_level_with_sizes(adapter, options.clone()),
         };
         let after = options.start_after.as_deref();
         let previous = after.and_then(|key| common_prefix(key, &options.prefix, delimiter)).map(Into::into);
         let level =
             Level { adapter: adapter.clone(), options, exact_sizes, delimiter, previous, entries: None };
-        let items =
-            stream::try_unfold(level, async |mut level| Ok(level.next().await?.map(|item| (item, level))));
+        let next = async |mut level: Level| Ok(level.next().await?.map(|item| (item, level)));
+        let items = of_server.unwrap_or_else(|| stream::try_unfold(level, next).boxed());
         let is_listed = move |item: &ListItem| !hides_internal || InternalFolder::of(item.name()).is_none();
         items.try_filter(move |item| std::future::ready(is_listed(item))).take(limit).boxed()
     }

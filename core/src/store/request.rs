@@ -322,7 +322,7 @@ impl<'a> List<'a> {
     /// See [`DelimitedList`] for an example.
     pub fn delimiter(self, delimiter: char) -> DelimitedList<'a> {
         let Self { adapter, options, exact_sizes, hides_internal, limit } = self;
-        DelimitedList { adapter, options, exact_sizes, hides_internal, limit, delimiter }
+        DelimitedList { adapter, options, exact_sizes, hides_internal, limit, delimiter, allows_empty: false }
     }
 
     /// Counts the names that the list leaves out because they are not valid keys.

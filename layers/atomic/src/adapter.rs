@@ -126,6 +126,8 @@ impl fmt::Display for AtomicAdapter {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for AtomicAdapter {
+    leasehold_core::forward_calls!([list_level] to None);
+
     fn capabilities(&self) -> Capabilities {
         self.capabilities
     }

@@ -151,6 +151,7 @@ impl fmt::Display for Deferred {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for Deferred {
+    forward_calls!([list_level] to None);
     forward_calls!(async [head, put, delete, increment, watch] to self.adapter().await?);
 
     fn capabilities(&self) -> Capabilities {

@@ -129,6 +129,8 @@ impl fmt::Display for WriteBehindAdapter {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for WriteBehindAdapter {
+    leasehold_core::forward_calls!([list_level] to None);
+
     fn capabilities(&self) -> Capabilities {
         let removed = [Capability::Linearizable, Capability::Durable];
         self.inner().capabilities().weakened("the write-behind batch", removed)

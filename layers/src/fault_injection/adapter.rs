@@ -91,6 +91,7 @@ impl FaultInjectionAdapter {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for FaultInjectionAdapter {
+    forward_calls!([list_level] to None);
     forward_calls!([accepts_conditions, flush, process_registry] to self.inner);
 
     fn capabilities(&self) -> Capabilities {

@@ -4,8 +4,9 @@ use std::{fmt, sync::Arc};
 
 use futures_util::stream::{self, StreamExt};
 use leasehold_core::{
-    BatchOptions, Body, BoxStream, DeleteOptions, Entry, GetOptions, GetResult, Key, ListOptions, Metadata,
-    Object, Operation, Outcome, PutOptions, Result, StorageAdapter, Version, async_trait, forward_calls,
+    BatchOptions, Body, BoxStream, DeleteOptions, Entry, GetOptions, GetResult, Key, ListItem, ListOptions,
+    Metadata, Object, Operation, Outcome, PutOptions, Result, StorageAdapter, Version, async_trait,
+    forward_calls,
 };
 
 use super::Metrics;
@@ -66,6 +67,27 @@ fn counted(body: Body, metrics: &Metrics, count: fn(&Metrics, u64)) -> Body {
     }
 }
 
+impl MetricsAdapter {
+    fn measure_list<T: Send + 'static>(
+        &self,
+        entries: BoxStream<'static, Result<T>>,
+    ) -> BoxStream<'static, Result<T>> {
+        let state = (entries, self.metrics.clone(), self.metrics.start_call(OperationKind::List));
+        stream::unfold(state, |(mut entries, metrics, mut running)| async move {
+            let entry = entries.next().await;
+            let error = entry.as_ref().and_then(|entry| entry.as_ref().err());
+            if let Some(error) = error {
+                metrics.record_error(error);
+            }
+            if entry.is_none() || error.is_some() {
+                running.take().into_iter().for_each(|running| running.finish(error));
+            }
+            Some((entry?, (entries, metrics, running)))
+        })
+        .boxed()
+    }
+}
+
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for MetricsAdapter {
@@ -91,20 +113,11 @@ impl StorageAdapter for MetricsAdapter {
     }
 
     fn list(&self, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
-        let state =
-            (self.inner.list(options), self.metrics.clone(), self.metrics.start_call(OperationKind::List));
-        stream::unfold(state, |(mut entries, metrics, mut running)| async move {
-            let entry = entries.next().await;
-            let error = entry.as_ref().and_then(|entry| entry.as_ref().err());
-            if let Some(error) = error {
-                metrics.record_error(error);
-            }
-            if entry.is_none() || error.is_some() {
-                running.take().into_iter().for_each(|running| running.finish(error));
-            }
-            Some((entry?, (entries, metrics, running)))
-        })
-        .boxed()
+        self.measure_list(self.inner.list(options))
+    }
+
+    fn list_level(&self, options: ListOptions) -> Option<BoxStream<'static, Result<ListItem>>> {
+        Some(self.measure_list(self.inner.list_level(options)?))
     }
 
     async fn increment(&self, key: &Key, delta: i64) -> Result<i64> {

@@ -5,8 +5,8 @@ use std::{collections::HashMap, fmt, future::Future, sync::Arc};
 use futures_util::stream::{self, StreamExt};
 use leasehold_core::{
     BatchOptions, Body, BoxStream, Bytes, ChangeStream, DeleteOptions, Entry, Error, GetOptions, GetResult,
-    Key, ListOptions, Metadata, Operation, Outcome, Precondition, PutOptions, Result, StorageAdapter,
-    Version, WatchScope, async_trait, forward_calls,
+    Key, ListItem, ListOptions, Metadata, Operation, Outcome, Precondition, PutOptions, Result,
+    StorageAdapter, Version, WatchScope, async_trait, forward_calls,
 };
 
 use super::{Resend, Retry};
@@ -87,14 +87,15 @@ impl StorageAdapter for RetryAdapter {
     }
 
     fn list(&self, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
-        let list = RetryingList {
-            entries: self.inner.list(options.clone()),
-            options,
-            adapter: self.clone(),
-            failures: 0,
-        };
-        stream::try_unfold(list, |mut list| async move { Ok(list.next().await?.map(|entry| (entry, list))) })
-            .boxed()
+        let entries = self.inner.list(options.clone());
+        let open: OpenList<Entry> = |inner, options| Some(inner.list(options));
+        RetryingList::stream(self, entries, options, open, |entry| Ok(entry.key.clone()))
+    }
+
+    fn list_level(&self, options: ListOptions) -> Option<BoxStream<'static, Result<ListItem>>> {
+        let items = self.inner.list_level(options.clone())?;
+        let open: OpenList<ListItem> = |inner, options| inner.list_level(options);
+        Some(RetryingList::stream(self, items, options, open, |item| Key::from_stored(item.name())))
     }
 
     async fn increment(&self, key: &Key, delta: i64) -> Result<i64> {
@@ -218,9 +219,13 @@ fn prepare_retries(operations: Vec<Operation>, options: BatchOptions) -> (Vec<En
     prepared.unzip()
 }
 
+type OpenList<T> = fn(&dyn StorageAdapter, ListOptions) -> Option<BoxStream<'static, Result<T>>>;
+
 /// A list that continues after an error.
-struct RetryingList {
-    entries: BoxStream<'static, Result<Entry>>,
+struct RetryingList<T> {
+    entries: BoxStream<'static, Result<T>>,
+    open: OpenList<T>,
+    name_of: fn(&T) -> Result<Key>,
     /// The options to continue after the last returned entry.
     options: ListOptions,
     adapter: RetryAdapter,
@@ -228,14 +233,25 @@ struct RetryingList {
     failures: u32,
 }
 
-impl RetryingList {
-    async fn next(&mut self) -> Result<Option<Entry>> {
+impl<T: Send + 'static> RetryingList<T> {
+    fn stream(
+        adapter: &RetryAdapter,
+        entries: BoxStream<'static, Result<T>>,
+        options: ListOptions,
+        open: OpenList<T>,
+        name_of: fn(&T) -> Result<Key>,
+    ) -> BoxStream<'static, Result<T>> {
+        let list = Self { entries, open, name_of, options, adapter: adapter.clone(), failures: 0 };
+        stream::try_unfold(list, async |mut list| Ok(list.next().await?.map(|entry| (entry, list)))).boxed()
+    }
+
+    async fn next(&mut self) -> Result<Option<T>> {
         loop {
             match self.entries.next().await {
                 None => return Ok(None),
                 Some(Ok(entry)) => {
                     self.failures = 0;
-                    self.options = std::mem::take(&mut self.options).start_after(entry.key.clone());
+                    self.options.start_after = Some((self.name_of)(&entry)?);
                     return Ok(Some(entry));
                 }
                 Some(Err(error)) => {
@@ -243,7 +259,7 @@ impl RetryingList {
                     if !self.adapter.retry.wait_for_retry(self.failures, &error, Resend::Always).await {
                         return Err(error);
                     }
-                    self.entries = self.adapter.inner.list(self.options.clone());
+                    self.entries = (self.open)(&*self.adapter.inner, self.options.clone()).ok_or(error)?;
                 }
             }
         }

@@ -38,7 +38,7 @@ pub(super) struct Connection {
 impl Connection {
     /// Creates a connection to `server`, which it calls through `counted`.
     pub(super) fn new(server: &Server, counted: Arc<dyn StorageAdapter>, counts: Arc<Counts>) -> Self {
-        let link = Link::new(Duration::from_mins(1), server.environment.clone()).parallel();
+        let link = Link::new(Duration::from_secs(60), server.environment.clone()).parallel();
         let clock = server.environment.clock.clone();
         Self { kind: server.kind, clock, server: counted, counts, link: Arc::new(link) }
     }

@@ -13,6 +13,8 @@ pub trait Hooks: Send + Sync + 'static {
     fn inner(&self) -> &dyn StorageAdapter;
 
     forward_calls!([capabilities, head, get, put, delete, list, increment, batch, watch] to self.inner());
+    // It would bypass a hook of `list`.
+    forward_calls!([list_level] to None);
 }
 
 /// A store whose calls pass through [`Hooks`].
@@ -33,6 +35,7 @@ impl<H: Hooks> fmt::Display for Hooked<H> {
 #[deny(clippy::missing_trait_methods)]
 impl<H: Hooks> StorageAdapter for Hooked<H> {
     forward_calls!([capabilities, head, get, put, delete, list, increment, batch, watch] to self.0);
+    forward_calls!([list_level] to self.0);
     forward_calls!([flush, process_registry] to self.0.inner());
 
     fn accepts_conditions(&self) -> bool {

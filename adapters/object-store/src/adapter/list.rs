@@ -10,7 +10,7 @@ use super::profiled_store::ProfiledStore;
 use crate::{VersionSource, error, store_profile::ListOrder};
 
 /// The number of versions that are requested at the same time if lists do not contain them.
-const MAX_CONCURRENT_HEADS: usize = 16;
+pub(super) const MAX_CONCURRENT_HEADS: usize = 16;
 
 type ListedObjects = BoxStream<'static, Result<(Key, ObjectMeta)>>;
 
@@ -38,7 +38,7 @@ pub(super) fn list(store: Arc<ProfiledStore>, options: ListOptions) -> BoxStream
 
 impl ProfiledStore {
     /// Returns the entry of a listed object. Returns `None` if the object was deleted since.
-    async fn entry(&self, key: Key, object: ObjectMeta) -> Result<Option<Entry>> {
+    pub(super) async fn entry(&self, key: Key, object: ObjectMeta) -> Result<Option<Entry>> {
         if self.profile.version_source == VersionSource::ObjectVersion && object.version.is_none() {
             let head = self.head_object(&object.location).await?;
             return Ok(head.map(|head| Entry::new(key, head.metadata.attributes(Default::default()))));
@@ -82,7 +82,7 @@ fn text_before(prefix: &str) -> Option<String> {
 }
 
 /// Returns the key of an object if the list includes it. Returns `None` if the name is not a key.
-fn matching_key(options: &ListOptions, object: &ObjectMeta) -> Option<Key> {
+pub(super) fn matching_key(options: &ListOptions, object: &ObjectMeta) -> Option<Key> {
     let name = object.location.as_ref();
     let matches = name.starts_with(options.prefix.as_str())
         && options.start_after.as_ref().is_none_or(|start_after| name > start_after.as_str());

@@ -8,9 +8,9 @@
 //! then follow the supplementary ones, such as emoji, instead of preceding them. If a page ends
 //! between such names, the names with a late character are read first, in a list of their own.
 
-use std::{borrow::Cow, ops::Range, sync::Arc};
+use std::{borrow::Cow, future::ready, ops::Range, sync::Arc};
 
-use futures_util::stream::{self, BoxStream, StreamExt};
+use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use leasehold_core::{ListOptions, Result};
 use object_store::{
     ObjectMeta,
@@ -32,8 +32,14 @@ pub(crate) struct PagedLists {
     pub(crate) is_azure: bool,
 }
 
-enum Step {
+/// An item of a list. A folder has a final slash, and appears only in the list of one level.
+pub(super) enum Listed {
     Object(ObjectMeta),
+    Folder(String),
+}
+
+enum Step {
+    Item(Listed),
     Page(PageRequest),
 }
 
@@ -56,12 +62,24 @@ enum ListKind {
     Flat,
     /// The objects and folders directly under the prefix.
     OneLevel,
+    /// The same, but the folders are not read.
+    OnlyLevel,
 }
 
 impl PagedLists {
     /// Returns the objects that match `options`, and possibly some before them.
     pub(super) fn list(&self, options: &ListOptions) -> BoxStream<'static, Result<ObjectMeta>> {
         let kind = if self.is_azure { ListKind::Undecided } else { ListKind::Flat };
+        let object = |item| ready(Ok(if let Listed::Object(object) = item { Some(object) } else { None }));
+        self.items(options, kind).try_filter_map(object).boxed()
+    }
+
+    /// Works like [`list`](Self::list) for the objects and folders directly under the prefix.
+    pub(super) fn level(&self, options: &ListOptions) -> BoxStream<'static, Result<Listed>> {
+        self.items(options, ListKind::OnlyLevel)
+    }
+
+    fn items(&self, options: &ListOptions, kind: ListKind) -> BoxStream<'static, Result<Listed>> {
         let first = PageRequest::new(options.prefix.as_str().to_owned(), kind);
         // The next step is the last one in the vector.
         let state = (self.clone(), options.clone(), vec![Step::Page(first)]);
@@ -69,7 +87,7 @@ impl PagedLists {
             loop {
                 match steps.pop() {
                     None => return Ok(None),
-                    Some(Step::Object(object)) => return Ok(Some((object, (lists, options, steps)))),
+                    Some(Step::Item(item)) => return Ok(Some((item, (lists, options, steps)))),
                     Some(Step::Page(page)) => {
                         steps.extend(lists.read(page, &options).await?.into_iter().rev())
                     }
@@ -88,7 +106,7 @@ impl PagedLists {
             Some(cut_before(key, &request.prefix, |character| self.is_azure && LATE.contains(&character)))
         });
         let offset = match request.kind {
-            ListKind::Flat => flat_offset,
+            ListKind::Flat | ListKind::OnlyLevel => flat_offset,
             // For example, `app/config` follows `app.json`, but a hierarchical account lists it
             // earlier.
             ListKind::Undecided => {
@@ -98,7 +116,7 @@ impl PagedLists {
         };
         let page_options = PaginatedListOptions {
             offset: offset.filter(|offset| !offset.is_empty()).map(str::to_owned),
-            delimiter: (request.kind == ListKind::OneLevel).then(|| "/".into()),
+            delimiter: matches!(request.kind, ListKind::OneLevel | ListKind::OnlyLevel).then(|| "/".into()),
             page_token: request.token.clone(),
             ..PaginatedListOptions::default()
         };
@@ -118,8 +136,11 @@ impl PagedLists {
         let folders = page.result.common_prefixes.iter().map(|folder| format!("{folder}/"));
         let mut steps: Vec<Step> = folders
             .filter(|folder| is_wanted(folder) || start_after.is_some_and(|key| key.starts_with(folder)))
-            .map(|prefix| Step::Page(PageRequest::new(prefix, ListKind::Undecided)))
-            .chain(page.result.objects.into_iter().map(Step::Object))
+            .map(|prefix| match request.kind {
+                ListKind::OnlyLevel => Step::Item(Listed::Folder(prefix)),
+                _ => Step::Page(PageRequest::new(prefix, ListKind::Undecided)),
+            })
+            .chain(page.result.objects.into_iter().map(Listed::Object).map(Step::Item))
             .filter(|step| request.includes(&step.name()))
             .collect();
         if self.is_azure && page.page_token.is_some() {
@@ -170,11 +191,20 @@ impl PageRequest {
     }
 }
 
+impl Listed {
+    pub(super) fn name(&self) -> &str {
+        match self {
+            Self::Object(object) => object.location.as_ref(),
+            Self::Folder(name) => name,
+        }
+    }
+}
+
 impl Step {
     /// Returns the name of the object, or the least name that the list can have.
     fn name(&self) -> Cow<'_, str> {
         match self {
-            Self::Object(object) => Cow::Borrowed(object.location.as_ref()),
+            Self::Item(item) => Cow::Borrowed(item.name()),
             Self::Page(page) if page.only_late => format!("{}{}", page.prefix, LATE.start).into(),
             Self::Page(page) => Cow::Borrowed(&page.prefix),
         }

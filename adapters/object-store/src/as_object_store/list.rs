@@ -1,7 +1,10 @@
 //! Lists all objects under a prefix, one level of them, or one page.
 
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
-use leasehold_core::{Entry, Key, ListOptions, MAX_KEY_BYTES, Prefix, list_with_sizes};
+use leasehold_core::{
+    Entry, Key, ListItem, ListOptions, MAX_KEY_BYTES, OmittedNames, Prefix, list_level_with_sizes,
+    list_with_sizes,
+};
 use object_store::{ListResult, ObjectMeta, Result, list::PaginatedListResult, path::Path};
 
 use super::{AsObjectStore, error::generic, get::object_meta, location};
@@ -24,7 +27,42 @@ pub(super) async fn list_with_delimiter(
     objects: &AsObjectStore,
     prefix: Option<&Path>,
 ) -> Result<ListResult> {
-    Ok(list_page(objects, &key_prefix(prefix), true, None, usize::MAX).await?.result)
+    let prefix = key_prefix(prefix);
+    let level = Prefix::new(&*prefix).ok().and_then(|prefix| {
+        let mut options = ListOptions::prefix(prefix);
+        options.omitted = Some(objects.omitted_keys.clone());
+        list_level_with_sizes(objects.store.adapter(), options)
+    });
+    let Some(mut level) = level else {
+        return Ok(list_page(objects, &prefix, true, None, usize::MAX).await?.result);
+    };
+    let mut result = ListResult { common_prefixes: vec![], objects: vec![], extensions: Default::default() };
+    while let Some(item) = level.try_next().await.map_err(generic)? {
+        match item {
+            ListItem::Entry(entry) if is_object(&objects.omitted_keys, &entry.key) => {
+                result.objects.push(listed_object(&entry)?);
+            }
+            ListItem::Prefix(folder) if is_folder(objects, folder.as_str()).await? => {
+                result.common_prefixes.push(Path::parse(folder.as_str())?);
+            }
+            _ => {}
+        }
+    }
+    Ok(result)
+}
+
+/// Returns `false` for a common prefix that is no location, or that has only parts of uploads.
+async fn is_folder(objects: &AsObjectStore, name: &str) -> Result<bool> {
+    if name.starts_with(location::UPLOADS_PREFIX) || location::UPLOADS_PREFIX.starts_with(name) {
+        return Ok(list_entries(objects, name, None).try_next().await?.is_some());
+    }
+    Ok(Key::new(&name[..name.len() - 1]).is_ok_and(|key| is_object(&objects.omitted_keys, &key)))
+}
+
+/// Returns `false` for a part of an upload. Does the same for a key that is no location, and counts it.
+fn is_object(omitted: &OmittedNames, key: &Key) -> bool {
+    omitted.add(u64::from(!key.has_regular_segments()));
+    key.has_regular_segments() && !location::is_reserved(key)
 }
 
 /// Lists up to `max_keys` objects and common prefixes, starting after `start_after`.
@@ -102,11 +140,7 @@ fn list_entries(
     options.omitted = Some(objects.omitted_keys.clone());
     let omitted_keys = objects.omitted_keys.clone();
     let is_included = move |entry: &Entry| {
-        let is_location = entry.key.has_regular_segments();
-        omitted_keys.add(u64::from(!is_location));
-        is_location
-            && !location::is_reserved(&entry.key)
-            && filter_start.as_ref().is_none_or(|start| **start < *entry.key)
+        is_object(&omitted_keys, &entry.key) && filter_start.as_ref().is_none_or(|start| **start < *entry.key)
     };
     let entries = list_with_sizes(objects.store.adapter(), options)
         .try_filter(move |entry| std::future::ready(is_included(entry)));

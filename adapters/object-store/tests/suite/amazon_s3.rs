@@ -17,7 +17,7 @@ use leasehold_coordination::{Elections, Leases, Locks, Node, Token, Ttl, Wait, t
 use leasehold_core::{Capability, ErrorKind, Store};
 use leasehold_fault_proxy::{Bug, ErrorResponse, Fault, FaultProxy, Rates, RequestMatcher, Until};
 use leasehold_memory::Memory;
-use leasehold_object_store::{ObjectStoreAdapter, StoreProfile};
+use leasehold_object_store::{AsObjectStore, ObjectStoreAdapter, StoreProfile};
 use leasehold_s3::S3;
 use leasehold_s3_server::{S3Server, ServerHandle};
 use leasehold_testkit::{
@@ -177,6 +177,7 @@ async fn own_client_renews_while_the_runtime_is_blocked() {
     let ttl = Ttl::new(Duration::from_secs(6)).unwrap();
     let leases = Leases::connect(store_for_leases(builder(minio.address())), node(0)).await.unwrap();
     let lease = leases.acquire("job").ttl(ttl).await.unwrap();
+    #[expect(clippy::disallowed_methods, reason = "the test blocks its runtime")]
     std::thread::sleep(ttl.get() * 2);
     assert!(lease.is_valid(), "{:?}", lease.renewal_error());
     lease.release().await.unwrap();
@@ -187,14 +188,16 @@ async fn download_of_the_program_outlives_its_leases() {
     let Some(minio) = Minio::start().await else { return };
     let (builder, path) = (builder(minio.address()), Path::from("large"));
     let program = builder.clone().with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() });
-    let (program, value) = (program.build().unwrap(), vec![7; 32 << 20]);
+    let (program, value) = (program.build().unwrap(), vec![7; 16 << 20]);
     program.put(&path, value.clone().into()).await.unwrap();
 
     let leases = Leases::connect(store_for_leases(builder), node(0)).await.unwrap();
-    leases.acquire("first").await.unwrap().release().await.unwrap();
-    let lease = leases.acquire("second").await.unwrap();
-    // With a shared pool, these would take all connections, also those of the releases.
-    let downloads = join_all([(); 12].map(|()| program.get(&path))).await;
+    let (first, lease) = (leases.acquire("first").await.unwrap(), leases.acquire("second").await.unwrap());
+    // With a shared pool, these would take all connections. The release would then open one on the
+    // runtime of the leases, and the last download would use it.
+    let mut downloads = join_all([(); 12].map(|()| program.get(&path))).await;
+    first.release().await.unwrap();
+    downloads.push(program.get(&path).await);
     lease.release().await.unwrap();
     drop(leases);
     for download in downloads {
@@ -218,6 +221,33 @@ async fn close_waits_until_a_cancelled_campaign_has_resigned() {
     }
     elections.close().await;
     assert!(!observer.observe("writer").await.unwrap().unwrap().is_led());
+}
+
+#[tokio::test]
+async fn folders_of_a_bucket_pass_through_a_server_and_the_bridge() {
+    let memory = Store::new(Memory::new());
+    let server = S3Server::new(memory.clone()).anonymous().bucket(BUCKET).bind("127.0.0.1:0").await.unwrap();
+    let values = memory.namespace(format!("{BUCKET}/{BUCKET}")).unwrap();
+    let proxy = FaultProxy::start(server.address());
+    let open = async |url| {
+        Store::new(S3::bucket(BUCKET).region("us-east-1").endpoint(url).anonymous().await.unwrap())
+    };
+    let bucket = open(proxy.url()).await;
+    let gateway = S3Server::new(bucket.clone()).anonymous().bucket(BUCKET).bind("127.0.0.1:0").await.unwrap();
+    let served = open(gateway.url()).await;
+    for key in ["_object_store/uploads/1/1", "a//b", "a/b/1", "a/b/2", "a/c", "d"] {
+        values.put(key, "v").await.unwrap();
+    }
+    let levels = RequestMatcher::any().query_contains("delimiter");
+    for prefix in [None, Some(Path::from("a")), Some(Path::from("_object_store"))] {
+        proxy.clear_requests();
+        let names = async |store: &Store| {
+            let level = AsObjectStore::new(store.clone()).list_with_delimiter(prefix.as_ref()).await.unwrap();
+            (level.common_prefixes, Vec::from_iter(level.objects.into_iter().map(|it| it.location)))
+        };
+        assert_eq!(names(&served).await, names(&values).await);
+        assert_eq!(proxy.count_of(&levels), 1);
+    }
 }
 
 /// The comparison in the README.

@@ -3,8 +3,10 @@
 //! [`RollUp`] decides how a key appears in the list. [`read_page`] reads the keys from the store.
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use futures_util::StreamExt;
-use leasehold_core::{Entry, Key, ListOptions, Metadata, Prefix, Store, list_with_sizes};
+use futures_util::{StreamExt, TryStreamExt};
+use leasehold_core::{
+    Key, ListItem, ListOptions, Metadata, Prefix, Store, list_level_with_sizes, list_with_sizes,
+};
 use s3s::{S3Result, s3_error};
 
 use crate::errors::store_error;
@@ -165,7 +167,7 @@ pub(crate) struct Page {
 ///
 /// # Cost
 /// Memory is proportional to the page. Of a common prefix with many keys, only the first 256 are
-/// read. The rest is skipped with another list request.
+/// read. The rest is skipped with another list request. A bucket lists the level of `/` itself.
 pub(crate) async fn read_page(store: &Store, request: &ListRequest<'_>) -> S3Result<Page> {
     let mut page = Page::default();
     let bucket = request.bucket;
@@ -181,21 +183,29 @@ pub(crate) async fn read_page(store: &Store, request: &ListRequest<'_>) -> S3Res
         let mut options = ListOptions::prefix(prefix.clone());
         options.start_after =
             start.and_then(|start| key_before(bucket, start)).filter(|key| key.as_str() > prefix.as_str());
-        list_with_sizes(store.adapter(), options)
+        // A list that starts inside of a common prefix contains it only if it has further keys.
+        let is_inside = start.is_some_and(|(Position::After(text) | Position::AfterPrefix(text))| {
+            common_prefix(text, request.prefix, "/").is_some_and(|common| common != text)
+        });
+        let level = (request.delimiter == "/" && !is_inside).then(|| options.clone());
+        let level = level.and_then(|options| list_level_with_sizes(store.adapter(), options));
+        level.unwrap_or_else(|| list_with_sizes(store.adapter(), options).map_ok(ListItem::Entry).boxed())
     };
     let mut entries = list(start.as_ref());
     let mut skipped = 0;
     while let Some(entry) = entries.next().await {
-        let Entry { key, metadata, .. } = entry.map_err(store_error)?;
-        let key = &key.as_str()[bucket.len() + 1..];
+        let item = entry.map_err(store_error)?;
+        let key = &item.name()[bucket.len() + 1..];
         if key.is_empty() {
             // Another program wrote the key `BUCKET/`, which is no object.
             continue;
         }
-        let entry = match roll_up.next(key) {
-            Appearance::Object => PageEntry::Object(key.to_owned(), metadata),
-            Appearance::CommonPrefix(prefix) => PageEntry::CommonPrefix(prefix.to_owned()),
-            Appearance::Skipped => {
+        let entry = match (roll_up.next(key), &item) {
+            (Appearance::Object, ListItem::Entry(it)) => {
+                PageEntry::Object(key.to_owned(), it.metadata.clone())
+            }
+            (Appearance::CommonPrefix(prefix), _) => PageEntry::CommonPrefix(prefix.to_owned()),
+            _ => {
                 skipped += 1;
                 if skipped == MAX_SKIPPED_KEYS
                     && let Some(prefix) = &roll_up.current

@@ -17,9 +17,16 @@ struct ListBucketResult {
     next_continuation_token: Option<String>,
     encoding_type: Option<String>,
     contents: Vec<ListedObject>,
+    common_prefixes: Vec<CommonPrefix>,
 }
 
 #[derive(Deserialize)]
+struct CommonPrefix {
+    #[serde(rename = "Prefix")]
+    name: String,
+}
+
+#[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct ListedObject {
     key: String,
@@ -38,11 +45,18 @@ pub(super) struct Pages {
     /// The query parameter that selects the next page, if it needs one.
     position: Option<(&'static str, String)>,
     pub(super) has_ended: bool,
+    /// Whether the list has the delimiter `/`. Its common prefixes then appear as empty objects.
+    pub(super) is_level: bool,
 }
 
 impl Pages {
     pub(super) fn new(client: Arc<S3Client>, prefix: Prefix, start_after: Option<String>) -> Self {
-        Self { client, prefix, position: start_after.map(|name| ("start-after", name)), has_ended: false }
+        let position = start_after.map(|name| ("start-after", name));
+        Self { client, prefix, position, has_ended: false, is_level: false }
+    }
+
+    pub(super) fn is_common_prefix(&self, name: &str) -> bool {
+        self.is_level && name.len() > self.prefix.as_str().len() && name.ends_with('/')
     }
 
     /// Returns the names of the next page, also those that are not valid keys.
@@ -52,8 +66,11 @@ impl Pages {
         request.query = vec![("encoding-type", "url"), ("list-type", "2"), ("max-keys", "1000")];
         request.query.push(("prefix", self.prefix.as_str()));
         request.query.extend(self.position.as_ref().map(|(name, value)| (*name, value.as_str())));
+        request.query.extend(self.is_level.then_some(("delimiter", "/")));
         request.query.sort_unstable();
-        let page: ListBucketResult = self.client.send_xml(&request, "ListBucketResult").await?;
+        let mut page: ListBucketResult = self.client.send_xml(&request, "ListBucketResult").await?;
+        let as_object = |it: CommonPrefix| ListedObject { key: it.name, ..ListedObject::default() };
+        page.contents.extend(page.common_prefixes.into_iter().filter(|_| self.is_level).map(as_object));
         if page.encoding_type.as_deref() != Some("url") && !page.contents.is_empty() {
             // XML parsers would remove white space at the ends of a name.
             return unexpected("the server does not encode the keys of a list, so they may be wrong");
@@ -65,13 +82,23 @@ impl Pages {
         (self.position, self.has_ended) = (next, !page.is_truncated);
         let mut names = Vec::with_capacity(page.contents.len());
         for object in page.contents {
-            let name = decode_name(&object.key)?;
+            let mut name = decode_name(&object.key)?;
             if !name.starts_with(self.prefix.as_str()) {
                 return unexpected("the server lists keys that do not start with the requested prefix");
+            }
+            // A server can ignore the delimiter, or list the marker of a folder as an object.
+            if self.is_level
+                && let Some(slash) = name[self.prefix.as_str().len()..].find('/')
+            {
+                name.truncate(self.prefix.as_str().len() + slash + 1);
             }
             let mut metadata = Metadata::new(headers::version_of_etag(&object.etag), object.size);
             metadata.modified = humantime::parse_rfc3339(&object.last_modified).ok();
             names.push((name, metadata));
+        }
+        if self.is_level {
+            // A response has the objects and the common prefixes in two lists.
+            names.sort_by(|a, b| a.0.cmp(&b.0));
         }
         Ok(names)
     }

@@ -69,8 +69,8 @@ impl Bucket {
         if request.method() == Method::GET {
             let pairs = || request.uri().query().unwrap().split('&').filter_map(|it| it.split_once('='));
             let value = |name| pairs().find(|pair| pair.0 == name).map(|pair| decode(pair.1));
-            let page =
-                self.page(&value("prefix").unwrap(), value("start-after"), value("continuation-token"));
+            let (prefix, is_level) = (value("prefix").unwrap(), value("delimiter").is_some());
+            let page = self.page(&prefix, is_level, value("start-after"), value("continuation-token"));
             return Response::new(page.into());
         }
         let key = decode(request.uri().path().strip_prefix("/bucket/").unwrap_or_default());
@@ -85,7 +85,7 @@ impl Bucket {
         response.header("content-length", size).body(vec![0; size as usize].into()).unwrap()
     }
 
-    fn page(&self, prefix: &str, start: Option<String>, token: Option<String>) -> String {
+    fn page(&self, prefix: &str, is_level: bool, start: Option<String>, token: Option<String>) -> String {
         let encode = |text: &str| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
         let order = self.order;
         let (offset, start) = match &token {
@@ -100,10 +100,18 @@ impl Bucket {
         };
         let mut keys: Vec<_> = self.keys.iter().filter(|it| it.starts_with(prefix) && is_after(it)).collect();
         keys.sort_by_cached_key(|key| order(key));
-        let object = |key: &&String| {
+        let folder = |key: &str| Some(prefix.len() + key[prefix.len()..].find('/').filter(|_| is_level)? + 1);
+        let mut keys = Vec::from_iter(keys.into_iter().map(|key| &key[..folder(key).unwrap_or(key.len())]));
+        keys.dedup();
+        let object = |key: &str| {
+            if folder(key).is_some() {
+                return format!("<CommonPrefixes><Prefix>{}</Prefix></CommonPrefixes>", encode(key));
+            }
             format!("<Contents><Key>{}</Key><ETag>1</ETag><Size>{}</Size></Contents>", encode(key), size(key))
         };
-        let objects: String = keys.iter().skip(offset).take(self.page_size).map(object).collect();
+        let mut page = Vec::from_iter(keys.iter().copied().skip(offset).take(self.page_size));
+        page.sort_by_key(|key| folder(key).is_some());
+        let objects: String = page.into_iter().map(object).collect();
         let (end, start) = (offset + self.page_size, start.chars().map(|it| format!("&#{};", it as u32)));
         format!(
             "<ListBucketResult><EncodingType>url</EncodingType><IsTruncated>{}</IsTruncated>\
@@ -175,11 +183,11 @@ fn list_with_late_keys_is_complete_and_in_byte_order() {
             prop_assert_eq!(listed, wanted().filter(|key| is_after(key)).collect::<Vec<_>>());
 
             let store = Store::new(s3.clone());
-            let mut level = store.list(&prefix).delimiter('/');
-            if let Some(after) = &after {
-                level = level.start_after(after.as_str());
-            }
-            let items = runtime.block_on(level.into_future())?;
+            let level =
+                || after.iter().fold(store.list(&prefix), |list, it| list.start_after(it)).delimiter('/');
+            let items = runtime.block_on(level().into_future())?;
+            let of_server = runtime.block_on(level().allow_empty_prefixes().into_future())?;
+            prop_assert_eq!(&of_server, &items);
             let end = |key: &str| key[prefix.len()..].find('/').map_or(key.len(), |at| prefix.len() + at + 1);
             let names: BTreeSet<_> = wanted().map(|key| &key[..end(key)]).filter(|it| is_after(it)).collect();
             prop_assert_eq!(items.iter().map(ListItem::name).collect::<Vec<_>>(), Vec::from_iter(names));
@@ -198,6 +206,16 @@ async fn first_entry_of_a_long_list_needs_two_pages() {
     // The folder has so many keys that the list starts again behind it.
     let items = Store::new(s3).list("").delimiter('.').await.unwrap();
     assert_eq!(items.iter().map(ListItem::name).collect::<Vec<_>>(), ["dump", "dump."]);
+}
+
+#[tokio::test]
+async fn level_needs_one_request_for_each_page_of_items() {
+    let keys = (0..6_000).map(|number| format!("{:04}/{}", number / 4, number % 4));
+    let (s3, bucket) = Bucket::new(keys, BYTES, 1_000).serve().await;
+    let level =
+        Store::new(s3).list("").start_after("0009/2").delimiter('/').allow_empty_prefixes().await.unwrap();
+    assert_eq!((level.len(), level[0].name()), (1_490, "0010/"));
+    assert_eq!(bucket.lock().requests.len(), 2);
 }
 
 #[tokio::test]

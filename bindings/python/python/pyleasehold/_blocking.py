@@ -167,12 +167,15 @@ class _Values:
         """Deletes a value. The key does not have to exist."""
         wait(self._values().delete(key))
 
-    def list(self, prefix: str = "") -> builtins.list[str]:
+    def list(self, prefix: str = "", *, delimiter: str | None = None) -> builtins.list[str]:
         """Returns the keys that start with `prefix`, in byte order.
 
         They include the records of Leasehold. If you delete these, two processes can hold one lock.
+
+        With a character as `delimiter`, such as `"/"`, returns one level: the keys that contain it
+        after `prefix` appear as one folder, which ends with it. A bucket may also list empty folders.
         """
-        return wait(self._values().list(prefix))
+        return wait(self._values().list(prefix, delimiter))
 
     def increment(self, key: str, delta: int = 1) -> int:
         """Adds `delta` to a 64-bit counter, and returns the sum. A missing key counts as 0."""

@@ -5,7 +5,7 @@ use std::io::{self, IsTerminal};
 use clap::Args;
 use futures_util::{StreamExt, TryStreamExt};
 use indicatif::HumanBytes;
-use leasehold::{Entry, Metadata, OmittedNames, safety::InternalFolder};
+use leasehold::{Entry, ListItem, Metadata, OmittedNames, safety::InternalFolder};
 
 use super::{metadata_json, modified};
 use crate::{exit::CliError, output, store};
@@ -20,6 +20,7 @@ columns: version, size in bytes, time and key.
 
 Examples:
   leasehold ls users/
+  leasehold ls --delimiter / photos/
   leasehold ls --limit 100 --start-after users/42")]
 pub(crate) struct LsArgs {
     /// List only the keys that start with this text [default: all keys]
@@ -31,6 +32,10 @@ pub(crate) struct LsArgs {
     /// The maximum number of keys to list [default: unlimited]
     #[arg(long, value_name = "N")]
     limit: Option<usize>,
+    /// List one level: print the keys that contain this character after PREFIX as one folder. A
+    /// bucket may also list empty folders
+    #[arg(long, value_name = "CHARACTER")]
+    delimiter: Option<char>,
     /// Also list the keys in which Leasehold stores its own state
     #[arg(short, long)]
     all: bool,
@@ -54,23 +59,28 @@ impl LsArgs {
             list = list.with_sizes();
         }
         let shows_all = self.all || InternalFolder::of(&format!("{}/", self.prefix)).is_some();
-        let mut entries = list
-            .stream()
-            .try_filter(|entry| std::future::ready(shows_all || InternalFolder::of(&entry.key).is_none()))
+        let items = match self.delimiter {
+            Some(delimiter) => list.delimiter(delimiter).allow_empty_prefixes().stream(),
+            None => list.stream().map_ok(ListItem::Entry).boxed(),
+        };
+        let mut entries = items
+            .try_filter(|item| std::future::ready(shows_all || InternalFolder::of(item.name()).is_none()))
             .take(self.limit.unwrap_or(usize::MAX));
         let is_for_people = io::stdout().is_terminal();
         let mut needs_header = self.long && !self.json && is_for_people;
-        while let Some(entry) = entries.next().await {
-            let entry = entry?;
+        while let Some(item) = entries.next().await {
+            let item = item?;
             if std::mem::take(&mut needs_header) {
                 output::print_line(&columns("VERSION", "SIZE", "MODIFIED", "KEY"))?;
             }
-            let has_reader = if self.json {
-                output::print_json(&metadata_json(&entry.key, &entry.metadata))?
-            } else if self.long {
-                output::print_line(&long_line(&entry, is_for_people))?
-            } else {
-                output::print_line(&entry.key)?
+            let has_reader = match &item {
+                ListItem::Entry(it) if self.json => {
+                    output::print_json(&metadata_json(&it.key, &it.metadata))?
+                }
+                ListItem::Entry(entry) if self.long => output::print_line(&long_line(entry, is_for_people))?,
+                _ if self.json => output::print_json(&serde_json::json!({"prefix": item.name()}))?,
+                _ if self.long => output::print_line(&columns("-", "-", "-", item.name()))?,
+                _ => output::print_line(item.name())?,
             };
             if !has_reader {
                 break;

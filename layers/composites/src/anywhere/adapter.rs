@@ -107,6 +107,8 @@ impl fmt::Display for AnywhereAdapter {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for AnywhereAdapter {
+    leasehold_core::forward_calls!([list_level] to None);
+
     /// Returns those of the local store, because the keys with a primary must keep their
     /// conditions.
     fn capabilities(&self) -> Capabilities {

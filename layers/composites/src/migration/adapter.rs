@@ -32,6 +32,7 @@ impl fmt::Display for MigrationAdapter {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for MigrationAdapter {
+    forward_calls!([list_level] to None);
     forward_calls!([flush, watch, process_registry] to self.0.overlay.new);
 
     fn capabilities(&self) -> Capabilities {

@@ -188,6 +188,7 @@ impl fmt::Display for MirrorAdapter {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for MirrorAdapter {
+    forward_calls!([list_level] to None);
     forward_calls!([accepts_conditions, process_registry] to self.home);
 
     fn capabilities(&self) -> Capabilities {

@@ -94,6 +94,8 @@ fn too_many_moves(operation: &'static str, key: &Key) -> Error {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for PartitionedAdapter {
+    leasehold_core::forward_calls!([list_level] to None);
+
     fn capabilities(&self) -> Capabilities {
         let all = self.tables.stores.iter().map(|store| store.adapter().capabilities());
         let common = all.reduce(Capabilities::intersection).expect("there is a first store");

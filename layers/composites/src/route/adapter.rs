@@ -37,6 +37,8 @@ impl fmt::Display for RouteAdapter {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for RouteAdapter {
+    leasehold_core::forward_calls!([list_level] to None);
+
     fn capabilities(&self) -> Capabilities {
         let all = self.0.stores.iter().map(|store| store.capabilities());
         let common = all.reduce(Capabilities::intersection).expect("a route has a default store");

@@ -39,6 +39,7 @@ impl fmt::Display for TieredAdapter {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for TieredAdapter {
+    forward_calls!([list_level] to None);
     forward_calls!([watch, process_registry] to self.0.hot);
 
     fn capabilities(&self) -> Capabilities {

@@ -4,9 +4,9 @@ use std::{fmt, sync::Arc};
 
 use futures_util::stream::{StreamExt, TryStreamExt};
 use leasehold_core::{
-    BatchOptions, Body, BoxStream, DeleteOptions, Entry, Error, GetOptions, GetResult, Key, ListOptions,
-    Metadata, Object, Operation, Outcome, Precondition, PutOptions, Result, StorageAdapter, Version,
-    async_trait, forward_calls,
+    BatchOptions, Body, BoxStream, DeleteOptions, Entry, Error, GetOptions, GetResult, Key, ListItem,
+    ListOptions, Metadata, Object, Operation, Outcome, Precondition, PutOptions, Result, StorageAdapter,
+    Version, async_trait, forward_calls,
     safety::{MARK_BYTES, Membership},
 };
 
@@ -91,6 +91,23 @@ impl StorageAdapter for RoleAdapter {
             }
         };
         self.0.inner.list(options).try_filter_map(keep).boxed()
+    }
+
+    fn list_level(&self, options: ListOptions) -> Option<BoxStream<'static, Result<ListItem>>> {
+        let member = self.0.clone();
+        let keep = move |item: ListItem| {
+            let member = member.clone();
+            async move {
+                match &item {
+                    ListItem::Entry(entry) => Ok(member.is_listed(entry).await?.then_some(item)),
+                    ListItem::Prefix(_) => member
+                        .check_access("list", &Key::from_stored(item.name())?)
+                        .await
+                        .map(|()| Some(item)),
+                }
+            }
+        };
+        Some(self.0.inner.list_level(options)?.try_filter_map(keep).boxed())
     }
 
     async fn increment(&self, key: &Key, delta: i64) -> Result<i64> {

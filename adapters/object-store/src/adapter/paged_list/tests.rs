@@ -82,6 +82,15 @@ async fn check_list(account: &Arc<Account>, prefix: &str, start_after: Option<&s
     let listed: Vec<_> = listed.into_iter().filter(is_wanted).collect();
     let expected: Vec<_> = account.names.iter().map(String::as_str).filter(is_wanted).collect();
     assert_eq!(listed, expected, "{account:?} {prefix:?} {start_after:?}");
+
+    // Other tests count the requests of the list above.
+    let requests = account.requests.load(Ordering::Relaxed);
+    let level: Vec<_> = lists.level(&options).try_collect().await.unwrap();
+    account.requests.store(requests, Ordering::Relaxed);
+    let end = |name: &str| name[prefix.len()..].find('/').map_or(name.len(), |at| prefix.len() + at + 1);
+    let expected = BTreeSet::from_iter(expected.iter().map(|name| &name[..end(name)]).filter(is_wanted));
+    let level = Vec::from_iter(level.iter().map(Listed::name).filter(is_wanted));
+    assert_eq!(level, Vec::from_iter(expected), "{account:?} {prefix:?} {start_after:?}");
 }
 
 #[tokio::test]
