@@ -67,6 +67,10 @@ impl StorageAdapter for S3 {
     }
 
     fn list_level(&self, options: ListOptions) -> Option<BoxStream<'static, Result<ListItem>>> {
+        // A level that starts after `a.b` would lack `a/`.
+        if self.client.misplaces_folders.load(std::sync::atomic::Ordering::Relaxed) {
+            return None;
+        }
         let store = self.clone();
         let explain = move |error: Error| error.with_operation("list").with_store(&store);
         Some(list::level(self, options).map(move |item| item.map_err(&explain)).boxed())

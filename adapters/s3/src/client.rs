@@ -1,6 +1,9 @@
 //! The S3 client: signs and sends requests, and retries those that are idempotent.
 
-use std::{sync::atomic::AtomicBool, time::Duration};
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, Uri, header};
@@ -52,6 +55,8 @@ pub(crate) struct S3Client {
     pub(crate) environment: Environment,
     /// Set when the bucket is known to exist.
     pub(crate) bucket_exists: AtomicBool,
+    /// Set when the server has named itself SeaweedFS, which sorts the folder `a/` before `a.b`.
+    pub(crate) misplaces_folders: AtomicBool,
 }
 
 impl S3Client {
@@ -154,6 +159,9 @@ impl S3Client {
             self.http_request(request, payload_hash, credentials).map_err(SendError::NotSent)?;
         let response = self.http.send(http_request, self.timeout + request.extra_time).await?;
         response_ids::note(response.headers());
+        if response.headers().get(header::SERVER).is_some_and(|it| it.as_bytes().starts_with(b"SeaweedFS")) {
+            self.misplaces_folders.store(true, Ordering::Relaxed);
+        }
         // Some servers also send 304 if the precondition of a write fails. That is an error.
         let is_not_modified = response.status() == StatusCode::NOT_MODIFIED
             && request.method == Method::GET

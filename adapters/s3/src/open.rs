@@ -90,6 +90,7 @@ impl S3Builder {
                 timeout: self.timeout,
                 environment: self.environment,
                 bucket_exists: AtomicBool::new(false),
+                misplaces_folders: AtomicBool::new(false),
             }),
         };
         if self.create {

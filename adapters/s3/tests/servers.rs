@@ -109,3 +109,18 @@ fn seaweedfs_passes_conformance_suite_except_known_failures() {
     }
     run_suite("LEASEHOLD_TEST_S3_SEAWEEDFS", options);
 }
+
+#[tokio::test]
+async fn seaweedfs_never_loses_a_folder_between_two_pages() {
+    let Ok(endpoint) = std::env::var("LEASEHOLD_TEST_S3_SEAWEEDFS") else {
+        return leasehold_testkit::skip("s3-servers", "run it with `scripts/servers run`");
+    };
+    let bucket = S3::bucket("leasehold-levels").endpoint(endpoint).region("us-east-1");
+    let store = Store::new(bucket.create(true).await.unwrap());
+    for key in ["a/1", "a.b"] {
+        store.put(key, "").await.unwrap();
+    }
+    // The next page would start after `a.b`, and the server has `a/` before it.
+    let error = store.list("").delimiter('/').allow_empty_prefixes().limit(1).await.unwrap_err();
+    assert!(error.message().contains("order of their bytes"), "{error}");
+}
