@@ -43,26 +43,31 @@ pub(crate) fn start(
 }
 
 /// Returns the error for a program that cannot be started.
-fn not_started(program: &OsStr, error: &io::Error) -> CliError {
-    match error.kind() {
-        ErrorKind::NotFound => CliError::new(
+pub(crate) fn not_started(program: &OsStr, error: &io::Error) -> CliError {
+    let (code, reason) = match error.kind() {
+        ErrorKind::NotFound if candidates(program).iter().flatten().any(|path| path.is_file()) => (
             EXIT_PROGRAM_NOT_FOUND,
-            format!("the command {program:?} was not found; check its name and the PATH"),
+            "has no interpreter; check its first line, which must not end with CRLF".to_owned(),
         ),
-        _ => {
-            CliError::new(EXIT_NOT_EXECUTABLE, format!("the command {program:?} cannot be executed: {error}"))
+        ErrorKind::NotFound => {
+            (EXIT_PROGRAM_NOT_FOUND, "was not found; check its name and the PATH".to_owned())
         }
+        _ => (EXIT_NOT_EXECUTABLE, format!("cannot be executed: {error}")),
+    };
+    CliError::new(code, format!("the command {program:?} {reason}"))
+}
+
+/// Returns the paths at which `program` is searched, or `None` if the C library chooses them.
+fn candidates(program: &OsStr) -> Option<Vec<PathBuf>> {
+    if program.as_encoded_bytes().contains(&b'/') {
+        return Some(vec![program.into()]);
     }
+    Some(env::split_paths(&env::var_os("PATH")?).map(|folder| folder.join(program)).collect())
 }
 
 /// Checks that `program` exists and can be executed, without starting it.
 pub(crate) fn check_executable(program: &OsStr) -> Result<(), CliError> {
-    let paths: Vec<PathBuf> = match env::var_os("PATH") {
-        _ if program.as_encoded_bytes().contains(&b'/') => vec![program.into()],
-        Some(folders) => env::split_paths(&folders).map(|folder| folder.join(program)).collect(),
-        // The C library has a default.
-        None => return Ok(()),
-    };
+    let Some(paths) = candidates(program) else { return Ok(()) };
     if paths.iter().any(|path| path.is_file() && access(path, Access::EXEC_OK).is_ok()) {
         return Ok(());
     }

@@ -113,6 +113,16 @@ impl Attributes {
         value
     }
 
+    /// Returns the set for a value whose content is replaced.
+    ///
+    /// It lacks the hashes and the parts that the S3 endpoint and rclone record, because their
+    /// clients would reject the new content.
+    #[must_use]
+    pub fn for_new_content(mut self) -> Self {
+        self.retain(|name| !matches!(name, "s3.checksum" | "s3.md5" | "s3.upload" | "md5chksum"));
+        self
+    }
+
     /// Removes all attributes for whose name `keep` returns `false`.
     pub fn retain(&mut self, keep: impl Fn(&str) -> bool) {
         // A set that does not change stays shared with its clones.

@@ -130,7 +130,7 @@ async fn add_with_cas<A: StorageAdapter + ?Sized>(
             true => sum.to_string(),
             false => encode_unique_counter(sum, environment.random.next_u64()),
         };
-        let options = PutOptions::from(precondition).attributes(attributes);
+        let options = PutOptions::from(precondition).attributes(attributes.for_new_content());
         match adapter.put(key, Body::from(text), options).await {
             Ok(_) => return Ok(sum),
             Err(error) if error.is_lost_race() => {}

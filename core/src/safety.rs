@@ -43,7 +43,7 @@ pub use leasehold_formats::snapshots::{
 pub use lifetime::check_outlasts;
 pub use membership::{MARK_BYTES, MEMBER_RECORD, Membership, Phase, is_mark_content};
 pub use origin::Origin;
-pub use refusal::Refusal;
+pub use refusal::{Archived, Refusal};
 pub use role::{Kind, Role};
 pub use store_id::StoreId;
 

@@ -314,8 +314,9 @@ impl Stack {
 
     fn load_at(path: &Path, depth: usize) -> Result<Self> {
         let text = read_file(path).map_err(|source| {
-            let message =
-                format!("the stack file {} cannot be read: {source}; check the path", path.display());
+            let is_text = source.kind() != std::io::ErrorKind::InvalidData;
+            let advice = if is_text { "check the path" } else { "save it as UTF-8" };
+            let message = format!("the stack file {} cannot be read: {source}; {advice}", path.display());
             Error::invalid_input(message).with_source(source)
         })?;
         let file = Some(path.to_owned());

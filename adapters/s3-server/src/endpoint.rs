@@ -27,6 +27,7 @@ use crate::{
         verified_body::BodyStatus,
         xml_body, xml_response,
     },
+    disposition,
     errors::not_implemented,
     host_names::HostNames,
     metadata,
@@ -171,6 +172,7 @@ impl Endpoint {
         }
         accepted_headers::check_request(&parts)?;
         metadata::check_encoded_words(&parts.headers)?;
+        disposition::encode_file_names(&mut parts);
         // As on S3, a range that is not understood is ignored.
         let range = parts.headers.get(header::RANGE).and_then(|range| range.to_str().ok());
         if range.is_none_or(|range| dto::Range::parse(range).is_err()) {

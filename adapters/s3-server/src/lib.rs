@@ -83,6 +83,7 @@ mod tls;
 mod accepted_headers;
 mod auth;
 mod body;
+mod disposition;
 mod endpoint;
 mod host_names;
 mod query;

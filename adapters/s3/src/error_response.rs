@@ -6,7 +6,7 @@ use std::{
 };
 
 use http::{HeaderMap, StatusCode, header};
-use leasehold_core::{Capability, Error, ErrorKind};
+use leasehold_core::{Capability, Error, ErrorKind, safety::Archived};
 use serde::Deserialize;
 
 /// The text of the proxy Envoy for a broken connection to the server.
@@ -173,7 +173,11 @@ impl ErrorResponse {
             ErrorClass::Damaged => {
                 (ErrorKind::Unavailable, "the request was damaged in transit; send it again".to_owned())
             }
-            ErrorClass::NoSuchKey => (ErrorKind::Unexpected, "the key does not exist".to_owned()),
+            // Requests for a key handle this themselves.
+            ErrorClass::NoSuchKey => {
+                let message = "the key does not exist; check that the endpoint does not end with the bucket";
+                (ErrorKind::Unexpected, message.to_owned())
+            }
             ErrorClass::NoSuchUpload => {
                 (ErrorKind::Unexpected, "the multipart upload does not exist any more".to_owned())
             }
@@ -187,7 +191,10 @@ impl ErrorResponse {
         } else {
             message
         };
-        Error::new(kind, message).with_source(self.to_string())
+        match self.code.as_str() {
+            "InvalidObjectState" => Error::new(kind, message).with_source(Archived(self.to_string())),
+            _ => Error::new(kind, message).with_source(self.to_string()),
+        }
     }
 
     /// Returns whether the server does not accept the credentials, so that newer ones may help.
@@ -200,7 +207,10 @@ impl ErrorResponse {
     /// Returns whether something else than S3 responded, such as a web server or a TLS port.
     fn is_foreign(&self) -> bool {
         let is_final = matches!(self.class(), ErrorClass::Permanent | ErrorClass::NoSuchKey);
-        is_final && self.code.is_empty() && !self.message.is_empty() && self.status.as_u16() != 407
+        is_final
+            && self.code.is_empty()
+            && !self.message.is_empty()
+            && !matches!(self.status.as_u16(), 407 | 413)
     }
 
     fn explain_permanent(&self, now: SystemTime, bucket: &str, region: &str) -> (ErrorKind, String) {
@@ -373,11 +383,15 @@ mod tests {
             (400, "KeyTooLongError", ErrorKind::InvalidInput, "longer than the server accepts"),
             (403, "RequestTimeTooSkewed", ErrorKind::PermissionDenied, "clock of this machine"),
             (400, "ExpiredToken", ErrorKind::PermissionDenied, "expired"),
+            (404, "NoSuchKey", ErrorKind::Unexpected, "end with the bucket"),
         ] {
             let error = response(status, code).to_error(now, "photos", "us-east-1");
             assert_eq!(error.kind(), kind, "{error}");
             assert!(error.to_string().contains(words), "{error}");
         }
+        let of_nginx =
+            ErrorResponse::new(StatusCode::PAYLOAD_TOO_LARGE, &HeaderMap::new(), b"<title>413</title>");
+        assert!(of_nginx.to_error(now, "photos", "us-east-1").message().contains("larger than the server"));
         for (body, title) in [
             ("<html><head><title>Not here</title></head></html>", "Not here"),
             ("{\"error\": \"no\"}", "{\"error\""),

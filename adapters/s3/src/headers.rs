@@ -102,8 +102,9 @@ pub(crate) fn header_value(text: &str) -> Result<HeaderValue> {
 }
 
 /// Reads the attributes of a value. Leaves out metadata of other programs that is not valid as an
-/// attribute.
+/// attribute, and warns once.
 fn attributes(headers: &HeaderMap) -> Attributes {
+    static WARNING: std::sync::Once = std::sync::Once::new();
     let mut attributes = Attributes::new();
     for (name, value) in headers {
         let name = name.as_str();
@@ -113,8 +114,9 @@ fn attributes(headers: &HeaderMap) -> Attributes {
             None if Attributes::STANDARD.contains(&name) && value != NO_CONTENT_TYPE => name,
             None => continue,
         };
-        if let Ok(value) = value.to_str() {
-            let _ = attributes.insert(name, value);
+        if let Err(error) = attributes.insert(name, &String::from_utf8_lossy(value.as_bytes())) {
+            let reason = error.message();
+            WARNING.call_once(|| tracing::warn!("updates and copies lose a header of a value: {reason}"));
         }
     }
     attributes
@@ -136,6 +138,15 @@ mod tests {
         assert_eq!(attributes(&headers), given);
         assert!(WriteHistory::from_headers(&headers).contains(&id));
         assert_eq!(headers["x-amz-meta-owner"], "ada");
+    }
+
+    #[test]
+    fn header_that_is_no_attribute_causes_one_warning() {
+        let log = leasehold_testkit::CapturedLog::start(tracing::Level::WARN);
+        let mut headers = HeaderMap::new();
+        headers.insert("x-amz-meta-author", HeaderValue::from_bytes("Zoë".as_bytes()).unwrap());
+        assert!(attributes(&headers).is_empty() && attributes(&headers).is_empty());
+        assert_eq!(log.text().matches("\"author\"").count(), 1);
     }
 
     #[test]

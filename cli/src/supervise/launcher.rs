@@ -4,6 +4,7 @@
 //! So the command ends even if the supervisor and the watchdog are killed at the same time.
 
 use std::{
+    ffi::OsString,
     io::{self, Read, Write},
     net::Shutdown,
     os::unix::{net::UnixStream, process::CommandExt},
@@ -22,7 +23,8 @@ use signal_hook::{flag, low_level};
 
 use super::fork::BlockedSignals;
 use crate::{
-    exit::{CliError, EXIT_NOT_EXECUTABLE, EXIT_PROGRAM_NOT_FOUND},
+    child::not_started,
+    exit::{CliError, EXIT_NOT_EXECUTABLE},
     signals::signals_to_receive,
 };
 
@@ -30,7 +32,7 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct Launcher {
     pub(super) id: Pid,
-    program: String,
+    program: OsString,
     /// Receives the error number if the command cannot be executed. The exit code does not show
     /// that, because a command can exit with the same.
     errors: UnixStream,
@@ -51,7 +53,7 @@ impl Launcher {
         let supervisor = getpid();
         let mut blocked = BlockedSignals::new()?;
         if let Some(id) = blocked.fork()? {
-            return Ok(Self { id, program: command.get_program().to_string_lossy().into_owned(), errors });
+            return Ok(Self { id, program: command.get_program().to_owned(), errors });
         }
 
         // Other threads may have held locks during the fork, so the launcher must not print, log or
@@ -85,16 +87,6 @@ impl Launcher {
         if self.errors.read_exact(&mut number).is_err() {
             return Ok(());
         }
-        let (program, error) = (&self.program, io::Error::from_raw_os_error(i32::from_ne_bytes(number)));
-        Err(match error.kind() {
-            io::ErrorKind::NotFound => CliError::new(
-                EXIT_PROGRAM_NOT_FOUND,
-                format!("the command {program:?} was not found; check its name and the PATH"),
-            ),
-            _ => CliError::new(
-                EXIT_NOT_EXECUTABLE,
-                format!("the command {program:?} cannot be executed: {error}"),
-            ),
-        })
+        Err(not_started(&self.program, &io::Error::from_raw_os_error(i32::from_ne_bytes(number))))
     }
 }

@@ -29,3 +29,20 @@ fn suggested_commands_are_quoted() {
         workspace.run("$LH node init 'my node.toml'").expect(0).stderr.contains("node run 'my node.toml'")
     );
 }
+
+#[test]
+fn errors_name_the_flaw_of_a_file() {
+    let workspace = workspace(
+        r#"printf '\377\376s\0' > wide.toml; printf '#!/bin/sh\r\n' > job; chmod +x job
+        $LH init data; $LH --store data log create l"#,
+    );
+    for (command, code, cause) in [
+        ("$LH --store wide.toml ls", 2, "save it as UTF-8"),
+        ("$LH --store data lock l -- ./job", 127, "CRLF"),
+        ("$LH --store data update k -- ./job", 127, "CRLF"),
+        (r#"echo '{"value":"a",}' | $LH --store data log append l --input json"#, 2, "trailing comma"),
+    ] {
+        let stderr = workspace.run(command).expect(code).stderr;
+        assert!(stderr.contains(cause), "{command}: {stderr}");
+    }
+}

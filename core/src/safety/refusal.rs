@@ -26,3 +26,15 @@ impl Refusal {
         error.refusal()
     }
 }
+
+/// The source of the error for a value in an archive, with the response of the server.
+#[derive(Debug)]
+pub struct Archived(pub String);
+
+impl std::fmt::Display for Archived {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for Archived {}

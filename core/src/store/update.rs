@@ -278,7 +278,7 @@ impl Store {
         let options = match current {
             None => Precondition::Absent.into(),
             Some(Metadata { version, attributes, .. }) => {
-                PutOptions::from(Precondition::Matches(version)).attributes(attributes)
+                PutOptions::from(Precondition::Matches(version)).attributes(attributes.for_new_content())
             }
         };
         self.adapter().put(key, Body::from(bytes), options).await.map(drop)

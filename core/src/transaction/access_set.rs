@@ -97,7 +97,9 @@ impl AccessSet {
                 }
                 (Some(bytes), Some(Some(old))) => {
                     let options = PutOptions::from(Precondition::Matches(old.version.clone()));
-                    operations.push(put(bytes, options.attributes(old.attributes.clone())));
+                    let kept = old.attributes.clone();
+                    let attributes = if changes_nothing { kept } else { kept.for_new_content() };
+                    operations.push(put(bytes, options.attributes(attributes)));
                 }
                 (None, Some(Some(old))) => {
                     operations.push(delete(DeleteOptions::matching(old.version.clone())))

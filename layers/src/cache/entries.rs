@@ -183,7 +183,7 @@ impl CacheEntries {
 
 /// Returns how many shards to use. Each has space for at least four of the largest values, because
 /// an entry must fit into the shard of its key.
-pub(super) fn shard_count(capacity: u64, max_value_bytes: u64) -> usize {
+fn shard_count(capacity: u64, max_value_bytes: u64) -> usize {
     let shards = capacity / (max_value_bytes.max(1) * 4);
     shards.clamp(1, 16) as usize
 }

@@ -229,13 +229,16 @@ impl<C: FrameCodec> FramedAdapter<C> {
             return Ok(header.value_len);
         }
         let options = GetOptions::default().range(ByteRange::Suffix(TAIL_BYTES));
-        let GetResult::Found(object) = self.inner.get(key, options).await? else { return Ok(None) };
-        if object.metadata.version != metadata.version {
-            return Ok(None);
+        // A replica or a cache can be older than the header.
+        for options in [options.clone(), options.latest()] {
+            let object = self.inner.get(key, options).await?.found();
+            if let Some(object) = object.filter(|object| object.metadata.version == metadata.version) {
+                let tail = object.body.receive(TAIL_BYTES).await?;
+                // The decoder checks the tag of the footer when it reaches the end.
+                return Ok(Some(Footer::parse(&C::KIND, &tail, metadata.size)?.value_len));
+            }
         }
-        let tail = object.body.receive(TAIL_BYTES).await?;
-        // The decoder checks the tag of the footer when it reaches the end.
-        Ok(Some(Footer::parse(&C::KIND, &tail, metadata.size)?.value_len))
+        Ok(None)
     }
 
     /// Adds the operation, the key and the store to the errors of a stream.

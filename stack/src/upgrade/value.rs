@@ -74,9 +74,7 @@ impl Value {
 
     /// Replaces the content.
     pub(super) async fn replace(&self, content: Vec<u8>) -> Result<()> {
-        let mut attributes = self.metadata.attributes.clone();
-        // Clients of the S3 endpoint would compare the new content with the hashes of the old one.
-        attributes.retain(|name| !matches!(name, "s3.checksum" | "s3.md5"));
+        let attributes = self.metadata.attributes.clone().for_new_content();
         let unchanged = Precondition::Matches(self.metadata.version.clone());
         self.put(&self.key, Bytes::from(content).into(), attributes, unchanged).await
     }

@@ -112,7 +112,7 @@ impl ChunkDecoder {
                 }
                 DecoderState::Trailer(line) => {
                     if let Some(line) = take_line(line, &mut bytes)? {
-                        self.read_trailer(&line)?;
+                        self.read_trailers(&line)?;
                     }
                 }
                 // Some clients send another line end.
@@ -131,7 +131,7 @@ impl ChunkDecoder {
         // Some clients omit the last line end.
         if let DecoderState::Trailer(line) = &mut self.state {
             let line = std::mem::take(line);
-            self.read_trailer(&line)?;
+            self.read_trailers(&line)?;
             self.state = DecoderState::End;
         }
         match self.state {
@@ -145,7 +145,8 @@ impl ChunkDecoder {
 
     /// Starts the chunk with the header `line`.
     fn start_chunk(&mut self, line: &[u8]) -> S3Result<()> {
-        let text = std::str::from_utf8(line).map_err(|_| malformed())?;
+        let text =
+            std::str::from_utf8(line).ok().filter(|text| !text.contains('\n')).ok_or_else(malformed)?;
         let (size, extension) = text.split_once(';').unwrap_or((text, ""));
         // `from_str_radix` also accepts a sign.
         let is_hexadecimal = !size.is_empty() && size.bytes().all(|byte| byte.is_ascii_hexdigit());
@@ -165,9 +166,16 @@ impl ChunkDecoder {
         Ok(())
     }
 
-    fn read_trailer(&mut self, line: &[u8]) -> S3Result<()> {
+    /// Reads a line after the last chunk. The client of MinIO ends each trailer in it with LF.
+    fn read_trailers(&mut self, line: &[u8]) -> S3Result<()> {
         if line.is_empty() {
             self.state = DecoderState::End;
+        }
+        line.split(|byte| *byte == b'\n').try_for_each(|trailer| self.read_trailer(trailer))
+    }
+
+    fn read_trailer(&mut self, line: &[u8]) -> S3Result<()> {
+        if line.is_empty() || matches!(self.state, DecoderState::End) {
             return Ok(());
         }
         let separator = line.iter().position(|byte| *byte == b':').ok_or_else(malformed)?;
@@ -199,13 +207,9 @@ fn take_line(line: &mut Vec<u8>, bytes: &mut Bytes) -> S3Result<Option<Vec<u8>>>
     if line.len() > MAX_LINE_BYTES {
         return Err(malformed());
     }
-    if end.is_none() {
-        return Ok(None);
-    }
-    let mut line = std::mem::take(line);
-    let content = line.strip_suffix(LINE_END).ok_or_else(malformed)?.len();
-    line.truncate(content);
-    Ok(Some(line))
+    let Some(content) = line.strip_suffix(LINE_END) else { return Ok(None) };
+    line.truncate(content.len());
+    Ok(Some(std::mem::take(line)))
 }
 
 fn malformed() -> S3Error {

@@ -196,11 +196,12 @@ fn verifier(
         return Err(s3_error!(InvalidRequest, "the upload was started with another checksum type"));
     }
     let mut verifier = ChecksumVerifier::default();
-    for requested in requested {
-        if computed == Some(&requested) {
+    for (algorithm, value) in requested {
+        // The client of MinIO omits the number of parts at the end of a composite checksum.
+        let is_equal = |computed: &str| computed == value || computed.split('-').next() == Some(&value);
+        if computed.is_some_and(|computed| computed.0 == algorithm && is_equal(&computed.1)) {
             continue;
         }
-        let (algorithm, value) = requested;
         if checksums::is_composite(&value) {
             return Err(match computed {
                 Some((computed, _)) if *computed == algorithm => bad_digest(),

@@ -44,6 +44,26 @@ async fn metadata_is_returned_with_object() {
 }
 
 #[tokio::test]
+async fn file_name_with_accents_is_encoded() {
+    let server = TestServer::new().await;
+    for (sent, returned) in [
+        (
+            "attachment; filename=\"Résumé; 1.pdf\"",
+            "attachment; filename*=UTF-8''R%C3%A9sum%C3%A9%3B%201.pdf",
+        ),
+        ("inline; filename=é; size=1", "inline; filename*=UTF-8''%C3%A9; size=1"),
+        ("inline; filename=\"é\"; filename*=UTF-8''e", "inline; filename=%C3%A9; filename*=UTF-8''e"),
+    ] {
+        server.client.put_object().bucket(BUCKET).key("k").content_disposition(sent).send().await.unwrap();
+        let get = || server.client.get_object().bucket(BUCKET).key("k");
+        assert_eq!(get().send().await.unwrap().content_disposition(), Some(returned));
+        server.put("k", "").await;
+        let overridden = get().response_content_disposition(sent).send().await.unwrap();
+        assert_eq!(overridden.content_disposition(), Some(returned));
+    }
+}
+
+#[tokio::test]
 async fn md5_of_put_is_returned_for_rclone() {
     const MD5: &str = "XUFAKrxLKna5cZ2REBfFkg==";
     let server = TestServer::new().await;

@@ -133,6 +133,35 @@ async fn upload_checksum_is_verified_and_returned() {
 }
 
 #[tokio::test]
+async fn composite_checksum_is_accepted_without_the_number_of_parts() {
+    let server = small_parts_server().await;
+    let mut checksum = None::<String>;
+    for _ in 0..2 {
+        let create = server.client.create_multipart_upload().bucket(BUCKET).key("k");
+        let id =
+            create.checksum_algorithm(ChecksumAlgorithm::Sha256).send().await.unwrap().upload_id.unwrap();
+        let one = [upload_part(&server, "k", &id, 1, "whole").await];
+        let done = complete(&server, "k", &id, &one).set_checksum_sha256(checksum).send().await.unwrap();
+        checksum = Some(done.checksum_sha256().unwrap().strip_suffix("-1").unwrap().to_owned());
+    }
+}
+
+#[tokio::test]
+async fn updated_object_has_no_checksum_of_its_old_content() {
+    let server = TestServer::new().await;
+    let put = server.client.put_object().bucket(BUCKET).key("k").content_type("text/plain");
+    put.checksum_algorithm(ChecksumAlgorithm::Crc32)
+        .body(ByteStream::from_static(b"old"))
+        .send()
+        .await
+        .unwrap();
+    server.store.compare_and_swap("bucket/k", "old", "new").await.unwrap();
+    let get = server.client.get_object().bucket(BUCKET).key("k").checksum_mode(ChecksumMode::Enabled);
+    let object = get.send().await.unwrap();
+    assert_eq!((object.checksum_crc32(), object.content_type()), (None, Some("text/plain")));
+}
+
+#[tokio::test]
 async fn completion_repeated_returns_same_checksum() {
     let server = small_parts_server().await;
     let other = TestServer::with_options(server.store.clone(), |options| options.min_part_bytes(4)).await;

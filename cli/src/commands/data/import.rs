@@ -8,7 +8,7 @@ use std::{iter, path::Path, sync::Once};
 use clap::Args;
 use futures_util::{StreamExt, stream};
 use leasehold::{
-    Capability, ErrorKind, Key, Precondition, Prefix, Stack, Store,
+    Attributes, Capability, ErrorKind, Key, Precondition, Prefix, Stack, Store,
     safety::{Encoding, Frame, SNAPSHOT_HISTORY},
 };
 use leasehold_operations::{
@@ -69,6 +69,7 @@ impl ImportArgs {
     pub(super) async fn run(mut self, url: &str) -> Result<(), CliError> {
         let stack = Stack::from_url(url)?;
         self.transfer.check_apart(&stack)?;
+        self.transfer.exclude_named_files();
         let TransferArgs { directory, prefix, dry_run, .. } = &self.transfer;
         if !directory.is_dir() {
             return Err(CliError::usage(format!("{directory:?} is not a directory; check the path")));
@@ -153,6 +154,7 @@ impl ImportArgs {
         path: &Path,
         listed: Listed,
     ) -> leasehold::Result<Transferred> {
+        let mut attributes = Attributes::new();
         let compared = async {
             match listed {
                 Listed::Missing => return Ok(None),
@@ -160,6 +162,9 @@ impl ImportArgs {
                 Listed::Found(_) | Listed::Unknown => {}
             }
             let Some(object) = store.get(key).latest().await? else { return Ok(None) };
+            attributes = object.metadata.attributes.clone().for_new_content();
+            // The records of a store about the old value do not hold for the new one.
+            attributes.retain(|name| !name.starts_with(Attributes::RESERVED_PREFIX));
             is_equal(path, object).await.map(Some)
         };
         let is_replaced = match compared.await {
@@ -204,7 +209,7 @@ impl ImportArgs {
             let is_checked =
                 !self.transfer.replace && store.capabilities().supports(Capability::ConditionalPut);
             let condition = if is_checked { Precondition::Absent } else { Precondition::None };
-            store.put(key, body).precondition(condition).await?;
+            store.put(key, body).precondition(condition).attributes(attributes).await?;
         }
         Ok(Transferred::Copied { name: key.to_string(), bytes, is_replaced })
     }

@@ -14,7 +14,7 @@ use std::{
 use clap::Args;
 use futures_util::{Stream, StreamExt, TryStreamExt};
 use indicatif::HumanBytes;
-use leasehold::{Error, ErrorKind, Object, Stack, coordination::Wait};
+use leasehold::{Error, ErrorKind, Object, Stack, coordination::Wait, safety::Archived};
 use leasehold_operations::{
     stores::paths::{databases, resolve},
     text::shell_word,
@@ -102,11 +102,11 @@ impl Transferred {
     /// Skips a name because of an error that concerns only it, and returns all other errors.
     pub(super) fn skipped_by(name: &str, error: Error) -> Result<Self, CliError> {
         use ErrorKind::{Conflict, Corrupt, InvalidInput, Unsupported};
-        match matches!(error.kind(), Conflict | Corrupt | InvalidInput | Unsupported(_)) {
+        let causes = iter::successors(error.source(), |cause| (*cause).source());
+        let is_archived = causes.clone().any(|cause| cause.is::<Archived>());
+        match is_archived || matches!(error.kind(), Conflict | Corrupt | InvalidInput | Unsupported(_)) {
             true if !error.is_indeterminate() => {
-                let causes =
-                    iter::successors(error.source(), |cause| (*cause).source()).map(ToString::to_string);
-                let causes = causes.filter(|cause| !error.message().contains(cause));
+                let causes = causes.map(ToString::to_string).filter(|cause| !error.message().contains(cause));
                 let causes: String = causes.flat_map(|cause| [": ".to_owned(), cause]).collect();
                 Ok(Self::skipped(name, format!("{}{causes}", error.message())))
             }
@@ -131,6 +131,12 @@ impl TransferArgs {
     /// The path of a directory ends with a slash.
     pub(super) fn excludes(&self, path: &str) -> bool {
         self.exclude.iter().any(|pattern| pattern.matches(path))
+    }
+
+    /// Also excludes the files below the directory whose whole path is given as a pattern.
+    pub(super) fn exclude_named_files(&mut self) {
+        let named = Vec::from_iter(self.exclude.iter().filter_map(|it| it.as_path_in(&self.directory)));
+        self.exclude.extend(named);
     }
 
     /// Warns if the prefix looks like the name of a folder, but lacks the slash.

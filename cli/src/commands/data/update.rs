@@ -117,5 +117,5 @@ async fn read(store: &Store, key: &Key) -> Result<Current, CliError> {
     let Some(object) = store.get(key).latest().await? else { return Ok(Current::default()) };
     let metadata = object.metadata.clone();
     let value = leasehold::trim_counter(object.bytes().await?);
-    Ok(Current { value, version: Some(metadata.version), attributes: metadata.attributes })
+    Ok(Current { value, version: Some(metadata.version), attributes: metadata.attributes.for_new_content() })
 }

@@ -46,8 +46,10 @@ pub(super) fn to_json(message: &StoredMessage) -> Value {
 
 /// Returns the key and the value in a line of JSON, or what is wrong with it.
 pub(super) fn from_json(line: &[u8]) -> Result<(Option<Vec<u8>>, Vec<u8>), String> {
-    let fields: Fields = serde_json::from_slice(line)
-        .map_err(|_| r#"the line is not an object of texts, such as {"key":"a","value":"b"}"#.to_owned())?;
+    let fields: Fields = serde_json::from_slice(line).map_err(|error| {
+        let reason = error.to_string().replace(" at line 1 column ", " at column ");
+        format!(r#"the line is not an object of texts, such as {{"key":"a","value":"b"}}: {reason}"#)
+    })?;
     if let Some(name) = fields.others.keys().find(|name| !IGNORED_FIELDS.contains(&name.as_str())) {
         return Err(format!("the field {name:?} would be lost; to store whole lines, use --input lines"));
     }

@@ -135,3 +135,16 @@ fn only_the_first_lock_of_a_prefix_prints_a_note() {
         assert_eq!(stderr.contains("first lock"), has_note, "{name}: {stderr}");
     }
 }
+
+#[test]
+fn export_skips_an_archived_object() {
+    let (bucket, directory) = (Bucket::start(), tempfile::tempdir().unwrap());
+    for key in ["archived", "plain"] {
+        run(&mut bucket.command(&["put", key, "1"])).expect(0);
+    }
+    let refusal = Fault::Reject(ErrorResponse::new(403, "InvalidObjectState", "It is in an archive."));
+    bucket.proxy.always(RequestMatcher::method("GET").path_contains("archived"), refusal);
+    let stderr = run(&mut bucket.command(&["export", directory.path().to_str().unwrap()])).expect(1).stderr;
+    assert!(stderr.contains(r#"skipped "archived""#), "{stderr}");
+    assert!(directory.path().join("plain").exists());
+}

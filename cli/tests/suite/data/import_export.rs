@@ -226,3 +226,24 @@ fn exclude_leaves_out_the_same_paths_in_both_commands() {
         workspace.run("$LH --store some import in --exclude '*.{a,b}'").expect(2).stderr.contains("braces")
     );
 }
+
+#[test]
+fn import_excludes_a_file_that_is_named_with_the_directory() {
+    let workspace =
+        Workspace::new("mkdir -p site/a site/b/site; touch site/.env site/a/x site/b/.env site/b/site/y");
+    let patterns = "--exclude ./site/.env --exclude $PWD/site/a/ --exclude 'site/*' --exclude ./site";
+    workspace.run(&format!("$LH --store data import ./site {patterns}")).expect(0);
+    assert_eq!(workspace.run("$LH --store data ls").expect(0).stdout, "b/.env\n");
+}
+
+#[test]
+fn replaced_value_keeps_its_attributes_except_for_checksums() {
+    let workspace = Workspace::new("mkdir in; echo new > in/k");
+    for replace in ["import in --replace", "update k -- echo new"] {
+        let put = "put k old --attribute content-type=text/css --attribute s3.checksum=crc32:AAAAAA==";
+        let script =
+            format!("for command in '{put}' '{replace}' 'stat k'; do $LH --store data $command; done");
+        let stdout = workspace.run(&script).expect(0).stdout;
+        assert!(stdout.contains("text/css") && !stdout.contains("crc32"), "{replace}: {stdout}");
+    }
+}

@@ -172,3 +172,37 @@ async fn calls_that_write_decide_by_the_primary_region() {
     let tenant = store.namespace("new").unwrap();
     assert_eq!(tenant.delete_prefix("").await.unwrap_err().kind(), ErrorKind::Unavailable);
 }
+
+#[tokio::test(start_paused = true)]
+async fn outdated_copy_is_replaced_after_a_failed_condition() {
+    for (is_deleted, compares_version) in [(false, false), (false, true), (true, false), (true, true)] {
+        let (eu, us) = (memory(), memory());
+        let in_eu = open("eu", &eu, &us).await;
+        let store = in_eu.store();
+        let version = store.put("us/a", "old").await.unwrap();
+        store.flush().await.unwrap();
+        match is_deleted {
+            true => us.delete("us/a").await.unwrap(),
+            false => drop(us.put("us/a", "new").await.unwrap()),
+        }
+        assert_eq!(text(store, "us/a").await.unwrap(), "old");
+        match compares_version {
+            true => assert!(store.put("us/a", "x").if_match(version).await.unwrap_err().is_conflict()),
+            false => drop(store.get("us/a").latest().await.unwrap()),
+        }
+        assert_eq!(text(store, "us/a").await, text(&us, "us/a").await);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn latest_read_copies_nothing_without_an_outdated_copy() {
+    let (eu, us) = (memory(), memory());
+    let in_eu = open("eu", &eu, &us).await;
+    in_eu.store().put("us/copied", "1").await.unwrap();
+    in_eu.store().flush().await.unwrap();
+    us.put("us/only-at-home", "1").await.unwrap();
+    for key in ["us/copied", "us/only-at-home", "us/missing"] {
+        in_eu.store().get(key).latest().await.unwrap();
+        assert!(in_eu.status().await.iter().all(|copy| copy.due_keys == 0), "{key}");
+    }
+}

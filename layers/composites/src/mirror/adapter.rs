@@ -74,6 +74,12 @@ impl MirrorAdapter {
             && !error.is_indeterminate()
         {
             written.keys = &[];
+            // The caller reads the key again, and must not find the same outdated copy.
+            if let Some(nearest) = self.reads.as_ref().and_then(|order| order.nearest_for(key))
+                && error.is_conflict()
+            {
+                nearest.copy_soon(key, None);
+            }
         }
         if self.quorum > 0 && result.is_ok() {
             self.copy_now(&keys[0]).await?;
@@ -135,8 +141,9 @@ impl MirrorAdapter {
     }
 
     fn read<'a>(&'a self, key: &'a Key, options: GetOptions) -> BoxFuture<'a, Result<GetResult>> {
-        match self.reads.as_ref().filter(|_| !options.is_latest) {
+        match &self.reads {
             None => self.home.get(key, options),
+            Some(order) if options.is_latest => Box::pin(order.read_latest(key, options)),
             Some(order) => Box::pin(order.read(key, ReadRequest::Get(options))),
         }
     }

@@ -1,18 +1,21 @@
 //! Reads from the primary or from a replica, depending on which of them responds.
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use futures_util::{
     FutureExt,
-    future::{Either, select},
+    future::{Either, join, select},
     stream::{self, StreamExt},
 };
 use leasehold_core::{
     Body, BoxFuture, BoxStream, Bytes, Entry, Environment, Error, ErrorKind, GetOptions, GetResult, Key,
-    ListOptions, Object, Result, StorageAdapter, Version,
+    ListOptions, Object, Result, StorageAdapter, Version, safety::InternalFolder,
 };
 
 use super::{circuit_breaker::CircuitBreaker, copy::Replica, copy_task::CopyTask, read_replica::ReadRequest};
+
+/// The longest time for which a read of the primary waits for the version of the nearest copy.
+const COPY_WAIT: Duration = Duration::from_millis(100);
 
 /// The stores from which a mirror reads, and the order in which it asks them.
 #[derive(Debug)]
@@ -49,6 +52,32 @@ impl ReadOrder {
             GetResult::Found(object) => GetResult::Found(self.continue_if_interrupted(key, object)),
             result => result,
         })
+    }
+
+    /// Returns the replica that serves plain reads of `key`, unless it is a record of Leasehold.
+    pub(super) fn nearest_for(&self, key: &Key) -> Option<&CopyTask> {
+        Some(&self.replicas[self.nearest?]).filter(|_| InternalFolder::of(key).is_none())
+    }
+
+    /// Reads from the primary, and updates the nearest copy if it is outdated.
+    ///
+    /// Otherwise a loop of `get` and `compare_and_swap` would fail until the next sync.
+    pub(super) async fn read_latest(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
+        let result = self.home.get(key, options);
+        let Some(nearest) = self.nearest_for(key) else { return result.await };
+        let copy = pin!(nearest.replica.read(key, &ReadRequest::Head));
+        let (result, copy) = join(result, select(copy, self.environment.clock.sleep(COPY_WAIT))).await;
+        let version = |result: &GetResult| match result {
+            GetResult::Found(object) => Some(object.metadata.version.clone()),
+            _ => None,
+        };
+        if let (Ok(home), Either::Left((Ok(Some(copy)), _))) = (&result, &copy)
+            && !matches!(home, GetResult::NotModified)
+            && version(home) != version(copy)
+        {
+            nearest.copy_soon(key, None);
+        }
+        result
     }
 
     /// Reads from the primary, or from a replica if the primary fails.

@@ -8,7 +8,6 @@ use std::{
 use quick_cache::{DefaultHashBuilder, Lifecycle, OptionsBuilder, Weighter, sync};
 
 use super::part::PartId;
-use crate::cache::entries::shard_count;
 
 /// The size of a block of the filesystem.
 const BLOCK_BYTES: u64 = 4096;
@@ -38,7 +37,8 @@ impl PartIndex {
         let options = OptionsBuilder::new()
             .estimated_items_capacity((capacity / part_bytes).clamp(128, 1 << 20) as usize)
             .weight_capacity(capacity)
-            .shards(shard_count(capacity, disk_usage(part_bytes)))
+            // Each shard must hold several parts, also after the capacity was lowered.
+            .shards(1)
             .build()
             .expect("both capacities are set");
         let parts =
@@ -72,6 +72,21 @@ impl PartIndex {
 
     pub(super) fn remove(&self, part: &PartId) {
         self.parts.remove(part);
+    }
+
+    /// Lowers the capacity to three quarters of the present size. Returns `false` if that is zero.
+    ///
+    /// The next scan finds the parts that must be deleted.
+    pub(super) fn shrink(&self) -> bool {
+        let capacity = self.parts.weight() / 4 * 3;
+        if capacity > 0 {
+            self.set_capacity(capacity);
+        }
+        capacity > 0
+    }
+
+    pub(super) fn set_capacity(&self, bytes: u64) {
+        self.parts.set_capacity(bytes);
     }
 
     /// Starts a scan, which inserts all parts that are on the disk.

@@ -74,7 +74,7 @@ impl PartStore {
         }
     }
 
-    /// Writes a part, after it has deleted others to make space.
+    /// Writes a part, after it has deleted others to make space. On a full disk, the cache shrinks.
     ///
     /// Returns `false` if a part could not be deleted.
     pub(super) async fn write(&self, part: PartId, bytes: Bytes) -> bool {
@@ -96,6 +96,9 @@ impl PartStore {
             Err(error) => {
                 self.index.remove(&part);
                 self.record_failure(&error);
+                if error.kind() == ErrorKind::StorageFull && self.index.shrink() {
+                    return self.scan().await;
+                }
             }
         }
         true

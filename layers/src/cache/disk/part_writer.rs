@@ -19,6 +19,8 @@ const PENDING_UNIT_BYTES: usize = 64 << 10;
 const MAX_PENDING_UNITS: usize = (16 << 20) / PENDING_UNIT_BYTES;
 /// How long nothing is written after parts could not be listed or deleted.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(60);
+/// How often a cache that has shrunk on a full disk may grow again. The space may be free by then.
+const GROWTH_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// The parts of all stores of a cache that wait to be written, and the tasks that write them.
 #[derive(Clone, Debug)]
@@ -53,8 +55,7 @@ pub(super) struct PartWriter {
 #[derive(Clone)]
 struct WriterSettings {
     parts: Arc<PartStore>,
-    /// The number of bytes after which the disk is scanned for the parts of other processes.
-    scan_interval_bytes: u64,
+    capacity: u64,
     clock: Arc<dyn Clock>,
 }
 
@@ -83,7 +84,7 @@ impl PartWriter {
         pending: PendingParts,
         clock: Arc<dyn Clock>,
     ) -> Self {
-        let settings = WriterSettings { parts, scan_interval_bytes: capacity / 16, clock };
+        let settings = WriterSettings { parts, capacity, clock };
         Self { settings, pending, task: Mutex::default() }
     }
 
@@ -122,22 +123,26 @@ impl PartWriter {
 
 /// Performs the jobs.
 ///
-/// The disk is scanned before the first write, and again after each `scan_interval_bytes`. So the
-/// parts of all processes together exceed the limit by at most this amount for each process.
+/// The disk is scanned before the first write, and again after each sixteenth of the capacity. So
+/// the parts of all processes together exceed the limit by at most this amount for each process.
 async fn run(writer: WriterSettings, mut jobs: mpsc::UnboundedReceiver<Job>) {
-    let WriterSettings { parts, scan_interval_bytes, clock } = writer;
+    let WriterSettings { parts, capacity, clock } = writer;
     let mut bytes_until_scan = 0;
-    let mut paused_until = Duration::ZERO;
+    let (mut paused_until, mut grows_at) = (Duration::ZERO, Duration::ZERO);
     while let Some(job) = jobs.recv().await {
         if clock.boottime() < paused_until {
             continue;
+        }
+        if clock.boottime() >= grows_at {
+            parts.index.set_capacity(capacity);
+            grows_at = clock.boottime() + GROWTH_INTERVAL;
         }
         let is_successful = match job.bytes {
             None => parts.delete(job.part).await,
             Some(_) if bytes_until_scan == 0 && !parts.scan().await => false,
             Some(bytes) => {
                 if bytes_until_scan == 0 {
-                    bytes_until_scan = scan_interval_bytes;
+                    bytes_until_scan = capacity / 16;
                 }
                 bytes_until_scan = bytes_until_scan.saturating_sub(disk_usage(bytes.len() as u64));
                 parts.write(job.part, bytes).await

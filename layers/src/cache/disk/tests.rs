@@ -392,6 +392,29 @@ async fn total_size_is_limited_for_several_processes() {
 }
 
 #[tokio::test]
+async fn cache_shrinks_on_a_full_disk_and_grows_when_it_has_space() {
+    let test = DiskSetup { disk: Store::new(Memory::new().capacity_bytes(200_000)), ..DiskSetup::new() };
+    test.disk.put("other", vec![0; 100_000]).await.unwrap();
+    let cached = test.open(revalidate());
+    let read_new_values = async |numbers: std::ops::Range<u32>| {
+        for key in numbers.map(|n| format!("k{n}")) {
+            test.home.put(&key, value(1, 900)).await.unwrap();
+            cached.read(&key).await;
+            cached.read(&key).await;
+        }
+        test.stored_parts().await.len()
+    };
+    let parts = read_new_values(0..300).await;
+    let stats = cached.cache.stats();
+    assert_eq!((stats.disk_errors, stats.disk_writes), (1, 299));
+    test.disk.put("small", vec![0; 15_000]).await.unwrap();
+
+    test.disk.delete("other").await.unwrap();
+    test.clock.advance(Duration::from_secs(3600));
+    assert!(read_new_values(300..350).await >= parts + 50);
+}
+
+#[tokio::test]
 async fn disk_without_deletes_does_not_grow_over_limit() {
     let test = DiskSetup::new();
     let limit = 200 << 10;

@@ -29,6 +29,14 @@ fn chunks_are_decoded_for_any_boundaries() {
 }
 
 #[test]
+fn trailers_may_end_with_a_line_feed() {
+    for step in [1, 100] {
+        let (_, trailers) = decode("1\r\nx\r\n0\r\na:1\nb:2\n\r\n\r\n", step).unwrap();
+        assert!(trailers["a"] == "1" && trailers["b"] == "2");
+    }
+}
+
+#[test]
 fn truncated_chunks_are_incomplete() {
     let last_header_end = CHUNKS.find("0\r\nx-amz").unwrap() + 3;
     for end in 1..last_header_end {

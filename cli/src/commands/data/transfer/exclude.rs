@@ -1,6 +1,9 @@
 //! The patterns of `--exclude`, which mean what they do for rsync and rclone.
 
-use std::str::FromStr;
+use std::{
+    path::{Path, absolute},
+    str::FromStr,
+};
 
 use glob::{MatchOptions, Pattern};
 
@@ -8,7 +11,8 @@ use glob::{MatchOptions, Pattern};
 pub(in crate::commands::data) const HELP: &str = "\
 A PATTERN matches the end of a path below DIR, or all of it if it starts with a slash. * and ? do not \
 match a slash, and ** matches any number of directories. A directory is excluded with its content. \
-With a slash at its end, a PATTERN matches only directories.";
+With a slash at its end, a PATTERN matches only directories. For import, it can also be the path of \
+an existing file or directory in DIR, as the shell completes it.";
 
 const OPTIONS: MatchOptions = MatchOptions {
     case_sensitive: true,
@@ -19,11 +23,20 @@ const OPTIONS: MatchOptions = MatchOptions {
 /// A pattern for the paths that are not copied.
 #[derive(Clone, Debug)]
 pub(super) struct Exclude {
+    text: String,
     pattern: Pattern,
     is_for_directories: bool,
 }
 
 impl Exclude {
+    /// Reads the text as a path, as a shell completes it. Returns the pattern for that file, if it
+    /// exists below `directory`.
+    pub(super) fn as_path_in(&self, directory: &Path) -> Option<Self> {
+        let path = absolute(&self.text).ok().filter(|path| path.symlink_metadata().is_ok())?;
+        let relative = path.strip_prefix(absolute(directory).ok()?).ok()?.to_str()?;
+        format!("/{}", Pattern::escape(relative)).parse().ok()
+    }
+
     /// Returns whether the pattern matches a relative path, or a directory above it.
     ///
     /// The path of a directory ends with a slash.
@@ -49,7 +62,7 @@ impl FromStr for Exclude {
         }
         let pattern = if anchored.is_some() { path.to_owned() } else { format!("**/{path}") };
         let pattern = Pattern::new(&pattern).map_err(|error| error.msg.to_owned())?;
-        Ok(Self { pattern, is_for_directories: text.ends_with('/') })
+        Ok(Self { text: text.to_owned(), pattern, is_for_directories: text.ends_with('/') })
     }
 }
 
