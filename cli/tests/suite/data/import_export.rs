@@ -247,3 +247,19 @@ fn replaced_value_keeps_its_attributes_except_for_checksums() {
         assert!(stdout.contains("text/css") && !stdout.contains("crc32"), "{replace}: {stdout}");
     }
 }
+
+#[test]
+fn pattern_for_a_folder_with_the_name_of_the_directory_wins() {
+    let workspace =
+        Workspace::new("mkdir -p shop/static shop/shop/static; touch shop/static/a shop/shop/static/b");
+    workspace.run("$LH --store data import shop --exclude shop/static").expect(0);
+    assert_eq!(workspace.run("$LH --store data ls").expect(0).stdout, "static/a\n");
+}
+
+#[test]
+fn import_drops_the_encoding_of_the_replaced_value() {
+    let workspace = Workspace::new("mkdir in; echo new > in/k");
+    workspace.run("$LH --store data put k old --attribute content-encoding=gzip").expect(0);
+    workspace.run("$LH --store data import in --replace").expect(0);
+    assert!(!workspace.run("$LH --store data stat k").expect(0).stdout.contains("gzip"));
+}

@@ -195,14 +195,16 @@ async fn outdated_copy_is_replaced_after_a_failed_condition() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn latest_read_copies_nothing_without_an_outdated_copy() {
+async fn conflict_copies_nothing_without_an_outdated_copy() {
     let (eu, us) = (memory(), memory());
     let in_eu = open("eu", &eu, &us).await;
     in_eu.store().put("us/copied", "1").await.unwrap();
     in_eu.store().flush().await.unwrap();
     us.put("us/only-at-home", "1").await.unwrap();
     for key in ["us/copied", "us/only-at-home", "us/missing"] {
-        in_eu.store().get(key).latest().await.unwrap();
+        if in_eu.store().get(key).latest().await.unwrap().is_some() {
+            assert!(in_eu.store().put(key, "2").if_absent().await.unwrap_err().is_conflict());
+        }
         assert!(in_eu.status().await.iter().all(|copy| copy.due_keys == 0), "{key}");
     }
 }

@@ -62,11 +62,11 @@ impl MirrorAdapter {
     async fn write<'a, T>(
         &self,
         key: &Key,
-        if_absent: bool,
+        condition: Precondition,
         call: impl FnOnce() -> BoxFuture<'a, Result<T>>,
     ) -> Result<T> {
         self.check_may_write().await?;
-        let keys = [self.prepare(key.clone(), if_absent).await];
+        let keys = [self.prepare(key.clone(), condition == Precondition::Absent).await];
         let mut written = WrittenKeys { keys: &keys, replicas: &self.replicas, is_acknowledged: false };
         let result = call().await;
         written.is_acknowledged = result.is_ok();
@@ -75,10 +75,8 @@ impl MirrorAdapter {
         {
             written.keys = &[];
             // The caller reads the key again, and must not find the same outdated copy.
-            if let Some(nearest) = self.reads.as_ref().and_then(|order| order.nearest_for(key))
-                && error.is_conflict()
-            {
-                nearest.copy_soon(key, None);
+            if let Some(order) = self.reads.as_ref().filter(|_| error.is_conflict()) {
+                Box::pin(order.refresh_after_conflict(key, &condition)).await;
             }
         }
         if self.quorum > 0 && result.is_ok() {
@@ -248,13 +246,13 @@ impl StorageAdapter for MirrorAdapter {
             Box::pin(try_join_all(self.replicas.iter().map(|task| task.replica.check_follows_home())))
                 .await?;
         }
-        let if_absent = options.precondition == Precondition::Absent;
-        self.write(key, if_absent, || self.home.put(key, body, options)).await
+        self.write(key, options.precondition.clone(), || self.home.put(key, body, options)).await
     }
 
     async fn delete(&self, key: &Key, options: DeleteOptions) -> Result<()> {
         self.reserved.check(key)?;
-        self.write(key, false, || self.home.delete(key, options)).await
+        let condition = options.if_match.clone().map_or(Precondition::None, Precondition::Matches);
+        self.write(key, condition, || self.home.delete(key, options)).await
     }
 
     fn list(&self, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
@@ -272,7 +270,7 @@ impl StorageAdapter for MirrorAdapter {
 
     async fn increment(&self, key: &Key, delta: i64) -> Result<i64> {
         self.reserved.check(key)?;
-        self.write(key, false, || self.home.increment(key, delta)).await
+        self.write(key, Precondition::None, || self.home.increment(key, delta)).await
     }
 
     async fn batch(&self, operations: Vec<Operation>, options: BatchOptions) -> Vec<Result<Outcome>> {

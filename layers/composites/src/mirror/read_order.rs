@@ -1,6 +1,6 @@
 //! Reads from the primary or from a replica, depending on which of them responds.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use futures_util::{
     FutureExt,
@@ -9,12 +9,12 @@ use futures_util::{
 };
 use leasehold_core::{
     Body, BoxFuture, BoxStream, Bytes, Entry, Environment, Error, ErrorKind, GetOptions, GetResult, Key,
-    ListOptions, Object, Result, StorageAdapter, Version, safety::InternalFolder,
+    ListOptions, Object, Precondition, Result, StorageAdapter, Version, safety::InternalFolder,
 };
 
 use super::{circuit_breaker::CircuitBreaker, copy::Replica, copy_task::CopyTask, read_replica::ReadRequest};
 
-/// The longest time for which a read of the primary waits for the version of the nearest copy.
+/// The longest time for which a call of the primary waits for the version of the nearest copy.
 const COPY_WAIT: Duration = Duration::from_millis(100);
 
 /// The stores from which a mirror reads, and the order in which it asks them.
@@ -54,30 +54,37 @@ impl ReadOrder {
         })
     }
 
-    /// Returns the replica that serves plain reads of `key`, unless it is a record of Leasehold.
-    pub(super) fn nearest_for(&self, key: &Key) -> Option<&CopyTask> {
-        Some(&self.replicas[self.nearest?]).filter(|_| InternalFolder::of(key).is_none())
-    }
-
     /// Reads from the primary, and updates the nearest copy if it is outdated.
     ///
     /// Otherwise a loop of `get` and `compare_and_swap` would fail until the next sync.
     pub(super) async fn read_latest(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
-        let result = self.home.get(key, options);
-        let Some(nearest) = self.nearest_for(key) else { return result.await };
-        let copy = pin!(nearest.replica.read(key, &ReadRequest::Head));
-        let (result, copy) = join(result, select(copy, self.environment.clock.sleep(COPY_WAIT))).await;
-        let version = |result: &GetResult| match result {
-            GetResult::Found(object) => Some(object.metadata.version.clone()),
-            _ => None,
-        };
-        if let (Ok(home), Either::Left((Ok(Some(copy)), _))) = (&result, &copy)
+        let (result, copy) = join(self.home.get(key, options), self.nearest_copy(key)).await;
+        if let (Ok(home), Some((nearest, copied))) = (&result, copy)
             && !matches!(home, GetResult::NotModified)
-            && version(home) != version(copy)
+            && condition_of(home) != copied
         {
             nearest.copy_soon(key, None);
         }
         result
+    }
+
+    /// Updates the nearest copy if it meets a condition that has failed in the primary.
+    pub(super) async fn refresh_after_conflict(&self, key: &Key, failed: &Precondition) {
+        if let Some((nearest, _)) = self.nearest_copy(key).await.filter(|(_, copied)| copied == failed) {
+            nearest.copy_soon(key, None);
+        }
+    }
+
+    /// Returns the nearest replica, and the condition that its copy of `key` meets.
+    ///
+    /// Returns `None` if it has no copy or is slow, and for the records of Leasehold.
+    async fn nearest_copy(&self, key: &Key) -> Option<(&CopyTask, Precondition)> {
+        let nearest = Some(&self.replicas[self.nearest?]).filter(|_| InternalFolder::of(key).is_none())?;
+        let copy = Box::pin(nearest.replica.read(key, &ReadRequest::Head));
+        match select(copy, self.environment.clock.sleep(COPY_WAIT)).await {
+            Either::Left((Ok(Some(copy)), _)) => Some((nearest, condition_of(&copy))),
+            _ => None,
+        }
     }
 
     /// Reads from the primary, or from a replica if the primary fails.
@@ -297,4 +304,12 @@ fn fails_over(error: &Error) -> bool {
         error.kind(),
         ErrorKind::Unavailable | ErrorKind::Timeout | ErrorKind::Throttled | ErrorKind::Corrupt
     )
+}
+
+/// Returns the condition that a caller would use after this read.
+fn condition_of(read: &GetResult) -> Precondition {
+    match read {
+        GetResult::Found(object) => Precondition::Matches(object.metadata.version.clone()),
+        _ => Precondition::Absent,
+    }
 }

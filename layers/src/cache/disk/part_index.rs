@@ -85,6 +85,10 @@ impl PartIndex {
         capacity > 0
     }
 
+    pub(super) fn capacity(&self) -> u64 {
+        self.parts.capacity()
+    }
+
     pub(super) fn set_capacity(&self, bytes: u64) {
         self.parts.set_capacity(bytes);
     }

@@ -19,8 +19,10 @@ const PENDING_UNIT_BYTES: usize = 64 << 10;
 const MAX_PENDING_UNITS: usize = (16 << 20) / PENDING_UNIT_BYTES;
 /// How long nothing is written after parts could not be listed or deleted.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(60);
-/// How often a cache that has shrunk on a full disk may grow again. The space may be free by then.
-const GROWTH_INTERVAL: Duration = Duration::from_secs(3600);
+/// The time after which a cache that has shrunk on a full disk grows again. It doubles while the
+/// disk stays too small.
+const MIN_GROWTH_DELAY: Duration = Duration::from_secs(1);
+const MAX_GROWTH_DELAY: Duration = Duration::from_secs(3600);
 
 /// The parts of all stores of a cache that wait to be written, and the tasks that write them.
 #[derive(Clone, Debug)]
@@ -128,14 +130,15 @@ impl PartWriter {
 async fn run(writer: WriterSettings, mut jobs: mpsc::UnboundedReceiver<Job>) {
     let WriterSettings { parts, capacity, clock } = writer;
     let mut bytes_until_scan = 0;
-    let (mut paused_until, mut grows_at) = (Duration::ZERO, Duration::ZERO);
+    let mut paused_until = Duration::ZERO;
+    let (mut grows_at, mut grew_at, mut growth_delay) = (None, Duration::ZERO, Duration::ZERO);
     while let Some(job) = jobs.recv().await {
         if clock.boottime() < paused_until {
             continue;
         }
-        if clock.boottime() >= grows_at {
+        if grows_at.take_if(|time| clock.boottime() >= *time).is_some() {
             parts.index.set_capacity(capacity);
-            grows_at = clock.boottime() + GROWTH_INTERVAL;
+            grew_at = clock.boottime();
         }
         let is_successful = match job.bytes {
             None => parts.delete(job.part).await,
@@ -148,6 +151,11 @@ async fn run(writer: WriterSettings, mut jobs: mpsc::UnboundedReceiver<Job>) {
                 parts.write(job.part, bytes).await
             }
         };
+        if grows_at.is_none() && parts.index.capacity() < capacity {
+            let factor = if clock.boottime() < grew_at + MAX_GROWTH_DELAY { 2 } else { 0 };
+            growth_delay = (growth_delay * factor).clamp(MIN_GROWTH_DELAY, MAX_GROWTH_DELAY);
+            grows_at = Some(clock.boottime() + growth_delay);
+        }
         if !is_successful {
             // Parts that cannot be deleted must not add up, so the next write needs a new scan.
             bytes_until_scan = 0;

@@ -409,9 +409,15 @@ async fn cache_shrinks_on_a_full_disk_and_grows_when_it_has_space() {
     assert_eq!((stats.disk_errors, stats.disk_writes), (1, 299));
     test.disk.put("small", vec![0; 15_000]).await.unwrap();
 
+    // The disk is still too small after one second, so the next attempt waits for two.
+    for (numbers, errors) in [(300..400, 2), (400..500, 2)] {
+        test.clock.advance(Duration::from_secs(1));
+        read_new_values(numbers).await;
+        assert_eq!(cached.cache.stats().disk_errors, errors);
+    }
     test.disk.delete("other").await.unwrap();
-    test.clock.advance(Duration::from_secs(3600));
-    assert!(read_new_values(300..350).await >= parts + 50);
+    test.clock.advance(Duration::from_secs(1));
+    assert!(read_new_values(500..600).await >= parts + 50);
 }
 
 #[tokio::test]

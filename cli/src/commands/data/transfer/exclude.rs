@@ -30,8 +30,11 @@ pub(super) struct Exclude {
 
 impl Exclude {
     /// Reads the text as a path, as a shell completes it. Returns the pattern for that file, if it
-    /// exists below `directory`.
+    /// exists below `directory`, and the text names no file as a pattern.
     pub(super) fn as_path_in(&self, directory: &Path) -> Option<Self> {
+        if directory.join(self.text.trim_start_matches('/')).symlink_metadata().is_ok() {
+            return None;
+        }
         let path = absolute(&self.text).ok().filter(|path| path.symlink_metadata().is_ok())?;
         let relative = path.strip_prefix(absolute(directory).ok()?).ok()?.to_str()?;
         format!("/{}", Pattern::escape(relative)).parse().ok()
