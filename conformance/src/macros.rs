@@ -167,6 +167,7 @@ macro_rules! for_each_case {
             list_during_writes_returns_unchanged_keys_once
             list_dropped_midway_leaves_the_store_usable
             list_in_pages_returns_every_key
+            list_level_has_the_items_of_the_exact_list
             batch_without_operations_returns_no_results
             batch_results_are_in_the_order_of_the_operations
             batch_failed_operation_does_not_affect_the_others
