@@ -141,7 +141,9 @@ impl Operator {
     }
 
     fn run(mut self, steps: impl IntoIterator<Item = Step>) {
+        let mut had_clone = false;
         for step in steps {
+            had_clone |= matches!(step, Step::RunCloneFirst | Step::AdoptClone);
             self.world.transcript += &format!("# {step:?}\n");
             self.take(step);
             self.expect_values("production.toml", &self.world.latest().clone());
@@ -152,7 +154,11 @@ impl Operator {
         }
         self.take(Step::Maintain);
         self.take(Step::BackUp);
-        self.expect_success("check production.toml --repository repository.toml --read");
+        let check = self.world.run("check production.toml --repository repository.toml --read");
+        // After a clone has used the replica, a sync lacks the proof of a delete, and keeps the value.
+        let warns_of_trash =
+            had_clone && check.stdout.contains("\n1 warning") && check.stderr.contains("in the trash");
+        assert_eq!(check.code, i32::from(warns_of_trash), "{}", self.history());
     }
 
     fn take(&mut self, step: Step) {

@@ -34,6 +34,7 @@ pub(super) const UNDETECTABLE: &[(&str, &str)] = &[
     ("log trim, retention and delete, home, OfAnotherApplication", OTHER_STORE),
     ("snapshot repair, repository, OfAnotherApplication", OTHER_STORE),
     ("snapshot restore to a new store, repository, OfAnotherApplication", OTHER_STORE),
+    ("snapshot restore --replace, source, WrongKey", REPLACES_UNREADABLE),
     ("snapshot create and prune, source, OfAnotherApplication", AS_IT_IS),
     ("snapshot create and prune, source, Empty", AS_IT_IS),
     ("snapshot create and prune, source, Mistyped", AS_IT_IS),
@@ -48,6 +49,8 @@ const CLONE: &str = "a clone may have replaced its original, so the later values
 const OTHER_STORE: &str = "the only store with values is a healthy one of another application";
 
 const DECLARED_LOST: &str = "the operator has declared the hot store lost, and it has values of its own";
+
+const REPLACES_UNREADABLE: &str = "a wrong key looks like damage, which the operator has asked to overwrite";
 
 const AS_IT_IS: &str = "a snapshot saves the store that it is given, under another identity";
 
