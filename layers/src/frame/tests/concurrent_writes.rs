@@ -1,15 +1,14 @@
 //! Values that are overwritten between the two requests of a read.
 
-use leasehold_core::{Bytes, ErrorKind};
+use leasehold_core::{
+    Bytes, ErrorKind, GetOptions, GetResult, Key, Result, StorageAdapter, Store, async_trait,
+};
+use leasehold_testkit::{Hooked, Hooks};
 
 use super::{TestStore, all_codecs, noise, store::streamed};
 
 /// Returns frames of values with different sizes. Each value repeats one byte in its middle.
-async fn frames(
-    add_layers: &dyn Fn(leasehold_core::Store) -> leasehold_core::Store,
-    count: u8,
-    announced: bool,
-) -> Vec<Bytes> {
+async fn frames(add_layers: &dyn Fn(Store) -> Store, count: u8, announced: bool) -> Vec<Bytes> {
     let test = TestStore::new(None, add_layers);
     let mut frames = Vec::new();
     for number in 0..count {
@@ -79,4 +78,37 @@ async fn stream_without_length_restarts_if_overwritten() {
         let bytes = test.value("k").await.unwrap();
         assert_eq!((bytes.len(), bytes[30_000]), (50_000 + 1000 * expected, expected as u8));
     }
+}
+
+/// A store whose reads come from an outdated replica, unless they ask for the latest value.
+struct Lagging {
+    primary: Store,
+    replica: Store,
+}
+
+#[async_trait]
+impl Hooks for Lagging {
+    fn inner(&self) -> &dyn StorageAdapter {
+        &**self.primary.adapter()
+    }
+
+    async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
+        let store = if options.is_latest { &self.primary } else { &self.replica };
+        store.adapter().get(key, options).await
+    }
+}
+
+#[tokio::test]
+async fn latest_stream_without_length_ignores_old_replica() {
+    let (_, add_layers) = all_codecs(12).swap_remove(1);
+    let frames = frames(&*add_layers, 2, false).await;
+    let [primary, replica] = [(); 2].map(|()| TestStore::new(Some(700), |store| store).store);
+    replica.put("k", frames[0].clone()).await.unwrap();
+    primary.put("k", frames[1].clone()).await.unwrap();
+    let store = add_layers(Store::new(Hooked(Lagging { primary, replica })));
+
+    let whole = store.get("k").latest().await.unwrap().unwrap().bytes().await.unwrap();
+    assert_eq!((whole.len(), whole[30_000]), (51_000, 1));
+    let part = store.get("k").latest().range(21_000..39_000).await.unwrap().unwrap();
+    assert_eq!(part.bytes().await.unwrap(), vec![1; 18_000]);
 }
