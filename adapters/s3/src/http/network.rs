@@ -168,6 +168,7 @@ impl Connector {
     }
 }
 
+#[allow(deprecated, reason = "only hyper-util 0.1.23 and later have the new name of `build`")]
 fn proxies(variables: &Variables) -> Matcher {
     // Under CGI, a client can set `HTTP_PROXY` with a header.
     if variables.get("REQUEST_METHOD").is_some() {
