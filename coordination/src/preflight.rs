@@ -134,12 +134,14 @@ impl StoreCheck {
 /// Tests whether the conditional writes of `store` are safe for locks, counters and manifests.
 ///
 /// Concurrent puts with one condition must have exactly one winner, a read must return its value,
-/// and puts with an outdated condition must fail. Unlike [`Leases::connect`](crate::Leases::connect),
-/// this always runs the whole test, and saves no result. It uses one key under `_locks/.preflight/`,
-/// and deletes it. To find rare faults of a server, use `leasehold-conformance`.
+/// and puts with an outdated condition must fail. Unlike
+/// [`Leases::connect`](crate::Leases::connect), this always runs the whole test, and saves no
+/// result. It uses one key under `_locks/.preflight/`, and deletes it. To find rare faults of a
+/// server, use `leasehold-conformance`.
 ///
 /// # Errors
-/// - [`Unsupported`](ErrorKind::Unsupported) if the store is not safe. The message names the reason.
+/// - [`Unsupported`](ErrorKind::Unsupported) if the store is not safe. The message names the
+///   reason.
 /// - Any other error of the store, such as a missing permission. The result is then unknown.
 ///   Transient errors are retried for 10 s.
 ///

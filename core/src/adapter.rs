@@ -147,7 +147,7 @@ pub trait StorageAdapter: fmt::Debug + fmt::Display + Send + Sync + 'static {
     /// [`list`](Self::list), except that a common prefix may have no key.
     ///
     /// The default returns `None`, and the caller then uses `list`. A layer passes the call on only
-    /// if it neither hides nor adds keys, or if it treats the entries as in `list` and adds no keys.
+    /// if it adds no keys, and either hides none or treats the entries as it does in `list`.
     fn list_level(&self, options: ListOptions) -> Option<BoxStream<'static, Result<ListItem>>> {
         let _ = options;
         None

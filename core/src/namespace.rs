@@ -75,8 +75,8 @@ impl Namespaced {
         })
     }
 
-    /// Returns the options of a list in the store below, or `None` if the prefix is too long for any
-    /// key. Leaves out a start that is too long, so the caller must skip the entries up to it.
+    /// Returns the options of a list in the store below, or `None` if the prefix is too long for
+    /// any key. Leaves out a start that is too long, so the caller must skip the entries up to it.
     fn stored_options(&self, options: &ListOptions) -> Option<ListOptions> {
         let prefix = Prefix::new(format!("{}/{}", self.name, options.prefix)).ok()?;
         let max_key_bytes = self.inner.capabilities().limits().max_key_bytes;
@@ -95,8 +95,8 @@ impl Namespaced {
     }
 }
 
-/// Removes the namespace from a listed key. Returns `None` for the marker of its folder, which other
-/// programs write.
+/// Removes the namespace from a listed key. Returns `None` for the marker of its folder, which
+/// other programs write.
 fn own_entry(name: &Key, entry: Entry, omitted: Option<&OmittedNames>) -> Result<Option<Entry>> {
     let key = &entry.key[name.len() + 1..];
     if key.is_empty() {

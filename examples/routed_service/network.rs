@@ -4,7 +4,7 @@
 //! `error MESSAGE` if the outcome is unknown.
 //!
 //! A node sends `forwarded KEY`, receives `ready`, and confirms with `go`. An owner that exits
-//! resets the connections that it has not accepted. Without `ready`, their outcome would be unknown.
+//! resets the connections that it has not accepted. Without `ready`, their outcome is unknown.
 
 use std::time::Duration;
 

@@ -58,9 +58,9 @@ impl Leases {
     ///
     /// Leases are renewed on a separate thread with its own runtime. In memory, and on a directory,
     /// SQLite, PostgreSQL, S3 or R2, that also works while the caller's runtime is blocked. The
-    /// connections of other stores belong to the runtime that opened them. If your program may block
-    /// that runtime, open a separate store for the leases on another one. A client of `object_store`
-    /// only needs to keep no idle connections.
+    /// connections of other stores belong to the runtime that opened them. If your program may
+    /// block that runtime, open a separate store for the leases on another one. A client of
+    /// `object_store` only needs to keep no idle connections.
     ///
     /// A panic in an adapter or a layer becomes the error
     /// [`Unexpected`](leasehold_core::ErrorKind::Unexpected), so that it ends no background task.

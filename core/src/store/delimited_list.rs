@@ -88,8 +88,8 @@ impl DelimitedList<'_> {
 
     /// Lets the server list the level, although it may return common prefixes without a key.
     ///
-    /// Some servers keep empty folders, and a folder can have only names that are no valid keys. All
-    /// other items are the same. This only has an effect for the delimiter `/`, on a store that
+    /// Some servers keep empty folders, and a folder can have only names that are no valid keys.
+    /// All other items are the same. This only has an effect for the delimiter `/`, on a store that
     /// [has such a list](StorageAdapter::list_level): S3, R2, Google Cloud Storage and Azure.
     ///
     /// # Cost

@@ -39,8 +39,8 @@ pub(crate) struct Origin {
     /// Whether the source was a clone of another store.
     #[serde(rename = "is_copy", default, skip_serializing_if = "is_default")]
     pub(crate) is_clone: bool,
-    /// Whether a clone had saved the snapshot before this one, and the source was an original or had
-    /// saved before. Release 0.1.3 and earlier ones set it only for an original.
+    /// Whether a clone had saved the snapshot before this one, and the source was an original or
+    /// had saved before. Release 0.1.3 and earlier ones set it only for an original.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) follows_clone: bool,
     /// `None` if release 0.1.2 or an earlier one has written the snapshot, or the catalog after it.

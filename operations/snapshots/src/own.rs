@@ -52,8 +52,8 @@ impl OwnSnapshots {
         Self { part, may_have_moved: may_have_moved && !of_clones.is_empty(), of_clones }
     }
 
-    /// Returns the snapshots of which a check judges the newest. They include those of the clones if
-    /// the store may have moved.
+    /// Returns the snapshots of which a check judges the newest. They include those of the clones
+    /// if the store may have moved.
     pub fn to_check(&self) -> Vec<Snapshot> {
         self.part.iter().chain(self.of_clones.iter().filter(|_| self.may_have_moved)).cloned().collect()
     }

@@ -71,16 +71,16 @@ impl Prune {
     /// [of `source`](Snapshot::is_of).
     ///
     /// Use it in a clone or a restored store that shares the repository with its original. A clone
-    /// also keeps the snapshots of each other store that has saved within 35 days. If that store has
-    /// another name, it also keeps those of the stores from which that one was copied. Otherwise its
-    /// rules also cover the earlier clones of its parent.
+    /// also keeps the snapshots of each other store that has saved within 35 days. If that store
+    /// has another name, it also keeps those of the stores from which that one was copied.
+    /// Otherwise its rules also cover the earlier clones of its parent.
     pub fn only_of(mut self, source: &Store) -> Self {
         self.source = Some(source.clone());
         self
     }
 
-    /// Sets the name that the source of [`only_of`](Self::only_of) has until its first snapshot. The
-    /// default is its URL.
+    /// Sets the name that the source of [`only_of`](Self::only_of) has until its first snapshot.
+    /// The default is its URL.
     pub fn default_name(mut self, name: impl Into<String>) -> Self {
         self.default_name = Some(name.into());
         self

@@ -35,7 +35,7 @@ pub(crate) async fn find_spared(
     let other = |snapshot: &Snapshot| snapshot.instance().filter(|instance| Some(*instance) != own);
     let live: HashSet<_> = recent.iter().filter_map(|it| other(it)).collect();
     let has_live_original = recent.iter().any(|it| !it.is_of_a_copy());
-    // A volume that is copied for each run keeps its name. Its chain of copies would never be pruned.
+    // A volume that is copied for each run keeps its name. Its copies would never be pruned.
     let named = recent.iter().filter(|it| it.source != name).filter_map(|it| other(it));
     let lineage = Family::new(&history).lineage_of(named);
     let is_spared = |old: &Snapshot| {

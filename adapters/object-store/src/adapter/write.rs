@@ -101,8 +101,8 @@ impl ProfiledStore {
     ) -> Result<Version> {
         let max_bytes = self.limits.max_value_bytes.min(self.max_single_put_bytes);
         let payload = payload(PartReader::new(body, max_bytes)?.next(usize::MAX).await?);
-        // The test of a store needs certain losers. No later put replaces the winner of its race, so
-        // a winner whose request was retried still finds its id.
+        // The test of a store needs certain losers. No later put replaces the winner of its race,
+        // so a winner whose request was retried still finds its id.
         let mut resolver = WriteResolver::new(precondition, self.resolve_backoff.max_attempts)
             .client_retries(self.profile.has_internal_retries && !is_probe);
         let (mut step, mut delays) = (WriteStep::Send { delay: None }, 0);

@@ -59,7 +59,7 @@ async fn is_folder(objects: &AsObjectStore, name: &str) -> Result<bool> {
     Ok(Key::new(&name[..name.len() - 1]).is_ok_and(|key| is_object(&objects.omitted_keys, &key)))
 }
 
-/// Returns `false` for a part of an upload. Does the same for a key that is no location, and counts it.
+/// Returns `false` for a part of an upload, and for a key that is no location, which it counts.
 fn is_object(omitted: &OmittedNames, key: &Key) -> bool {
     omitted.add(u64::from(!key.has_regular_segments()));
     key.has_regular_segments() && !location::is_reserved(key)

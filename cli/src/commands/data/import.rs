@@ -163,7 +163,7 @@ impl ImportArgs {
             }
             let Some(object) = store.get(key).latest().await? else { return Ok(None) };
             attributes = object.metadata.attributes.clone().for_new_content();
-            // What a store or another program has recorded about the old file does not hold any more.
+            // What a store or another program has recorded about the old file is outdated.
             attributes.retain(|name| !name.starts_with(Attributes::RESERVED_PREFIX));
             attributes.retain(|name| !matches!(name, "content-encoding" | "mtime" | "s3cmd-attrs"));
             is_equal(path, object).await.map(Some)

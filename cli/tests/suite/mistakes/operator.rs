@@ -155,7 +155,7 @@ impl Operator {
         self.take(Step::Maintain);
         self.take(Step::BackUp);
         let check = self.world.run("check production.toml --repository repository.toml --read");
-        // After a clone has used the replica, a sync lacks the proof of a delete, and keeps the value.
+        // After a clone has used the replica, a sync cannot prove a delete, and keeps the value.
         let warns_of_trash =
             had_clone && check.stdout.contains("\n1 warning") && check.stderr.contains("in the trash");
         assert_eq!(check.code, i32::from(warns_of_trash), "{}", self.history());

@@ -36,7 +36,7 @@ impl Log {
     /// Without a group, all messages are unread.
     ///
     /// # Errors
-    /// Those of [`maintain`](Self::maintain), because it compacts the partitions that are too large.
+    /// Those of [`maintain`](Self::maintain), because it compacts partitions that are too large.
     pub async fn count_unread_beyond(&self, scaling: Scaling) -> Result<u64> {
         let settings = self.settings().await?.without_empty();
         let will_close = settings.current().partitions > scaling.max_partitions;
@@ -54,7 +54,7 @@ impl Log {
         Ok(unread)
     }
 
-    /// Finds the excess for `max_partitions`. With `will_close`, the current generation counts, too.
+    /// Finds the excess for `max_partitions`. With `will_close`, the current generation counts.
     async fn excess_for(
         &self,
         settings: &Settings,

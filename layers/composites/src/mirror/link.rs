@@ -293,7 +293,7 @@ impl Link {
 fn explain_refusal(error: Error) -> Error {
     match Refusal::of(&error) {
         Some(refusal @ (Refusal::OldCopy | Refusal::Foreign)) => {
-            // The error for an old copy names its own way to accept it, which also works for a clone.
+            // The error for an old copy says how to accept it, and that also works for a clone.
             let advice = if refusal == Refusal::OldCopy { RESTORE_ADVICE } else { OLDER_HOME_ADVICE };
             Error::invalid_input(format!("{}, or, {advice}", error.message())).with_refusal(refusal)
         }

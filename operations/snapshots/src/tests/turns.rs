@@ -150,8 +150,8 @@ async fn snapshots_of_0_1_2_are_continued_by_their_stores() {
     assert_eq!(histories.current_parts().len(), 2);
 }
 
-/// The original `o`, its copy `m` after a move, and two copies of the newer one for staging. The copy
-/// `t` replaces `s`.
+/// The original `o`, its copy `m` after a move, and two copies of the newer one for staging. The
+/// copy `t` replaces `s`.
 struct World {
     stores: Vec<Member>,
     /// Only their entries in a catalog, so that a step is fast.
