@@ -99,6 +99,19 @@ fn first_backup_without_a_layer_keeps_later_ones_working() {
 }
 
 #[test]
+fn move_before_sync_keeps_the_writes_of_another_clone() {
+    // Both stores are clones then, and either can be production.
+    let mut operator = Operator::start(Layout::Mirrored, 0);
+    operator.take(Step::RunCloneFirst);
+    operator.change_disk();
+    assert_eq!(operator.world.run("maintain production.toml").code, 4, "{}", operator.history());
+
+    operator.expect_success("adopt production.toml --accept-older");
+    operator.take(Step::Maintain);
+    operator.expect_values("production.toml", &operator.world.latest().clone());
+}
+
+#[test]
 fn random_operator_loses_no_value() {
     let given = env::var("LEASEHOLD_SEED").ok().map(|seed| seed.parse().unwrap());
     let seeds: Vec<u64> = match (given, Effort::from_environment()) {
@@ -124,6 +137,8 @@ struct Operator {
     /// The id of the last snapshot of production, and its values.
     backup: (String, Values),
     directories: usize,
+    /// Whether a clone has written since the last job of production.
+    is_behind_clone: bool,
 }
 
 impl Operator {
@@ -131,7 +146,8 @@ impl Operator {
     fn start(layout: Layout, seed: u64) -> Self {
         let world = World::new(None, vec!["local", "shared", "repository"], "local", Mistake::None);
         let (random, backup) = (fastrand::Rng::with_seed(seed), Default::default());
-        let mut operator = Self { world, layout, random, seed, key: 1, backup, directories: 0 };
+        let mut operator =
+            Self { world, layout, random, seed, key: 1, backup, directories: 0, is_behind_clone: false };
         operator.world.stack("production", &(layout.store("{local}") + COMPRESS));
         operator.use_keys(&[1]);
         operator.world.write("production.toml", &[&KEYS[..], &[COMPRESSIBLE]].concat());
@@ -167,7 +183,10 @@ impl Operator {
             Step::Write => self.world.write("production.toml", &[key, "c"]),
             Step::Delete if key != "c" => self.world.delete("production.toml", key),
             Step::Delete => {}
-            Step::Maintain => _ = self.expect_success("maintain production.toml"),
+            Step::Maintain => {
+                self.expect_success("maintain production.toml");
+                self.is_behind_clone = false;
+            }
             Step::BackUp => {
                 let created =
                     self.expect_success("--store production.toml snapshot create repository.toml --json");
@@ -176,11 +195,11 @@ impl Operator {
                 self.expect_success("snapshot prune repository.toml --keep 1");
             }
             Step::ChangeDisk => {
-                let (local, new) = (self.world.path("local"), self.world.aside());
-                copy("-a", &local, &new);
-                self.world.lose("local");
-                fs::rename(new, local).unwrap();
-                self.expect_success("--store production.toml adopt");
+                // The manual asks for this sync.
+                if self.is_behind_clone && self.layout == Layout::Mirrored {
+                    self.take(Step::Maintain);
+                }
+                self.change_disk();
             }
             Step::UseVolatileMember => {
                 self.world.stack("route", "[{ keys = 'a/*', url = 'mem:' }, { url = '{local}' }]");
@@ -201,6 +220,7 @@ impl Operator {
                     self.world.run_tested(&format!("--store {staging} {line}"));
                 }
                 self.run_backup_job(&staging);
+                self.is_behind_clone = true;
             }
             Step::AdoptClone => {
                 let staging = self.new_stack(self.layout, COMPRESS);
@@ -241,6 +261,14 @@ impl Operator {
                 self.world.run_tested(&format!("--store {drill} maintain"));
             }
         }
+    }
+
+    fn change_disk(&mut self) {
+        let (local, new) = (self.world.path("local"), self.world.aside());
+        copy("-a", &local, &new);
+        self.world.lose("local");
+        fs::rename(new, local).unwrap();
+        self.expect_success("--store production.toml adopt");
     }
 
     fn run_backup_job(&mut self, store: &str) {
