@@ -159,7 +159,7 @@ impl Operator {
     fn run(mut self, steps: impl IntoIterator<Item = Step>) {
         let mut had_clone = false;
         for step in steps {
-            had_clone |= matches!(step, Step::RunCloneFirst | Step::AdoptClone);
+            had_clone |= matches!(step, Step::RunCloneFirst | Step::AdoptClone | Step::TryRestore);
             self.world.transcript += &format!("# {step:?}\n");
             self.take(step);
             self.expect_values("production.toml", &self.world.latest().clone());
@@ -259,6 +259,7 @@ impl Operator {
                     }
                 });
                 self.world.run_tested(&format!("--store {drill} maintain"));
+                self.is_behind_clone = true;
             }
         }
     }
