@@ -49,8 +49,13 @@ fn verified(outcome: Outcome) -> Value {
     assert!(failover["max"].as_u64() >= failover["p50"].as_u64());
     // The paused node loses its shards when the TTL has passed since its last renewal, which
     // happened at most a third of the TTL before the pause.
-    assert!(failover["max"].as_u64().unwrap() > 400, "{outcome:?}");
+    assert!(was_blocked(&outcome) || failover["max"].as_u64().unwrap() > 400, "{outcome:?}");
     report
+}
+
+/// Returns whether a file lock prevented a takeover. The paused node can hold one in any run.
+fn was_blocked(outcome: &Outcome) -> bool {
+    outcome.stderr.contains("could not take over in time")
 }
 
 #[test]
@@ -74,9 +79,36 @@ fn demo_with_leader_is_verified() {
 #[test]
 fn demo_with_two_nodes_and_one_file_is_verified() {
     let root = tree(1);
-    let report = verified(run(&mut leasehold(demo(root.path(), &["--nodes", "2", "--ttl", "3s"]))));
+    let outcome = run(&mut leasehold(demo(root.path(), &["--nodes", "2", "--ttl", "3s"])));
+    let has_one_pause = !was_blocked(&outcome);
+    let report = verified(outcome);
     assert_eq!((&report["files"], &report["shards"]), (&1.into(), &1.into()));
-    assert_eq!((&report["takeovers"], &report["stale_writes_refused"]), (&2.into(), &1.into()));
+    if has_one_pause {
+        assert_eq!((&report["takeovers"], &report["stale_writes_refused"]), (&2.into(), &1.into()));
+    }
+}
+
+#[test]
+fn demo_tries_again_if_file_lock_prevents_takeover() {
+    let root = tree(1);
+    // On a busy machine, the takeover can be faster than this test.
+    let mut outcomes = (0..5).map(|_| run_with_locked_pause(&demo(root.path(), &["--nodes", "2"])));
+    verified(outcomes.find(was_blocked).expect("the locks prevent a takeover"));
+}
+
+/// Runs a demo, and holds the file locks of its store during the first pause.
+fn run_with_locked_pause(arguments: &[String]) -> Outcome {
+    let temporary = tempfile::tempdir().unwrap();
+    let (child, mut stderr, mut printed) = start_until_killing(arguments, temporary.path());
+    read_until(&mut stderr, &mut printed, &["pausing"]);
+    let paths = |folder: &Path| fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    let files = paths(temporary.path()).flat_map(|store| paths(&store.join(".leasehold/locks")));
+    let files = files.map(|path| fs::File::open(path).unwrap());
+    let locks: Vec<_> = files.filter(|file| file.try_lock().is_ok()).collect();
+    read_until(&mut stderr, &mut printed, &["trying again", "continuing"]);
+    drop(locks);
+    stderr.read_to_string(&mut printed).unwrap();
+    Outcome { stderr: printed, ..child.wait_with_output().unwrap().into() }
 }
 
 #[test]
@@ -174,8 +206,13 @@ fn start_until_killing(arguments: &[String], temporary: &Path) -> (Child, BufRea
     let mut child = command.spawn().unwrap();
     let mut stderr = BufReader::new(child.stderr.take().unwrap());
     let mut printed = String::new();
-    while !printed.contains("killing") {
-        assert_ne!(stderr.read_line(&mut printed).unwrap(), 0, "{printed}");
-    }
+    read_until(&mut stderr, &mut printed, &["killing"]);
     (child, stderr, printed)
+}
+
+/// Appends lines to `printed` until it contains one of `texts`.
+fn read_until(stderr: &mut impl BufRead, printed: &mut String, texts: &[&str]) {
+    while !texts.iter().any(|text| printed.contains(text)) {
+        assert_ne!(stderr.read_line(printed).unwrap(), 0, "{printed}");
+    }
 }

@@ -106,7 +106,7 @@ impl Worker {
             Err(error) if error.is_transient() || error.is_conflict() => None,
             result => result?,
         };
-        report(Event::Ended { shard: guard.shard().get() as usize, refused });
+        report(Event::Ended { shard: guard.shard().get() as usize, token: guard.token().get(), refused });
         // A lease that has expired needs no release.
         let _ = guard.release().await;
         Ok(())

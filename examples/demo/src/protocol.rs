@@ -56,7 +56,7 @@ pub(crate) enum Event {
     Written { shard: usize, token: u64, done: usize },
     /// The node no longer serves a shard. If it sent a write after another node had acquired the
     /// shard, `refused` is `Some(true)` if the store refused that write.
-    Ended { shard: usize, refused: Option<bool> },
+    Ended { shard: usize, token: u64, refused: Option<bool> },
 }
 
 /// The result for one file, as it is stored in the record of its shard.

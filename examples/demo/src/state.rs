@@ -10,10 +10,11 @@ pub(crate) struct Process {
     /// The name of the node.
     pub(crate) name: String,
     pub(crate) is_killed: bool,
-    /// The shards that the process serves, or believes to serve.
-    pub(crate) shards: BTreeSet<usize>,
+    /// The shards that the process serves, or believes to serve, with their tokens. A process can
+    /// acquire a shard again before it reports the end of the former lease.
+    pub(crate) shards: BTreeSet<(usize, u64)>,
     /// The shards whose leases expired during a pause, until the process reports their end.
-    pub(crate) expired: BTreeSet<usize>,
+    pub(crate) expired: BTreeSet<(usize, u64)>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -51,7 +52,7 @@ impl State {
     pub(crate) fn apply(&mut self, process: usize, event: Event, now: Duration) -> Option<String> {
         match event {
             Event::Acquired { shard, token, done } => {
-                self.processes[process].shards.insert(shard);
+                self.processes[process].shards.insert((shard, token));
                 let known = &mut self.shards[shard];
                 known.done = known.done.max(done);
                 if token < known.token {
@@ -71,10 +72,10 @@ impl State {
                 self.shards[shard].done = self.shards[shard].done.max(done);
                 None
             }
-            Event::Ended { shard, refused } => {
+            Event::Ended { shard, token, refused } => {
                 let process = &mut self.processes[process];
-                process.shards.remove(&shard);
-                process.expired.remove(&shard);
+                process.shards.remove(&(shard, token));
+                process.expired.remove(&(shard, token));
                 let (count, outcome) = match refused? {
                     true => (&mut self.stale_refused, "refused"),
                     false => (&mut self.stale_accepted, "ACCEPTED"),
@@ -101,12 +102,15 @@ impl State {
         self.processes[process].expired = self.processes[process].shards.clone();
     }
 
-    /// Returns whether each process serves its share of the shards.
+    /// Returns whether each shard is served, and each process serves its share.
     pub(crate) fn is_balanced(&self) -> bool {
         let running = || self.processes.iter().filter(|process| !process.is_killed);
         let share = self.shards.len() / running().count().max(1);
+        let is_served = |(number, shard): (usize, &Shard)| {
+            running().any(|process| process.shards.contains(&(number, shard.token)))
+        };
         running().all(|process| process.shards.len() >= share)
-            && self.shards.iter().all(|shard| shard.owner.is_some())
+            && self.shards.iter().enumerate().all(is_served)
     }
 
     /// Returns whether at most `left` files of each shard remain to be processed.
@@ -135,8 +139,22 @@ mod tests {
         assert_eq!(acquire(&mut state, 1, 4, 6), (true, 1));
         assert_eq!(state.failovers, [Duration::from_secs(3)]);
         state.expire(0);
-        assert_eq!(state.processes[0].expired.len(), 1);
-        state.apply(0, Event::Ended { shard: 0, refused: Some(true) }, Duration::ZERO);
+        assert_eq!(state.processes[0].expired.len(), 2);
+        state.apply(0, Event::Ended { shard: 0, token: 1, refused: None }, Duration::ZERO);
+        state.apply(0, Event::Ended { shard: 0, token: 2, refused: Some(true) }, Duration::ZERO);
         assert_eq!((state.processes[0].expired.len(), state.stale_refused, state.stale_accepted), (0, 1, 0));
+    }
+
+    #[test]
+    fn shard_is_served_until_its_newest_lease_ends() {
+        let (processes, shards) = (vec![Process::default(); 2], vec![Shard::default()]);
+        let mut state = State { processes, shards, ..State::default() };
+        let acquired = |token| Event::Acquired { shard: 0, token, done: 0 };
+        let ended = |token| Event::Ended { shard: 0, token, refused: None };
+        let balanced = [acquired(1), ended(1), acquired(2), acquired(3), ended(2), ended(3)].map(|event| {
+            state.apply(0, event, Duration::ZERO);
+            state.is_balanced()
+        });
+        assert_eq!(balanced, [true, false, true, true, true, false]);
     }
 }
