@@ -80,12 +80,11 @@ fn demo_with_leader_is_verified() {
 fn demo_with_two_nodes_and_one_file_is_verified() {
     let root = tree(1);
     let outcome = run(&mut leasehold(demo(root.path(), &["--nodes", "2", "--ttl", "3s"])));
-    let has_one_pause = !was_blocked(&outcome);
+    // The demo repeats a pause that did not lead to a stale write.
+    let takeovers = 1 + outcome.stderr.matches("continuing").count();
     let report = verified(outcome);
     assert_eq!((&report["files"], &report["shards"]), (&1.into(), &1.into()));
-    if has_one_pause {
-        assert_eq!((&report["takeovers"], &report["stale_writes_refused"]), (&2.into(), &1.into()));
-    }
+    assert_eq!((&report["takeovers"], &report["stale_writes_refused"]), (&takeovers.into(), &1.into()));
 }
 
 #[test]
