@@ -96,11 +96,14 @@ async fn holder_that_waits_keeps_its_fields() {
     let _writer = waiter.exclusive("writer").within(TIMEOUT).await.unwrap().unwrap();
 
     let mut record = Watch::key(&store, "_locks/writer").unwrap();
-    let is_stored =
-        async { while !record.next().await.unwrap().unwrap().text().await.unwrap().contains("\"other\"") {} };
+    // A dropped request removes its field, and `select!` drops it before it runs a handler.
+    let check = async {
+        while !record.next().await.unwrap().unwrap().text().await.unwrap().contains("\"other\"") {}
+        assert_fields_remain(&store, "_locks/writer", &old).await;
+    };
     tokio::select! {
         result = waiter.exclusive("other").within(TIMEOUT).into_future() => panic!("{result:?}"),
-        () = is_stored => assert_fields_remain(&store, "_locks/writer", &old).await,
+        () = check => {}
     }
 }
 
