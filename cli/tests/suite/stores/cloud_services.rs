@@ -6,7 +6,7 @@
 use std::{collections::BTreeSet, fs, thread, time::Duration};
 
 use leasehold::{Environment, Store};
-use leasehold_fault_proxy::{ErrorResponse, Fault, FaultProxy, Rates, Service};
+use leasehold_fault_proxy::{ErrorResponse, Fault, FaultProxy, Rates, RequestMatcher, Service};
 use leasehold_s3_server::{S3Server, ServerHandle};
 use leasehold_testkit::coordinators;
 use serde_json::Value;
@@ -213,8 +213,15 @@ impl Bucket {
         // The suite must see each outcome of its own writes.
         self.check_conformance("similar_keys");
         self.check_conformance("list_returns_keys");
-        // An increment that loses the race to create the key would have an unknown outcome.
-        self.run("contended", &["incr", "counter", "0"]);
+        // Without a response, these writes can have an unknown outcome, so that a command exits
+        // with 3: an increment that loses a race, the start of a restore, and a delete of keys.
+        for request in [
+            RequestMatcher::method("PUT").path_contains("contended/counter"),
+            RequestMatcher::method("PUT").path_contains("_snapshots/restoring"),
+            RequestMatcher::method("POST").query_contains("delete"),
+        ] {
+            proxy.always(request, Fault::Pass);
+        }
         proxy.clear_requests();
         let rates = Rates {
             answer: 0.004,
