@@ -132,19 +132,33 @@ fn batch_that_a_stopped_runtime_sends_blocks_no_other() {
     }
 }
 
-#[test]
-fn group_commit_serves_threads_that_are_idle_between_calls() {
+fn slow_group_commit() -> Store {
+    memory().layer(FaultInjection::new().delay(1.0, Duration::from_millis(1))).layer(Batch::group_commit())
+}
+
+/// Several threads, each with its own runtime, write to one store after another at the same time.
+fn write_from_threads(stores: &[Store]) {
     const THREADS: usize = 4;
-    let store = memory().layer(FaultInjection::new().delay(1.0, Duration::from_millis(1)));
-    let (store, round) = (store.layer(Batch::group_commit()), Barrier::new(THREADS));
+    let round = Barrier::new(THREADS);
     let write_in_rounds = || {
         let runtime = Builder::new_current_thread().enable_time().build().unwrap();
-        let put = || runtime.block_on(async { timeout(MINUTE, store.put("k", "v")).await });
+        let put = |store: &Store| runtime.block_on(async { timeout(MINUTE, store.put("k", "v")).await });
         // The task of one runtime sends the writes of the others, while its thread waits here.
-        let results: Vec<_> = (0..20).map(|_| (put(), round.wait()).0).collect();
+        let results: Vec<_> = stores.iter().map(|store| (put(store), round.wait()).0).collect();
         results.into_iter().for_each(|result| drop(result.unwrap().unwrap()));
     };
     thread::scope(|scope| (0..THREADS).for_each(|_| drop(scope.spawn(write_in_rounds))));
+}
+
+#[test]
+fn group_commit_serves_threads_that_are_idle_between_calls() {
+    write_from_threads(&vec![slow_group_commit(); 20]);
+}
+
+#[test]
+fn group_commit_serves_threads_whose_first_calls_coincide() {
+    // A second runtime must arrive while the first one starts its task, which takes many tries.
+    write_from_threads(&(0..1000).map(|_| slow_group_commit()).collect::<Vec<_>>());
 }
 
 #[test]

@@ -143,7 +143,6 @@ impl BatchDispatcher {
         let Some(runtime) = Handle::try_current().ok().or_else(|| state.runtime.clone()) else { return };
         let previous = state.runtime.replace(runtime.clone());
         state.has_several_runtimes |= previous.is_some_and(|previous| previous.id() != runtime.id());
-        let has_several_runtimes = state.has_several_runtimes;
         let now = self.environment.clock.monotonic();
         let batches: Vec<_> = std::iter::from_fn(|| state.queue.next_request(now)).collect();
         let deadline = state.queue.next_deadline();
@@ -161,7 +160,8 @@ impl BatchDispatcher {
         if let Some(deadline) = sooner {
             self.tasks.spawn(&runtime, FlushTimer { dispatcher: self.clone(), deadline }.run());
         }
-        if has_several_runtimes && (sent_any || sooner.is_some()) {
+        // A second runtime may have arrived while the lock was free, too early to adopt the tasks.
+        if (sent_any || sooner.is_some()) && self.state.lock().has_several_runtimes {
             self.tasks_changed.notify_waiters();
         }
         if sent_any {
