@@ -8,6 +8,8 @@ mod descriptors;
 mod duration;
 mod events;
 mod exit;
+#[cfg(all(test, feature = "raft"))]
+mod flag_listing;
 mod hints;
 mod html;
 mod http_server;
@@ -25,8 +27,6 @@ mod raft_member;
 #[cfg(test)]
 #[cfg(all(feature = "gossip", feature = "raft"))]
 mod reference_pages;
-#[cfg(test)]
-mod released_flags;
 mod signals;
 mod skip_ids;
 mod store;

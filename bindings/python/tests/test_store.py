@@ -1,5 +1,6 @@
 """Values, updates, transactions and pickling."""
 
+import importlib.metadata
 import pickle
 import re
 import shutil
@@ -138,6 +139,10 @@ def test_examples_of_the_guide_run(tmp_path: Path, monkeypatch: pytest.MonkeyPat
     assert examples
     monkeypatch.chdir(tmp_path)
     exec("\n".join(examples), {})
+
+
+def test_version_is_that_of_the_wheel() -> None:
+    assert pyleasehold.__version__ == importlib.metadata.version("pyleasehold")
 
 
 def test_counter_is_read_as_its_number(store: pyleasehold.Store) -> None:

@@ -17,6 +17,7 @@ mod fixed_age;
 #[cfg(target_os = "linux")]
 pub mod fuse;
 mod hooks;
+pub mod listing;
 #[cfg(feature = "minio")]
 pub mod minio;
 mod mounted;
