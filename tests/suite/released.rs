@@ -15,8 +15,6 @@ mod fields;
 mod group;
 mod records;
 mod router;
-#[expect(clippy::incompatible_msrv, reason = "the program is never changed")]
-mod router_program;
 mod s3_endpoint;
 mod sample;
 mod shards;

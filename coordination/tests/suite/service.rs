@@ -52,20 +52,21 @@ impl Service {
         (start, network)
     }
 
-    /// Starts a node whose hook for a loss takes a second, and then writes the key `saved/SHARD`.
+    /// Starts a node whose `save` takes a second, and then writes the key `saved/SHARD`.
     pub(crate) async fn start(&self, name: &'static str) -> (ShardRouter, FaultInjection) {
         let (start, network) = self.join(name).await;
         let (gains, losses) = (self.calls.clone(), self.calls.clone());
-        let start = start.on_gain(move |_| {
+        let start = start.load(move |_| {
             gains.lock().push(format!("{name} gains"));
-            async {}
+            async { Ok(()) }
         });
-        let start = start.on_loss(move |shard| {
+        let start = start.save(move |shard| {
             let losses = losses.clone();
             async move {
                 sleep(SECOND).await;
                 let saved = shard.store().put(format!("saved/{}", shard.id()), name).await;
                 losses.lock().push(format!("{name} {}", if saved.is_ok() { "saves" } else { "loses" }));
+                saved
             }
         });
         (start.await, network)

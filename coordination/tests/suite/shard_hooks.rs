@@ -1,6 +1,6 @@
-//! Routers with `on_gain` and `on_loss`, whose programs hang or panic.
+//! Handovers and shutdowns of routers whose programs hang or panic.
 
-use std::{future::pending, panic::resume_unwind};
+use std::{future::pending, panic::resume_unwind, time::Duration};
 
 use futures_util::future::join_all;
 use leasehold_coordination::Wait;
@@ -33,11 +33,11 @@ async fn aborted_join_lets_each_hook_save() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn shutdown_releases_the_shard_if_on_loss_panics() {
+async fn shutdown_releases_the_shard_if_save_panics() {
     for kind in Kind::ALL {
         let service = Service::new(kind, 1, Bucket::default());
         let (a, network) = service.join("a").await;
-        let a = a.on_loss(async |_| {
+        let a = a.save(async |_| {
             sleep(SECOND).await;
             resume_unwind(Box::new(()))
         });
@@ -72,75 +72,30 @@ async fn cancelled_shutdown_still_leaves_the_cluster() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn panics_in_on_gain_are_repeated_seldom() {
+async fn save_that_hangs_does_not_close_its_shard() {
     for kind in Kind::ALL {
-        let service = Service::new(kind, 256, Bucket::default());
-        let mut routers = Vec::new();
-        for name in ["a", "b", "c"] {
-            let start = service.join(name).await.0.on_gain(async |shard| {
-                if shard.id().get() == 7 {
-                    resume_unwind(Box::new(()));
-                }
-            });
-            routers.push(start.await);
-        }
-        sleep(300 * SECOND).await;
-        service.bucket.take_requests();
-        sleep(300 * SECOND).await;
-        let gets = service.bucket.take_requests().gets / 5;
-        assert!(gets < 10_000, "{kind:?}: {gets} gets in a minute");
+        let service = Service::new(kind, 2, Bucket::default());
+        let a = service.join("a").await.0.save(|_| pending()).await;
+        sleep(5 * SECOND).await;
+        let (b, _) = service.start("b").await;
+        sleep(20 * SECOND).await;
+        assert_agree(&[&a, &b]).await;
+        timeout(11 * SECOND, a.shutdown()).await.unwrap().unwrap();
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn request_waits_through_one_panic_in_on_gain() {
-    for kind in Kind::ALL {
-        let service = Service::new(kind, 1, Bucket::default());
-        let (gains, losses) = (service.calls.clone(), service.calls.clone());
-        let a = service.join("a").await.0.on_gain(move |_| {
-            gains.lock().push("gains".into());
-            if gains.lock().len() == 1 {
-                resume_unwind(Box::new(()));
-            }
-            async {}
-        });
-        let a = a.on_loss(move |_| {
-            losses.lock().push("loses".into());
-            async {}
-        });
-        let a = a.await;
-        a.route("key", Wait::For(3 * SECOND)).await.unwrap();
-        a.shutdown().await.unwrap();
-        assert_eq!(*service.calls.lock(), ["gains", "gains", "loses"]);
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn hooks_without_limits_all_start_and_all_end() {
-    let service = Service::new(Kind::Leader, 256, Bucket::default());
-    let slow = |name: &'static str| {
-        let calls = service.calls.clone();
-        move |_| {
-            let calls = calls.clone();
-            async move {
-                sleep(100 * SECOND).await;
-                calls.lock().push(name.into());
-            }
-        }
-    };
-    let a = service.join("a").await.0.on_gain(slow("gain")).on_loss(slow("loss")).await;
-    sleep(5 * SECOND).await;
-    timeout(200 * SECOND, a.shutdown()).await.unwrap().unwrap();
-    assert_eq!(*service.calls.lock(), [["gain"; 256], ["loss"; 256]].concat());
-}
-
-#[tokio::test(start_paused = true)]
-async fn drain_timeout_cancels_on_gain_if_it_is_set() {
+async fn slow_save_ends_if_its_limit_is_raised() {
     let service = Service::new(Kind::Leader, 1, Bucket::default());
-    let a = service.join("a").await.0.on_gain(|_| pending()).on_loss(|_| pending());
-    let a = a.drain_timeout(5 * SECOND).await;
-    sleep(5 * SECOND).await;
-    timeout(6 * SECOND, a.shutdown()).await.unwrap().unwrap();
+    let a = service.join("a").await.0.save_timeout(Duration::MAX).save(async |shard| {
+        sleep(100 * SECOND).await;
+        shard.store().put("saved", "late").await
+    });
+    let a = a.await;
+    drop(local(&a).await);
+    a.shutdown().await.unwrap();
+    let (b, _) = service.start("b").await;
+    assert_eq!(local(&b).await.store().get("saved").await.unwrap().unwrap(), "late");
 }
 
 #[tokio::test(start_paused = true)]
@@ -153,7 +108,7 @@ async fn handover_that_waits_is_logged_and_counted() {
         metrics.find(|(key, ..)| key.key().name() == "leasehold_shards_stuck").unwrap().3
     };
     let service = Service::new(Kind::Leader, 1, Bucket::default());
-    let (a, _) = service.start("a").await;
+    let a = service.join("a").await.0.drain_timeout(600 * SECOND).await;
     let request = local(&a).await;
     timeout(29 * SECOND, a.shutdown()).await.unwrap_err();
     assert_eq!((change_of_stuck_shards(), log.text()), (DebugValue::Gauge(0.0.into()), String::new()));

@@ -86,7 +86,7 @@ async fn shutdown_waits_for_requests_and_hooks() {
         let request = local(&a).await;
         let (b, _) = service.start("b").await;
         let mut shutdown = Box::pin(a.shutdown());
-        assert!(timeout(100 * SECOND, &mut shutdown).await.is_err());
+        assert!(timeout(15 * SECOND, &mut shutdown).await.is_err());
         request.revoked().await;
         assert_eq!(a.route("key", Wait::For(SECOND)).await.unwrap_err().kind(), ErrorKind::Unavailable);
         request.store().put("key", "late").await.unwrap();

@@ -40,36 +40,26 @@ impl<T: 'static> Hook<(), T> {
 pub(super) struct Hooks<S> {
     pub(super) load: Hook<(), S>,
     pub(super) save: Option<Hook<S, ()>>,
-    /// Whether `load` can be cancelled and called again in one ownership. `on_gain` cannot.
-    pub(super) is_repeatable: bool,
 }
 
-/// The settings of a router. A limit is `None` if the program has not set it.
-#[derive(Clone, Copy, Default)]
+/// The settings of a router.
+#[derive(Clone, Copy)]
 pub(super) struct Limits {
-    pub(super) max_loads: Option<usize>,
-    pub(super) slow_load: Option<Duration>,
-    pub(super) max_backoff: Option<Duration>,
-    pub(super) drain_timeout: Option<Duration>,
-    pub(super) save_timeout: Option<Duration>,
+    pub(super) max_loads: usize,
+    pub(super) slow_load: Duration,
+    pub(super) max_backoff: Duration,
+    pub(super) drain_timeout: Duration,
+    pub(super) save_timeout: Duration,
 }
 
-impl Limits {
-    /// Adds the defaults of a router with state.
-    pub(super) fn or_defaults(self) -> Self {
+impl Default for Limits {
+    fn default() -> Self {
         Self {
-            max_loads: self.max_loads.or(Some(16)),
-            drain_timeout: self.drain_timeout.or(Some(Duration::from_secs(20))),
-            save_timeout: self.save_timeout.or(Some(Duration::from_secs(10))),
-            ..self
+            max_loads: 16,
+            slow_load: Duration::from_secs(30),
+            max_backoff: Duration::from_secs(30),
+            drain_timeout: Duration::from_secs(20),
+            save_timeout: Duration::from_secs(10),
         }
-    }
-
-    pub(super) fn slow_load(self) -> Duration {
-        self.slow_load.unwrap_or(Duration::from_secs(30))
-    }
-
-    pub(super) fn max_backoff(self) -> Duration {
-        self.max_backoff.unwrap_or(Duration::from_secs(30))
     }
 }

@@ -2,7 +2,6 @@
 
 use std::{future::pending, pin::pin, sync::Arc, time::Duration};
 
-use futures_util::future::maybe_done;
 use leasehold_core::{Backoff, Clock, Result, Store, metrics::Gauge};
 use tokio::sync::watch;
 use tracing::warn;
@@ -39,12 +38,10 @@ pub(super) struct Service<S> {
 
 impl<S> Service<S> {
     /// Accepts requests for a shard until it is revoked or lost, and then releases it.
-    ///
-    /// `failures` counts the failed loads of the shard since the last success.
-    pub(super) async fn serve(&self, guard: ShardGuard, failures: &mut u32) {
+    pub(super) async fn serve(&self, guard: ShardGuard) {
         let (id, revoke) = (guard.shard(), watch::Sender::new(false));
         let store = guard.fenced(self.store.clone()).with_cache(self.versions.clone());
-        Ownership { service: self, guard: &guard, id, store, revoke }.run(failures).await;
+        Ownership { service: self, guard: &guard, id, store, revoke }.run().await;
         if let Err(error) = guard.release().await {
             tracing::debug!(shard = id.get(), %error, "the shard is free after its time to live");
         }
@@ -62,14 +59,12 @@ struct Ownership<'a, S> {
 
 impl<S> Ownership<'_, S> {
     /// Returns when the shard may be released.
-    async fn run(&self, failures: &mut u32) {
-        let mut load = Box::pin(maybe_done(self.load(failures)));
+    async fn run(&self) {
+        let mut loaded = None;
         let accept_requests = async {
-            load.as_mut().await;
-            if let Some(Some(state)) = load.as_mut().output_mut() {
-                self.publish(Slot::Ready(self.local(state.clone())));
-                pending().await
-            }
+            let state = loaded.insert(self.load().await);
+            self.publish(Slot::Ready(self.local(state.clone())));
+            pending().await
         };
         tokio::select! {
             biased;
@@ -79,10 +74,7 @@ impl<S> Ownership<'_, S> {
         }
         self.service.table.send_modify(|table| drop(table.local.remove(&self.id)));
         self.revoke.send_replace(true);
-        let state = async move {
-            load.as_mut().await;
-            load.as_mut().take_output().flatten()
-        };
+        let Some(state) = loaded else { return };
         tokio::select! {
             biased;
             () = self.hand_over(state) => {}
@@ -90,32 +82,23 @@ impl<S> Ownership<'_, S> {
         }
     }
 
-    /// Loads the state. Returns `None` if the shard has to be released without one.
-    async fn load(&self, failures: &mut u32) -> Option<Arc<S>> {
-        let Service { hooks, limits, loads, store, .. } = self.service;
-        let backoff = Backoff::new(FIRST_BACKOFF, limits.max_backoff().max(FIRST_BACKOFF));
+    /// Loads the state, and retries until that succeeds.
+    async fn load(&self) -> Arc<S> {
+        let Service { limits, loads, store, .. } = self.service;
+        let backoff = Backoff::new(FIRST_BACKOFF, limits.max_backoff.max(FIRST_BACKOFF));
+        let mut failures = 0;
         loop {
             self.publish(Slot::Loading);
-            let permit = self.unless_revoked(loads.admit(self.id)).await?;
-            let attempt = self.attempt(permit);
-            let result =
-                if hooks.is_repeatable { self.unless_revoked(attempt).await? } else { attempt.await };
-            let error = match result {
-                Ok(state) => {
-                    *failures = 0;
-                    return Some(Arc::new(state));
-                }
+            let error = match self.attempt(loads.admit(self.id).await).await {
+                Ok(state) => return Arc::new(state),
                 Err(error) => error,
             };
             warn!(shard = self.id.get(), %error, "the shard could not be loaded; it is tried again");
-            if hooks.is_repeatable && self.guard.is_valid() {
+            if self.guard.is_valid() {
                 self.publish(Slot::Failed(error));
             }
-            self.unless_revoked(backoff.wait(*failures, store.environment())).await?;
-            *failures = failures.saturating_add(1);
-            if !hooks.is_repeatable {
-                return None;
-            }
+            backoff.wait(failures, store.environment()).await;
+            failures = failures.saturating_add(1);
         }
     }
 
@@ -123,33 +106,31 @@ impl<S> Ownership<'_, S> {
     async fn attempt(&self, permit: impl Sized) -> Result<S> {
         let Service { hooks, limits, .. } = self.service;
         let mut load = pin!(hooks.load.call(self.local(Arc::new(()))));
-        if let Some(result) = within(self.clock(), limits.slow_load(), &mut load).await {
+        if let Some(result) = within(self.clock(), limits.slow_load, &mut load).await {
             return result;
         }
         drop(permit);
-        warn!(shard = self.id.get(), time = ?limits.slow_load(), "the shard is still loading");
+        warn!(shard = self.id.get(), time = ?limits.slow_load, "the shard is still loading");
         load.await
     }
 
     /// Waits for the running requests, and lets the program save `state`.
-    async fn hand_over(&self, state: impl Future<Output = Option<Arc<S>>>) {
+    async fn hand_over(&self, state: Arc<S>) {
         let Service { hooks, limits, .. } = self.service;
-        let (shard, mut loaded) = (self.id.get(), None);
-        let drain = async {
-            loaded = state.await;
+        let shard = self.id.get();
+        let drain = pin!(async {
             tokio::select! {
                 biased;
                 () = self.revoke.closed() => {}
                 // The store rejects the requests that still run, and one may never end.
                 _ = self.guard.ended() => {}
-                () = async {}, if loaded.is_none() => {}
             }
-        };
-        if self.limited(limits.drain_timeout, drain).await.is_none() {
+        });
+        if within(self.clock(), limits.drain_timeout, drain).await.is_none() {
             warn!(shard, "the handover continues although the program still holds a LocalShard");
         }
-        let (Some(state), Some(save)) = (loaded, &hooks.save) else { return };
-        match self.limited(limits.save_timeout, save.call(self.local(state))).await {
+        let Some(save) = &hooks.save else { return };
+        match within(self.clock(), limits.save_timeout, pin!(save.call(self.local(state)))).await {
             Some(Ok(())) => {}
             Some(Err(error)) => warn!(shard, %error, "the shard is released although it was not saved"),
             None => warn!(shard, "the shard is released although its save has not ended in time"),
@@ -164,7 +145,7 @@ impl<S> Ownership<'_, S> {
             let (shard, holders) = (self.id.get(), self.revoke.receiver_count());
             warn!(
                 shard,
-                holders, "the shard serves no requests until its hooks end and each LocalShard is dropped"
+                holders, "the shard serves no requests until its save ends and each LocalShard is dropped"
             );
             self.clock().sleep(WARNING_INTERVAL).await;
         }
@@ -175,28 +156,10 @@ impl<S> Ownership<'_, S> {
     }
 
     fn publish(&self, slot: Slot<S>) {
-        if !*self.revoke.borrow() {
-            self.service.table.send_modify(|table| {
-                table.local.insert(self.id, slot);
-                table.failure = None;
-            });
-        }
-    }
-
-    async fn unless_revoked<T>(&self, work: impl Future<Output = T>) -> Option<T> {
-        let mut revoked = self.revoke.subscribe();
-        tokio::select! {
-            biased;
-            output = work => Some(output),
-            _ = revoked.wait_for(|revoked| *revoked) => None,
-        }
-    }
-
-    async fn limited<T>(&self, limit: Option<Duration>, work: impl Future<Output = T>) -> Option<T> {
-        match limit {
-            Some(limit) => within(self.clock(), limit, pin!(work)).await,
-            None => Some(work.await),
-        }
+        self.service.table.send_modify(|table| {
+            table.local.insert(self.id, slot);
+            table.failure = None;
+        });
     }
 
     fn clock(&self) -> &dyn Clock {

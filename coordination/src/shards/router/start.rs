@@ -2,7 +2,7 @@
 
 use std::{fmt, future::IntoFuture, sync::Arc, time::Duration};
 
-use futures_util::{FutureExt, future::BoxFuture};
+use futures_util::future::BoxFuture;
 use leasehold_core::{Result, Store, metric};
 use tokio::sync::watch;
 
@@ -33,8 +33,8 @@ use crate::{fenced::VersionCache, shards::coordinator::ShardCoordinator};
 /// It logs a warning if it has cut a step short. If the ownership has expired instead, it skips the
 /// first step, and `save` cannot write.
 ///
-/// Without `load`, a router has these time limits and `max_loads` only if you set them. While a
-/// handover waits, it logs a warning every 30 s, and `leasehold_shards_stuck` counts the shard.
+/// With longer limits, a handover that waits logs a warning every 30 s, and the metric
+/// `leasehold_shards_stuck` counts its shard.
 ///
 /// # Panics
 /// Awaiting it panics outside of a Tokio runtime.
@@ -48,7 +48,7 @@ pub struct StartShardRouter<S = ()> {
 
 impl StartShardRouter {
     pub(super) fn new(coordinator: Arc<dyn ShardCoordinator>, store: Store) -> Self {
-        let hooks = Hooks { load: Hook::new(async |_| Ok(())), save: None, is_repeatable: false };
+        let hooks = Hooks { load: Hook::new(async |_| Ok(())), save: None };
         Self { coordinator, store, hooks, limits: Limits::default() }
     }
 
@@ -67,34 +67,8 @@ impl StartShardRouter {
     {
         let Self { coordinator, store, hooks, limits } = self;
         let save = hooks.save.map(Hook::ignoring_state);
-        let hooks = Hooks { load: Hook::new(load), save, is_repeatable: true };
-        StartShardRouter { coordinator, store, hooks, limits: limits.or_defaults() }
-    }
-
-    /// Calls `hook` when this node has gained a shard. Its requests wait until the hook returns.
-    ///
-    /// Use it to spawn a task that keeps the shard until it is [revoked](LocalShard::revoked). For
-    /// state, prefer [`load`](Self::load). A router calls only the one that was set last.
-    ///
-    /// Only [`drain_timeout`](Self::drain_timeout) cancels the hook. If it panics, the shard is
-    /// released after a [backoff](Self::max_load_backoff). In both cases, `on_loss` is not called.
-    pub fn on_gain<F>(mut self, hook: impl Fn(LocalShard) -> F + Send + Sync + 'static) -> Self
-    where
-        F: Future<Output = ()> + Send + 'static,
-    {
-        (self.hooks.load, self.hooks.is_repeatable) = (Hook::new(move |shard| hook(shard).map(Ok)), false);
-        self
-    }
-
-    /// Calls `hook` when this node loses a shard. The shard is released when it returns or panics.
-    ///
-    /// After a revocation, the running requests have ended, and the hook can still write. If the
-    /// ownership has expired, requests may still run, and all writes fail with `Fenced`.
-    pub fn on_loss<F>(self, hook: impl Fn(LocalShard) -> F + Send + Sync + 'static) -> Self
-    where
-        F: Future<Output = ()> + Send + 'static,
-    {
-        self.save(move |shard| hook(shard).map(Ok))
+        let hooks = Hooks { load: Hook::new(load), save };
+        StartShardRouter { coordinator, store, hooks, limits }
     }
 }
 
@@ -117,7 +91,7 @@ impl<S> StartShardRouter<S> {
     /// Too many loads delay the renewals on a small server, until all shards expire. Shards with
     /// waiting requests are loaded first.
     pub fn max_loads(mut self, max_loads: usize) -> Self {
-        self.limits.max_loads = Some(max_loads);
+        self.limits.max_loads = max_loads;
         self
     }
 
@@ -126,7 +100,7 @@ impl<S> StartShardRouter<S> {
     ///
     /// The load continues, and the router logs a warning.
     pub fn slow_load_after(mut self, time: Duration) -> Self {
-        self.limits.slow_load = Some(time);
+        self.limits.slow_load = time;
         self
     }
 
@@ -134,19 +108,19 @@ impl<S> StartShardRouter<S> {
     ///
     /// The pauses of a shard start at 0.2 s and double.
     pub fn max_load_backoff(mut self, max_backoff: Duration) -> Self {
-        self.limits.max_backoff = Some(max_backoff);
+        self.limits.max_backoff = max_backoff;
         self
     }
 
     /// Sets how long a [handover](Self#handover) waits for running requests. The default is 20 s.
     pub fn drain_timeout(mut self, timeout: Duration) -> Self {
-        self.limits.drain_timeout = Some(timeout);
+        self.limits.drain_timeout = timeout;
         self
     }
 
     /// Sets how long a [handover](Self#handover) waits for `save`. The default is 10 s.
     pub fn save_timeout(mut self, timeout: Duration) -> Self {
-        self.limits.save_timeout = Some(timeout);
+        self.limits.save_timeout = timeout;
         self
     }
 }
@@ -159,7 +133,7 @@ impl<S: Send + Sync + 'static> IntoFuture for StartShardRouter<S> {
         Box::pin(async move {
             let Self { coordinator, store, hooks, limits } = self;
             let (sender, table) = watch::channel(Table::new());
-            let loads = Arc::new(LoadQueue::new(limits.max_loads.unwrap_or(usize::MAX)));
+            let loads = Arc::new(LoadQueue::new(limits.max_loads));
             let (node, name) = (coordinator.node().name().to_owned(), store.to_string());
             let service = Service {
                 store: store.clone(),

@@ -73,7 +73,6 @@ pub(super) fn start<S: Send + Sync + 'static>(
 
 /// Serves each assigned shard in a task, until the node has left and all of them have ended.
 async fn serve_all<S: Send + Sync + 'static>(service: &Arc<Service<S>>, coordinator: &dyn ShardCoordinator) {
-    // Each task passes the number of failed loads on to the next task of its shard.
     let mut last_tasks = BTreeMap::new();
     while let Some(event) = coordinator.next_event().await {
         match event {
@@ -81,13 +80,12 @@ async fn serve_all<S: Send + Sync + 'static>(service: &Arc<Service<S>>, coordina
                 let (end, ended) = oneshot::channel();
                 let previous = last_tasks.insert(guard.shard(), ended);
                 spawn(service, async move |service| {
-                    // An expired shard can be assigned again while its hook for the loss runs.
-                    let mut failures = match previous {
-                        Some(previous) => previous.await.unwrap_or(0),
-                        None => 0,
-                    };
-                    service.serve(guard, &mut failures).await;
-                    let _ = end.send(failures);
+                    // An expired shard can be assigned again while its save runs.
+                    if let Some(previous) = previous {
+                        let _ = previous.await;
+                    }
+                    service.serve(guard).await;
+                    let _ = end.send(());
                 });
             }
             ShardEvent::Failed(error) => service.table.send_modify(|table| table.failure = Some(error)),
