@@ -69,13 +69,9 @@
 //! and from the files `~/.pgpass` and `~/.postgresql`. Each new connection reads the files again.
 //!
 //! A setting of libpq that changes the destination or the security is honoured or refused by name.
-//! These are refused:
-//!
-//! - `PGSERVICE`, `PGREQUIREAUTH`, `PGREQUIREPEER`, `PGGSSENCMODE=require`,
-//!   `PGSSLCERTMODE=require`, lists of revoked certificates, and a `target_session_attrs` that
-//!   excludes the primary
-//! - `PGHOSTADDR` if the URL has another host, and `PGPORT` if it has several hosts without a port
-//! - `USER` if no user is set and the process has another account
+//! These are refused: `PGSERVICE`, `PGREQUIREAUTH`, `PGREQUIREPEER`, `PGGSSENCMODE=require`,
+//! `PGSSLCERTMODE=require`, lists of revoked certificates, and a `target_session_attrs` that
+//! excludes the primary.
 //!
 //! [libpq]: https://www.postgresql.org/docs/current/libpq-connect.html#LIBPQ-PARAMKEYWORDS
 //!

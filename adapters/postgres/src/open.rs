@@ -198,7 +198,10 @@ impl Settings {
             None => env::var_os(name).map(|value| value.to_string_lossy().into_owned()),
         };
         let mut parameters = Parameters::parse(&builder.url, variable)?;
-        parameters.set_default_user(|| whoami::username().ok(), variable("USER"))?;
+        // The user of a container often has no account.
+        parameters.set_default_user(|| {
+            whoami::username().ok().or_else(|| variable("USER").filter(|it| !it.is_empty()))
+        });
         let table = TableName::new(parameters.take("table").as_deref().unwrap_or("leasehold"))?;
         let notify = parameters.take_flag("notify")?;
         let max_connections = match parameters.take("max_connections") {

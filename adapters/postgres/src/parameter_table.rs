@@ -71,7 +71,6 @@ pub(crate) const PARAMETERS: &[Definition] = &[
         Implied(&["any", "read-write", "primary", "prefer-standby"]),
     ),
     libpq("gssencmode", "PGGSSENCMODE", Implied(&["disable", "prefer"])),
-    // Released programs ignored this variable. Reading it would move their users to another store.
     libpq(
         "service",
         "PGSERVICE",

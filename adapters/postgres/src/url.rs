@@ -18,7 +18,6 @@ impl Parameters {
     /// Errors never contain a value, because it could be a part of the password.
     pub(crate) fn parse(url: &str, variable: impl Fn(&str) -> Option<String>) -> Result<Self> {
         let mut parameters = Self::parse_without_defaults(url)?;
-        parameters.check_ambiguous(&variable)?;
         for Definition { name, variable: variable_name, support } in PARAMETERS {
             let from_url = parameters.0.remove(name).map(|value| (*name, value));
             let from_variable = || variable_name.and_then(|name| Some((name, variable(name)?)));
@@ -44,40 +43,11 @@ impl Parameters {
         Ok(parameters)
     }
 
-    /// Sets the user to the `account` of this process, unless one is set. `variable` is `USER`.
-    pub(crate) fn set_default_user(
-        &mut self,
-        account: impl FnOnce() -> Option<String>,
-        variable: Option<String>,
-    ) -> Result<()> {
-        if self.0.contains_key("user") {
-            return Ok(());
+    /// Sets the user to the result of `user`, unless one is set.
+    pub(crate) fn set_default_user(&mut self, user: impl FnOnce() -> Option<String>) {
+        if !self.0.contains_key("user") {
+            self.0.extend(user().map(|user| ("user", user)));
         }
-        match (account(), variable.filter(|user| !user.is_empty())) {
-            // libpq uses the account, and released programs used the variable.
-            (Some(account), Some(user)) if account != user => Err(Error::invalid_input(format!(
-                "USER is {user:?}, but the account of this process is {account:?}; name the user in the URL or in PGUSER"
-            ))),
-            (account, user) => {
-                self.0.extend(account.or(user).map(|user| ("user", user)));
-                Ok(())
-            }
-        }
-    }
-
-    /// Refuses the variables with which libpq and released programs reach different servers.
-    fn check_ambiguous(&self, variable: impl Fn(&str) -> Option<String>) -> Result<()> {
-        let differs =
-            |name, harmless: &str| variable(name).is_some_and(|value| !value.is_empty() && value != harmless);
-        let host = self.get("host");
-        let problem = if !host.is_empty() && !self.0.contains_key("hostaddr") && differs("PGHOSTADDR", host) {
-            "PGHOSTADDR is set, and the URL has another host; remove the variable, or add hostaddr to the URL"
-        } else if host.contains(',') && !self.0.contains_key("port") && differs("PGPORT", "5432") {
-            "PGPORT is set, and the URL has several hosts without a port; write the ports into the URL"
-        } else {
-            return Ok(());
-        };
-        Err(Error::invalid_input(problem))
     }
 
     fn parse_without_defaults(url: &str) -> Result<Self> {
@@ -114,6 +84,10 @@ impl Parameters {
         }
         for (name, value) in url.parameters() {
             parameters.insert(name, value)?;
+        }
+        // As for libpq, `PGPORT` does not apply to a list of hosts in front of the path.
+        if hosts.contains(',') {
+            parameters.0.entry("port").or_insert_with(|| "5432".to_owned());
         }
         Ok(parameters)
     }
@@ -159,11 +133,6 @@ impl Parameters {
         Ok(self.take_positive(name)?.map(|seconds| Duration::from_secs(seconds.into())))
     }
 
-    /// Returns a parameter, or an empty text.
-    fn get(&self, name: &str) -> &str {
-        self.0.get(name).map_or("", String::as_str)
-    }
-
     /// Returns the remaining parameters in the format `name='value'`.
     pub(crate) fn to_connection_string(&self) -> String {
         let quote = |value: &str| value.replace('\\', "\\\\").replace('\'', "\\'");
@@ -206,8 +175,6 @@ mod tests {
     #[test]
     fn variable_that_is_not_honoured_is_refused_by_name() {
         for (url, name, value) in [
-            ("postgres://a,b/app", "PGPORT", "6432"),
-            ("postgres://a/app", "PGHOSTADDR", "192.0.2.1"),
             ("postgres://a/app", "PGSERVICE", "app"),
             ("postgres://a/app", "PGGSSENCMODE", "require"),
             ("postgres://a/app", "PGSSLCRL", "revoked"),
@@ -221,16 +188,16 @@ mod tests {
     }
 
     #[test]
-    fn default_user_is_the_account_unless_ambiguous() {
-        let user = |account: Option<&str>, variable: Option<&str>| {
-            let mut parameters = Parameters::parse("postgres://", |_| None).unwrap();
-            let set = parameters.set_default_user(|| account.map(str::to_owned), variable.map(str::to_owned));
-            set.ok().and_then(|()| parameters.take("user"))
-        };
-        assert_eq!(user(Some("ada"), None).unwrap(), "ada");
-        assert_eq!(user(Some("ada"), Some("ada")).unwrap(), "ada");
-        assert_eq!(user(None, Some("bob")).unwrap(), "bob");
-        assert_eq!(user(Some("ada"), Some("bob")), None);
+    fn port_variable_applies_as_for_libpq() {
+        for (url, expected) in [
+            ("postgres://a", "6432"),
+            ("postgres://?host=a,b", "6432"),
+            ("postgres://a,b", "5432"),
+            ("postgres://a,b?port=7", "7"),
+        ] {
+            let variable = |name: &str| (name == "PGPORT").then(|| "6432".to_owned());
+            assert_eq!(Parameters::parse(url, variable).unwrap().take("port").unwrap(), expected, "{url}");
+        }
     }
 
     #[test]

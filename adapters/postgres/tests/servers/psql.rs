@@ -79,7 +79,7 @@ const WITH_AUTHORITY: &[Case] = &[
     ("postgres://127.0.0.1:{silent},127.0.0.1:{port}?connect_timeout=10", &[], DEFAULT),
     ("postgres://", &["PGOPTIONS=-c role=plain"], Opens("plain postgres TLSv1.3")),
     ("postgres://", &["PGSERVICE=s", "~/.pg_service.conf=[s]\ndbname=other\n"], Refused("PGSERVICE")),
-    (LOCALHOST, &["PGHOSTADDR=127.0.0.1"], Refused("PGHOSTADDR")),
+    (LOCALHOST, &["PGHOSTADDR=127.0.0.1"], DEFAULT),
     ("postgres://?client_encoding=UTF8", &[], Refused("client_encoding")),
     // Passwords.
     ("postgres://", &["PGPASSWORD=wrong"], Fails("password")),
