@@ -10,7 +10,6 @@ mod credential;
 mod failure;
 mod instance;
 mod order;
-mod preview_3;
 mod process;
 mod service;
 mod source;

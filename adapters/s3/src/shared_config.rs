@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use leasehold_core::{Error, Result};
 
-pub(crate) use file::{ConfigFile, Section, without_comment};
+pub(crate) use file::{ConfigFile, Section};
 
 use crate::variables::Variables;
 

@@ -1,18 +1,12 @@
 //! Loads credentials from the source that the AWS CLI would use.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, LazyLock},
-};
+use std::sync::Arc;
 
 use leasehold_core::{BoxFuture, Environment, Error, ErrorKind, Result};
 use parking_lot::Mutex;
 
-use super::{credential::Credential, order::Setup, preview_3, process, source::Source, sts::TokenService};
+use super::{credential::Credential, order::Setup, process, source::Source, sts::TokenService};
 use crate::{http::Network, shared_config::SharedConfig, variables::Variables};
-
-/// The warnings that this process has logged. Its buckets usually share one source.
-static WARNINGS: LazyLock<Arc<Mutex<BTreeSet<String>>>> = LazyLock::new(Arc::default);
 
 /// The default credential chain of AWS.
 pub(crate) struct CredentialChain {
@@ -26,7 +20,6 @@ pub(crate) struct CredentialChain {
     environment: Environment,
     /// The name of the source that was chosen last.
     last_source: Mutex<Option<String>>,
-    pub(super) warnings: Arc<Mutex<BTreeSet<String>>>,
 }
 
 /// The configured URLs of the services that issue credentials.
@@ -43,8 +36,8 @@ impl CredentialChain {
         network: Arc<Network>,
         environment: Environment,
     ) -> Self {
-        let (last_source, warnings) = (Mutex::default(), WARNINGS.clone());
-        Self { variables, profile, region, requires_fips: false, network, environment, last_source, warnings }
+        let last_source = Mutex::default();
+        Self { variables, profile, region, requires_fips: false, network, environment, last_source }
     }
 
     /// Sets whether requests to the Security Token Service must use a FIPS endpoint.
@@ -77,29 +70,15 @@ impl CredentialChain {
         let profile = config.profile(name.as_deref().unwrap_or("default"));
         let setup = Setup { variables, config: &config, profile, is_explicit: self.profile.is_some() };
         let source = setup.choose()?.ok_or_else(|| self.no_credentials())?;
-        self.warn_of_change(&setup, source.to_string());
+        self.warn_of_change(source.to_string());
         let [sts, sso] = ["sts", "sso"].map(|service| config.endpoint_url(variables, profile.name, service));
         Ok((source, Endpoints { sts, sso }))
     }
 
-    /// Warns if `source` is not the last one of this chain, or at first that of preview 3.
-    fn warn_of_change(&self, setup: &Setup<'_>, source: String) {
-        let last = self.last_source.lock().replace(source.clone());
-        let warning = match last {
-            Some(last) if last == source => return,
-            Some(last) => {
-                format!("the AWS settings have changed: credentials come from {source} instead of {last}")
-            }
-            None => match preview_3::choose(setup).map(|former| former.to_string()) {
-                Some(former) if former != source => format!(
-                    "credentials come from {source}, as for the AWS CLI, but Leasehold preview 3 used {former}; \
-                     check which identity you want, and configure only that one"
-                ),
-                _ => return,
-            },
-        };
-        if self.warnings.lock().insert(warning.clone()) {
-            tracing::warn!("{warning}");
+    /// Warns if `source` is not the last one of this chain.
+    fn warn_of_change(&self, source: String) {
+        if let Some(last) = self.last_source.lock().replace(source.clone()).filter(|last| *last != source) {
+            tracing::warn!("the AWS settings have changed: credentials come from {source} instead of {last}");
         }
     }
 

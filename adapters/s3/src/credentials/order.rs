@@ -61,12 +61,12 @@ impl Setup<'_> {
         ])
     }
 
-    pub(super) fn environment_key(&self) -> Result<Option<Source>> {
+    fn environment_key(&self) -> Result<Option<Source>> {
         key("the environment".to_owned(), IN_ENVIRONMENT, |name| self.variables.get(name))
     }
 
     /// Returns the container or the instance.
-    pub(super) fn machine(&self) -> Option<Source> {
+    fn machine(&self) -> Option<Source> {
         let container = Container::new(self.variables).map(Source::Container);
         container.or_else(|| MetadataService::new(self.variables, self.profile).map(Source::Instance))
     }
@@ -105,7 +105,7 @@ impl Setup<'_> {
         self.role(source, &[dependents, &[profile.name]].concat()).map(Some)
     }
 
-    pub(super) fn credential_source(&self, profile: Profile<'_>, name: &str) -> Result<Option<Source>> {
+    fn credential_source(&self, profile: Profile<'_>, name: &str) -> Result<Option<Source>> {
         match name {
             "Environment" => self.environment_key(),
             "EcsContainer" => Ok(Container::new(self.variables).map(Source::Container)),
@@ -137,7 +137,7 @@ impl Setup<'_> {
     }
 
     /// Returns the web identity. With `uses_variables`, each variable replaces one setting.
-    pub(super) fn web_identity(&self, profile: Profile<'_>, uses_variables: bool) -> Result<Option<Source>> {
+    fn web_identity(&self, profile: Profile<'_>, uses_variables: bool) -> Result<Option<Source>> {
         let get = |variable, setting| {
             let value = self.variables.get_even_if_empty(variable).filter(|_| uses_variables);
             value.or_else(|| profile.get(setting).map(str::to_owned)).filter(|value| !value.is_empty())
@@ -185,11 +185,11 @@ impl Setup<'_> {
 }
 
 /// Returns whether the profile has a role that other credentials must assume.
-pub(super) fn needs_source(profile: Profile<'_>) -> bool {
+fn needs_source(profile: Profile<'_>) -> bool {
     profile.has("role_arn") && !profile.has("web_identity_token_file")
 }
 
-pub(super) fn role_of(profile: Profile<'_>) -> Result<Role> {
+fn role_of(profile: Profile<'_>) -> Result<Role> {
     refuse(profile, "mfa_serial")?;
     let get = |setting| profile.get(setting).map(str::to_owned);
     let duration = profile.get("duration_seconds").map(str::parse).transpose();
@@ -203,13 +203,13 @@ pub(super) fn role_of(profile: Profile<'_>) -> Result<Role> {
     })
 }
 
-pub(super) fn process_of(profile: Profile<'_>) -> Option<Source> {
+fn process_of(profile: Profile<'_>) -> Option<Source> {
     let line = profile.get_even_if_empty("credential_process")?;
     Some(Source::Process { profile: profile.name.to_owned(), line: line.to_owned() })
 }
 
 /// Names the section of a profile in one file.
-pub(super) fn key_place(profile: Profile<'_>, file: &ConfigFile) -> String {
+fn key_place(profile: Profile<'_>, file: &ConfigFile) -> String {
     format!("profile {:?} of {}", profile.name, file.path)
 }
 

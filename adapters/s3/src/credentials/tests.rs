@@ -21,66 +21,7 @@ const INSTANCE: &str = "AWS_EC2_METADATA_DISABLED=false";
 
 const KEY: &str = "aws_access_key_id = KEY\naws_secret_access_key = hush";
 const ROLE: &str = "role_arn = arn:aws:iam::1:role/r";
-const PROCESS: &str = "credential_process = sh {home}/keys PROCESS";
 const SSO: &str = "sso_account_id = 1\nsso_role_name = r\nsso_region = eu-west-1\nsso_start_url = https://company.example/start";
-
-#[tokio::test]
-async fn other_source_than_in_preview_3_warns_once() {
-    let mut machine = Machine::new().await;
-    let key = "the access key in profile \"default\" of {home}/.aws/config";
-    let chained =
-        format!("[default]\n{ROLE}\nsource_profile = b\n[profile b]\n{KEY}\n{ROLE}\nsource_profile = b");
-    for (variables, config, current, former) in [
-        (WEB_IDENTITY, format!("[default]\n{KEY}"), "the role arn:aws:iam::1:role/web", key),
-        (CONTAINER, format!("[default]\n{KEY}").replace(" =", ":"), key, "the container"),
-        ("", format!("[default]\n{KEY}\n{PROCESS}"), "the credential_process of profile \"default\"", key),
-        (
-            "BOTO_CONFIG=~/boto AWS_EC2_METADATA_DISABLED=false",
-            String::new(),
-            "the access key in {home}/boto",
-            "the EC2",
-        ),
-        (
-            "",
-            chained,
-            "the role arn:aws:iam::1:role/r (with the access key",
-            "the role arn:aws:iam::1:role/r (with the role",
-        ),
-    ] {
-        machine.configure(variables, &config);
-        let log = CapturedLog::start(Level::WARN);
-        let (first, mut second) = (machine.chain(None), machine.chain(None));
-        second.warnings = first.warnings.clone();
-        for chain in [&first, &first, &second] {
-            chain.load(false).await.unwrap();
-        }
-        let text = log.text();
-        assert!(text.contains(&machine.fill(&format!("come from {current}"))), "{text}");
-        assert!(text.contains(&machine.fill(&format!("preview 3 used {former}"))), "{text}");
-        assert!(text.lines().count() == 1 && !text.contains("hush"), "{text}");
-    }
-}
-
-#[tokio::test]
-async fn same_source_as_in_preview_3_does_not_warn() {
-    let mut machine = Machine::new().await;
-    let log = CapturedLog::start(Level::WARN);
-    for (variables, settings) in [
-        (ENVIRONMENT_KEY, KEY),
-        (WEB_IDENTITY, "role_session_name = job"),
-        (CONTAINER, KEY),
-        (CONTAINER, PROCESS),
-        (CONTAINER, SSO),
-        (CONTAINER, &format!("{ROLE}\ncredential_source = EcsContainer")),
-        (CONTAINER, &format!("{ROLE}\nsource_profile = default\n{KEY}")),
-        (CONTAINER, ""),
-        (INSTANCE, ""),
-    ] {
-        machine.configure(variables, &format!("[default]\n{settings}"));
-        machine.load(None).await.unwrap();
-    }
-    assert_eq!(log.text(), "");
-}
 
 #[tokio::test]
 async fn source_that_changes_while_running_warns() {

@@ -159,7 +159,7 @@ fn setting<'a>(content: &'a str, delimiters: &[char]) -> Option<(String, &'a str
 }
 
 /// Removes a comment, which starts after a space and outside of quotes.
-pub(crate) fn without_comment(value: &str) -> &str {
+fn without_comment(value: &str) -> &str {
     let mut starts = value.match_indices(['#', ';']).map(|(index, _)| &value[..index]);
     starts.find(|start| start.ends_with([' ', '\t']) && shlex::split(start).is_some()).unwrap_or(value).trim()
 }

@@ -83,15 +83,13 @@ impl Machine {
     /// Returns the chain of a new process. `profile` is the one that the program chose.
     pub(super) fn chain(&self, profile: Option<&str>) -> CredentialChain {
         let (variables, profile) = (Variables::from_iter(self.variables.clone()), profile.map(str::to_owned));
-        let mut chain = CredentialChain::new(
+        CredentialChain::new(
             variables,
             profile,
             REGION.to_owned(),
             self.network.clone(),
             Environment::default(),
-        );
-        chain.warnings = Arc::default();
-        chain
+        )
     }
 
     /// Loads credentials as a bucket does that was just opened.
