@@ -163,11 +163,13 @@ async fn stack_file_that_has_lost_the_layer_is_refused() {
     }
 }
 
-/// Serves `store`, and checks that clients use its layer and cannot add another one.
 #[cfg(feature = "remote")]
-async fn assert_clients_use_the_layer(store: Store) {
+#[tokio::test]
+async fn clients_of_a_served_store_use_its_layer() {
     use leasehold::remote::StoreServer;
 
+    let host = Host::new();
+    let store = host.open().await.layer(Atomic::new());
     assert_eq!(count(&store).await.unwrap(), 2);
     let server = StoreServer::new(store.clone()).anonymous().bind("127.0.0.1:0").await.unwrap();
     let url = format!("leasehold://{}", server.address());
@@ -181,51 +183,6 @@ async fn assert_clients_use_the_layer(store: Store) {
     assert_refused(count(&doubled).await, "has the layer Atomic already");
     assert_eq!(store.get_json("x").await.unwrap(), Some(7));
     server.stop().await;
-}
-
-#[cfg(feature = "remote")]
-#[tokio::test]
-async fn clients_of_a_served_store_use_its_layer() {
-    let host = Host::new();
-    assert_clients_use_the_layer(host.open().await.layer(Atomic::new())).await;
-}
-
-#[cfg(feature = "remote")]
-#[tokio::test]
-async fn clients_of_a_server_of_preview_3_use_its_layer() {
-    use leasehold::{GetOptions, GetResult, Key, Metadata, StorageAdapter, async_trait, memory::Memory};
-    use leasehold_testkit::{Hooked, Hooks};
-
-    /// The layer of that release passes on the reads of its own keys.
-    struct Preview3 {
-        layered: Store,
-        below: Memory,
-    }
-
-    impl Preview3 {
-        fn reader(&self, key: &Key) -> &dyn StorageAdapter {
-            if key.starts_with("_cluster/") { &self.below } else { self.inner() }
-        }
-    }
-
-    #[async_trait]
-    impl Hooks for Preview3 {
-        fn inner(&self) -> &dyn StorageAdapter {
-            &**self.layered.adapter()
-        }
-
-        async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
-            self.reader(key).head(key).await
-        }
-
-        async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
-            self.reader(key).get(key, options).await
-        }
-    }
-
-    let below = Memory::new();
-    let layered = Store::new(below.clone()).layer(Atomic::new());
-    assert_clients_use_the_layer(Store::new(Hooked(Preview3 { layered, below }))).await;
 }
 
 #[tokio::test]

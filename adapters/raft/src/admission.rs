@@ -47,7 +47,9 @@ impl Group {
         kind: &CommandKind,
         format: u32,
     ) -> WriteResponse {
-        let WriteRequest { command, max_state_bytes } = request;
+        let WriteRequest { command, max_state_bytes: Some(max_state_bytes) } = request else {
+            return WriteResponse::default();
+        };
         if !self.is_leader() {
             return WriteResponse::default();
         }
@@ -70,18 +72,11 @@ impl Group {
 
     /// Waits until a command fits beside those in flight. Returns `None` if the leadership is lost.
     ///
-    /// Without `max_state_bytes`, the sender is an earlier release. It would take the refusal of a
-    /// retried command for its outcome, so its commands are only counted.
-    ///
     /// # Errors
     /// Returns [`StorageFull`](ErrorKind::StorageFull) if the command does not fit alone.
-    async fn admit(
-        &self,
-        kind: &CommandKind,
-        max_state_bytes: Option<u64>,
-    ) -> Result<Option<Reservation<'_>>> {
+    async fn admit(&self, kind: &CommandKind, max_bytes: u64) -> Result<Option<Reservation<'_>>> {
         let outcome_bytes = max_outcome_bytes(kind);
-        if outcome_bytes.is_none() && max_state_bytes.is_some() {
+        if outcome_bytes.is_none() {
             self.check_outcomes_can_grow()?;
         }
         let _turn = self.admission.turn.lock().await;
@@ -95,7 +90,6 @@ impl Group {
                 }
                 continue;
             }
-            let Some(max_bytes) = max_state_bytes else { break };
             if self.check_capacity(kind, in_flight.growth, max_bytes).is_ok() {
                 break;
             }

@@ -97,7 +97,7 @@ impl Group {
     /// - An error with the source [`SessionEnded`] if the session does not exist.
     pub(crate) async fn perform(&self, kind: CommandKind) -> Result<(OutcomeResponse, u64)> {
         self.check_running()?;
-        // The leader checks it again, unless it runs an earlier release.
+        // The leader checks it again, with the commands in flight.
         self.check_capacity(&kind, Growth::default(), self.max_state_bytes)?;
         let format = kind.format();
         // A leader of the first release would not say why it ignores the command.

@@ -66,10 +66,9 @@ impl Remote {
         let request = |id| BatchRequest { id, atomic, operations: messages.clone(), min_index };
         let has_writes = !messages.iter().all(BatchOperation::is_read);
         let response = match has_writes {
-            false => self.0.client.read(|calls| calls.unary(request(None))).await,
-            true => self.0.client.write_message(|id| request(Some(id))).await,
+            false => self.0.client.read(|calls| calls.unary(request(None))).await?,
+            true => self.0.client.write_message(|id| request(Some(id))).await?,
         };
-        let response = response.map_err(|error| explain_rejection(error, &messages))?;
         if response.results.len() != messages.len() {
             let message = "the server has returned another number of results; read the values to find out";
             return Err(Error::new(ErrorKind::Unexpected, message).indeterminate());
@@ -88,15 +87,6 @@ impl Remote {
             outcomes[index] = result;
         }
         Ok(outcomes)
-    }
-}
-
-/// Reports a batch as unsupported if an older server may have rejected it for its conditions.
-fn explain_rejection(error: Error, operations: &[BatchOperation]) -> Error {
-    let is_unknown_operation = error.kind() == ErrorKind::Unexpected && !error.is_indeterminate();
-    match is_unknown_operation && operations.iter().any(BatchOperation::is_condition) {
-        true => conditions_unsupported().with_source(error),
-        false => error,
     }
 }
 
@@ -225,20 +215,5 @@ pub fn to_outcome(result: BatchResult, operation: &BatchOperation, has_writes: b
         Some(BatchOperationKind::Condition(_)) => Ok(Outcome::Got(GetResult::NotModified)),
         Some(BatchOperationKind::Put(_)) => Ok(Outcome::Put(Version::new(result.version))),
         Some(BatchOperationKind::Delete(_)) | None => Ok(Outcome::Deleted),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn condition_that_a_server_does_not_know_is_unsupported() {
-        // An older server decodes a condition like this.
-        let rejection = || BatchOperation { kind: None }.into_operation().unwrap_err();
-        let batch = [BatchOperation { kind: Some(BatchOperationKind::Condition(BatchCondition::default())) }];
-        assert_eq!(explain_rejection(rejection(), &batch).kind(), conditions_unsupported().kind());
-        assert_eq!(explain_rejection(rejection(), &[]).kind(), ErrorKind::Unexpected);
-        assert!(explain_rejection(rejection().indeterminate(), &batch).is_indeterminate());
     }
 }

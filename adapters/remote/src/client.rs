@@ -110,7 +110,7 @@ impl Client {
             let server = self.choose_server(failed);
             let call = async {
                 if !self.servers[server].is_known.load(Ordering::Relaxed) {
-                    // An earlier release does not compare the cluster that a call names.
+                    // Without writes, this is the only call that reports the zone of the server.
                     self.introduce(server, false).await?;
                 }
                 Ok(call(self.servers[server].calls()).await?)

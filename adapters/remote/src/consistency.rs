@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The index of a write through a server that reports none, such as one of an earlier release.
+/// The index of a write through a server that reports none.
 const UNKNOWN: u64 = u64::MAX;
 
 /// The values that a client of a Raft cluster reads. Writes always need a majority.

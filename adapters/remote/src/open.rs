@@ -140,7 +140,7 @@ impl RemoteBuilder {
     ///
     /// With another choice, the store is not [`Linearizable`](Capability::Linearizable) and has no
     /// notifications, so locks and leases refuse it. Atomic batches still ask a majority. Other
-    /// servers, and members of earlier releases, return the latest values.
+    /// servers return the latest values.
     pub fn consistency(mut self, consistency: Consistency) -> Self {
         self.consistency = consistency;
         self

@@ -13,7 +13,6 @@ mod requests;
 mod routes;
 
 pub use coordinator::{JoinLeaderCoordinator, LeaderCoordinator};
-pub(super) use node::OWNER_LABEL;
 pub use records::Topology;
 pub(super) use records::{assignments, read_map, remove_map};
 pub use requests::{LeaderRequest, LeaderResponse};

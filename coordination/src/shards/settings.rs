@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use leasehold_core::{Error, Result, Store};
+use leasehold_core::{Error, Result};
 
-use super::leader::{OWNER_LABEL, read_map};
 use crate::membership::{Join, Member, MemberState, MemberView, Members, NodeMetadata};
 
 /// The member label that contains the settings.
@@ -52,7 +51,7 @@ impl Settings {
         loop {
             let mut pause = None;
             for member in members.list().await?.members {
-                let Some(other) = Self::of(&member, store).await?.filter(|other| other != self) else {
+                let Some(other) = Self::of(&member).filter(|other| other != self) else {
                     continue;
                 };
                 if member.state == MemberState::Dead {
@@ -70,17 +69,9 @@ impl Settings {
         }
     }
 
-    /// Returns the settings of `member`, or `None` if they are not known.
-    async fn of(member: &MemberView, store: &Store) -> Result<Option<Self>> {
-        let labels = &member.metadata.labels;
-        match labels.get(LABEL) {
-            Some(settings) => Ok(Some(Self(settings.clone()))),
-            // Older programs publish no settings. With a leader, they follow the stored map.
-            None if labels.contains_key(OWNER_LABEL) => {
-                Ok(read_map(store).await?.map(|map| Self::leader(map.shards().len() as u32)))
-            }
-            None => Ok(None),
-        }
+    /// Returns the settings of `member`, or `None` if it is not a node of a coordinator.
+    fn of(member: &MemberView) -> Option<Self> {
+        member.metadata.labels.get(LABEL).cloned().map(Self)
     }
 
     fn refusal(&self, member: &MemberView, other: &Self) -> Error {

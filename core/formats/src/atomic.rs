@@ -10,5 +10,5 @@ pub const SETTINGS: &str = "_cluster/atomic/";
 pub const MARKER: &str = "_cluster/atomic/format";
 /// The record of the namespaces in which the layer is used.
 pub const NAMESPACES: &str = "_cluster/atomic/namespaces";
-/// The key that the layer reads to announce itself. Servers of preview 3 receive it, too.
+/// The key that the layer reads to announce itself.
 pub const ANNOUNCEMENT: &str = "_cluster/atomic/announce";

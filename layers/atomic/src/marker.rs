@@ -1,9 +1,8 @@
 //! The marker, which shows that a store is used through the layer, and in which format.
 
-use futures_util::{TryStreamExt, future::try_join};
+use futures_util::future::try_join;
 use leasehold_core::{
-    Capability, Error, ErrorKind, GetOptions, ListOptions, Precondition, Prefix, Result, StorageAdapter,
-    safety::Frame, versioned,
+    Error, ErrorKind, GetOptions, Precondition, Result, StorageAdapter, safety::Frame, versioned,
 };
 use parking_lot::Mutex;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -33,9 +32,6 @@ impl Marker {
             return Ok(exists);
         }
         let ((), exists) = try_join(announce(store), exists(store)).await?;
-        if exists && is_hidden_from_lists(store).await {
-            return Err(second_layer());
-        }
         let mut known = self.exists.lock();
         *known = Some(exists).max(*known);
         Ok(exists)
@@ -82,13 +78,6 @@ async fn announce(store: &dyn StorageAdapter) -> Result<()> {
         }
         result => result.map(drop),
     }
-}
-
-/// Returns `true` for the layer on a server of preview 3, which accepts the announcement.
-async fn is_hidden_from_lists(store: &dyn StorageAdapter) -> bool {
-    let prefix = Prefix::new(keys::marker().as_str()).expect("a key is a prefix");
-    store.capabilities().supports(Capability::AtomicBatch)
-        && matches!(store.list(ListOptions::prefix(prefix)).try_next().await, Ok(None))
 }
 
 /// Parses the marker or a commit record.

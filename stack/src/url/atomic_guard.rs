@@ -13,7 +13,7 @@ use std::{
 
 use futures_util::future::join;
 use leasehold_core::{
-    Capability, Change, Error, ErrorKind, Key, Result, Store,
+    Change, Error, ErrorKind, Key, Result, Store,
     safety::{Announcement, InternalFolder},
     versioned,
 };
@@ -65,7 +65,7 @@ impl AtomicGuard {
         }
         let marked = self.marked().await?;
         while let Some(prefix) = self.owner(marked, key) {
-            if self.has_marker(prefix).await? && !self.is_layer_below(prefix).await {
+            if self.has_marker(prefix).await? {
                 let namespace = namespace_phrase(prefix);
                 return Err(Error::invalid_input(format!(
                     "the store is used through the layer Atomic{namespace}, and other access would break its \
@@ -155,12 +155,6 @@ impl AtomicGuard {
         };
         marked.extend(has_marker?.then(String::new));
         Ok(marked)
-    }
-
-    /// Returns `true` for the layer on a server of preview 3, which hides its marker only in lists.
-    async fn is_layer_below(&self, prefix: &str) -> bool {
-        self.store.capabilities().supports(Capability::AtomicBatch)
-            && self.store.list(format!("{prefix}{MARKER}")).await.is_ok_and(|entries| entries.is_empty())
     }
 
     async fn has_marker(&self, prefix: &str) -> Result<bool> {

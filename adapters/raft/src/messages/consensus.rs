@@ -89,8 +89,8 @@ pub(crate) struct WriteRequest {
     /// An encoded [`CommandMessage`].
     #[prost(bytes = "bytes", tag = "1")]
     pub command: Bytes,
-    /// The capacity of the cluster, as the sender is configured. Without it, the leader does not
-    /// refuse the command for its size.
+    /// The capacity of the cluster, as the sender is configured. Without it, the leader ignores
+    /// the command.
     #[prost(uint64, optional, tag = "2")]
     pub max_state_bytes: Option<u64>,
 }

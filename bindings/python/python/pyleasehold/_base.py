@@ -82,8 +82,7 @@ class BaseStore(Generic[L]):
     def __reduce__(self) -> tuple[type[Self], tuple[object, ...]]:
         if self._url == "mem:":
             raise TypeError("a store in memory cannot be pickled; use a directory")
-        # Version 0.1.1 accepts two arguments.
-        return type(self), (self._url, self._node, *filter(None, [self._variables]))
+        return type(self), (self._url, self._node, self._variables)
 
     def __repr__(self) -> str:
         # The library has opened this URL, and it refuses URLs that contain credentials.

@@ -25,7 +25,7 @@ use crate::{
 pub(super) const ELECTION: &str = "shards";
 
 /// The member label that contains the name of the node in the shard map.
-pub(in crate::shards) const OWNER_LABEL: &str = "shard-session";
+pub(super) const OWNER_LABEL: &str = "shard-session";
 
 /// The time that a program has to release a shard after its move was cancelled.
 const MAX_CANCELLED_HANDOVER: Duration = Duration::from_secs(30);
