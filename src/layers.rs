@@ -60,20 +60,3 @@ pub mod tiered {
         TierChange, TierChangeReport, TierPass, TierPassOptions, TierUsage, TieredStore, TieringStats,
     };
 }
-
-// Released programs use these types without their modules.
-#[cfg(feature = "composites")]
-#[doc(hidden)]
-pub use leasehold_composites::{
-    CopiesPlan, CopyStats, CopyStatus, GeoConflict, GeoPatternChange, GeoValue, KeptCopy, MigratingStore,
-    MigrationPlan, MirrorCheck, MirrorOptions, MirrorStats, MirrorStore, MoveOptions, MoveStats,
-    PartitionRange, PartitionedStore, PlannedMove, Release, RemainingValues, RestorePlan, RestoreStats,
-    RouteChange, RoutePlan, RouteStats, TierChange, TierChangeReport, TierPass, TierPassOptions, TierUsage,
-    TieredStore, TieringStats, Verification,
-};
-
-// A released program may enable a feature only on `leasehold-layers`, which `cfg` cannot detect.
-#[cfg(not(all(feature = "compress", feature = "encrypt", feature = "verify")))]
-#[doc(hidden)]
-#[allow(unused_imports, unreachable_pub, reason = "it adds nothing unless such a feature is set")]
-pub use leasehold_layers::*;

@@ -126,18 +126,6 @@ pub use leasehold_stack::{
 };
 pub use leasehold_stack::{create, open, open_existing};
 
-// Released programs use these tools without the module `adapter`.
-#[doc(hidden)]
-pub use leasehold_core::{
-    BatchStep, HasKey, MAX_COUNTER_BYTES, MAX_STORED_KEY_BYTES, Notifier, Part, PartReader, PatternMap,
-    ProcessRegistration, ProcessRegistry, ReadBack, RetryDelay, RetryTimer, SendOutcome, WatchRegistry,
-    WriteError, WriteResolver, WriteStep, all_or_none, apply_delta, batch_by_key, check_received, check_size,
-    encode_unique_counter, increment_with_cas, is_loopback, list_with_sizes, pair_lists, validate_batch,
-};
-#[cfg(unix)]
-#[doc(hidden)]
-pub use leasehold_core::{check_local_filesystem, is_memory_filesystem};
-
 // The crates of Leasehold share these.
 #[doc(hidden)]
 pub use leasehold_core::{forward_calls, safety, store_url, transfer, versioned};

@@ -8,7 +8,8 @@ mod descriptors;
 mod duration;
 mod events;
 mod exit;
-#[cfg(all(test, feature = "raft"))]
+#[cfg(test)]
+#[cfg(feature = "raft")]
 mod flag_listing;
 mod hints;
 mod html;
@@ -103,7 +104,6 @@ enum Command {
     /// Print the leader of an election
     Leader(election::LeaderArgs),
     /// Allocate ranges of unique ids
-    #[command(alias = "id-range")]
     Ids(ids::IdsArgs),
     /// Append to an ordered log, follow it, and share its messages among workers
     Log(log::LogArgs),

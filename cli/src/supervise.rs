@@ -111,7 +111,7 @@ pub(crate) struct SuperviseArgs {
     wait: Option<Duration>,
     /// Do not wait for the current holder; the same as --wait 0. If the store does not report the
     /// age of a lock, the holder is observed until it renews, at most for its TTL
-    #[arg(short, long, alias = "try")]
+    #[arg(short, long)]
     no_wait: bool,
     /// The exit code if the current holder does not release in time
     #[arg(short = 'E', long, value_name = "CODE", default_value_t = EXIT_NOT_ACQUIRED)]

@@ -310,9 +310,7 @@ async fn open_directory(url: StoreUrl<'_>, if_missing: IfMissing) -> Result<Stor
 #[cfg(unix)]
 pub(crate) fn directory_builder(url: StoreUrl<'_>) -> Result<leasehold_fs::FsBuilder> {
     let path = file_path(url, "directory", "fs:/var/lib/app")?;
-    let known = [&FILE_PARAMETERS[..], &[parameters::REUSE_FILES]].concat();
-    let mut parameters = parameters::Parameters::parse("a directory", &known, url)?;
-    parameters.flag(parameters::REUSE_FILES)?;
+    let mut parameters = parameters::Parameters::parse("a directory", &FILE_PARAMETERS, url)?;
     Ok(leasehold_fs::Fs::open(path)
         .durable(parameters.flag("durable")?.unwrap_or(true))
         .single_host(parameters.flag("single_host")?.unwrap_or(false)))

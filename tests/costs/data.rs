@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::{TryStreamExt, future::try_join_all};
 use leasehold::{
     Store,
-    layers::{Batch, Cache, Compress, Limit, Mirror, MirrorStore, Retry, Route, Timeout, Trace},
+    layers::{Batch, Cache, Compress, Limit, Mirror, Retry, Route, Timeout, Trace, mirror::MirrorStore},
     log::{Log, Message},
 };
 use tokio::time::sleep;

@@ -12,7 +12,7 @@ use leasehold::{
     fs::Fs,
     layers::{
         Batch, Cache, Codec, Compress, Encrypt, FaultInjection, KeyRing, Limit, Metrics, Namespace,
-        Partitioned, Retry, Timeout, Trace, Verify,
+        Partitioned, Retry, Timeout, Trace, Verify, partitioned::MoveOptions,
     },
     memory::Memory,
     s3::S3,
@@ -179,7 +179,7 @@ async fn moved_values_are_not_saved_again() {
     let partitioned = Partitioned::new(first).store(second).min_wait(Duration::ZERO);
     let partitioned = partitioned.table_lease(Duration::ZERO).open().await.unwrap();
     partitioned.store().put("k", "value").await.unwrap();
-    partitioned.move_partitions(0..16_384, 1).await.unwrap();
+    partitioned.run_moves(MoveOptions::to_store(0..16_384, 1)).await.unwrap();
     let repository = SnapshotRepository::new(repository).unwrap();
     assert!(repository.create(partitioned.store()).await.unwrap().new_bytes > 0);
     assert_eq!(repository.create(partitioned.store()).await.unwrap().new_bytes, 0);

@@ -7,7 +7,7 @@ use std::fs;
 use leasehold::{
     ErrorKind, OpenStack, Stack, Store,
     coordination::{Leases, Node},
-    layers::{Migration, Mirror, Partitioned, Route, RouteChange, TierChange, Tiered},
+    layers::{Migration, Mirror, Partitioned, Route, Tiered, route::RouteChange, tiered::TierChange},
 };
 use leasehold_core::safety::Refusal;
 use leasehold_testkit::text;

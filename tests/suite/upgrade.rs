@@ -2,7 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "these are tests")]
 
-mod aliases;
 mod crash_points;
 mod expected;
 mod records;

@@ -40,9 +40,6 @@ pub(crate) struct AdoptArgs {
     /// Check all URLs first, because the jobs of any other clone are refused afterwards.
     #[arg(long)]
     accept_older: bool,
-    // This has no effect. Released scripts can pass it.
-    #[arg(long, hide = true)]
-    trust_clock: bool,
     /// Accept a stack file that lacks a replica, or that names stores of different clones
     #[arg(long)]
     force: bool,

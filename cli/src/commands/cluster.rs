@@ -37,7 +37,6 @@ enum ClusterCommand {
     /// Ask a node to release its work, and give it no new work
     Drain(drain::DrainArgs),
     /// Remove a dead node
-    #[command(alias = "forget")]
     Remove(remove::RemoveArgs),
     /// Continue a shard without data that is lost
     AcceptLoss(accept_loss::AcceptLossArgs),

@@ -86,18 +86,17 @@ pub(crate) struct ConformanceArgs {
     #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse)]
     duration: Option<Duration>,
     /// Run only the cases of this promise (C1 to C15), or with this text in their name
-    #[arg(long, alias = "only", value_name = "TEXT")]
+    #[arg(long, value_name = "TEXT")]
     filter: Option<String>,
     /// Skip a case that the store is known to fail, and print the reason in the reports; can be
     /// repeated
-    #[arg(long, alias = "except", value_name = "CASE=REASON", value_parser = parse_skip)]
+    #[arg(long, value_name = "CASE=REASON", value_parser = parse_skip)]
     skip: Vec<(String, String)>,
     /// Repeat the random choices of the run with this seed [default: random]
     #[arg(long, value_name = "N")]
     seed: Option<u64>,
     /// The time after which a case is not decided, such as 90s
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = crate::duration::parse)]
-    #[arg(alias = "longest")]
     timeout: Duration,
     /// Also write a report in the JUnit format to this file
     #[arg(long, value_name = "FILE")]

@@ -47,7 +47,6 @@ pub(crate) enum DataCommand {
     /// List keys in byte order
     Ls(ls::LsArgs),
     /// Print the version, size, time and attributes of a value
-    #[command(alias = "head")]
     Stat(stat::StatArgs),
     /// Print a value after each change, or run a command with it
     Watch(watch::WatchArgs),

@@ -30,7 +30,6 @@ pub(crate) struct IdsArgs {
 #[derive(Subcommand, Debug)]
 enum IdsCommand {
     /// Allocate consecutive ids and print their range
-    #[command(alias = "take")]
     Allocate {
         /// The name of the sequence, without a "/"
         name: String,
@@ -41,7 +40,6 @@ enum IdsCommand {
         json: bool,
     },
     /// Split a range into parts of about equal size and print them
-    #[command(alias = "divide")]
     Split {
         /// The name of the sequence
         name: String,
@@ -57,7 +55,6 @@ enum IdsCommand {
         json: bool,
     },
     /// Release the unused ids of a range, so that they can be allocated again
-    #[command(alias = "return")]
     Release {
         /// The name of the sequence
         name: String,

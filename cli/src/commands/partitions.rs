@@ -5,7 +5,7 @@ mod kept;
 use std::ops::Range;
 
 use clap::{Args, Subcommand};
-use leasehold::{layers::PartitionedStore, safety::Kind};
+use leasehold::{layers::partitioned::PartitionedStore, safety::Kind};
 use leasehold_operations::partitions::{MovePartitions, UNFINISHED_MOVE, open_partitions};
 use serde_json::json;
 

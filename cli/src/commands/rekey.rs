@@ -28,15 +28,6 @@ pub(crate) struct RekeyArgs {
     /// List what needs an old key, and write nothing
     #[arg(short = 'n', long)]
     dry_run: bool,
-    // These have no effect. Released scripts can pass them.
-    #[arg(long, hide = true)]
-    force: bool,
-    #[arg(long, hide = true)]
-    unused_key: bool,
-    #[arg(long, hide = true)]
-    trust_server: bool,
-    #[arg(long, hide = true)]
-    reinstate: bool,
     /// Print one line of JSON
     #[arg(long)]
     json: bool,

@@ -74,9 +74,6 @@ struct CreateArgs {
     /// succeed with a complete snapshot
     #[arg(long)]
     skip_foreign: bool,
-    // This has no effect. Released scripts can pass it.
-    #[arg(long, hide = true)]
-    change_encoding: bool,
     /// Print one line of JSON
     #[arg(long)]
     json: bool,

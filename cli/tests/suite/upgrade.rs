@@ -1,4 +1,4 @@
-//! The command `upgrade`, and the command lines of preview 1.
+//! The command `upgrade`.
 
 use std::fs;
 
@@ -40,56 +40,17 @@ fn upgrade_that_skips_a_value_exits_with_1() {
 }
 
 #[test]
-fn stack_file_whose_store_is_at_the_old_place_is_refused() {
+fn path_in_a_stack_file_starts_at_the_file() {
     let store = TestStore::new();
     let working_directory = store.path().parent().unwrap().to_owned();
     fs::create_dir(working_directory.join("etc")).unwrap();
     fs::write(working_directory.join("etc/app.toml"), r#"store = "fs:store""#).unwrap();
-    let run_in = |directory: &str, arguments: &[&str]| {
-        let stack = working_directory.join("etc/app.toml");
-        let mut command = leasehold(arguments);
-        run(command.arg("--store").arg(stack).current_dir(working_directory.join(directory)))
+    let run_here = |arguments: &[&str]| {
+        run(leasehold(arguments).args(["--store", "etc/app.toml"]).current_dir(&working_directory))
     };
-    for arguments in [&["put", "k", "v"][..], &["init"], &["upgrade"], &["ids", "allocate", "a", "1"]] {
-        run_in(".", arguments).expect_error(2, "write its absolute path");
-    }
-    assert!(!working_directory.join("etc/store").exists());
-
-    // A store beside the file is used, regardless of the working directory.
-    run_in("etc", &["init"]).expect(0);
-    run_in(".", &["put", "k", "v"]).expect(0);
-    assert!(working_directory.join("etc/store/k").exists());
-}
-
-#[test]
-fn old_commands_and_flags_work() {
-    let store = TestStore::new();
-    let stdout = |line: &str| store.run(line.split(' ')).expect(0).stdout;
-    stdout("put a 1");
-    stdout("put b 2");
-    assert_eq!(store.run(["head", "a", "--json"]).expect(0).json()["size"], 1);
-    assert_eq!(stdout("ls --after a"), "b\n");
-
-    let range = stdout("id-range take orders 10");
-    let parts = stdout(&format!("id-range divide orders {} 2", range.trim()));
-    stdout(&format!("id-range return orders {}", parts.lines().last().unwrap()));
-    assert!(stdout("id-range take orders 1").starts_with("orders:5-6:"));
-
-    for command in ["lock a", "semaphore --permits 1 b", "elect c"] {
-        stdout(&format!("{command} --try -- true"));
-    }
-    store.run(["cluster", "forget", "a"]).expect_error(1, "\"a\"");
-
-    let cases = stdout("conformance --list --only C1 --longest 5");
-    assert_eq!(cases, stdout("conformance --list --filter C1"));
-    let unknown_case = store.run(["conformance", "--except", "a=b"]).expect(2);
-    assert!(unknown_case.stderr.contains("there is no case"), "{unknown_case:?}");
-    stdout("demo --files-max 1 --bytes-max 1 --help");
-}
-
-#[test]
-fn old_names_are_not_in_the_help() {
-    for (command, name) in [("--help", "id-range"), ("lock --help", "--try"), ("ls --help", " --after")] {
-        assert!(!run(&mut leasehold(command.split(' '))).expect(0).stdout.contains(name), "{name}");
-    }
+    // The working directory has a store of that name, too.
+    run_here(&["upgrade"]).expect_error(2, "etc/store");
+    run_here(&["init"]).expect(0);
+    run_here(&["put", "k", "v"]).expect(0);
+    assert!(working_directory.join("etc/store/k").exists() && !store.path().join("k").exists());
 }

@@ -42,11 +42,9 @@ pub struct DemoArgs {
     pub(crate) coordinator: Coordinator,
     /// The maximum number of files
     #[arg(long, value_name = "N", default_value_t = 2_000, value_parser = value_parser!(u64).range(1..))]
-    #[arg(alias = "files-max")]
     pub(crate) max_files: u64,
     /// The maximum size of all files together, in bytes
     #[arg(long, value_name = "BYTES", default_value_t = 256 << 20)]
-    #[arg(alias = "bytes-max")]
     pub(crate) max_bytes: u64,
     /// Include the directories .git, node_modules and target
     #[arg(long)]

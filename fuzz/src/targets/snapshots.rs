@@ -3,7 +3,10 @@
 use std::sync::LazyLock;
 
 use crc_fast::CrcAlgorithm::Crc64Nvme;
-use leasehold::{Bytes, Key, Result, Store, snapshots::SnapshotRepository};
+use leasehold::{
+    Bytes, Key, Result, Store,
+    snapshots::{KeepRule, SnapshotRepository},
+};
 use serde_json::Value;
 
 use crate::{
@@ -39,7 +42,7 @@ async fn use_repository(store: Store) -> Result<()> {
     let source = simulation::store();
     source.put("key", "value").await?;
     results.push(repository.create(&source).source_name("store").await.map(drop));
-    results.push(repository.prune(1).await.map(drop));
+    results.push(repository.pruning().keep_by(&[(KeepRule::Last, 1)]).await.map(drop));
     results.push(repository.repair().await.map(drop));
     results.into_iter().collect()
 }

@@ -13,7 +13,7 @@ mod table;
 mod tests;
 mod wait;
 
-use std::{ops::Range, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use leasehold_core::{
     Capability, Error, Json, Key, Precondition, Result, Store,
@@ -48,8 +48,8 @@ pub(crate) const TABLE_RECORD: &str = "partitions";
 ///
 /// A hash assigns each key to one of 16,384 partitions, and a table in the first store assigns each
 /// partition to a store. To use more stores, or fewer, move partitions with
-/// [`PartitionedStore::move_partitions`]. Processes can read and write all keys during a move,
-/// except that writes to the moved partitions wait for about 3 seconds once.
+/// [`PartitionedStore::run_moves`]. Processes can read and write all keys during a move, except
+/// that writes to the moved partitions wait for about 3 seconds once.
 ///
 /// Keys have the same name in their store. If the first store has keys when the table is created,
 /// it receives all partitions.
@@ -285,51 +285,15 @@ impl PartitionedStore {
         Ok(plan::balance(&self.tables.read().await?.table, self.tables.stores.len()))
     }
 
-    /// Moves partitions to the store with the index `to`, counted from 0. Returns the number of
-    /// values that were copied.
-    ///
-    /// Partitions that are being moved already are only continued. After the move, deleted keys
-    /// keep a tombstone for [24 hours](Partitioned::min_wait). Until then, the partitions cannot be
-    /// moved again. The next call of [`continue_moves`](Self::continue_moves) deletes the
-    /// tombstones.
-    ///
-    /// # Errors
-    /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if there is no such partition or
-    ///   store, if the store has keys of other partitions, or if the first store is an old clone.
-    /// - The first error of a store. Call [`continue_moves`](Self::continue_moves) to continue.
-    ///
-    /// # Cancel safety
-    /// If the future is dropped, any process can continue the move. Until then, writes to these
-    /// partitions can fail with [`Unavailable`](leasehold_core::ErrorKind::Unavailable).
-    ///
-    /// # Cost
-    /// About 75 seconds of waiting, several lists of the stores, and three reads, one write and one
-    /// delete for each value.
-    pub async fn move_partitions(&self, partitions: Range<u16>, to: usize) -> Result<u64> {
-        Ok(self.run_moves(MoveOptions::to_store(partitions, to)).await?.copied)
-    }
-
     /// Moves partitions so that all stores have the same number of them, as [`plan`](Self::plan)
     /// describes. Returns the number of values that were copied.
     ///
     /// # Errors
-    /// The errors of [`move_partitions`](Self::move_partitions).
+    /// The errors of [`run_moves`](Self::run_moves).
     ///
     /// # Cancel safety
-    /// As for [`move_partitions`](Self::move_partitions).
+    /// As for [`run_moves`](Self::run_moves).
     pub async fn balance(&self) -> Result<u64> {
         Ok(self.run_moves(MoveOptions::balance()).await?.copied)
-    }
-
-    /// Continues all moves that were interrupted, and deletes the tombstones of earlier ones.
-    /// Returns the number of values that were copied.
-    ///
-    /// # Errors
-    /// The first error of a store.
-    ///
-    /// # Cancel safety
-    /// As for [`move_partitions`](Self::move_partitions).
-    pub async fn continue_moves(&self) -> Result<u64> {
-        Ok(self.run_moves(MoveOptions::default()).await?.copied)
     }
 }

@@ -44,7 +44,6 @@ impl ReservedKeys {
     pub(crate) fn check(&self, key: &Key) -> Result<()> {
         match self.contains(key) {
             false => Ok(()),
-            // Released programs look for the word "reserved".
             true => Err(Error::invalid_input("keys below \"_leasehold/\" are reserved; use another key")
                 .with_refusal(Refusal::ReservedKey)),
         }

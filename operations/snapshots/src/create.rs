@@ -42,8 +42,7 @@ const ID_DIGITS: usize = 16;
 /// # Errors
 /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the repository is the source, or
 ///   a part of it, or if the source is used through the layer `Atomic` and lacks it. Also for the
-///   reasons of [`check_source`](crate::SnapshotRepository::check_source), and if the request needs
-///   [`change_encoding`](Self::change_encoding).
+///   reasons of [`check_source`](crate::SnapshotRepository::check_source).
 /// - [`Conflict`](leasehold_core::ErrorKind::Conflict) if the snapshot is deleted in the meantime,
 ///   or if another process continues it.
 /// - [`Corrupt`](leasehold_core::ErrorKind::Corrupt) if values cannot be read, or the source has
@@ -130,13 +129,6 @@ impl CreateSnapshot {
     /// Use this if the data of an earlier snapshot may be damaged.
     pub fn full(mut self) -> Self {
         self.is_full = true;
-        self
-    }
-
-    /// Has no effect, because each snapshot can use another key or further layers.
-    ///
-    /// All stores of the repository then need these, because they share the list of snapshots.
-    pub fn change_encoding(self) -> Self {
         self
     }
 

@@ -44,7 +44,7 @@ pub struct PruneReport {
 
 /// A request to delete snapshots, created by
 /// [`SnapshotRepository::pruning`](crate::SnapshotRepository::pruning).
-#[must_use = "nothing is deleted until `keep`, `keep_by` or `delete` is called"]
+#[must_use = "nothing is deleted until `keep_by` or `delete` is called"]
 #[derive(Debug)]
 pub struct Prune {
     repository: Store,
@@ -67,8 +67,7 @@ impl Prune {
         self
     }
 
-    /// Lets [`keep`](Self::keep) and [`keep_by`](Self::keep_by) delete only snapshots
-    /// [of `source`](Snapshot::is_of).
+    /// Lets [`keep_by`](Self::keep_by) delete only snapshots [of `source`](Snapshot::is_of).
     ///
     /// Use it in a clone or a restored store that shares the repository with its original. A clone
     /// also keeps the snapshots of each other store that has saved within 35 days. If that store
@@ -92,24 +91,31 @@ impl Prune {
         self
     }
 
-    /// Works like [`SnapshotRepository::prune`](crate::SnapshotRepository::prune).
-    ///
-    /// # Errors
-    /// The errors of that method.
-    pub async fn keep(self, count: usize) -> Result<PruneReport> {
-        let rules = &[(KeepRule::Last, count)];
-        self.with_retries(|catalog| self.keep_in(catalog, rules)).await
-    }
-
-    /// Works like [`keep`](Self::keep), but keeps each snapshot that one of `rules` chooses.
+    /// Keeps the snapshots that one of `rules` chooses for
+    /// [each source](crate::SnapshotRepository::histories), and deletes the others. Then deletes
+    /// all data that is not used any more.
     ///
     /// A rule with the number N chooses the newest good snapshot of each of the last N periods that
     /// have one. If there are fewer periods, it also chooses the oldest good snapshot. So
     /// `[(KeepRule::Daily, 7), (KeepRule::Yearly, usize::MAX)]` keeps seven days and all years.
     ///
+    /// A snapshot is good if it is complete and its data exists. If all that are kept are empty,
+    /// the newest one with values is kept, too. A snapshot that replaces deleted ones is good only
+    /// if the data that it does not share with them has the right checksums.
+    ///
+    /// Other processes can create snapshots at the same time. If this call is interrupted, the next
+    /// one continues. A snapshot is kept while another one is being created that builds on it.
+    ///
     /// # Errors
-    /// [`InvalidInput`](ErrorKind::InvalidInput) if no rule has a number above 0, and the errors of
-    /// [`keep`](Self::keep).
+    /// - [`InvalidInput`](ErrorKind::InvalidInput) if no rule has a number above 0.
+    /// - [`Corrupt`](ErrorKind::Corrupt) if the index of a remaining snapshot is damaged. Then
+    ///   create a new snapshot, or [delete](Self::delete) that one.
+    /// - The errors of [`check_catalog`](crate::SnapshotRepository::check_catalog). Nothing is
+    ///   deleted then.
+    ///
+    /// # Cost
+    /// Reads the indexes of all remaining snapshots and the new data of one for each source, and
+    /// lists the repository. Takes about 50 bytes of memory for each of its objects.
     pub async fn keep_by(self, rules: &[(KeepRule, usize)]) -> Result<PruneReport> {
         if rules.iter().all(|(_, count)| *count == 0) {
             return Err(Error::invalid_input(
@@ -119,10 +125,15 @@ impl Prune {
         self.with_retries(|catalog| self.keep_in(catalog, rules)).await
     }
 
-    /// Works like [`SnapshotRepository::delete`](crate::SnapshotRepository::delete).
+    /// Deletes the snapshots with these ids, complete or not, and then all data that is not used
+    /// any more. An id that does not exist is ignored.
+    ///
+    /// A process that still creates one of them receives an error.
     ///
     /// # Errors
-    /// The errors of that method.
+    /// - [`Conflict`](ErrorKind::Conflict) if an unfinished snapshot builds on one of them. Nothing
+    ///   is deleted then.
+    /// - Those of [`keep_by`](Self::keep_by) for a damaged index or catalog.
     pub async fn delete(self, ids: &[String]) -> Result<PruneReport> {
         self.with_retries(|catalog| self.delete_in(catalog, ids)).await
     }
@@ -237,7 +248,7 @@ impl Prune {
     ) -> Result<Vec<Vec<KeepReason>>> {
         let mut chosen = vec![Vec::new(); history.len()];
         let mut quotas = Quotas::new(rules);
-        let mut has_values = quotas.unused().is_empty();
+        let mut has_values = false;
         for (snapshot, reasons) in history.iter().zip(&mut chosen).rev() {
             // Snapshots of a store that was emptied must not replace the last one with values.
             if !quotas.wants(snapshot.started) && (has_values || snapshot.values == 0) {

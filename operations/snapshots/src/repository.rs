@@ -3,7 +3,7 @@
 use leasehold_core::{Capability, Error, Result, Store};
 
 use crate::{
-    AffectedKeys, CreateSnapshot, Prune, PruneStats, Restore, Snapshot, SnapshotProgress, UnfinishedSnapshot,
+    AffectedKeys, CreateSnapshot, Prune, Restore, Snapshot, SnapshotProgress, UnfinishedSnapshot,
     catalog::Catalog,
     data::StoredData,
     histories::{Histories, with_failures},
@@ -103,15 +103,9 @@ impl SnapshotRepository {
         Ok(!store.list(leasehold_core::safety::UNFINISHED_RESTORE).await?.is_empty())
     }
 
-    /// Returns the complete snapshots, from the oldest to the newest.
+    /// Returns the finished snapshots, from the oldest to the newest.
     ///
-    /// # Errors
-    /// The error of the store.
-    pub async fn list(&self) -> Result<Vec<Snapshot>> {
-        Ok(self.finished().await?.into_iter().filter(Snapshot::is_complete).collect())
-    }
-
-    /// Works like [`list`](Self::list), and also returns the snapshots that lack values.
+    /// Those that lack values are not [complete](Snapshot::is_complete).
     ///
     /// # Errors
     /// The error of the store.
@@ -126,14 +120,6 @@ impl SnapshotRepository {
     /// [`source_name`](CreateSnapshot::source_name) is enough.
     ///
     /// A store and its clones count as one, unless they have taken turns.
-    ///
-    /// # Errors
-    /// The errors of [`check_catalog`](Self::check_catalog).
-    pub async fn by_source(&self) -> Result<Vec<Vec<Snapshot>>> {
-        Ok(self.histories().await?.parts)
-    }
-
-    /// Works like [`by_source`](Self::by_source). The result also finds the snapshots of a store.
     ///
     /// # Errors
     /// The errors of [`check_catalog`](Self::check_catalog).
@@ -269,43 +255,7 @@ impl SnapshotRepository {
         record_damage(&self.0, snapshot, damaged).await
     }
 
-    /// Keeps the newest `keep` good snapshots of [each source](Self::by_source), and deletes the
-    /// older ones. Then deletes all data that is not used any more.
-    ///
-    /// A snapshot is good if it is complete and its data exists. If all that are kept are empty,
-    /// the newest one with values is kept, too. A snapshot that replaces deleted ones is good only
-    /// if the data that it does not share with them has the right checksums.
-    ///
-    /// Other processes can create snapshots at the same time. If this call is interrupted, the next
-    /// one continues. A snapshot is kept while another one is being created that builds on it.
-    ///
-    /// # Errors
-    /// - [`Corrupt`](leasehold_core::ErrorKind::Corrupt) if the index of a remaining snapshot is
-    ///   damaged. Then create a new snapshot, or [delete](Self::delete) that one.
-    /// - The errors of [`check_catalog`](Self::check_catalog). Nothing is deleted then.
-    ///
-    /// # Cost
-    /// Reads the indexes of all remaining snapshots and the new data of one for each source, and
-    /// lists the repository. Takes about 50 bytes of memory for each of its objects.
-    pub async fn prune(&self, keep: usize) -> Result<PruneStats> {
-        Ok(self.pruning().keep(keep).await?.stats)
-    }
-
-    /// Deletes the snapshots with these ids, complete or not, and then all data that is not used
-    /// any more. An id that does not exist is ignored.
-    ///
-    /// A process that still creates one of them receives an error.
-    ///
-    /// # Errors
-    /// - [`Conflict`](leasehold_core::ErrorKind::Conflict) if an unfinished snapshot builds on one
-    ///   of them. Nothing is deleted then.
-    /// - Those of [`prune`](Self::prune).
-    pub async fn delete(&self, ids: &[String]) -> Result<PruneStats> {
-        Ok(self.pruning().delete(ids).await?.stats)
-    }
-
-    /// Returns a request like [`prune`](Self::prune) and [`delete`](Self::delete), with a dry run,
-    /// progress and a report.
+    /// Returns a request to delete snapshots, by rules or by their ids.
     pub fn pruning(&self) -> Prune {
         Prune::new(self.0.clone())
     }

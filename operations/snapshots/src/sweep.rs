@@ -13,7 +13,7 @@ use crate::{
     SnapshotProgress, catalog::Catalog, data::object_id, groups::MAX_CONCURRENT_VALUES, index::read_index,
 };
 
-/// The result of [`SnapshotRepository::prune`](crate::SnapshotRepository::prune).
+/// The data that a [`Prune`](crate::Prune) has deleted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PruneStats {

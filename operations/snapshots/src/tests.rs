@@ -15,10 +15,10 @@ mod turns;
 
 use std::collections::BTreeMap;
 
-use leasehold_core::{Attributes, Key, Store};
+use leasehold_core::{Attributes, Key, Result, Store};
 use leasehold_memory::Memory;
 
-use crate::{Snapshot, SnapshotRepository};
+use crate::{KeepRule, Prune, PruneReport, Snapshot, SnapshotRepository};
 
 /// The content and the attributes of each key.
 type Values = BTreeMap<Key, (Vec<u8>, Attributes)>;
@@ -29,6 +29,23 @@ fn stores() -> [Store; 3] {
 
 fn repository(store: &Store) -> SnapshotRepository {
     SnapshotRepository::new(store.clone()).unwrap()
+}
+
+impl SnapshotRepository {
+    async fn complete(&self) -> Result<Vec<Snapshot>> {
+        Ok(self.finished().await?.into_iter().filter(Snapshot::is_complete).collect())
+    }
+
+    async fn delete_all(&self) -> Result<PruneReport> {
+        let ids = Vec::from_iter(self.finished().await?.into_iter().map(|snapshot| snapshot.id));
+        self.pruning().delete(&ids).await
+    }
+}
+
+impl Prune {
+    async fn keep_last(self, count: usize) -> Result<PruneReport> {
+        self.keep_by(&[(KeepRule::Last, count)]).await
+    }
 }
 
 /// Returns everything in a store, except its snapshots and ids.

@@ -94,9 +94,12 @@ impl PruneSnapshots {
             }
             named.push(ids[find_id(ids.iter().map(String::as_str), start)?].clone());
         }
-        for history in if self.with_older { repository.by_source().await? } else { Vec::new() } {
+        if !self.with_older {
+            return Ok(named);
+        }
+        for history in repository.histories().await?.parts() {
             let newest = history.iter().rposition(|snapshot| named.contains(&snapshot.id));
-            let older = history.into_iter().take(newest.unwrap_or(0)).map(|snapshot| snapshot.id);
+            let older = history[..newest.unwrap_or(0)].iter().map(|snapshot| snapshot.id.clone());
             named.extend(older.filter(|id| !named.contains(id)).collect::<Vec<_>>());
         }
         Ok(named)
@@ -208,7 +211,8 @@ async fn find_descendant(cx: &Context, url: &str) -> Result<Option<(Store, Strin
 
 /// Returns `true` if `repository` has snapshots of a clone, or of several stores.
 async fn is_shared(repository: &SnapshotRepository) -> Result<bool> {
-    let parts = repository.by_source().await?;
+    let histories = repository.histories().await?;
+    let parts = histories.parts();
     // A read-only copy gives its snapshots no identity. It is often removed before the prune.
     let is_of_clone = |it: &Snapshot| it.is_of_a_copy() && it.source_id().is_some();
     Ok(parts.len() > 1 || parts.iter().flatten().any(is_of_clone))

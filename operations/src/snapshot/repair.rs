@@ -52,7 +52,7 @@ impl Plan for CatalogPlan {
             )),
         })?;
         if found.is_empty() {
-            if self.repository.list().await?.is_empty() {
+            if !self.repository.finished().await?.iter().any(Snapshot::is_complete) {
                 return Err(Error::conflict(
                     "the repository has no snapshots; check its URL, and that its file system is mounted",
                 ));

@@ -103,14 +103,6 @@ impl Stack {
         rekey_among(self, slice::from_ref(self), is_dry_run, checked).await
     }
 
-    /// Does nothing, because any key of a layer `encrypt` can become its first one again.
-    ///
-    /// # Errors
-    /// Never fails.
-    pub async fn reinstate_keys(&self) -> Result<()> {
-        Ok(())
-    }
-
     /// Searches for values whose content is the ciphertext of an old key, after a copy without it.
     async fn find_encrypted_twice(&self, checked: &AtomicU64, report: &mut RekeyReport) -> Result<()> {
         if report.old_keys.is_empty() {

@@ -1,6 +1,4 @@
 //! The settings of each layer, as they are written in the file.
-//!
-//! The aliases are the names of preview 1. They are accepted, but not documented.
 
 use std::{path::Path, time::Duration};
 
@@ -18,10 +16,8 @@ pub(super) enum LayerSettings {
     Cache(CacheSettings),
     Compress(CompressSettings),
     Encrypt(EncryptSettings),
-    #[serde(alias = "faults")]
     FaultInjection(FaultInjectionSettings),
     Limit(LimitSettings),
-    #[serde(alias = "meter")]
     Metrics(MetricsSettings),
     Namespace(NamespaceSettings),
     ReadOnly(ReadOnlySettings),
@@ -88,19 +84,15 @@ pub(super) struct BatchSettings {
     /// The longest time that a write waits for others. The default is 100 ms.
     pub(super) wait: Option<DurationText>,
     /// The largest number of writes in a batch. The default is 1,000.
-    #[serde(alias = "entries-max")]
     pub(super) max_entries: Option<usize>,
     /// The largest size of a batch. The default is 8 MiB.
-    #[serde(alias = "bytes-max")]
     pub(super) max_bytes: Option<SizeText>,
     /// Whether a put replaces a queued one of the same key. The default is `false`.
     pub(super) coalesce: Option<bool>,
     /// With `write-behind`, the number of unsent writes at which callers wait. The default is
     /// 10,000.
-    #[serde(alias = "pending-entries-max")]
     pub(super) max_pending_entries: Option<usize>,
     /// The same limit as a size. Set both or neither. The default is 64 MiB.
-    #[serde(alias = "pending-bytes-max")]
     pub(super) max_pending_bytes: Option<SizeText>,
     /// Other waiting times for some keys. The first entry that matches applies.
     #[serde(default)]
@@ -129,18 +121,14 @@ pub(super) struct CacheSettings {
     /// `revalidate` asks the store whether each value is current, and `bounded-staleness` does not.
     pub(super) mode: CacheMode,
     /// The memory for values.
-    #[serde(alias = "room")]
     pub(super) capacity: SizeText,
     /// The age of the oldest value that a read returns. `bounded-staleness` requires it.
-    #[serde(alias = "age")]
     pub(super) max_age: Option<DurationText>,
     /// The size of the largest value in memory. The default is 1/32 of the capacity.
-    #[serde(alias = "value-bytes-max")]
     pub(super) max_value_bytes: Option<SizeText>,
     /// The time after which an unused value expires.
     pub(super) time_to_idle: Option<DurationText>,
     /// The time for which a key counts as missing. The default and the maximum are `max-age`.
-    #[serde(alias = "absent-for")]
     pub(super) negative_ttl: Option<DurationText>,
     /// The path of a directory that also keeps values.
     pub(super) disk: Option<String>,
@@ -155,10 +143,8 @@ pub(super) struct CompressSettings {
     /// `zstd`.
     pub(super) codec: Option<String>,
     /// The size up to which values are not compressed, at least 64 bytes. The default is 1 KiB.
-    #[serde(alias = "above")]
     pub(super) min_size: Option<SizeText>,
     /// The percentage that compression must save. The default is 5.
-    #[serde(alias = "saving-percent")]
     pub(super) min_savings_percent: Option<u8>,
 }
 
@@ -176,25 +162,24 @@ pub(super) struct FaultInjectionSettings {
     #[serde(default)]
     pub(super) seed: u64,
     /// The share of calls that fail before they reach the store, from 0 to 1.
-    #[serde(default, alias = "before")]
+    #[serde(default)]
     pub(super) lose_request: f64,
     /// The share of calls that fail after the store has performed them.
-    #[serde(default, alias = "after")]
+    #[serde(default)]
     pub(super) lose_reply: f64,
     /// The share of writes that fail, and are applied later.
-    #[serde(default, alias = "ghost")]
+    #[serde(default)]
     pub(super) apply_late: f64,
     /// The share of gets whose body ends early.
-    #[serde(default, alias = "truncate")]
+    #[serde(default)]
     pub(super) truncate_body: f64,
     /// The share of lists in a wrong order.
-    #[serde(default, alias = "disorder")]
+    #[serde(default)]
     pub(super) shuffle_list: f64,
     /// The share of calls that are delayed.
     #[serde(default)]
     pub(super) delay: f64,
     /// The longest delay. The default is 100 ms.
-    #[serde(alias = "delay-max")]
     pub(super) max_delay: Option<DurationText>,
 }
 
@@ -202,14 +187,12 @@ pub(super) struct FaultInjectionSettings {
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) struct LimitSettings {
     /// The largest number of concurrent calls.
-    #[serde(alias = "at-once")]
     pub(super) max_concurrent: Option<usize>,
     /// The largest number of calls per second.
     pub(super) per_second: Option<u32>,
     /// With `per-second`, the number of calls that can start at once. The default is 1.
     pub(super) burst: Option<u32>,
     /// The longest time that a call waits. The default is 30 seconds.
-    #[serde(alias = "wait-max")]
     pub(super) max_wait: Option<DurationText>,
 }
 
@@ -235,13 +218,10 @@ pub(super) struct ReadOnlySettings {}
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) struct RetrySettings {
     /// The number of attempts, including the first one. The default is 4.
-    #[serde(alias = "attempts-max")]
     pub(super) max_attempts: Option<u32>,
     /// The first delay, which then doubles. The default is 50 ms.
-    #[serde(alias = "first-wait")]
     pub(super) initial_backoff: Option<DurationText>,
     /// The longest delay. The default is 5 seconds.
-    #[serde(alias = "longest-wait")]
     pub(super) max_backoff: Option<DurationText>,
 }
 

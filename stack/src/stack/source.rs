@@ -216,12 +216,7 @@ impl SourceSettings {
                 let message = "store is the URL of a store, such as \"fs:/var/lib/app\" or \"s3://bucket\"";
                 return Err(at_line(line, message.into()));
             }
-            Self::Url(url) => {
-                place
-                    .check_store_is_beside_file(&url)
-                    .map_err(|error| at_line(line, error.message().into()))?;
-                return Ok(Source::Url(place.resolve(&url)));
-            }
+            Self::Url(url) => return Ok(Source::Url(place.resolve(&url))),
             Self::Route(entries) if entries.len() < 2 => {
                 let message = "a list has at least two stores; for a single one, write store = \"URL\"";
                 return Err(at_line(line, message.into()));

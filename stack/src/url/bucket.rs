@@ -62,7 +62,6 @@ const S3_PARAMETERS: &[&str] = &[
     "timeout",
     "retry_time",
     "part_bytes",
-    super::parameters::CREATE,
 ];
 
 #[cfg(feature = "s3-base")]
@@ -71,8 +70,6 @@ pub(super) async fn s3(
     if_missing: super::IfMissing,
     variables: &super::Variables,
 ) -> Result<Store> {
-    use super::{IfMissing, parameters::CREATE};
-
     let path = bucket_path(url, S3_CREDENTIALS)?;
     let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
     if bucket.is_empty() {
@@ -134,9 +131,7 @@ pub(super) async fn s3(
     if let Some(delay) = duration(&mut parameters, "throttling_backoff")? {
         builder = builder.throttling_backoff(delay);
     }
-    let is_requested = parameters.flag(CREATE)? == Some(true) && if_missing != IfMissing::Fail;
-    let create = is_requested || if_missing == IfMissing::Create;
-    with_prefix(builder.create(create).await?, prefix)
+    with_prefix(builder.create(if_missing == super::IfMissing::Create).await?, prefix)
 }
 
 #[cfg(feature = "r2-base")]

@@ -7,13 +7,6 @@ use leasehold_core::{
     store_url::{StoreUrl, decode},
 };
 
-/// A parameter of directories at preview 1. It selected an optimization and has no effect.
-pub(super) const REUSE_FILES: &str = "reuse_files";
-/// A parameter of S3 at preview 1. It lets [`open`](crate::open) create the bucket.
-pub(super) const CREATE: &str = "create";
-/// The parameters that are accepted, but that errors do not suggest.
-const HIDDEN: [&str; 2] = [REUSE_FILES, CREATE];
-
 /// The query parameters of a URL, by name.
 pub(super) struct Parameters(HashMap<String, String>);
 
@@ -27,7 +20,6 @@ impl Parameters {
         for (name, value) in url.parameters() {
             if !known.contains(&name) {
                 let name: String = name.chars().take(64).collect();
-                let known: Vec<_> = known.iter().copied().filter(|name| !HIDDEN.contains(name)).collect();
                 let known = known.join(", ");
                 return Err(Error::invalid_input(format!(
                     "{name:?} is not a parameter of {store}; use one of: {known}"

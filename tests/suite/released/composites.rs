@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use leasehold::{
     Store,
-    layers::{FaultInjection, Geo, Migration, Mirror, MirrorStore, Partitioned, Route, Tiered, TieredStore},
+    layers::{
+        FaultInjection, Geo, Migration, Mirror, Partitioned, Route, Tiered, mirror::MirrorStore,
+        partitioned::MoveOptions, tiered::TieredStore,
+    },
 };
 use tokio::time::timeout;
 
@@ -142,7 +145,7 @@ async fn finish_move(phase: &str) {
     let partitioned = partitioned.min_wait(Duration::ZERO).open().await.unwrap();
     assert_content(partitioned.store()).await;
 
-    timeout(TIMEOUT, partitioned.continue_moves()).await.unwrap().unwrap();
+    timeout(TIMEOUT, partitioned.run_moves(MoveOptions::default())).await.unwrap().unwrap();
     let ranges = partitioned.partitions().await.unwrap().into_iter();
     let ranges: Vec<_> = ranges.map(|range| (range.partitions, range.store, range.source)).collect();
     assert_eq!(ranges, [(0..2_048, 0, None), (2_048..14_336, 2, None), (14_336..16_384, 1, None)]);

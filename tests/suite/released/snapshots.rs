@@ -4,7 +4,7 @@ use leasehold::{
     ErrorKind, Store,
     layers::Verify,
     memory::Memory,
-    snapshots::{Snapshot, SnapshotProgress, SnapshotRepository},
+    snapshots::{KeepRule, Snapshot, SnapshotProgress, SnapshotRepository},
 };
 
 use super::{
@@ -26,7 +26,9 @@ async fn restore(repository: &SnapshotRepository, snapshot: &Snapshot) -> Store 
 async fn snapshots_are_restored() {
     let sample = Sample::unpack("bc13b7e/snapshots");
     let repository = SnapshotRepository::new(sample.directory("repository").await).unwrap();
-    let [first, second] = &repository.list().await.unwrap()[..] else { panic!("two are complete") };
+    let complete =
+        Vec::from_iter(repository.finished().await.unwrap().into_iter().filter(Snapshot::is_complete));
+    let [first, second] = &complete[..] else { panic!("two are complete") };
     assert_eq!((&*first.source, first.values, first.bytes), ("sample", 23, 1_100_126));
     let store = restore(&repository, first).await;
     assert!(read(&store, "large").await == long_text().repeat(110));
@@ -45,7 +47,7 @@ async fn interrupted_snapshot_and_prune_finish() {
 
     // The newest snapshot uses data of the old ones, which must outlast them.
     let newest = repository.create(&source).source_name("sample").await.unwrap();
-    repository.prune(1).await.unwrap();
+    repository.pruning().keep_by(&[(KeepRule::Last, 1)]).await.unwrap();
     assert_content(&restore(&repository, &newest).await).await;
 }
 

@@ -87,3 +87,22 @@ async fn old_clusters_in_a_bucket_are_refused() {
     assert_names_upgrade(LeaderCoordinator::join(led, node(), 4).await);
     assert_names_upgrade(LeaseCoordinator::join(leased, node(), 4).await);
 }
+
+// If these were ignored, the store would silently get other settings.
+#[tokio::test]
+async fn settings_of_preview_1_are_refused_by_name() {
+    for (layer, name) in [
+        ("faults = {}", "faults"),
+        (r#"cache = { mode = "revalidate", capacity = "1kB", absent-for = "1s" }"#, "absent-for"),
+        ("limit = { max-concurrent = 1, wait-max = '2s' }", "wait-max"),
+    ] {
+        let error = leasehold::Stack::parse(&format!("store = 'mem:'\n[[layer]]\n{layer}")).unwrap_err();
+        assert!(error.message().contains(name), "{error}");
+    }
+    let directory = tempfile::tempdir().unwrap();
+    let bucket = "s3://photos?endpoint=http://127.0.0.1:1&anonymous=true&".to_owned();
+    for (url, name) in [(format!("fs:{}?", directory.path().display()), "reuse_files"), (bucket, "create")] {
+        let error = leasehold::open(&format!("{url}{name}=true")).await.unwrap_err();
+        assert!(error.message().contains(&format!("{name:?} is not a parameter")), "{error}");
+    }
+}

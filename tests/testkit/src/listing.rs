@@ -7,7 +7,9 @@ pub fn read(name: &str) -> String {
     fs::read_to_string(path(name)).unwrap()
 }
 
-/// Checks that the listing `name` has the text `current`. Under `scripts/list-interfaces`, writes it.
+/// Checks that the listing `name` has the text `current`.
+///
+/// Under `scripts/list-interfaces`, it first writes that text.
 ///
 /// # Panics
 /// Panics with the first line that differs.

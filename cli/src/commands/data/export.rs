@@ -261,7 +261,7 @@ async fn write(path: &Path, object: Object, replaced: Option<&Metadata>) -> leas
         file.write_all(&chunk).await.map_err(not_written)?;
         written += chunk.len() as u64;
     }
-    leasehold::check_received(Some(size), written)?;
+    leasehold::adapter::check_received(Some(size), written)?;
     // `sync_all` alone does not return the error of the last write.
     file.flush().await.map_err(not_written)?;
     file.sync_all().await.map_err(not_written)?;

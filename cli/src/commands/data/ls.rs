@@ -27,7 +27,7 @@ pub(crate) struct LsArgs {
     #[arg(default_value = "", hide_default_value = true)]
     prefix: String,
     /// List only the keys after this one, which does not have to exist
-    #[arg(long, alias = "after", value_name = "KEY")]
+    #[arg(long, value_name = "KEY")]
     start_after: Option<String>,
     /// The maximum number of keys to list [default: unlimited]
     #[arg(long, value_name = "N")]

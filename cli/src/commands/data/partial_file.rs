@@ -39,17 +39,18 @@ pub(super) fn create(directory: &Path, replaced: Option<&Metadata>) -> io::Resul
     Ok(file)
 }
 
-/// Returns whether a file with this name is a temporary one, also of an earlier release.
+/// Returns whether a file with this name is a temporary one.
 pub(super) fn is_partial(name: &str) -> bool {
-    // Earlier releases used no suffix. A name such as `.leasehold-backup` is not random.
-    has_own_name(name)
-        || random_part(name).is_some_and(|part| part.bytes().any(|byte| !byte.is_ascii_lowercase()))
+    let random = name.strip_prefix(PREFIX).and_then(|rest| rest.strip_suffix(SUFFIX));
+    random.is_some_and(|it| {
+        it.len() == RANDOM_CHARACTERS && it.bytes().all(|byte| byte.is_ascii_alphanumeric())
+    })
 }
 
 /// Removes the temporary files in `directory` that no process writes. Errors leave a file in place.
 pub(super) fn remove_leftovers(directory: &Path) {
     let is_own = |entry: &DirEntry| {
-        entry.file_name().to_str().is_some_and(has_own_name)
+        entry.file_name().to_str().is_some_and(is_partial)
             && entry.file_type().is_ok_and(|kind| kind.is_file())
     };
     for entry in fs::read_dir(directory).into_iter().flatten().flatten().filter(is_own) {
@@ -57,15 +58,6 @@ pub(super) fn remove_leftovers(directory: &Path) {
             let _ = fs::remove_file(entry.path());
         }
     }
-}
-
-fn has_own_name(name: &str) -> bool {
-    name.strip_suffix(SUFFIX).and_then(random_part).is_some()
-}
-
-fn random_part(name: &str) -> Option<&str> {
-    let part = name.strip_prefix(PREFIX)?;
-    (part.len() == RANDOM_CHARACTERS && part.bytes().all(|byte| byte.is_ascii_alphanumeric())).then_some(part)
 }
 
 #[cfg(test)]

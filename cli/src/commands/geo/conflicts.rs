@@ -4,7 +4,10 @@ use clap::{ArgGroup, Args};
 use futures_util::stream::StreamExt;
 use leasehold::{
     Key, Stack,
-    layers::{GeoConflict, GeoValue, MirrorStore},
+    layers::{
+        geo::{GeoConflict, GeoValue},
+        mirror::MirrorStore,
+    },
     safety::MissingKey,
 };
 use serde_json::json;

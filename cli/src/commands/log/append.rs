@@ -61,9 +61,6 @@ pub(super) struct AppendArgs {
     /// Print each position as a line of JSON; implies --positions
     #[arg(long)]
     json: bool,
-    // This has no effect. Released scripts can pass it.
-    #[arg(long, hide = true)]
-    add_layer: bool,
 }
 
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq)]

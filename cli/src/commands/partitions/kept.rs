@@ -2,7 +2,7 @@
 
 use clap::Args;
 use futures_util::stream::TryStreamExt;
-use leasehold::{Stack, layers::PartitionedStore, safety::KeptValues};
+use leasehold::{Stack, layers::partitioned::PartitionedStore, safety::KeptValues};
 use serde_json::json;
 
 use super::PartitionsOptions;

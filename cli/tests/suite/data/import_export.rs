@@ -183,14 +183,14 @@ fn leftovers_of_a_killed_export_are_removed_and_not_imported() {
     let workspace = Workspace::new(
         "for key in a/1 a/b/2; do $LH --store data put $key 1; done; mkdir -p out/a/b
         for folder in out out/a out/a/b; do touch $folder/.leasehold-x7Kq2b.partial; done
-        touch out/.leasehold-x7Kq2b out/.leasehold-backup",
+        touch out/.leasehold-2027q1",
     );
     let imported = workspace.run("$LH --store new import out >&2; $LH --store new ls").expect(0);
-    assert_eq!((&*imported.stdout, imported.stderr.matches("left out").count()), (".leasehold-backup\n", 4));
+    assert_eq!((&*imported.stdout, imported.stderr.matches("left out").count()), (".leasehold-2027q1\n", 3));
     let before = workspace.run("find out").stdout;
     assert_eq!(workspace.run("$LH --store data export out -n >&2; find out").expect(0).stdout, before);
     let files = workspace.run("$LH --store data export out >&2; find out -type f | LC_ALL=C sort").expect(0);
-    assert_eq!(files.stdout, "out/.leasehold-backup\nout/.leasehold-x7Kq2b\nout/a/1\nout/a/b/2\n");
+    assert_eq!(files.stdout, "out/.leasehold-2027q1\nout/a/1\nout/a/b/2\n");
 }
 
 #[test]

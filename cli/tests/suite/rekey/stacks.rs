@@ -18,7 +18,7 @@ fn rekey_of_an_empty_store_calls_no_key_unused() {
     let workspace = Workspace::new(&format!(
         "{ENCRYPTED}; encrypted stack.toml fs:data 2 1; encrypted typo.toml fs:typo 2 1; $LH put a 1; $LH init typo"
     ));
-    workspace.run("$LH rekey typo.toml --force").expect_error(2, "has no snapshots");
+    workspace.run("$LH rekey typo.toml").expect_error(2, "has no snapshots");
     workspace.run("$LH init backup; $LH --store typo.toml snapshot create backup").expect(0);
     workspace.run("$LH --store typo.toml rekey").expect_error(2, "has no keys");
 }

@@ -15,7 +15,7 @@ pub struct PartitionRange {
     /// The index of the store that still has some of the values, during a move.
     pub source: Option<usize>,
     /// Whether deleted keys leave a tombstone, because the partitions were moved a short time ago.
-    /// [`continue_moves`](super::PartitionedStore::continue_moves) ends this after
+    /// [`run_moves`](super::PartitionedStore::run_moves) ends this after
     /// [`min_wait`](super::Partitioned::min_wait).
     pub leaves_marks: bool,
 }

@@ -86,14 +86,23 @@ pub struct MoveStats {
 impl PartitionedStore {
     /// Continues all interrupted moves, and then performs those of `options`.
     ///
-    /// A value is deleted from its former store only after it was found in the new one.
+    /// A value is deleted from its former store only after it was found in the new one. After a
+    /// move, deleted keys keep a tombstone for [24 hours](super::Partitioned::min_wait). Until
+    /// then, the partitions cannot be moved again. The next run deletes the tombstones.
     ///
     /// # Errors
-    /// The errors of [`move_partitions`](Self::move_partitions).
+    /// - [`InvalidInput`](ErrorKind::InvalidInput) if there is no such partition or store, if the
+    ///   store has keys of other partitions, or if the first store is an old clone.
+    /// - The first error of a store. The next run continues the move.
     ///
     /// # Cancel safety
-    /// As for [`move_partitions`](Self::move_partitions). The next run waits only for the
-    /// remaining time.
+    /// If the future is dropped, any process can continue the move, and waits only for the
+    /// remaining time. Until then, writes to these partitions can fail with
+    /// [`Unavailable`](ErrorKind::Unavailable).
+    ///
+    /// # Cost
+    /// A move takes about 75 seconds of waiting, several lists of the stores, and three reads, one
+    /// write and one delete for each value.
     pub async fn run_moves(&self, options: MoveOptions) -> Result<MoveStats> {
         let stats = self.progress.start();
         // An invalid goal fails before anything is written.

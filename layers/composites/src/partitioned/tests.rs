@@ -13,7 +13,7 @@ use leasehold_memory::Memory;
 use leasehold_testkit::{FixedAge, Hooked, TestClock};
 
 use super::{
-    Partitioned, PartitionedStore,
+    MoveOptions, Partitioned, PartitionedStore,
     table::{Assignment, Move, MovePhase, PARTITIONS, Table},
 };
 use crate::{
@@ -66,13 +66,13 @@ async fn moved_values_keep_content_and_conditions() {
     assert_eq!(partitioned.partitions().await.unwrap().len(), 1);
     let version = store.head("a").await.unwrap().unwrap().version;
     let counter = store.head("n").await.unwrap().unwrap().version;
-    assert_eq!(partitioned.move_partitions(0..PARTITIONS, 1).await.unwrap(), 4);
+    assert_eq!(partitioned.run_moves(MoveOptions::to_store(0..PARTITIONS, 1)).await.unwrap().copied, 4);
     assert_eq!((keys(&stores[0]).await.len(), keys(&stores[1]).await.len()), (0, 4));
     assert_eq!(store.increment("n", 1).await.unwrap(), 6);
     assert!(store.put("n", "x").if_match(counter).await.unwrap_err().is_conflict());
     // The version also survives several moves.
     for target in [0, 1] {
-        partitioned.move_partitions(0..PARTITIONS, target).await.unwrap();
+        partitioned.run_moves(MoveOptions::to_store(0..PARTITIONS, target)).await.unwrap();
         assert_eq!(store.head("a").await.unwrap().unwrap().version, version);
         if target == 0 {
             // The store has another version now, although it had the value before.
@@ -88,7 +88,7 @@ async fn moved_values_keep_content_and_conditions() {
     store.delete("a").if_match(next).await.unwrap();
     store.put("a", "newer").if_absent().await.unwrap();
     assert!(store.put("a", "x").if_absent().await.unwrap_err().is_conflict());
-    assert_eq!(partitioned.move_partitions(0..PARTITIONS, 0).await.unwrap(), 4);
+    assert_eq!(partitioned.run_moves(MoveOptions::to_store(0..PARTITIONS, 0)).await.unwrap().copied, 4);
     assert_eq!((text(store, "a").await.as_deref(), keys(&stores[1]).await.len()), (Some("newer"), 0));
 }
 
@@ -105,14 +105,18 @@ async fn second_run_does_not_prolong_the_pause_of_writes() {
         let writes = async {
             for round in 0..300 {
                 // The run fails if the other one advances the move first.
-                _ = if runs.contains(&round) { timer.continue_moves().await.ok() } else { None };
+                _ = if runs.contains(&round) {
+                    timer.run_moves(MoveOptions::default()).await.ok()
+                } else {
+                    None
+                };
                 let put = program.store().put("a", "2").into_future();
                 tokio::time::timeout(Duration::from_secs(10), put).await.unwrap().unwrap();
                 tokio::time::sleep(Duration::from_secs(1)).await;
             }
             assert_eq!(text(&second, "a").await.as_deref(), Some("2"));
         };
-        let (moved, ()) = tokio::join!(mover.move_partitions(0..PARTITIONS, 1), writes);
+        let (moved, ()) = tokio::join!(mover.run_moves(MoveOptions::to_store(0..PARTITIONS, 1)), writes);
         moved.unwrap();
     }
 }
@@ -150,7 +154,7 @@ async fn unsuitable_stores_are_refused() {
     let error = open(&a.clone().layer(leasehold_layers::ReadOnly), &c).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unsupported(Capability::ConditionalPut));
     let partitioned = open(&a, &c).await.unwrap();
-    let error = partitioned.move_partitions(0..1, 2).await.unwrap_err();
+    let error = partitioned.run_moves(MoveOptions::to_store(0..1, 2)).await.unwrap_err();
     assert!(error.message().contains("and 2 stores"), "{error}");
 }
 
@@ -162,7 +166,7 @@ async fn writes_wait_in_the_first_phase_of_a_move() {
     // The partition of "a" is in the second store.
     let mut put = pin!(partitioned.store().put("a", "1").into_future());
     assert!(put.as_mut().now_or_never().is_none());
-    partitioned.continue_moves().await.unwrap();
+    partitioned.run_moves(MoveOptions::default()).await.unwrap();
     put.await.unwrap();
     assert_eq!(text(&stores[0], "a").await.unwrap(), "1");
 }
@@ -174,7 +178,7 @@ async fn tombstones_stay_until_no_copy_can_be_late() {
     stores[0].put("b", "2").await.unwrap();
     open(&stores).await;
     let partitioned = Partitioned::new(stores[0].clone()).store(stores[1].clone()).open().await.unwrap();
-    partitioned.move_partitions(0..PARTITIONS, 1).await.unwrap();
+    partitioned.run_moves(MoveOptions::to_store(0..PARTITIONS, 1)).await.unwrap();
     for key in ["a", "b"] {
         partitioned.store().delete(key).await.unwrap();
     }
@@ -186,7 +190,7 @@ async fn tombstones_stay_until_no_copy_can_be_late() {
     };
     let ending = |table: &Table, _| table.with_changes(&(partition..partition + 1), end);
     partitioned.change_table(ending).await.unwrap();
-    partitioned.continue_moves().await.unwrap();
+    partitioned.run_moves(MoveOptions::default()).await.unwrap();
     assert_eq!(keys(partitioned.store()).await, [""; 0]);
     assert_eq!(keys(&stores[1]).await, ["a"]);
 }
@@ -211,7 +215,7 @@ async fn process_advances_only_the_partitions_that_it_has_copied() {
     partitioned.advance(&first, MovePhase::Copying, Some(MovePhase::Copied)).await.unwrap();
     let second = partitioned.table_with(MovePhase::Copying).await.unwrap();
     assert!(second.is_some(), "the second half counts as copied");
-    partitioned.continue_moves().await.unwrap();
+    partitioned.run_moves(MoveOptions::default()).await.unwrap();
     assert_eq!((keys(partitioned.store()).await.len(), keys(&stores[1]).await.len()), (50, 50));
 }
 
@@ -230,7 +234,7 @@ async fn deleted_key_does_not_return_when_its_tombstone_moves() {
     assert!(store.head("a").await.unwrap().is_none() && store.get("a").await.unwrap().is_none());
     assert!(store.get("a").range(90..).await.unwrap().is_none());
     assert_eq!(keys(store).await, [""; 0]);
-    assert_eq!(partitioned.continue_moves().await.unwrap(), 0);
+    assert_eq!(partitioned.run_moves(MoveOptions::default()).await.unwrap().copied, 0);
     assert_eq!(keys(&stores[1]).await, [""; 0]);
 }
 
@@ -241,7 +245,7 @@ async fn write_during_a_move_has_an_unknown_outcome() {
     let target = 1 - partitioned.tables.current().await.unwrap().placement(&Key::new("a").unwrap()).store;
     // The partition moves while the store receives the value.
     let chunks = stream::once(async move {
-        mover.move_partitions(0..PARTITIONS, target).await?;
+        mover.run_moves(MoveOptions::to_store(0..PARTITIONS, target)).await?;
         Ok(Bytes::from("1"))
     });
     let error = partitioned.store().put("a", Body::from_stream(chunks.boxed(), None)).await.unwrap_err();
@@ -282,7 +286,7 @@ async fn counters_are_exact_while_partitions_move() {
     let mut unknown = 0;
     while !callers.is_empty() {
         target = 1 - target;
-        mover.move_partitions(0..PARTITIONS, target).await.unwrap();
+        mover.run_moves(MoveOptions::to_store(0..PARTITIONS, target)).await.unwrap();
         while let Some(result) = callers.try_join_next() {
             unknown += result.unwrap();
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_composites::{Partitioned, PartitionedStore};
+use leasehold_composites::{MoveOptions, Partitioned, PartitionedStore};
 use leasehold_conformance::{Fixture, Subject, conformance_tests};
 use leasehold_core::{Limits, Result, Store};
 use leasehold_fs::Fs;
@@ -27,7 +27,11 @@ impl Mover {
         Self(tokio::spawn(async move {
             for (start, target) in [(0, 1), (12_288, 0), (4_096, 1), (8_192, 0)] {
                 // If the machine is busy, the lease of the mover can end.
-                while partitioned.move_partitions(start..start + MOVED, target).await.is_err() {}
+                while partitioned
+                    .run_moves(MoveOptions::to_store(start..start + MOVED, target))
+                    .await
+                    .is_err()
+                {}
             }
         }))
     }

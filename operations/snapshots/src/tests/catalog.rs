@@ -145,14 +145,14 @@ async fn change_with_unknown_outcome_is_applied_once() {
         // After the last prune of a round, the catalog has the same entries as before: none.
         for _ in 0..2 {
             faulty.create(&source).await.unwrap();
-            assert_eq!(faulty.list().await.unwrap().len(), 1);
+            assert_eq!(faulty.complete().await.unwrap().len(), 1);
             for _ in 0..2 {
-                faulty.prune(0).await.unwrap();
+                faulty.delete_all().await.unwrap();
             }
             faults.next_on(CATALOG, OperationKind::Put, fault).unwrap();
         }
         faults.apply_late_writes().await;
-        assert!(faulty.list().await.unwrap().is_empty());
+        assert!(faulty.complete().await.unwrap().is_empty());
         assert!(faulty.unfinished().await.unwrap().is_empty());
     }
 }

@@ -56,7 +56,7 @@ async fn at_each_call(min_calls: usize, mut stop_at: impl AsyncFnMut(usize, Arc<
 
 /// Checks that the repository has exactly the `expected` snapshots, with all their data.
 async fn check_snapshots(repository: &SnapshotRepository, expected: &[Values]) {
-    let snapshots = repository.list().await.unwrap();
+    let snapshots = repository.complete().await.unwrap();
     assert_eq!((snapshots.len(), repository.unfinished().await.unwrap().len()), (expected.len(), 0));
     for (snapshot, expected) in snapshots.iter().zip(expected) {
         assert_eq!(restored(repository, snapshot).await, *expected);
@@ -90,13 +90,13 @@ async fn create_stopped_at_any_call_is_resumed() {
             let was_stopped = stop.run(create).await.is_none();
 
             let repository = repository(&target);
-            repository.prune(9).await.unwrap();
-            if repository.list().await.unwrap().len() < expected.len() {
+            repository.pruning().keep_last(9).await.unwrap();
+            if repository.complete().await.unwrap().len() < expected.len() {
                 repository.create(&source).resume().await.unwrap();
             }
             check_snapshots(&repository, &expected).await;
             stop.apply_late_call().await;
-            repository.prune(9).await.unwrap();
+            repository.pruning().keep_last(9).await.unwrap();
             check_snapshots(&repository, &expected).await;
             was_stopped
         })
@@ -109,7 +109,7 @@ async fn restore_stopped_at_any_call_is_continued() {
     at_each_call(10, async |call, stop| {
         let (source, target, destination) = (new_store(true), new_store(true), new_store(true));
         let expected = create_snapshots(&source, &target, 2).await;
-        let snapshot = repository(&target).list().await.unwrap().pop().unwrap();
+        let snapshot = repository(&target).complete().await.unwrap().pop().unwrap();
 
         let [stopped_target, stopped_destination] = stopping(&stop, [&target, &destination]);
         stop.at(call);
@@ -140,15 +140,15 @@ async fn prune_stopped_at_any_call_is_continued() {
         let [stopped_target] = stopping(&stop, [&target]);
         stop.at(call);
         let stopped_repository = repository(&stopped_target);
-        let was_stopped = stop.run(stopped_repository.prune(2)).await.is_none();
+        let was_stopped = stop.run(stopped_repository.pruning().keep_last(2)).await.is_none();
 
         let repository = repository(&target);
-        repository.prune(2).await.unwrap();
+        repository.pruning().keep_last(2).await.unwrap();
         check_snapshots(&repository, &expected[2..]).await;
         stop.apply_late_call().await;
         check_snapshots(&repository, &expected[2..]).await;
         // Nothing remains of deleted snapshots.
-        repository.prune(0).await.unwrap();
+        repository.delete_all().await.unwrap();
         assert_eq!(target.list("_snapshots/").await.unwrap().len(), 1);
         was_stopped
     })

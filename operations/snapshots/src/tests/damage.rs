@@ -23,13 +23,13 @@ async fn incomplete_snapshot_is_stored_and_not_counted() {
     stored.put("b", "without a checksum").await.unwrap();
     let failed = repository.create(&source).allow_incomplete().await.unwrap();
     assert_eq!(failed.missing.to_string(), "1 unreadable value");
-    repository.prune(1).await.unwrap();
+    repository.pruning().keep_last(1).await.unwrap();
     assert_eq!(repository.finished().await.unwrap(), [good.clone(), failed]);
-    assert_eq!(repository.list().await.unwrap(), [good]);
+    assert_eq!(repository.complete().await.unwrap(), [good]);
 
     source.put("b", "2").await.unwrap();
     repository.create(&source).await.unwrap();
-    assert_eq!(repository.pruning().keep(1).await.unwrap().deleted.len(), 2);
+    assert_eq!(repository.pruning().keep_last(1).await.unwrap().deleted.len(), 2);
 }
 
 #[tokio::test]
@@ -61,9 +61,9 @@ async fn prune_does_not_count_a_snapshot_without_data() {
     source.put("a", "2").await.unwrap();
     let damaged = repository.create(&source).await.unwrap();
     delete_below(&target, &format!("_snapshots/data/{}/", damaged.id)).await;
-    let report = repository.pruning().keep(1).await.unwrap();
+    let report = repository.pruning().keep_last(1).await.unwrap();
     assert_eq!((report.deleted, report.damaged), (vec![], vec![(damaged.id, 1)]));
-    assert_eq!(repository.list().await.unwrap().pop().unwrap().id, good.id);
+    assert_eq!(repository.complete().await.unwrap().pop().unwrap().id, good.id);
 }
 
 #[tokio::test]
@@ -92,7 +92,10 @@ async fn lost_old_or_damaged_catalog_stops_prune_until_repair() {
             _ => _ = target.put(CATALOG, "{").await.unwrap(),
         }
         let before = target.list("").await.unwrap();
-        for result in [repository.prune(0).await, repository.delete(std::slice::from_ref(&first.id)).await] {
+        for result in [
+            repository.pruning().keep_last(1).await,
+            repository.pruning().delete(std::slice::from_ref(&first.id)).await,
+        ] {
             let error = result.unwrap_err();
             assert!(error.message().contains("snapshot repair"), "{mistake}: {error}");
         }
@@ -100,8 +103,8 @@ async fn lost_old_or_damaged_catalog_stops_prune_until_repair() {
         assert_eq!(target.list("").await.unwrap(), before);
 
         repository.repair().await.unwrap();
-        assert_eq!(repository.pruning().keep(1).await.unwrap().deleted, [first.id]);
-        assert_eq!(repository.list().await.unwrap()[0].id, second.id);
+        assert_eq!(repository.pruning().keep_last(1).await.unwrap().deleted, [first.id]);
+        assert_eq!(repository.complete().await.unwrap()[0].id, second.id);
         assert_eq!(restored(&repository, &second).await, values(&source).await);
     }
 }
@@ -126,14 +129,14 @@ async fn dry_runs_report_the_result_and_write_nothing() {
         repository.create(&source).await.unwrap();
     }
     let before = target.list("").await.unwrap();
-    let planned = repository.pruning().dry_run().keep(1).await.unwrap();
+    let planned = repository.pruning().dry_run().keep_last(1).await.unwrap();
     assert_eq!(target.list("").await.unwrap(), before);
     assert_eq!((planned.deleted.len(), planned.stats.objects), (1, 1));
-    assert_eq!(repository.pruning().keep(1).await.unwrap(), planned);
+    assert_eq!(repository.pruning().keep_last(1).await.unwrap(), planned);
 
     copy(&source, &destination).await;
     destination.put("a", "3").await.unwrap();
-    let snapshot = repository.list().await.unwrap().pop().unwrap();
+    let snapshot = repository.complete().await.unwrap().pop().unwrap();
     let restore = |destination| repository.restore(&snapshot, destination).replace().skip_ids(0);
     let read_only = destination.clone().layer(ReadOnly);
     let planned = restore(&read_only).dry_run().await.unwrap();
@@ -168,9 +171,9 @@ async fn prune_does_not_count_a_snapshot_with_changed_bytes() {
     for object in target.list(format!("_snapshots/data/{}/", damaged.id)).await.unwrap() {
         target.put(object.key, "3").await.unwrap();
     }
-    let report = repository.pruning().keep(1).await.unwrap();
+    let report = repository.pruning().keep_last(1).await.unwrap();
     assert_eq!((report.deleted.len(), report.damaged.len()), (0, 2));
-    assert_eq!(repository.list().await.unwrap()[0].id, good.id);
+    assert_eq!(repository.complete().await.unwrap()[0].id, good.id);
 }
 
 #[tokio::test]
@@ -181,11 +184,11 @@ async fn prune_reads_data_of_a_snapshot_that_is_deleted_already() {
     let intact = repository.create(&source).await.unwrap();
     let full = repository.create(&source).full().await.unwrap();
     repository.create(&source).await.unwrap();
-    repository.delete(std::slice::from_ref(&full.id)).await.unwrap();
+    repository.pruning().delete(std::slice::from_ref(&full.id)).await.unwrap();
     for entry in target.list(format!("_snapshots/data/{}/", full.id)).await.unwrap() {
         target.put(entry.key, "2").await.unwrap();
     }
-    repository.prune(1).await.unwrap();
-    let listed = repository.list().await.unwrap();
+    repository.pruning().keep_last(1).await.unwrap();
+    let listed = repository.complete().await.unwrap();
     assert_eq!(Vec::from_iter(listed.iter().map(|snapshot| &snapshot.id)), [&intact.id]);
 }

@@ -50,10 +50,10 @@ async fn snapshot_after_a_rotation_needs_only_the_new_key() {
 
         let repository = repository(&encrypted(&target, &[2]));
         assert_eq!(restored(&repository, &new).await, values(&source).await);
-        assert_eq!(repository.list().await.unwrap().len(), 1);
+        assert_eq!(repository.complete().await.unwrap().len(), 1);
         assert_eq!(repository.finished().await.unwrap()[0].missing.to_string(), r#"the encryption key "1""#);
         assert_eq!(repository.create(&source).await.unwrap().new_bytes, 0);
-        assert_eq!(repository.pruning().keep(2).await.unwrap().deleted, [old.id]);
+        assert_eq!(repository.pruning().keep_last(2).await.unwrap().deleted, [old.id]);
     }
 }
 
@@ -94,8 +94,8 @@ async fn snapshot_without_a_recorded_layer_is_incomplete() {
         let snapshot = repository.create(wrong).allow_incomplete().await.unwrap();
         assert_eq!(snapshot.missing.unreadable, unreadable);
     }
-    repository.prune(1).await.unwrap();
-    assert_eq!(repository.list().await.unwrap(), [good]);
+    repository.pruning().keep_last(1).await.unwrap();
+    assert_eq!(repository.complete().await.unwrap(), [good]);
 
     // The layer can be removed when no value needs it any more.
     fill(&forgotten).await;
@@ -131,7 +131,8 @@ async fn stored_form_is_restored_only_below_its_layer() {
         if is_of_preview {
             forget_encodings(&target).await;
         }
-        let (snapshot, before) = (repository.list().await.unwrap().remove(0), stored.list("").await.unwrap());
+        let (snapshot, before) =
+            (repository.complete().await.unwrap().remove(0), stored.list("").await.unwrap());
         let error = repository.restore(&snapshot, &source).replace().await.unwrap_err();
         assert_eq!((error.kind(), stored.list("").await.unwrap()), (ErrorKind::InvalidInput, before));
 
@@ -197,7 +198,7 @@ async fn repair_without_a_layer_changes_nothing() {
         target.delete(CATALOG).await.unwrap();
     }
     verified.repair().await.unwrap();
-    assert_eq!(verified.list().await.unwrap().len(), 2);
+    assert_eq!(verified.complete().await.unwrap().len(), 2);
 }
 
 #[tokio::test]
@@ -208,8 +209,11 @@ async fn prune_that_lacks_a_key_deletes_no_snapshot() {
     for _ in 0..2 {
         both.create(&source).await.unwrap();
     }
-    assert!(MissingKey::of(&repository(&encrypted(&target, &[2])).prune(1).await.unwrap_err()).is_some());
-    assert_eq!(both.list().await.unwrap().len(), 3);
+    assert!(
+        MissingKey::of(&repository(&encrypted(&target, &[2])).pruning().keep_last(1).await.unwrap_err())
+            .is_some()
+    );
+    assert_eq!(both.complete().await.unwrap().len(), 3);
 }
 
 #[tokio::test]
@@ -227,7 +231,7 @@ async fn snapshot_reuses_no_changed_bytes() {
         }
         let snapshot = repository.create(&source).await.unwrap();
         assert_eq!(restored(&repository, &snapshot).await, values(&source).await);
-        assert_eq!(repository.list().await.unwrap(), [snapshot]);
+        assert_eq!(repository.complete().await.unwrap(), [snapshot]);
     }
 }
 

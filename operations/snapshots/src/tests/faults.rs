@@ -154,7 +154,7 @@ async fn failed_store_leaves_a_snapshot_that_can_be_resumed() {
         failures += 1;
     }
     assert!(failures > 3, "{failures}");
-    let snapshots = repository(&target).list().await.unwrap();
+    let snapshots = repository(&target).complete().await.unwrap();
     assert_eq!(snapshots.len(), 1);
     assert_eq!(restored(&repository(&target), &snapshots[0]).await, values(&source).await);
 }
@@ -186,8 +186,8 @@ async fn prune_keeps_the_data_of_a_snapshot_that_started_later() {
         gate.open();
         snapshot
     };
-    let (pruned, snapshot) = tokio::join!(pruning.prune(1), create);
-    assert_eq!(pruned.unwrap().objects, 0);
+    let (pruned, snapshot) = tokio::join!(pruning.pruning().keep_last(1), create);
+    assert_eq!(pruned.unwrap().stats.objects, 0);
     assert_eq!(restored(&repository(&target), &snapshot).await, values(&source).await);
 }
 
@@ -208,7 +208,7 @@ async fn deletion_beside_another_one_finds_no_damage() {
     let slower = repository(&target.clone().layer(faults));
     let delete_second = async {
         gate.arrived().await;
-        repository(&target).delete(&ids[1..2]).await.unwrap();
+        repository(&target).pruning().delete(&ids[1..2]).await.unwrap();
         gate.open();
     };
     let (report, ()) = tokio::join!(slower.pruning().delete(&ids[..1]), delete_second);
@@ -260,5 +260,5 @@ async fn stores_with_one_call_at_a_time_do_not_block() {
     assert_eq!(repository.verify_checksums(&snapshot, &Default::default()).await.unwrap().count(), 0);
     repository.restore(&snapshot, &slow_destination).await.unwrap();
     assert_eq!(values(&destination).await, values(&source).await);
-    repository.prune(0).await.unwrap();
+    repository.delete_all().await.unwrap();
 }

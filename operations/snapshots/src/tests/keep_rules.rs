@@ -125,5 +125,5 @@ async fn rules_that_keep_nothing_are_refused() {
         let error = repository(&target).pruning().keep_by(rules).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::InvalidInput);
     }
-    assert_eq!(repository(&target).list().await.unwrap().len(), 1);
+    assert_eq!(repository(&target).complete().await.unwrap().len(), 1);
 }

@@ -91,7 +91,7 @@ async fn values_are_from_the_time_of_the_snapshot() {
             let repository = repository.clone();
             async move {
                 for _ in 0..8 {
-                    repository.prune(3).await.unwrap();
+                    repository.pruning().keep_last(3).await.unwrap();
                 }
             }
         });
@@ -101,7 +101,7 @@ async fn values_are_from_the_time_of_the_snapshot() {
         for creator in creators {
             times.extend(creator.await.unwrap());
         }
-        for snapshot in repository.list().await.unwrap() {
+        for snapshot in repository.complete().await.unwrap() {
             check(&history, &restored(&repository, &snapshot).await, &times[&snapshot.id]);
             checked += 1;
         }

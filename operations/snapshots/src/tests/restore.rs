@@ -135,12 +135,14 @@ async fn damaged_index_is_found_and_values_are_read_again() {
     let index = target.list("_snapshots/index/").await.unwrap().remove(0).key;
     let text = text(&target, &index).await.unwrap();
     target.put(&index, text.replace("\"key\":\"a\"", "\"key\":\"b\"")).await.unwrap();
-    for result in [repository.verify(&damaged).await.map(drop), repository.prune(1).await.map(drop)] {
+    for result in
+        [repository.verify(&damaged).await.map(drop), repository.pruning().keep_last(1).await.map(drop)]
+    {
         assert_eq!(result.unwrap_err().kind(), ErrorKind::Corrupt);
     }
     let snapshot = repository.create(&source).await.unwrap();
     assert_eq!((snapshot.values, snapshot.new_bytes), (1, 1));
     assert_eq!(restored(&repository, &snapshot).await, values(&source).await);
-    repository.delete(&[damaged.id]).await.unwrap();
+    repository.pruning().delete(&[damaged.id]).await.unwrap();
     assert_eq!(repository.verify(&snapshot).await.unwrap().count(), 0);
 }

@@ -30,9 +30,9 @@ async fn stores_with_one_name_keep_their_own_snapshots() {
             create(&repository, &if is_read_only { store.clone().layer(ReadOnly) } else { store.clone() })
                 .await;
         }
-        let report = repository.pruning().keep(1).await.unwrap();
+        let report = repository.pruning().keep_last(1).await.unwrap();
         assert_eq!((report.deleted.len(), report.shared_names), (0, vec!["db".to_owned()]));
-        for (snapshot, expected) in repository.list().await.unwrap().iter().zip(expected) {
+        for (snapshot, expected) in repository.complete().await.unwrap().iter().zip(expected) {
             assert_eq!(snapshot.source_id().is_none(), is_read_only);
             assert_eq!(restored(&repository, snapshot).await, expected);
         }
@@ -50,24 +50,24 @@ async fn renamed_or_read_only_store_continues_its_snapshots() {
     for (days, deleted) in [(34, 0), (36, 1)] {
         let later = with_wall_time(move || SystemClock.wall() + Duration::from_secs(days * 24 * 60 * 60));
         let repository = super::repository(&target.clone().with_environment(later));
-        assert_eq!(repository.pruning().keep(1).await.unwrap().deleted.len(), deleted);
+        assert_eq!(repository.pruning().keep_last(1).await.unwrap().deleted.len(), deleted);
     }
 
     let (read_only, repository) = (source.layer(ReadOnly), super::repository(&other_target));
     create(&repository, &read_only).await;
     assert_eq!(create(&repository, &read_only).await.new_bytes, 0);
-    assert_eq!(repository.pruning().keep(1).await.unwrap().deleted.len(), 1);
+    assert_eq!(repository.pruning().keep_last(1).await.unwrap().deleted.len(), 1);
 }
 
 #[tokio::test]
 async fn old_clone_does_not_replace_the_last_snapshot_before_it() {
     let repository = repository(&stores()[0]);
     let [source, clone] = original_and_copy(&repository).await;
-    let newest = repository.list().await.unwrap().pop().unwrap();
+    let newest = repository.complete().await.unwrap().pop().unwrap();
     for _ in 0..3 {
         assert_eq!(create(&repository, &clone).await.source_id(), newest.source_id());
     }
-    assert_eq!(repository.pruning().keep(1).await.unwrap().remaining, 2);
+    assert_eq!(repository.pruning().keep_last(1).await.unwrap().remaining, 2);
     assert_eq!(restored(&repository, &newest).await, values(&source).await);
 }
 
@@ -94,12 +94,12 @@ async fn original_and_clone_in_use_are_pruned_separately() {
         create(&repository, &clone).await,
     ];
     // The last snapshot before a turn stays in any case, so keeping one would show nothing.
-    repository.pruning().keep(2).await.unwrap();
-    assert_eq!(repository.list().await.unwrap(), two_of_each);
+    repository.pruning().keep_last(2).await.unwrap();
+    assert_eq!(repository.complete().await.unwrap(), two_of_each);
     let [_, of_original, _, of_clone] = two_of_each;
-    assert_eq!(repository.pruning().only_of(&clone).keep(1).await.unwrap().deleted.len(), 1);
-    assert_eq!(repository.pruning().keep(1).await.unwrap().deleted.len(), 1);
-    assert_eq!(repository.list().await.unwrap(), [of_original, of_clone]);
+    assert_eq!(repository.pruning().only_of(&clone).keep_last(1).await.unwrap().deleted.len(), 1);
+    assert_eq!(repository.pruning().keep_last(1).await.unwrap().deleted.len(), 1);
+    assert_eq!(repository.complete().await.unwrap(), [of_original, of_clone]);
 }
 
 #[tokio::test]
@@ -118,7 +118,7 @@ async fn read_only_clone_continues_its_snapshots_of_0_1_1() {
         Ok(true)
     };
     Catalog::change(&target, as_clones).await.unwrap();
-    assert_eq!(repository.pruning().keep(1).await.unwrap().deleted.len(), 1);
+    assert_eq!(repository.pruning().keep_last(1).await.unwrap().deleted.len(), 1);
 }
 
 #[tokio::test]
@@ -131,8 +131,8 @@ async fn adopted_clone_continues_the_history() {
     Identity::adopt(&moved).await.unwrap();
     let after = create(&repository, &moved).await;
     assert_eq!(after.source_id(), before.source_id());
-    repository.prune(1).await.unwrap();
-    assert_eq!(repository.list().await.unwrap(), [after]);
+    repository.pruning().keep_last(1).await.unwrap();
+    assert_eq!(repository.complete().await.unwrap(), [after]);
 }
 
 /// Gives each value the same version, like a counter of a server that was set back.
@@ -239,8 +239,8 @@ async fn emptied_store_keeps_its_last_snapshot_with_values() {
     source.delete("key").await.unwrap();
     create(&repository, &source).await;
     let empty = create(&repository, &source).await;
-    repository.prune(1).await.unwrap();
-    assert_eq!(repository.list().await.unwrap(), [last, empty]);
+    repository.pruning().keep_last(1).await.unwrap();
+    assert_eq!(repository.complete().await.unwrap(), [last, empty]);
 }
 
 #[tokio::test]
@@ -316,12 +316,12 @@ async fn snapshots_of_format_1_are_pruned_only_with_evidence() {
     let first = create(&repository, &source).await;
     let second = create(&repository, &source).await;
     downgrade(&target).await;
-    assert_eq!(repository.pruning().keep(1).await.unwrap().deleted, [first.id]);
+    assert_eq!(repository.pruning().keep_last(1).await.unwrap().deleted, [first.id]);
     assert_eq!(format(&target).await, 1);
 
     assert_eq!(create(&repository, &source).await.new_bytes, 0);
     assert_eq!(format(&target).await, 2);
-    assert_eq!(repository.pruning().keep(1).await.unwrap().deleted, [second.id]);
+    assert_eq!(repository.pruning().keep_last(1).await.unwrap().deleted, [second.id]);
     assert_eq!(restored(&repository, &of_other).await, values(&other).await);
 }
 
@@ -333,7 +333,7 @@ async fn failed_snapshot_of_format_1_is_incomplete() {
     stored.put("b", "without a checksum").await.unwrap();
     repository.create(&source).await.unwrap_err();
     downgrade(&target).await;
-    assert_eq!(repository.list().await.unwrap(), []);
+    assert_eq!(repository.complete().await.unwrap(), []);
     assert_eq!(repository.finished().await.unwrap()[0].missing.unreadable, 1);
 }
 

@@ -43,7 +43,7 @@ fn letters(snapshots: &[Snapshot]) -> String {
 }
 
 async fn parts(repository: &SnapshotRepository) -> Vec<String> {
-    repository.by_source().await.unwrap().iter().map(|part| letters(part)).collect()
+    repository.histories().await.unwrap().parts().iter().map(|part| letters(part)).collect()
 }
 
 fn after_days(target: &Store, days: u64) -> SnapshotRepository {
@@ -64,7 +64,7 @@ async fn clone_prunes_its_predecessor_only_after_35_days() {
         let staging = clone_of(&production, "s").await;
         save(&repository, &staging, 3).await;
         for (days, deleted) in [(0, 1), (34, 0), (36, 11)] {
-            let report = after_days(&target, days).pruning().only_of(&staging).keep(2).await.unwrap();
+            let report = after_days(&target, days).pruning().only_of(&staging).keep_last(2).await.unwrap();
             assert_eq!(report.deleted.len(), deleted, "after {days} days");
         }
     }
@@ -80,8 +80,8 @@ async fn staging_spares_an_adopted_copy_of_its_parent() {
     save(&repository, &staging, 1).await;
     Identity::adopt(&moved).await.unwrap();
     save(&repository, &moved, 1).await;
-    let report = after_days(&target, 36).pruning().only_of(&staging).keep(1).await.unwrap();
-    assert_eq!(letters(&repository.list().await.unwrap()).matches('m').count(), 4, "{report:?}");
+    let report = after_days(&target, 36).pruning().only_of(&staging).keep_last(1).await.unwrap();
+    assert_eq!(letters(&repository.complete().await.unwrap()).matches('m').count(), 4, "{report:?}");
 }
 
 #[tokio::test]
@@ -93,7 +93,7 @@ async fn pruned_snapshots_still_count_as_newer_and_as_turns() {
         save(&repository, source, times).await;
     }
     for _ in 0..2 {
-        repository.prune(1).await.unwrap();
+        repository.pruning().keep_last(1).await.unwrap();
         assert_eq!(parts(&repository).await, ["o", "m"]);
         assert_eq!(repository.histories().await.unwrap().current_parts().len(), 2);
     }

@@ -3,7 +3,7 @@
 use leasehold_core::Store;
 use leasehold_testkit::{Moment, Stop};
 
-use super::{PARTITIONS, keys, open, stores, text};
+use super::{MoveOptions, PARTITIONS, keys, open, stores, text};
 
 /// Stops a process at call number `call`. Returns `false` if it has fewer calls.
 async fn stop_at(call: usize, moment: Moment) -> bool {
@@ -19,13 +19,13 @@ async fn stop_at(call: usize, moment: Moment) -> bool {
     let stopping = |store: &Store| stop.wrap(store);
     let stopped = open(&[stopping(&stores[0]), stopping(&stores[1])]).await;
     stop.at(call);
-    let was_stopped = stop.run(stopped.move_partitions(0..PARTITIONS, 1)).await.is_none();
+    let was_stopped = stop.run(stopped.run_moves(MoveOptions::to_store(0..PARTITIONS, 1))).await.is_none();
 
     for key in ["deleted", "kept", "replaced"] {
         assert_eq!(text(store, key).await.as_deref(), Some("old"), "{key}");
     }
     // Writes wait while the move is in its first phase.
-    partitioned.continue_moves().await.unwrap();
+    partitioned.run_moves(MoveOptions::default()).await.unwrap();
     store.put("created", "new").if_absent().await.unwrap();
     store.put("replaced", "new").if_match(version).await.unwrap();
     store.delete("deleted").await.unwrap();
@@ -35,7 +35,7 @@ async fn stop_at(call: usize, moment: Moment) -> bool {
         for (key, value) in expected {
             assert_eq!(text(store, key).await.as_deref(), Some(value), "{key}");
         }
-        partitioned.move_partitions(0..PARTITIONS, 1).await.unwrap();
+        partitioned.run_moves(MoveOptions::to_store(0..PARTITIONS, 1)).await.unwrap();
     }
     assert_eq!((keys(&stores[0]).await.len(), keys(&stores[1]).await.len()), (0, 3));
     was_stopped

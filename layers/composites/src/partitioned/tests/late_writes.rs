@@ -28,7 +28,7 @@ async fn finish(stores: &[Store; 2], partitioned: &PartitionedStore) -> Option<S
     if let Err(error) = stores[1].put("a", "old").if_absent().await {
         assert!(error.is_conflict(), "{error}");
     }
-    partitioned.continue_moves().await.unwrap();
+    partitioned.run_moves(MoveOptions::default()).await.unwrap();
     text(partitioned.store(), "a").await
 }
 

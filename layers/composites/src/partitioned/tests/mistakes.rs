@@ -49,9 +49,12 @@ async fn old_copy_of_the_first_store_is_refused() {
     for has_moved in [false, true] {
         let [first, second, third] = filled().await;
         let partitioned = open(&[first.clone(), second.clone(), third.clone()]).await;
-        partitioned.move_partitions(0..PARTITIONS, 1).await.unwrap();
+        partitioned.run_moves(MoveOptions::to_store(0..PARTITIONS, 1)).await.unwrap();
         let old = backup(&first).await;
-        partitioned.move_partitions(0..PARTITIONS, 1 + usize::from(has_moved)).await.unwrap();
+        partitioned
+            .run_moves(MoveOptions::to_store(0..PARTITIONS, 1 + usize::from(has_moved)))
+            .await
+            .unwrap();
 
         let restored = open(&[old, second, third.clone()]).await;
         let error = restored.balance().await.unwrap_err();
@@ -67,7 +70,7 @@ async fn old_copy_of_the_first_store_is_refused() {
 async fn old_copy_of_another_store_is_refused() {
     let [first, second] = filled().await;
     let partitioned = open(&[first.clone(), second.clone()]).await;
-    partitioned.move_partitions(0..PARTITIONS, 1).await.unwrap();
+    partitioned.run_moves(MoveOptions::to_store(0..PARTITIONS, 1)).await.unwrap();
     let old = backup(&second).await;
     partitioned.run_moves(MoveOptions::default()).await.unwrap();
 
@@ -84,7 +87,7 @@ async fn old_copy_of_another_store_is_refused() {
 async fn moved_partitions_are_no_copy() {
     let partitioned = open(&filled::<2>().await).await;
     let identity = Identity::ensure(partitioned.store()).await.unwrap();
-    partitioned.move_partitions(0..PARTITIONS, 1).await.unwrap();
+    partitioned.run_moves(MoveOptions::to_store(0..PARTITIONS, 1)).await.unwrap();
     assert_eq!(Identity::read(partitioned.store()).await.unwrap(), identity);
 }
 
@@ -99,7 +102,7 @@ async fn tombstone_without_attributes_is_not_read_or_moved() {
     stores[0].put("a", MARK).await.unwrap();
     for is_moving in [false, true] {
         if is_moving {
-            let error = partitioned.move_partitions(0..PARTITIONS, 1).await.unwrap_err();
+            let error = partitioned.run_moves(MoveOptions::to_store(0..PARTITIONS, 1)).await.unwrap_err();
             assert!(error.message().contains("delete this key again"), "{error}");
         }
         assert_eq!(store.get("a").await.unwrap_err().kind(), ErrorKind::Corrupt);
@@ -109,7 +112,7 @@ async fn tombstone_without_attributes_is_not_read_or_moved() {
     }
 
     store.delete("a").await.unwrap();
-    partitioned.move_partitions(0..PARTITIONS, 1).await.unwrap();
+    partitioned.run_moves(MoveOptions::to_store(0..PARTITIONS, 1)).await.unwrap();
     assert_eq!(keys(store).await, ["b", "own"]);
     assert_eq!((text(store, "b").await, text(store, "own").await), (Some(same_size), Some(MARK.to_owned())));
 }
@@ -117,7 +120,11 @@ async fn tombstone_without_attributes_is_not_read_or_moved() {
 #[tokio::test]
 async fn lost_table_is_not_replaced() {
     let [first, second] = filled().await;
-    open(&[first.clone(), second.clone()]).await.move_partitions(0..PARTITIONS, 1).await.unwrap();
+    open(&[first.clone(), second.clone()])
+        .await
+        .run_moves(MoveOptions::to_store(0..PARTITIONS, 1))
+        .await
+        .unwrap();
     first.delete("_leasehold/partitions").await.unwrap();
     let error = Partitioned::new(first).store(second).open().await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Corrupt);
@@ -129,7 +136,7 @@ async fn table_with_other_spacing_can_be_changed() {
     let partitioned = open(&stores).await;
     let table = text(&stores[0], "_leasehold/partitions").await.unwrap();
     stores[0].put("_leasehold/partitions", table + "\n").await.unwrap();
-    assert_eq!(partitioned.move_partitions(0..PARTITIONS, 1).await.unwrap(), 2);
+    assert_eq!(partitioned.run_moves(MoveOptions::to_store(0..PARTITIONS, 1)).await.unwrap().copied, 2);
 }
 
 #[tokio::test]
@@ -154,7 +161,9 @@ async fn short_runs_complete_a_move() {
     let partitioned = Partitioned::new(first).store(second.clone()).table_lease(LEASE);
     for _ in 0..200 {
         let process = partitioned.clone().open().await.unwrap();
-        if let Ok(moved) = tokio::time::timeout(LEASE / 2, process.move_partitions(0..PARTITIONS, 1)).await {
+        if let Ok(moved) =
+            tokio::time::timeout(LEASE / 2, process.run_moves(MoveOptions::to_store(0..PARTITIONS, 1))).await
+        {
             moved.unwrap();
             return assert_eq!(keys(&second).await, ["a", "b"]);
         }
@@ -165,7 +174,11 @@ async fn short_runs_complete_a_move() {
 #[tokio::test]
 async fn partitions_open_while_a_store_is_away() {
     let [first, second] = filled().await;
-    open(&[first.clone(), second.clone()]).await.move_partitions(8777..8778, 1).await.unwrap();
+    open(&[first.clone(), second.clone()])
+        .await
+        .run_moves(MoveOptions::to_store(8777..8778, 1))
+        .await
+        .unwrap();
     let faults = FaultInjection::new();
     faults.set_disconnected(true);
     let partitioned = open(&[first, second.layer(faults.clone())]).await;
