@@ -50,7 +50,9 @@ impl Terminal {
             let line = self.0.next_line();
             // The test prints this if it fails.
             println!("{line}");
-            if line.starts_with(text) {
+            // The terminal echoes Ctrl-Z without a line break. The shell adds one, but not always
+            // before another process prints.
+            if line.trim_start_matches("^Z").starts_with(text) {
                 return skipped;
             }
             skipped.push(line.trim_end().to_owned());
