@@ -167,8 +167,9 @@ async fn own_shards(shards: &dyn ShardCoordinator, service: &Arc<Service>) {
                 let (guard, service) = (Arc::new(guard), service.clone());
                 service.guards().insert(guard.shard(), guard.clone());
                 // Starts to copy the data to this host. If that fails, the next request tries
-                // again.
-                tokio::spawn(async move { service.stores.open(&guard).await.map(drop) });
+                // again. A task that starts after this host has left finds no guard.
+                let guard = Arc::downgrade(&guard);
+                tokio::spawn(async move { service.stores.open(&*guard.upgrade()?).await.ok() });
             }
             ShardEvent::Revoked(shard) => drop(service.guards().remove(&shard)),
             ShardEvent::Failed(error) => eprintln!("{error}"),

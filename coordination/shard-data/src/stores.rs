@@ -9,7 +9,10 @@ use leasehold_coordination::{
 };
 use leasehold_core::{Capability, Result, Store};
 use parking_lot::Mutex;
-use tokio::{sync::OnceCell, task::JoinSet};
+use tokio::{
+    sync::{OnceCell, watch},
+    task::JoinSet,
+};
 
 use crate::{
     adapter::{ShardAdapter, Writes},
@@ -88,6 +91,8 @@ struct Inner {
     /// Set when this host was found to belong to the cluster.
     is_checked: OnceCell<()>,
     opened: Mutex<HashMap<ShardId, Arc<tokio::sync::Mutex<Option<OpenShard>>>>>,
+    /// Has one receiver for each call or task that can still put the data of a shard on this host.
+    placing: watch::Sender<()>,
     /// Background tasks, which end when this is dropped.
     tasks: Mutex<JoinSet<()>>,
 }
@@ -143,6 +148,7 @@ impl ShardStores {
             hosts,
             is_checked: OnceCell::new(),
             opened: Mutex::default(),
+            placing: watch::Sender::new(()),
             tasks: Mutex::new(tasks),
         };
         Ok(Self { inner: Arc::new(inner) })
@@ -185,6 +191,7 @@ impl ShardStores {
     /// A few reads and writes of small records. A host that does not respond costs 5 s. Each call
     /// of the returned store reads one more small record than usual.
     pub async fn open(&self, guard: &ShardGuard) -> Result<FencedStore> {
+        let placing = self.inner.placing.subscribe();
         let slot = self.inner.opened.lock().entry(guard.shard()).or_default().clone();
         let mut opened = slot.lock().await;
         let mut writes = Arc::default();
@@ -200,7 +207,7 @@ impl ShardStores {
         let environment = self.inner.hosts.local.environment().clone();
         let store = guard.fenced(Store::from_adapter(adapter.clone()).with_environment(environment));
         *opened = Some(OpenShard { token: guard.token(), store: store.clone(), adapter: adapter.clone() });
-        self.inner.start_mover(guard, adapter);
+        self.inner.start_mover(guard, adapter, placing);
         Ok(store)
     }
 
@@ -216,10 +223,12 @@ impl ShardStores {
     /// # Cancel safety
     /// The call can be cancelled and repeated at any time.
     pub async fn wait_until_drained(&self) -> Result<()> {
-        let Inner { cluster, hosts, .. } = &*self.inner;
+        let Inner { cluster, hosts, placing, .. } = &*self.inner;
         let mut changes = Watch::prefix(cluster, PREFIX)?;
         loop {
             changes.next().await?;
+            // A location that is being written would otherwise name a host that has stopped.
+            placing.closed().await;
             let is_here = |data: &ShardLocation| {
                 data.host == hosts.name || data.second_copy.as_ref() == Some(&hosts.name)
             };
@@ -250,7 +259,7 @@ impl Inner {
         Ok(ShardAdapter::new(placement, record, capabilities, local.environment().clone(), writes))
     }
 
-    fn start_mover(&self, guard: &ShardGuard, adapter: Arc<ShardAdapter>) {
+    fn start_mover(&self, guard: &ShardGuard, adapter: Arc<ShardAdapter>, placing: watch::Receiver<()>) {
         let mover = Mover { adapter, hosts: self.hosts.clone(), token: guard.token() };
         let mut tasks = self.tasks.lock();
         // Removes the results of tasks that have ended.
@@ -263,7 +272,7 @@ impl Inner {
                 tracing::warn!(%shard, %error, "unused data of the shard was not deleted");
             }
         };
-        tasks.spawn(join(delete, mover.run(ended)).map(drop));
+        tasks.spawn(join(delete, mover.run(ended).map(|()| drop(placing))).map(drop));
     }
 }
 

@@ -37,6 +37,23 @@ async fn open_serves_values_before_and_after_the_move() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn host_is_not_drained_while_it_places_a_shard() {
+    let (hosts, faults) = (Hosts::default(), FaultInjection::new());
+    let gate = faults.hold(OperationKind::Put);
+    let a = hosts.start_with("a", move |store| store.layer(faults.clone()));
+    let guard = hosts.own("a").await;
+    let drain = async {
+        gate.arrived().await;
+        let drained = tokio::time::timeout(Duration::from_secs(1), a.wait_until_drained()).await;
+        gate.open();
+        drained
+    };
+    let (opened, drained) = tokio::join!(a.open(&guard), drain);
+    assert!(opened.is_ok() && drained.is_err(), "{drained:?}");
+    assert_eq!(hosts.data_host().await.unwrap(), "a");
+}
+
 #[tokio::test]
 async fn restarted_host_continues_with_its_data() {
     let hosts = Hosts::default();
