@@ -2,6 +2,7 @@
 
 mod batch;
 mod delimited_list;
+mod moment;
 mod request;
 mod transaction;
 mod update;
@@ -62,6 +63,7 @@ use crate::{
 pub struct Store {
     adapter: Arc<dyn StorageAdapter>,
     environment: Environment,
+    open_moment: Option<moment::OpenMoment>,
 }
 
 impl Store {
@@ -72,7 +74,7 @@ impl Store {
 
     /// Creates a store that uses a shared adapter.
     pub fn from_adapter(adapter: Arc<dyn StorageAdapter>) -> Self {
-        Self { adapter, environment: Environment::default() }
+        Self { adapter, environment: Environment::default(), open_moment: None }
     }
 
     /// Replaces the clock and the random number generator, for tests and simulations.
@@ -95,9 +97,9 @@ impl Store {
     ///
     /// Clones that were created before are not affected.
     #[must_use]
-    pub fn layer(mut self, layer: impl Layer) -> Self {
-        self.adapter = layer.layer(self.adapter);
-        self
+    pub fn layer(self, layer: impl Layer) -> Self {
+        // The layer can be used only once, so a view of one moment would lack it.
+        Self { adapter: layer.layer(self.adapter), open_moment: None, ..self }
     }
 
     /// Returns a store for the keys under `name`.
@@ -109,7 +111,8 @@ impl Store {
     /// Returns [`InvalidInput`](crate::ErrorKind::InvalidInput) if `name` is not a
     /// [valid name](crate::Key::from_name).
     pub fn namespace(&self, name: impl IntoKey) -> Result<Self> {
-        Ok(self.clone().layer(Namespace::new(name)?))
+        let namespace = Namespace::new(name)?;
+        Ok(self.clone().wrap(move |store| store.layer(namespace.clone())))
     }
 
     /// Returns the adapter, including all layers. For code that needs the [`StorageAdapter`]

@@ -324,7 +324,7 @@ async fn open_database(url: StoreUrl<'_>, if_missing: IfMissing) -> Result<Store
         .create(if_missing != IfMissing::Fail)
         .durable(parameters.flag("durable")?.unwrap_or(true))
         .single_host(parameters.flag("single_host")?.unwrap_or(false));
-    Ok(Store::new(builder.await?))
+    Ok(builder.await?.into_store())
 }
 
 #[cfg(feature = "postgres")]
@@ -340,7 +340,7 @@ async fn open_table(url: StoreUrl<'_>, if_missing: IfMissing, variables: &Variab
     for (name, value) in &variables.0 {
         builder = builder.variable(name, value.clone());
     }
-    Ok(Store::new(builder.await?))
+    Ok(builder.await?.into_store())
 }
 
 /// The parameters of stores in files.

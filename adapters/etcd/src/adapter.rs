@@ -91,10 +91,12 @@ impl Etcd {
 
     async fn read(&self, key: &Key) -> Result<Option<Value>> {
         let Inner { client, keyspace, .. } = &*self.0;
-        match client.call_idempotent(value::read(keyspace, key)).await {
+        let name = keyspace.name(key);
+        let revision = self.revision(&name).await?;
+        match client.call_idempotent(value::read(keyspace, key, revision)).await {
             // A user who may read only some keys has no access to attributes.
             Err(Failure::Rejected(error)) if error.kind() == ErrorKind::PermissionDenied => {
-                let request = RangeRequest { key: keyspace.name(key), ..RangeRequest::default() };
+                let request = RangeRequest { key: name, revision, ..RangeRequest::default() };
                 let response = client.call_idempotent(request).await.map_err(Failure::into_error)?;
                 Ok(response.kvs.into_iter().next().map(Value::from))
             }

@@ -121,7 +121,7 @@ impl Inner {
         if values.is_empty() {
             return Ok(values);
         }
-        let success = values.keys().map(|key| Op::Txn(value::read(&self.keyspace, key)).into()).collect();
+        let success = values.keys().map(|key| Op::Txn(value::read(&self.keyspace, key, 0)).into()).collect();
         let request = TxnRequest { success, ..TxnRequest::default() };
         let response = self.client.call_idempotent(request).await.map_err(Failure::into_error)?;
         for (value, response) in values.values_mut().zip(response.responses) {

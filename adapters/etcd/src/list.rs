@@ -43,7 +43,7 @@ pub(crate) fn list(store: Etcd, options: ListOptions) -> BoxStream<'static, Resu
         let (store, options) = (store.clone(), options.clone());
         async move {
             let Some(page) = page else { return Result::<_>::Ok(None) };
-            let result = store.0.page(page, &options).await;
+            let result = store.page(page, &options).await;
             let (entries, next_page) =
                 result.map_err(|error| error.with_operation("list").with_store(&store))?;
             Ok(Some((stream::iter(entries.into_iter().map(Ok)), next_page)))
@@ -52,18 +52,22 @@ pub(crate) fn list(store: Etcd, options: ListOptions) -> BoxStream<'static, Resu
     pages.try_flatten().boxed()
 }
 
-impl Inner {
+impl Etcd {
     /// Returns the entries of a page and the request for the next one.
     async fn page(
         &self,
         Page { request: mut page, mut has_failed }: Page,
         options: &ListOptions,
     ) -> Result<(Vec<Entry>, Option<Page>)> {
-        let mut retry = self.client.retry();
+        let Inner { client, keyspace, .. } = &*self.0;
+        if page.revision == 0 {
+            page.revision = self.revision(&page.key).await?;
+        }
+        let mut retry = client.retry();
         let response = loop {
-            match self.client.call(page.clone()).await {
+            match client.call(page.clone()).await {
                 // The rest of the list is then newer than its beginning, which the contract allows.
-                Err(Failure::Compacted) if page.revision != 0 => page.revision = 0,
+                Err(Failure::Compacted) if page.revision != 0 && self.1.is_none() => page.revision = 0,
                 // The values can be too large to arrive in time.
                 Err(Failure::NoResponse(_)) if retry.wait().await => {
                     (page.limit, has_failed) = ((page.limit / SHRINK_FACTOR).max(1), true);
@@ -86,7 +90,7 @@ impl Inner {
         let mut entries = Vec::with_capacity(response.kvs.len());
         for kv in response.kvs {
             // Another program can use names that are not valid keys.
-            match self.keyspace.key(&kv.key) {
+            match keyspace.key(&kv.key) {
                 Some(key) => entries.push(Entry::new(key, Value::from(kv).metadata())),
                 None => options.report_omitted(1),
             }

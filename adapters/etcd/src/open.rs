@@ -203,7 +203,7 @@ impl EtcdBuilder {
         let keyspace = Keyspace::new(&self.prefix);
         marker::open(&client, &keyspace, self.create).await?;
         let slot = Slot::new(&keyspace, &client.environment);
-        Ok(Etcd(Arc::new(Inner { url, client, keyspace, slot, limits: self.limits })))
+        Ok(Etcd(Arc::new(Inner { url, client, keyspace, slot, limits: self.limits }), None))
     }
 }
 

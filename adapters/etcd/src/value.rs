@@ -55,9 +55,10 @@ pub(crate) fn version(revision: i64) -> Version {
     Version::new(revision.to_string())
 }
 
-/// Returns the transaction that reads the value of `key` and its attributes.
-pub(crate) fn read(keyspace: &Keyspace, key: &Key) -> TxnRequest {
-    let read = |key| Op::Range(RangeRequest { key, ..RangeRequest::default() }).into();
+/// Returns the transaction that reads the value of `key` and its attributes. `revision` is 0 for
+/// the latest one.
+pub(crate) fn read(keyspace: &Keyspace, key: &Key, revision: i64) -> TxnRequest {
+    let read = |key| Op::Range(RangeRequest { key, revision, ..RangeRequest::default() }).into();
     TxnRequest {
         success: vec![read(keyspace.name(key)), read(keyspace.attributes_name(key))],
         ..TxnRequest::default()

@@ -34,7 +34,11 @@ impl StorageAdapter for Postgres {
     }
 
     fn list(&self, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
-        read::list(self.clone(), options)
+        let inner = self.0.clone();
+        read::list(self.clone(), options, move |page| {
+            let inner = inner.clone();
+            Box::pin(async move { inner.read(None, &inner.statements.list, &page.parameters()).await })
+        })
     }
 
     async fn increment(&self, key: &Key, delta: i64) -> Result<i64> {

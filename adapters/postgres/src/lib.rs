@@ -174,6 +174,7 @@ mod connector;
 mod error;
 mod io_thread;
 mod lanes;
+mod moment;
 mod pool;
 mod prepared;
 mod session;

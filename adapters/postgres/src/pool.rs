@@ -256,6 +256,13 @@ impl Connection<'_> {
         drop(permit);
     }
 
+    /// Removes the connection from the pool, which can then open another one.
+    pub(crate) fn into_session(mut self) -> Session {
+        let (Pooled { session, .. }, _) = self.used.take().expect("the connection is in use");
+        session.set_awaited(None);
+        session
+    }
+
     /// Declares that the result of a write is known, so that its record can be deleted.
     pub(crate) fn finish(&mut self, operation: Uuid) {
         let Some((Pooled { session, finished, .. }, _)) = &mut self.used else { return };
@@ -271,7 +278,7 @@ impl Deref for Connection<'_> {
     type Target = Session;
 
     fn deref(&self) -> &Session {
-        &self.used.as_ref().expect("only release() and drop() take the session").0.session
+        &self.used.as_ref().expect("only calls that consume it take the session").0.session
     }
 }
 

@@ -4,8 +4,8 @@ use std::time::SystemTime;
 
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use leasehold_core::{
-    Attributes, Body, ByteRange, Bytes, Entry, Error, GetOptions, GetResult, Key, ListOptions, Metadata,
-    Object, Result,
+    Attributes, Body, BoxFuture, ByteRange, Bytes, Entry, Error, GetOptions, GetResult, Key, ListOptions,
+    Metadata, Object, Result,
 };
 use tokio_postgres::{Row, types::Type};
 use uuid::Uuid;
@@ -25,7 +25,7 @@ const MAX_PAGE_ENTRIES: usize = 1000;
 
 impl Inner {
     /// Runs a query whose first column says whether the server is a standby.
-    async fn read(
+    pub(crate) async fn read(
         &self,
         key: Option<&Key>,
         statement: &str,
@@ -126,7 +126,7 @@ impl<'a> GetQuery<'a> {
 }
 
 /// Returns the metadata in a row, or `None` if it contains no value.
-fn metadata(row: &Row) -> Result<Option<Metadata>> {
+pub(crate) fn metadata(row: &Row) -> Result<Option<Metadata>> {
     let Some(column) = row.get::<_, Option<Uuid>>(1) else { return Ok(None) };
     let (modified, now): (SystemTime, SystemTime) = (row.get(2), row.get(3));
     let metadata = Metadata::new(version(column), row.get::<_, i32>(4) as u64)
@@ -135,21 +135,39 @@ fn metadata(row: &Row) -> Result<Option<Metadata>> {
     Ok(Some(metadata.attributes(Attributes::from_json(row.get(5))?)))
 }
 
-/// Lists the keys of a store, with one query for each page.
-pub(crate) fn list(store: Postgres, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
+/// The bounds of one page of a list.
+pub(crate) struct Page {
+    prefix: String,
+    after: Option<String>,
+    end: Option<String>,
+}
+
+impl Page {
+    pub(crate) fn parameters(&self) -> [Parameter<'_>; 4] {
+        [
+            (&self.prefix, Type::TEXT),
+            (&self.after, Type::TEXT),
+            (&self.end, Type::TEXT),
+            (&(MAX_PAGE_ENTRIES as i64), Type::INT8),
+        ]
+    }
+}
+
+/// Lists the keys of a store, with one call of `query` for each page.
+pub(crate) fn list(
+    store: Postgres,
+    options: ListOptions,
+    query: impl Fn(Page) -> BoxFuture<'static, Result<Vec<Row>>> + Send + 'static,
+) -> BoxStream<'static, Result<Entry>> {
     let end = end_of_prefix(options.prefix.as_str());
     let after = options.start_after.as_ref().map(ToString::to_string);
     let pages = stream::try_unfold(Some(after), move |after| {
-        let (store, options, end) = (store.clone(), options.clone(), end.clone());
+        let (store, options) = (store.clone(), options.clone());
+        let prefix = options.prefix.as_str().to_owned();
+        let rows = after.map(|after| query(Page { prefix, after, end: end.clone() }));
         async move {
-            let Some(after) = after else { return Ok(None) };
-            let parameters: [Parameter<'_>; 4] = [
-                (&options.prefix.as_str(), Type::TEXT),
-                (&after, Type::TEXT),
-                (&end, Type::TEXT),
-                (&(MAX_PAGE_ENTRIES as i64), Type::INT8),
-            ];
-            let rows = store.0.read(None, &store.0.statements.list, &parameters).await;
+            let Some(rows) = rows else { return Ok(None) };
+            let rows = rows.await;
             let rows = rows.map_err(|error| error.with_operation("list").with_store(&store))?;
             let next_page = (rows.len() == MAX_PAGE_ENTRIES).then(|| rows.last().and_then(|row| row.get(1)));
             // Another program can insert any text as a key.

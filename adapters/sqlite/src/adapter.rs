@@ -36,15 +36,14 @@ impl StorageAdapter for Sqlite {
 
     async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
         let (owned, now) = (key.clone(), self.0.environment.clock.wall());
-        let read = self.0.read(move |connection| row::head(connection, &owned, now).map_err(from_sqlite)?);
+        let read = self.read(move |connection| row::head(connection, &owned, now).map_err(from_sqlite)?);
         read.await.map_err(self.annotate("head", key))
     }
 
     async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
         let (owned, now) = (key.clone(), self.0.environment.clock.wall());
-        let read = self
-            .0
-            .read(move |connection| row::get(connection, &owned, &options, now).map_err(from_sqlite)?);
+        let read =
+            self.read(move |connection| row::get(connection, &owned, &options, now).map_err(from_sqlite)?);
         read.await.map_err(self.annotate("get", key))
     }
 
@@ -91,7 +90,7 @@ impl StorageAdapter for Sqlite {
     async fn watch(&self, scope: &WatchScope) -> Result<Option<ChangeStream>> {
         let (inner, scope) = (self.0.clone(), scope.clone());
         // Without a thread or a connection for it, the caller polls.
-        let changes = self.0.read(move |connection| inner.watches.add(connection, scope, || inner.connect()));
+        let changes = self.read(move |connection| inner.watches.add(connection, scope, || inner.connect()));
         Ok(changes.await.ok())
     }
 }

@@ -64,7 +64,7 @@ impl Sqlite {
         }
         let environment = self.0.environment.clone();
         let results = if steps.iter().all(|(_, step)| matches!(step, Ok(BatchStep::Get(_)))) {
-            self.0.read(move |connection| read_all(connection, &steps, &environment)).await
+            self.read(move |connection| read_all(connection, &steps, &environment)).await
         } else {
             let atomic = options.atomic;
             self.0

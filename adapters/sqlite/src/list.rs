@@ -16,7 +16,6 @@ pub(crate) fn list(store: Sqlite, options: ListOptions) -> BoxStream<'static, Re
         async move {
             let Some(mut options) = next_page else { return Ok(None) };
             let (page, options) = store
-                .0
                 .read(move |connection| {
                     let page = page(connection, &options)?;
                     options.start_after = page.last().map(|entry| entry.key.clone());

@@ -141,17 +141,20 @@ impl SqliteBuilder {
         let file = Arc::new(DatabaseFile::find(&self.path, self.create, self.single_host)?);
         let connection = self.settings.open_checked(&file, self.create);
         let connection = connection.map_err(|error| file.explain(error))?;
-        Ok(Sqlite(Arc::new(Inner {
-            // A relative path has another meaning in another process.
-            path: store_url::absolute(&self.path).display().to_string(),
-            writer: Writer::start(connection, file.clone(), self.settings.lock_timeout)?,
-            file,
-            settings: self.settings,
-            limits: self.limits,
-            environment: self.environment,
-            readers: ReaderPool::default(),
-            watches: Watches::default(),
-        })))
+        Ok(Sqlite(
+            Arc::new(Inner {
+                // A relative path has another meaning in another process.
+                path: store_url::absolute(&self.path).display().to_string(),
+                writer: Writer::start(connection, file.clone(), self.settings.lock_timeout)?,
+                file,
+                settings: self.settings,
+                limits: self.limits,
+                environment: self.environment,
+                readers: ReaderPool::default(),
+                watches: Watches::default(),
+            }),
+            None,
+        ))
     }
 }
 

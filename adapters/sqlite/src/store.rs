@@ -2,12 +2,14 @@
 
 use std::{fmt, sync::Arc};
 
-use leasehold_core::{Environment, Limits, Result};
+use leasehold_core::{Environment, Error, ErrorKind, Limits, Result, Store};
+use parking_lot::Mutex;
 use rusqlite::Connection;
 
 use crate::{
     connection::ConnectionSettings,
     database_file::DatabaseFile,
+    error::from_sqlite,
     reader_pool::{ReaderPool, run_blocking},
     watch::Watches,
     write_connection::WriteConnection,
@@ -19,7 +21,11 @@ use crate::{
 /// [`Sqlite::open`] opens one. Clones share the connections. Dropping the last clone closes the
 /// database, and blocks until its file has all acknowledged writes.
 #[derive(Clone)]
-pub struct Sqlite(pub(crate) Arc<Inner>);
+pub struct Sqlite(
+    pub(crate) Arc<Inner>,
+    /// The connection of a view of one moment, which is in a read transaction.
+    pub(crate) Option<Arc<Mutex<Connection>>>,
+);
 
 pub(crate) struct Inner {
     /// The path as the caller wrote it.
@@ -47,12 +53,19 @@ impl Sqlite {
     pub fn checkpoint_all() {
         WriteConnection::checkpoint_all();
     }
-}
 
-impl Inner {
-    /// Opens another connection to the database.
-    pub(crate) fn connect(&self) -> Result<Connection> {
-        self.settings.connect(&self.file)
+    /// Returns a store that can also be read [at one moment](Store::at_one_moment).
+    ///
+    /// Each view is a read transaction. The write-ahead log grows until it is dropped.
+    pub fn into_store(self) -> Store {
+        Store::new(self.clone()).with_moments(move || {
+            let inner = self.0.clone();
+            run_blocking(move || {
+                let connection = inner.connect()?;
+                connection.execute_batch("BEGIN").map_err(from_sqlite)?;
+                Ok(Store::new(Self(inner, Some(Arc::new(Mutex::new(connection))))))
+            })
+        })
     }
 
     /// Runs `read` on a blocking thread.
@@ -60,18 +73,32 @@ impl Inner {
     /// # Cancel safety
     /// Dropping the future does not stop `read`.
     pub(crate) async fn read<T: Send + 'static>(
-        self: &Arc<Self>,
+        &self,
         read: impl FnOnce(&Connection) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let permit = self.readers.permit().await;
-        let inner = self.clone();
+        let permit = self.0.readers.permit().await;
+        let Self(inner, moment) = self.clone();
         run_blocking(move || {
             let _permit = permit;
             inner.file.check_exists()?;
-            let result = inner.readers.run(|| inner.connect(), read);
+            let result = match moment.as_ref().map(|connection| connection.lock()) {
+                None => inner.readers.run(|| inner.connect(), read),
+                // SQLite ends a transaction by itself after some errors.
+                Some(connection) if connection.is_autocommit() => {
+                    Err(Error::new(ErrorKind::Unavailable, "the read transaction has ended; try again"))
+                }
+                Some(connection) => read(&connection),
+            };
             inner.file.check_unchanged().and(result)
         })
         .await
+    }
+}
+
+impl Inner {
+    /// Opens another connection to the database.
+    pub(crate) fn connect(&self) -> Result<Connection> {
+        self.settings.connect(&self.file)
     }
 }
 

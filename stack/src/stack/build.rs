@@ -39,7 +39,11 @@ impl LayerSettings {
         Ok(match self {
             Self::Atomic(settings) => add(settings.build()?),
             Self::Batch(settings) => add(settings.build()?),
-            Self::Cache(settings) => add(settings.add_disk(settings.build()?).await?),
+            Self::Cache(settings) => {
+                // A view of one moment must neither read cached values nor add its old ones.
+                let cache = settings.add_disk(settings.build()?).await?;
+                Box::new(move |store| store.clone().layer(cache).with_moments_of(&store))
+            }
             Self::Compress(settings) => add(settings.build()?),
             Self::Encrypt(settings) => add(Encrypt::new(settings.key_ring()?)),
             Self::FaultInjection(settings) => add(settings.build()?),
@@ -64,8 +68,8 @@ impl LayerSettings {
 /// A function that adds a layer to a store.
 pub(super) type AddLayer = Box<dyn FnOnce(Store) -> Store + Send>;
 
-fn add(layer: impl Layer + Send + 'static) -> AddLayer {
-    Box::new(move |store| store.layer(layer))
+fn add(layer: impl Layer + Clone + Send + Sync + 'static) -> AddLayer {
+    Box::new(move |store| store.wrap(move |store| store.layer(layer.clone())))
 }
 
 impl AtomicSettings {

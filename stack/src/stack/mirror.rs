@@ -294,6 +294,10 @@ impl GeoSettings {
 }
 
 impl CopiedSource {
+    pub(super) fn is_mirror(&self) -> bool {
+        matches!(self.kind, Kind::Mirror { .. })
+    }
+
     /// Returns `true` if a read can return the value of a replica, which can be outdated.
     pub(super) fn reads_copies(&self) -> bool {
         !matches!(self.kind, Kind::Mirror { failover_reads: false, .. })

@@ -176,7 +176,11 @@ async fn combine_members(
         }
         Source::Copied(source) => {
             let mirror = stack.copied_stores(&stores)?.with_parts_of(&members).open().await?;
-            let mut stack = combine(source.name(), mirror.store().clone(), members);
+            let store = match source.is_mirror() {
+                true => mirror.store().clone().with_moments_of(&stores[0]),
+                false => mirror.store().clone(),
+            };
+            let mut stack = combine(source.name(), store, members);
             stack.mirrors.push(mirror);
             stack
         }

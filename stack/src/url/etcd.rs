@@ -44,7 +44,7 @@ pub(super) async fn open(url: StoreUrl<'_>, if_missing: IfMissing) -> Result<Sto
     if let Some((name, password)) = user(parameters.text("user"), variable(USER), variable(PASSWORD))? {
         builder = builder.user(name, password);
     }
-    Ok(Store::new(builder.await?))
+    Ok(builder.await?.into_store())
 }
 
 /// Returns the name and the password of the user, or `None` if no user is set.

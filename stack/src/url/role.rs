@@ -85,14 +85,15 @@ impl RoleChecks {
 
     /// Adds the checks to `store`.
     pub(crate) fn add_to(&self, store: Store) -> Store {
-        let atomic = AtomicGuard::new(store.clone(), self.is_combined);
-        self.add(store, Some(atomic))
+        let checks = self.clone();
+        store.wrap(move |store| checks.add(store.clone(), Some(AtomicGuard::new(store, checks.is_combined))))
     }
 
     /// Works like [`add_to`](Self::add_to), but without the guard of the layer `Atomic`.
     #[cfg(any(feature = "stack", feature = "remote"))]
     pub(crate) fn add_above_layers(&self, store: Store) -> Store {
-        self.add(store, None)
+        let checks = self.clone();
+        store.wrap(move |store| checks.add(store, None))
     }
 
     fn add(&self, store: Store, atomic: Option<AtomicGuard>) -> Store {
