@@ -6,6 +6,7 @@ mod older;
 use leasehold_composites::MoveOptions;
 use leasehold_core::{Result, async_trait, safety::Identity};
 use leasehold_log::Log;
+use leasehold_snapshots::SnapshotRepository;
 use leasehold_stack::{OpenStack, Stack};
 use serde_json::json;
 
@@ -177,6 +178,8 @@ impl Takeover {
         if !accepts_older {
             skip_ids.raise(cx, &opened.store).await?;
         }
+        // After the next step, nothing shows that the store was a clone.
+        SnapshotRepository::record_adoption(&opened.store).await?;
         for store in own_stores(cx, stack).await? {
             if Identity::is_clone(&store).await? {
                 Identity::adopt(&store).await?;

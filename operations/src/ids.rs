@@ -14,12 +14,12 @@ use leasehold_core::{
 use leasehold_stack::{OpenStack, Stack};
 
 use self::sequences::Sequences;
-use crate::{Context, Mode, error::failed, stores::standing::StoredRole};
+use crate::{Context, error::failed, stores::standing::StoredRole};
 
 const ADVICE: &str = "before programs use this store, run `leasehold adopt --accept-older` with a stack \
                       file that has it and all their layers";
 
-/// The rule by which a recovery raises sequences and counters.
+/// The rule by which a recovery raises the ids of sequences and of `Counter::next`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SkipIds {
     /// The number of ids that each sequence and counter skips. With `None`, it continues at a
@@ -43,10 +43,10 @@ impl SkipIds {
             Some(margin) => format!("by {margin}"),
             None => format!("to about {} (--skip-ids 0 keeps them)", IdSkip::at(SystemClock.wall()).after(0)),
         };
-        Some(format!("plan: raise all sequences and counters {how}"))
+        Some(format!("plan: raise all ids {how}"))
     }
 
-    /// Raises all sequences and counters of `store`, also those whose record is lost.
+    /// Raises all ids of `store`, also those whose record is lost. No counter changes its value.
     ///
     /// Leaves out a part of a store, and each namespace whose programs have further layers. They
     /// could not read the new records. That is an error if such a namespace has a sequence.
@@ -64,7 +64,6 @@ impl SkipIds {
             Some(margin) => (IdSkip::by(margin), "by"),
         };
         let (sequences, lacks_layer) = raise_readable(store, skip).await.map_err(not_raised)?;
-        describe_counters(&sequences.counters, Mode::Write).for_each(|text| cx.notice(&text));
         match (sequences.first_encoded(), lacks_layer || sequences.has_foreign) {
             (Some(key), _) => {
                 return Err(failed(format!(
@@ -72,9 +71,7 @@ impl SkipIds {
                 )));
             }
             (None, true) => cx.warn(&format!("programs with other layers use this store, so {incomplete}")),
-            (None, false) => {
-                cx.note(&format!("raised all sequences and counters {how} {} (--skip-ids)", skip.after(0)))
-            }
+            (None, false) => cx.note(&format!("raised all ids {how} {} (--skip-ids)", skip.after(0))),
         }
         Ok(())
     }
@@ -100,12 +97,6 @@ impl SkipIds {
     fn skips(self) -> bool {
         self.margin != Some(0)
     }
-}
-
-/// Returns a message for each raised counter, with the value that it had.
-pub(crate) fn describe_counters(counters: &[(String, i64)], mode: Mode) -> impl Iterator<Item = String> {
-    let raised = mode.pick("raised", "would raise");
-    counters.iter().map(move |(name, value)| format!("{raised} the counter {name:?} from {value}"))
 }
 
 /// Leaves the record by which a prune recognises a store whose original may stay in use.

@@ -44,7 +44,7 @@ pub(crate) async fn refuse_empty(cx: &Context, stack: &Stack) -> Result<()> {
     Err(Error::invalid_input("the store has no keys, so nothing was changed; check its URL"))
 }
 
-/// Makes a recovered store the original, with a new history of snapshots.
+/// Makes a recovered store the original, with a new series of snapshots.
 ///
 /// The earlier snapshots can have the only copy of the values that the recovery has lost.
 pub(crate) async fn adopt_recovered(store: &Store) -> Result<()> {
@@ -59,7 +59,7 @@ pub(crate) async fn adopt_recovered(store: &Store) -> Result<()> {
     Ok(())
 }
 
-/// Returns `true` if `store` has a history of snapshots, and the layers of its backup job.
+/// Returns `true` if `store` has a series of snapshots, and the layers of its backup job.
 async fn has_snapshots(store: &Store) -> bool {
     store.head(SNAPSHOT_HISTORY).await.is_ok_and(|record| record.is_some())
         && Frame::is_foreign(store, SNAPSHOT_HISTORY).await.is_ok_and(|is_foreign| !is_foreign)

@@ -24,7 +24,7 @@ After a store was copied, either of the two can be the one that programs use. So
 anything from the stores that they share, such as a cold store. Run this command in the one that \
 stays, and stop all processes of the other one first. To use both, see `leasehold detach`.
 
-The original may have allocated ids after the clone was made, so all sequences and counters of a \
+The original may have allocated ids after the clone was made, so all sequences of a \
 clone skip some. After a move, --skip-ids 0 prevents that.
 
 Example:
@@ -56,7 +56,7 @@ command refuses a store that needs values of other stores. To keep a clone tiere
 clone all its stores, and run `leasehold adopt`.
 
 Stop the processes that use the store first. Afterwards, name it alone as `store` in the stack file, \
-and keep the layers. The sequences and counters of a clone skip some ids, as after `leasehold adopt`.
+and keep the layers. The sequences of a clone skip some ids, as after `leasehold adopt`.
 
 Example:
   leasehold detach staging.toml")]

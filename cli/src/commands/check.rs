@@ -37,7 +37,7 @@ pub(crate) struct CheckArgs {
     /// Also check that this repository has a complete snapshot of the store
     #[arg(long, value_name = "URL")]
     repository: Option<String>,
-    /// The --name of the snapshots of a read-only store, which have no identity
+    /// Use only the series whose newest snapshot has this name, as that of a read-only store
     #[arg(long, requires = "repository")]
     name: Option<String>,
     /// Also read all values, replicas, messages and blocks, and the data of the snapshot

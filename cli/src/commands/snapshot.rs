@@ -33,7 +33,7 @@ enum SnapshotCommand {
     Create(CreateArgs),
     /// List the snapshots in a repository, from the oldest to the newest
     List(list::ListArgs),
-    /// Check that a snapshot is complete
+    /// Read a snapshot, and check that all its values are intact
     Verify(VerifyArgs),
     /// Write the values of a snapshot to the store
     Restore(RestoreArgs),
@@ -45,8 +45,8 @@ enum SnapshotCommand {
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Writers do not have to stop. Each value in the snapshot is one that its key had while the command \
-ran. So the snapshot can contain a part of a transaction that ran at the same time.
+Writers do not have to stop. A snapshot of SQLite, PostgreSQL or etcd shows one moment. Other stores \
+are read key by key, so their snapshots can contain a part of a transaction.
 
 Ids, counters and the locations of shard data are saved. Locks and the other records of clusters are \
 not, because an old state of them must never return.
@@ -54,8 +54,8 @@ not, because an old state of them must never return.
 Exits with 2 for a part of a combined store that lacks values, the old store of a migration, or a \
 repository.
 
-Exits with 4 if a value cannot be read or needs a layer that is missing, or the store has files or \
-objects that are not keys. The snapshot is then stored as incomplete: restore does not choose it, \
+Exits with 4 if a value cannot be read or needs a layer that is missing, if the store has files or \
+objects that are not keys, or if it fails to get an identity. The snapshot is then stored as incomplete: restore does not choose it, \
 and prune does not count it. Also exits with 4 if a route hides keys.")]
 struct CreateArgs {
     /// The store for the snapshots; create it first, with `leasehold init REPOSITORY`
@@ -89,11 +89,17 @@ struct VerifyArgs {
     /// The store with the snapshots
     repository: String,
     /// The snapshot, or the start of its name [default: the newest complete one of --store, or else
-    /// of each store]
+    /// of each series]
     snapshot: Option<String>,
-    /// Also read all data and compare its checksums
-    #[arg(long)]
+    /// Use only the series whose newest snapshot has this name
+    #[arg(long, conflicts_with = "snapshot")]
+    name: Option<String>,
+    /// Read all data and compare its checksums [default]
+    #[arg(long, overrides_with = "no_read")]
     read: bool,
+    /// Only check that the data exists, which does not find a changed byte
+    #[arg(long)]
+    no_read: bool,
     /// Print one line of JSON for each snapshot
     #[arg(long)]
     json: bool,
@@ -106,10 +112,12 @@ If the command is interrupted, run it again. It does not write values that are e
 The store can be a stack file, which is created with all its underlying stores. Stop its programs \
 first.
 
-Ids may have been used after the snapshot. So all sequences of `leasehold ids` and all Rust counters are \
-raised. The numbers of `incr` are ordinary values, and can repeat. Locks are not restored.
+Ids may have been used after the snapshot. So all sequences of `leasehold ids` are raised, and so \
+is `Counter::next` in Rust. No sum changes, and the numbers of `incr` can repeat. Locks are not restored.
 
 The repository is only read.
+
+Exits with 2, and lists the newest snapshot of each series, if several stores could be meant.
 
 Exits with 1 if a key keeps another value, or if a saved log exists. All other \
 keys are restored. Exits with 4 if the snapshot is incomplete or damaged.")]
@@ -117,8 +125,11 @@ struct RestoreArgs {
     /// The store with the snapshots
     repository: String,
     /// The snapshot, or the start of its name [default: the newest complete one of the store, or
-    /// of the only store in the repository]
+    /// of the only series in the repository]
     snapshot: Option<String>,
+    /// Use only the series whose newest snapshot has this name
+    #[arg(long, conflicts_with = "snapshot")]
+    name: Option<String>,
     /// Restore only the keys that start with this text
     #[arg(long, value_name = "TEXT")]
     prefix: Option<String>,
@@ -170,14 +181,15 @@ pub(crate) async fn run(arguments: SnapshotArgs, url: Option<String>) -> Result<
             operation::run(Save { url, repository, name, resume, full, skip_foreign }, json).await
         }
         SnapshotCommand::List(arguments) => arguments.run().await,
-        SnapshotCommand::Verify(VerifyArgs { repository, snapshot, read, json }) => {
-            operation::run(VerifySnapshots { url, repository, snapshot, read }, json).await
+        SnapshotCommand::Verify(VerifyArgs { repository, snapshot, name, no_read, json, .. }) => {
+            operation::run(VerifySnapshots { url, repository, snapshot, name, no_read }, json).await
         }
         SnapshotCommand::Restore(arguments) => {
             let restore = RestoreSnapshot {
                 url: require_url(url)?,
                 repository: arguments.repository,
                 snapshot: arguments.snapshot,
+                name: arguments.name,
                 prefix: arguments.prefix,
                 replace: arguments.replace,
                 replace_older: arguments.replace_older,

@@ -166,8 +166,9 @@ fn snapshots_from_before_a_move_are_deleted_on_request() {
     let [_, last] = ["fs:old"; 2].map(save);
     machine.shell("cp -a old new");
     machine.run("adopt fs:new").expect(0);
-    machine.run("check fs:new --repository fs:backup").expect(0);
+    machine.run("check fs:new --repository fs:backup").expect(4);
     let moved = save("fs:new");
+    machine.run("check fs:new --repository fs:backup").expect(0);
     machine.run(&format!("snapshot prune fs:backup {last} --with-older")).expect(0);
     assert_eq!(machine.run("snapshot list fs:backup --json").expect(0).json()["id"], moved.as_str());
 }

@@ -160,8 +160,7 @@ fn older_home_is_accepted_and_newer_values_are_recovered() {
     site.run("put b new").expect(0);
     site.shell("rm -r home; mv backup home");
     let planned = site.run("mirror run --accept-older-home --skip-ids 5 --dry-run").expect(0).stdout;
-    let steps =
-        ["plan: raise all sequences and counters by 5", "compared 4 keys, would copy 2, would delete 2"];
+    let steps = ["plan: raise all ids by 5", "compared 4 keys, would copy 2, would delete 2"];
     assert_eq!(Vec::from_iter(planned.lines()), steps);
     assert_eq!(site.run("mirror kept").expect(0).stdout, "");
     site.run("mirror run --accept-older-home").expect(0);

@@ -3,6 +3,7 @@
 mod concurrent_changes;
 mod log_settings;
 mod mistakes;
+mod moments;
 mod prune;
 mod repositories;
 mod restore;
@@ -116,8 +117,8 @@ fn damaged_value_is_reported_by_verify() {
     let data = backup.run(["ls", "_snapshots/data/"]).expect(0).stdout;
     backup.run(["put", data.trim_end(), "124"]).expect_error(2, "--force");
     backup.run(["put", "--force", data.trim_end(), "124"]).expect(0);
-    run(&mut leasehold(["snapshot", "verify", &backup.url()])).expect(0);
-    run(&mut leasehold(["snapshot", "verify", &backup.url(), "--read"])).expect_error(4, "damaged: \"a\"");
+    run(&mut leasehold(["snapshot", "verify", &backup.url(), "--no-read"])).expect(0);
+    run(&mut leasehold(["snapshot", "verify", &backup.url()])).expect_error(4, "damaged: \"a\"");
     let list = run(&mut leasehold(["snapshot", "list", &backup.url(), "--json"])).expect(0).json();
     assert_eq!((&list["complete"], &list["missing"]["damaged"]), (&false.into(), &1.into()));
     store.run(["snapshot", "create", &backup.url()]).expect(0);

@@ -2,6 +2,7 @@
 
 use std::{fmt, sync::Arc};
 
+use futures_util::future::try_join;
 use leasehold_core::{Error, Key, Result, Store};
 use serde::{Deserialize, Serialize};
 
@@ -12,14 +13,19 @@ use crate::{
     preflight,
 };
 
+/// The start of the keys of counters.
+pub(super) const COUNTERS: &str = "_cluster/counters/";
+/// The start of the keys of their floors.
+pub(super) const COUNTER_FLOORS: &str = "_cluster/counter-floors/";
+
 /// A counter in a store that applies each addition exactly once.
 ///
 /// [`Store::increment`](leasehold_core::Store::increment) can fail with an unknown outcome if a
 /// reply is lost. This counter then finds its own operation in the record and continues. The
 /// outcome stays unknown only if more than eight other operations were applied meanwhile.
 ///
-/// The counter is one record under `_cluster/counters/`. A restore of a snapshot raises it by a
-/// large margin, so that no number is returned twice.
+/// The counter is one record under `_cluster/counters/`. A restore treats its value like any other,
+/// and lets only [`next`](Self::next) skip the numbers that may have been used.
 ///
 /// # Examples
 ///
@@ -36,13 +42,33 @@ use crate::{
 pub struct Counter {
     record: Arc<CasRecord<CounterState>>,
     name: String,
-    /// The number after which [`next`](Self::next) starts.
-    floor: i64,
+    /// The number after which [`next`](Self::next) starts if the value is 0.
+    store_floor: i64,
+    floor: CounterFloor,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct CounterState {
     pub(super) value: i64,
+    /// A copy of the floor, for the handles that have connected before it was raised.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) floor: Option<i64>,
+}
+
+/// The last number that [`Counter::next`] may have returned before a recovery.
+///
+/// It has a key of its own, because programs that do not know the field of the counter drop that.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct CounterFloor {
+    pub(super) last: Option<i64>,
+}
+
+impl State for CounterFloor {
+    const KIND: &'static str = "counter-floor";
+
+    fn check(&self) -> Result<(), &'static str> {
+        Ok(())
+    }
 }
 
 impl State for CounterState {
@@ -66,9 +92,10 @@ impl Counter {
         let name = name.as_ref().to_owned();
         check_name("a counter", &name)?;
         preflight::check_store(&store).await?;
-        let key = Key::new(format!("_cluster/counters/{name}"))?;
-        let floor = floor::read(&store, STORE_FLOOR).await?.try_into().unwrap_or(i64::MAX);
-        Ok(Self { record: Arc::new(CasRecord::new(store, key)), name, floor })
+        let record = Arc::new(CasRecord::new(store.clone(), Key::new(format!("{COUNTERS}{name}"))?));
+        let floor = CasRecord::new(store.clone(), Key::new(format!("{COUNTER_FLOORS}{name}"))?);
+        let (store_floor, floor) = try_join(floor::read(&store, STORE_FLOOR), floor.read()).await?;
+        Ok(Self { record, name, store_floor: store_floor.try_into().unwrap_or(i64::MAX), floor })
     }
 
     /// Adds `delta` and returns the new value.
@@ -87,14 +114,14 @@ impl Counter {
     /// # Cost
     /// One conditional put if this handle changed the counter last, otherwise one more read.
     pub async fn add(&self, delta: i64) -> Result<i64> {
-        self.add_from(0, delta).await
+        self.add_to(|state| state.value, delta).await
     }
 
-    /// Adds `delta` to the value, or to `start` if the value is 0.
-    async fn add_from(&self, start: i64, delta: i64) -> Result<i64> {
+    /// Sets the value to the sum of `start` and `delta`.
+    async fn add_to(&self, start: impl Fn(&CounterState) -> i64 + Sync, delta: i64) -> Result<i64> {
         self.record
             .change(|state| {
-                let value = if state.value == 0 { start } else { state.value };
+                let value = start(state);
                 let sum = value.checked_add(delta).ok_or_else(|| {
                     Error::invalid_input(format!("{value} plus {delta} does not fit into 64 bits"))
                 })?;
@@ -107,8 +134,8 @@ impl Counter {
     /// Adds 1 and returns the new value. No other call returns the same number, if all callers use
     /// this method.
     ///
-    /// In a store that was restored from a snapshot, a counter at 0 continues after the numbers
-    /// that the restore has skipped. It may have been used after the snapshot.
+    /// After a restore, a recovery or the adoption of a clone, it continues above the numbers that
+    /// these have skipped. So count a sum only with [`add`](Counter::add).
     ///
     /// # Errors
     /// As for [`add`](Counter::add).
@@ -119,7 +146,11 @@ impl Counter {
     /// # Cost
     /// As for [`add`](Counter::add).
     pub async fn next(&self) -> Result<i64> {
-        self.add_from(self.floor, 1).await
+        let start = |state: &CounterState| {
+            let value = if state.value == 0 { self.store_floor } else { state.value };
+            state.floor.max(self.floor.last).map_or(value, |floor| floor.max(value))
+        };
+        self.add_to(start, 1).await
     }
 
     /// Returns the current value.
@@ -146,6 +177,9 @@ mod tests {
 
     #[test]
     fn counter_format_matches_the_sample() {
-        crate::cas_record::assert_stored_as(&CounterState { value: -7 }, r#"{"value":-7}"#);
+        use crate::cas_record::assert_stored_as;
+        assert_stored_as(&CounterState { value: -7, floor: None }, r#"{"value":-7}"#);
+        assert_stored_as(&CounterState { value: 1, floor: Some(9) }, r#"{"value":1,"floor":9}"#);
+        assert_stored_as(&CounterFloor { last: Some(9) }, r#"{"last":9}"#);
     }
 }

@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use super::{
     IdSkip,
-    counter::CounterState,
+    counter::{COUNTER_FLOORS, COUNTERS, CounterFloor, CounterState},
     floor::{self, Floor, STORE_FLOOR},
     pool::Pool,
 };
@@ -19,7 +19,8 @@ use crate::cas_record::{CasRecord, State, Transition};
 /// a [`Counter`](crate::Counter), or of all that have no record yet.
 ///
 /// It is for programs that restore backups. Numbers were allocated after the backup, too, so such
-/// a record must be [raised](Self::raise), and never copied.
+/// a record must be [raised](Self::raise), and never copied. Raise records in the order of their
+/// keys, because the floor of a counter would otherwise skip its margin twice.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SequenceRecord {
     key: String,
@@ -30,6 +31,7 @@ pub struct SequenceRecord {
 enum SequenceKind {
     Ids,
     Counter,
+    CounterFloor,
     Unknown,
 }
 
@@ -40,6 +42,7 @@ impl SequenceRecord {
         let kind = match key[namespace.len()..].split('/').collect::<Vec<_>>()[..] {
             ["_cluster", "ids", _, "pool"] => SequenceKind::Ids,
             ["_cluster", "counters", _, ..] => SequenceKind::Counter,
+            ["_cluster", "counter-floors", _, ..] => SequenceKind::CounterFloor,
             ["_cluster", "id-floor"] => SequenceKind::Unknown,
             _ => return None,
         };
@@ -79,23 +82,19 @@ impl SequenceRecord {
         self.kind == SequenceKind::Unknown
     }
 
-    /// Returns the name and the value of a counter, in `store` or else in its `saved` record.
-    ///
-    /// Returns `None` for any other record. The name starts with the namespace.
+    /// Returns `true` for the record of a sequence or a counter, and `false` for a floor.
+    pub fn is_named(&self) -> bool {
+        matches!(self.kind, SequenceKind::Ids | SequenceKind::Counter)
+    }
+
+    /// Returns the value of a counter in its `content`, or `None` for any other record.
     ///
     /// # Errors
-    /// Those of [`raise`](Self::raise).
-    #[doc(hidden)]
-    pub async fn counter(&self, store: &Store, saved: Option<&[u8]>) -> Result<Option<(String, i64)>> {
-        if self.kind != SequenceKind::Counter {
-            return Ok(None);
-        }
-        let stored = match store.get(&self.key).await? {
-            Some(stored) => Some(stored.bytes().await?),
-            None => None,
-        };
-        let value = parse::<CounterState>(stored.as_deref().or(saved))?.value;
-        Ok(Some((self.key.replacen("_cluster/counters/", "", 1), value)))
+    /// Those of [`raise`](Self::raise) for the saved value.
+    pub fn counter_value(&self, content: &[u8]) -> Result<Option<i64>> {
+        (self.kind == SequenceKind::Counter)
+            .then(|| Ok(parse::<CounterState>(Some(content))?.value))
+            .transpose()
     }
 
     /// Checks that a restore could [raise](Self::raise) this record with the `saved` value.
@@ -107,6 +106,7 @@ impl SequenceRecord {
         match self.kind {
             SequenceKind::Ids => parse::<Pool>(Some(saved)).map(drop),
             SequenceKind::Counter => parse::<CounterState>(Some(saved)).map(drop),
+            SequenceKind::CounterFloor => parse::<CounterFloor>(Some(saved)).map(drop),
             SequenceKind::Unknown => parse::<Floor>(Some(saved)).map(drop),
         }
     }
@@ -114,7 +114,8 @@ impl SequenceRecord {
     /// Skips `margin` numbers after the last one that `store` or the `saved` record knows.
     ///
     /// Released ranges are dropped. Ranges that were allocated before are not allocated again if
-    /// they are released, and cannot be split. No number becomes smaller.
+    /// they are released, and cannot be split. No number becomes smaller. A counter keeps its value,
+    /// and only [`Counter::next`](crate::Counter::next) skips numbers.
     ///
     /// # Errors
     /// - [`Corrupt`](ErrorKind::Corrupt) if the saved or the stored value is not such a record.
@@ -122,7 +123,7 @@ impl SequenceRecord {
     /// - Any other error of the store. The call can be retried, and skips more numbers then.
     ///
     /// # Cost
-    /// One read and one conditional put, and twice as many for a sequence of IDs.
+    /// One read and one conditional put, and twice as many for a sequence or a counter.
     pub async fn raise(&self, store: &Store, saved: Option<&[u8]>, margin: u64) -> Result<()> {
         self.skip(store, saved, IdSkip::by(margin)).await
     }
@@ -135,17 +136,12 @@ impl SequenceRecord {
         let key = Key::from_stored(&self.key)?;
         match self.kind {
             SequenceKind::Unknown => floor::raise(store, &key, parse::<Floor>(saved)?.first, skip).await,
-            SequenceKind::Counter => {
-                let saved = saved.map(|saved| parse::<CounterState>(Some(saved))).transpose()?;
-                let is_new = store.head(&key).await?.is_none();
-                let raise = |state: &mut CounterState| {
-                    // The 0 of a counter without a record must not replace a negative number.
-                    let current = (!is_new || state.value != 0).then_some(state.value);
-                    let last = current.max(saved.as_ref().map(|saved| saved.value)).unwrap_or(0);
-                    state.value = skip.after_signed(last);
-                    Ok(Transition::Write(()))
-                };
-                CasRecord::new(store.clone(), key).change(raise).await
+            SequenceKind::Counter => self.skip_in_counter(store, saved, skip, false).await,
+            SequenceKind::CounterFloor => {
+                let saved = parse::<CounterFloor>(saved)?.last;
+                raise_floor(store, key, |last| last.max(saved).map(|last| skip.after_signed(last)))
+                    .await
+                    .map(drop)
             }
             SequenceKind::Ids => {
                 let saved = parse::<Pool>(saved)?;
@@ -161,6 +157,63 @@ impl SequenceRecord {
             }
         }
     }
+
+    /// Works like [`skip`](Self::skip), and also gives a counter its `saved` value.
+    ///
+    /// # Errors
+    /// The errors of [`raise`](Self::raise).
+    pub async fn restore(&self, store: &Store, saved: &[u8], skip: IdSkip) -> Result<()> {
+        match self.kind {
+            SequenceKind::Counter => self.skip_in_counter(store, Some(saved), skip, true).await,
+            _ => self.skip(store, Some(saved), skip).await,
+        }
+    }
+
+    async fn skip_in_counter(
+        &self,
+        store: &Store,
+        saved: Option<&[u8]>,
+        skip: IdSkip,
+        replaces: bool,
+    ) -> Result<()> {
+        let saved = saved.map(|saved| parse::<CounterState>(Some(saved)).map(|it| it.value)).transpose()?;
+        let record = CasRecord::<CounterState>::new(store.clone(), Key::from_stored(&self.key)?);
+        // The 0 of a counter without a record must not replace a negative number.
+        let stored = match store.head(&self.key).await? {
+            Some(_) => Some(record.read().await?.value),
+            None => None,
+        };
+        let restored = saved.filter(|_| replaces);
+        // A needless floor would change the sum of a program that calls `next` after a subtraction.
+        let needed = stored.max(saved).map(|last| skip.after_signed(last));
+        let needed = needed.filter(|needed| *needed > restored.or(stored).unwrap_or(0));
+        // The floor comes first, so that no interruption leaves an old value without it.
+        let floor_key = Key::from_stored(self.key.replacen(COUNTERS, COUNTER_FLOORS, 1))?;
+        let floor = raise_floor(store, floor_key, |_| needed).await?;
+        let change = |state: &mut CounterState| {
+            let new = CounterState { value: restored.unwrap_or(state.value), floor: state.floor.max(floor) };
+            let is_same = std::mem::replace(state, new) == *state && (stored.is_some() || restored.is_none());
+            Ok(if is_same { Transition::Keep(()) } else { Transition::Write(()) })
+        };
+        record.change(change).await
+    }
+}
+
+/// Raises the floor of a counter to the result of `to`, unless it is higher. Returns the floor.
+async fn raise_floor(
+    store: &Store,
+    key: Key,
+    to: impl Fn(Option<i64>) -> Option<i64> + Sync,
+) -> Result<Option<i64>> {
+    let raise = |floor: &mut CounterFloor| {
+        let last = to(floor.last).max(floor.last);
+        Ok(if std::mem::replace(&mut floor.last, last) == last {
+            Transition::Keep(last)
+        } else {
+            Transition::Write(last)
+        })
+    };
+    CasRecord::new(store.clone(), key).change(raise).await
 }
 
 /// Returns the state in a saved record, or that of a record that does not exist.
@@ -237,18 +290,60 @@ mod tests {
         assert_eq!(Counter::connect(new, "sum").await.unwrap().add(3).await.unwrap(), 3);
     }
 
+    const COUNTER: &str = "_cluster/counters/c";
+
+    async fn counter(store: &Store) -> Counter {
+        Counter::connect(store.clone(), "c").await.unwrap()
+    }
+
+    async fn saved_counter(value: i64) -> Vec<u8> {
+        let store = Store::new(Memory::new());
+        counter(&store).await.add(value).await.unwrap();
+        bytes(&store, COUNTER).await
+    }
+
     #[tokio::test]
-    async fn raised_counter_is_never_lowered() {
-        let key = "_cluster/counters/c";
-        for (saved, stored, expected) in [(5, None, 5), (5, Some(9), 9), (-5, None, -5), (-5, Some(0), 0)] {
-            let [old, new] = [(); 2].map(|()| Store::new(Memory::new()));
-            Counter::connect(old.clone(), "c").await.unwrap().add(saved).await.unwrap();
-            let counter = Counter::connect(new.clone(), "c").await.unwrap();
-            if let Some(stored) = stored {
-                counter.add(stored).await.unwrap();
+    async fn recovery_keeps_the_sum_and_next_skips_both_values() {
+        let record = SequenceRecord::at(COUNTER).unwrap();
+        for (saved, stored) in
+            [(5, None), (5, Some(9)), (9, Some(5)), (-5, Some(0)), (0, Some(3)), (-5, None)]
+        {
+            for (margin, replaces) in [(0, false), (0, true), (100, false), (100, true)] {
+                let (store, content) = (Store::new(Memory::new()), saved_counter(saved).await);
+                if let Some(stored) = stored {
+                    counter(&store).await.add(stored).await.unwrap();
+                }
+                match replaces {
+                    true => record.restore(&store, &content, IdSkip::by(margin)).await.unwrap(),
+                    false => record.raise(&store, Some(&content), margin).await.unwrap(),
+                }
+                let (counter, case) =
+                    (counter(&store).await, format!("{saved} {stored:?} {margin} {replaces}"));
+                let sum = if replaces { saved } else { stored.unwrap_or(0) };
+                assert_eq!(counter.add(0).await.unwrap(), sum, "{case}");
+                let last = stored.unwrap_or(saved).max(saved) + margin as i64;
+                assert_eq!(counter.next().await.unwrap(), last.max(sum) + 1, "{case}");
             }
-            SequenceRecord::at(key).unwrap().raise(&new, Some(&bytes(&old, key).await), 100).await.unwrap();
-            assert_eq!(counter.get().await.unwrap(), expected + 100);
         }
+    }
+
+    #[tokio::test]
+    async fn floor_reaches_running_and_later_handles() {
+        let store = Store::new(Memory::new());
+        let running = counter(&store).await;
+        assert_eq!(running.next().await.unwrap(), 1);
+        SequenceRecord::at(COUNTER).unwrap().raise(&store, None, 100).await.unwrap();
+        assert_eq!(running.next().await.unwrap(), 102);
+        // A program of release 0.1.4 writes the record without the copy of the floor.
+        store.put(COUNTER, saved_counter(2).await).await.unwrap();
+        assert_eq!(counter(&store).await.next().await.unwrap(), 102);
+    }
+
+    #[tokio::test]
+    async fn restore_without_a_margin_leaves_no_needless_floor() {
+        let (store, record) = (Store::new(Memory::new()), SequenceRecord::at(COUNTER).unwrap());
+        record.restore(&store, &saved_counter(480).await, IdSkip::by(0)).await.unwrap();
+        let seats = counter(&store).await;
+        assert_eq!([seats.add(-80).await.unwrap(), seats.next().await.unwrap()], [400, 401]);
     }
 }

@@ -5,8 +5,11 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
-use leasehold_core::{Capability, ErrorKind, Metadata, Result, Store, safety::MissingKey};
+use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
+use leasehold_core::{
+    Capability, ErrorKind, HasKey, Key, Metadata, Result, Store, pair_lists, safety::MissingKey,
+};
+use leasehold_formats::snapshots::index_folder;
 
 use crate::{
     Snapshot, UnfinishedSnapshot,
@@ -58,15 +61,42 @@ async fn continues_versions(source: &Store, base: &Snapshot) -> Result<bool> {
     Ok(read_record(source).await?.zip(base.origin.as_ref()).is_some_and(|(own, base)| own.has_saved(base)))
 }
 
-/// Returns the values of `base` whose data exists.
+/// A value that was saved before, and that need not be saved again if it is unchanged.
+pub(crate) struct KnownValue {
+    pub(crate) saved: SavedValue,
+    pub(crate) trust: Trust,
+}
+
+impl HasKey for KnownValue {
+    fn key(&self) -> &Key {
+        &self.saved.key
+    }
+}
+
+/// Returns the values of `base`, and those that the `attempts` have saved, if their data exists.
 pub(crate) async fn reusable_values(
     repository: &Store,
-    base: &Snapshot,
-) -> Result<BoxStream<'static, Result<SavedValue>>> {
+    base: Option<(&Snapshot, Trust)>,
+    attempts: &[(UnfinishedSnapshot, Trust)],
+) -> Result<BoxStream<'static, Result<KnownValue>>> {
+    if base.is_none() && attempts.is_empty() {
+        return Ok(stream::empty().boxed());
+    }
     let stored = StoredData::list(repository).await?;
     // Without the rest of a damaged index, the remaining values are read again.
-    let values = read_index(repository, base).take_while(|value| ready(!is_damaged(value)));
-    Ok(values.try_filter(move |value| ready(stored.has(value))).boxed())
+    let read = |snapshot: &Snapshot, trust| {
+        let values = read_index(repository, snapshot).take_while(|value| ready(!is_damaged(value)));
+        values.map_ok(move |saved| KnownValue { saved, trust })
+    };
+    let mut known = base.map_or_else(|| stream::empty().boxed(), |(base, trust)| read(base, trust).boxed());
+    for (attempt, trust) in attempts {
+        let parts = repository.list(index_folder(&attempt.id)).await?.len() as u64;
+        let (id, values) = (attempt.id.clone(), read(&Snapshot { parts, ..attempt.to_snapshot() }, *trust));
+        // Its other values use the data of its base, which may be damaged or may not be wanted.
+        let values = values.try_filter(move |value| ready(value.saved.data.starts_with(&id)));
+        known = pair_lists(known, values.boxed()).try_filter_map(|(old, new)| ready(Ok(new.or(old)))).boxed();
+    }
+    Ok(known.try_filter(move |value| ready(stored.has(&value.saved))).boxed())
 }
 
 /// Returns a checksum of the version, the size and the time of an entry in a list of `source`.

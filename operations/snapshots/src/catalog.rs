@@ -122,6 +122,13 @@ impl Catalog {
         true
     }
 
+    /// Adds `new` as another attempt at the unfinished snapshot `old`, unless that was deleted.
+    pub(crate) fn restart(&mut self, old: &str, new: &UnfinishedSnapshot) -> bool {
+        let is_added = self.is_unfinished(old) && !self.knows(&new.id);
+        self.unfinished.extend(is_added.then(|| new.clone()));
+        is_added
+    }
+
     /// Turns an unfinished snapshot into the `finished` one. Returns `false` if there is none.
     pub(crate) fn finish(&mut self, finished: &Snapshot) -> bool {
         let Some(index) = self.unfinished.iter().position(|unfinished| unfinished.id == finished.id) else {
@@ -229,7 +236,11 @@ impl Catalog {
     }
 
     pub(crate) fn knows(&self, id: &str) -> bool {
-        self.removable().contains(id) || self.unfinished.iter().any(|unfinished| unfinished.id == id)
+        self.removable().contains(id) || self.is_unfinished(id)
+    }
+
+    pub(crate) fn is_unfinished(&self, id: &str) -> bool {
+        self.unfinished.iter().any(|unfinished| unfinished.id == id)
     }
 }
 

@@ -1,23 +1,23 @@
 //! [`CreateSnapshot`]: starts or continues a snapshot, and stores how it has ended.
 
-use std::{future::IntoFuture, sync::Arc};
+use std::{future::IntoFuture, mem, sync::Arc};
 
 use leasehold_core::{
-    BoxFuture, Error, ErrorKind, OmittedNames, Result, Store,
-    safety::{Encoding, Identity},
+    BoxFuture, Environment, Error, ErrorKind, Key, OmittedNames, Result, Store,
+    safety::{Encoding, Identity, MissingKey},
 };
-use leasehold_formats::snapshots::index_folder;
+use leasehold_formats::snapshots::{CATALOG, index_folder};
 use leasehold_log::Opener;
 use tokio::sync::Semaphore;
 
 use crate::{
     Snapshot, SnapshotProgress, SnapshotRepository, UnfinishedSnapshot,
-    base::Trust,
+    base::{Trust, reusable_values},
     catalog::Catalog,
     data::StoredData,
     groups::MAX_CONCURRENT_VALUES,
-    index::deleted_while_created,
-    origin::{Encodings, Origin, RecordedLayers, read_id, read_recovery},
+    index::{IndexWriter, deleted_while_created},
+    origin::{Encodings, Origin, RecordedLayers, SOURCE, read_id},
     source::{Reopen, check_source, has_changed, if_readable},
     verify::{find_damaged, find_damaged_in_sample, find_missing, record_damage},
     writer::SnapshotWriter,
@@ -25,19 +25,23 @@ use crate::{
 
 /// The number of hexadecimal digits in the id of a snapshot.
 const ID_DIGITS: usize = 16;
+/// The number of moments that a server may give up during one request.
+const MAX_RESTARTS: usize = 10;
 
 /// A request to create a snapshot, created by
 /// [`SnapshotRepository::create`](crate::SnapshotRepository::create).
 ///
 /// `.await` returns the complete snapshot.
 ///
-/// Keys are read one by one. So the snapshot cannot promise whole transactions, unless all writers
-/// are stopped.
+/// If the source [has moments](Store::has_moments), the snapshot shows one of them. If the server
+/// gives that moment up, the request starts again at a new one, up to ten times, and reads only the
+/// values that it lacks. In any other source, keys are read one by one, so the snapshot can have a
+/// part of a transaction. [`Snapshot::is_point_in_time`] records the difference.
 ///
-/// The request writes the key `_snapshots/source` of the source, which gives it an identity. If
-/// that fails, for example because the source is read-only, the snapshot has no
-/// [`source_id`](Snapshot::source_id). Two records below `_leasehold/` show later whether a
-/// directory is [a clone](Snapshot::is_of_a_copy) of the source.
+/// The request writes the key `_snapshots/source` of the source, which gives it an identity and a
+/// [series](Snapshot::series). If that fails, the snapshot has the identity that it can read.
+/// Without any, it is complete only if the source is a replica or refuses writes. Two records below
+/// `_leasehold/` show later whether a directory is [a clone](Snapshot::is_of_a_copy) of the source.
 ///
 /// # Errors
 /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the repository is the source, or
@@ -82,6 +86,22 @@ pub struct CreateSnapshot {
     reopen: Option<Reopen>,
 }
 
+/// A snapshot that has its entry in the catalog.
+struct Started {
+    unfinished: UnfinishedSnapshot,
+    base: Option<Snapshot>,
+    /// The unfinished snapshots of earlier moments, whose data this one takes over.
+    attempts: Vec<(UnfinishedSnapshot, Trust)>,
+    /// The error that has left it without an identity.
+    identity_error: Option<String>,
+}
+
+impl Started {
+    fn attempt_ids(&self) -> Vec<String> {
+        self.attempts.iter().map(|(attempt, _)| attempt.id.clone()).collect()
+    }
+}
+
 impl CreateSnapshot {
     pub(crate) fn new(repository: Store, source: Store) -> Self {
         Self {
@@ -102,7 +122,9 @@ impl CreateSnapshot {
     /// Continues the last unfinished snapshot of the source. Creates a new one if there is none, or
     /// if the layers or keys of one of the stores have changed.
     ///
-    /// Values that were saved before the interruption are not read again, so they can be older.
+    /// Values that were saved before the interruption are not read again, so they can be older. A
+    /// source with moments is listed at a new one instead, and only unchanged values are reused.
+    /// The snapshot then has another id.
     pub fn resume(mut self) -> Self {
         self.resumes = true;
         self
@@ -170,40 +192,29 @@ impl CreateSnapshot {
     }
 
     async fn run(self) -> Result<Snapshot> {
-        let (catalog, unfinished) = self.start().await?;
-        let id = match unfinished.source_id() {
+        let mut started = Box::pin(self.start()).await?;
+        let id = match started.unfinished.source_id() {
             Some(id) => Some(id.to_owned()),
             None => read_id(&self.source).await.unwrap_or_default(),
         };
-        let generation = unfinished.origin.as_ref().map_or(0, |origin| origin.generation);
-        let base = unfinished.base.as_ref().and_then(|base| catalog.find(base));
-        let base = Box::pin(self.if_intact(base)).await?;
-        let writer = SnapshotWriter {
-            source: self.source.clone(),
-            repository: self.repository.clone(),
-            id: unfinished.id.clone(),
-            trust: match base {
-                Some(base) => Trust::between(base, &unfinished, &self.source).await?,
-                None => Trust::Content,
-            },
-            layers: RecordedLayers::read(&self.source).await?.encoding,
-            omitted: OmittedNames::default(),
-            progress: self.progress.clone(),
-            permits: Semaphore::new(MAX_CONCURRENT_VALUES),
-            opener: self.opener.clone(),
-            checked_log: Default::default(),
-        };
+        // The source has the generation only if its record was written.
+        let written = started.unfinished.origin.as_ref().filter(|origin| origin.stamp.is_some());
+        let generation = written.map_or(0, |origin| origin.generation);
+        let base = started.base.take();
+        let base = Box::pin(self.if_intact(base.as_ref())).await?;
         let is_unfilled = if_readable(SnapshotRepository::has_unfinished_restore(&self.source).await)?;
-        let index = writer.write(base).await?;
-        let mut snapshot = unfinished.to_snapshot();
+        let (index, omitted) = Box::pin(self.write(&mut started, base)).await?;
+        let mut snapshot = started.unfinished.to_snapshot();
+        snapshot.is_point_in_time = self.source.has_moments();
+        snapshot.missing.identity = started.identity_error.take();
         snapshot.missing.is_truncated = is_unfilled == Some(true)
             || Box::pin(has_changed(&self.source, id, generation, self.reopen.as_ref())).await?;
         match &self.omitted {
-            Some(omitted) => {
-                snapshot.omitted = writer.omitted.count();
-                omitted.add(snapshot.omitted);
+            Some(counter) => {
+                snapshot.omitted = omitted;
+                counter.add(omitted);
             }
-            None => snapshot.missing.foreign = writer.omitted.count(),
+            None => snapshot.missing.foreign = omitted,
         }
         let mut snapshot = index.finish(snapshot).await?;
         if let Some(origin) = &snapshot.origin
@@ -220,12 +231,12 @@ impl CreateSnapshot {
         });
         // Unreadable values can mean a wrong key. Programs with the right key could not read an
         // identity that is written with it.
-        if snapshot.missing.unreadable == 0 && snapshot.source_id().is_some() && !is_recorded {
+        if snapshot.missing.unreadable == 0 && generation > 0 && !is_recorded {
             // The snapshot is correct without the identity, and the next full one tries again.
             let _ = Box::pin(Identity::record(&self.source)).await;
         }
         // The repository may have lost data meanwhile, most likely during an interruption.
-        let damaged = if self.resumes && base.is_none() && unfinished.base.is_some() {
+        let damaged = if self.resumes && base.is_none() && started.unfinished.base.is_some() {
             // The values from before the interruption can use the damaged data of the base.
             find_damaged(&self.repository, &snapshot, |_| true, &SnapshotProgress::default()).await
         } else {
@@ -236,7 +247,62 @@ impl CreateSnapshot {
             Err(error) if error.kind() == ErrorKind::Corrupt => snapshot.missing.is_truncated = true,
             Err(error) => return Err(error),
         }
-        self.finish(&snapshot).await
+        self.finish(&snapshot, &started.attempt_ids()).await
+    }
+
+    /// Saves all values. Returns the index, which lacks its end, and the number of omitted names.
+    async fn write(&self, started: &mut Started, base: Option<&Snapshot>) -> Result<(IndexWriter, u64)> {
+        let base = match base {
+            Some(base) => Some((base, Trust::between(base, &started.unfinished, &self.source).await?)),
+            None => None,
+        };
+        let mut restarts = 0..MAX_RESTARTS;
+        loop {
+            let mut writer = SnapshotWriter {
+                source: self.source.clone(),
+                live: self.source.clone(),
+                repository: self.repository.clone(),
+                id: started.unfinished.id.clone(),
+                layers: RecordedLayers::read(&self.source).await?.encoding,
+                omitted: OmittedNames::default(),
+                progress: self.progress.clone(),
+                permits: Semaphore::new(MAX_CONCURRENT_VALUES),
+                opener: self.opener.clone(),
+                checked_log: Default::default(),
+            };
+            writer.check_not_inside(&Key::new(CATALOG)?).await?;
+            let mut index = IndexWriter::open(&self.repository, &writer.id).await?;
+            index.attempts = started.attempt_ids();
+            let known = reusable_values(&self.repository, base, &started.attempts).await?;
+            writer.source = self.source.at_one_moment().await?.unwrap_or(writer.source);
+            let Err(error) = writer.write(&mut index, known).await else {
+                return Ok((index, writer.omitted.count()));
+            };
+            // The server has given the moment up if only the view has stopped to respond.
+            let responds = async |store: &Store| if_readable(store.head(SOURCE).await).is_ok();
+            if !self.source.has_moments() || responds(&writer.source).await {
+                return Err(error);
+            }
+            drop(writer);
+            index.flush().await?;
+            if restarts.next().is_none() || !responds(&self.source).await {
+                return Err(error);
+            }
+            self.restart(started).await?;
+        }
+    }
+
+    /// Starts another attempt. An index is never rewritten, so the attempt has another id.
+    async fn restart(&self, started: &mut Started) -> Result<()> {
+        let (old, environment) = (&started.unfinished, self.repository.environment());
+        let new =
+            UnfinishedSnapshot { id: new_id(environment), started: environment.clock.wall(), ..old.clone() };
+        let catalog = Catalog::change(&self.repository, |catalog| Ok(catalog.restart(&old.id, &new))).await?;
+        if !catalog.is_unfinished(&new.id) {
+            return Err(deleted_while_created(&old.id));
+        }
+        started.attempts.push((mem::replace(&mut started.unfinished, new), Trust::Version));
+        Ok(())
     }
 
     /// Returns `base`, unless its data is known or found to be damaged.
@@ -249,12 +315,12 @@ impl CreateSnapshot {
         record_damage(&self.repository, base, &damaged).await.map(|()| None)
     }
 
-    /// Returns the catalog with the unfinished snapshot, and that snapshot.
-    async fn start(&self) -> Result<(Catalog, UnfinishedSnapshot)> {
+    /// Adds the snapshot to the catalog, or finds the one to continue.
+    async fn start(&self) -> Result<Started> {
         let (repository, environment) = (&self.repository, self.repository.environment());
         let name = self.source_name.clone().or_else(|| self.default_name.clone());
         let mut new = UnfinishedSnapshot {
-            id: environment.random_id()[..ID_DIGITS].to_owned(),
+            id: new_id(environment),
             source: name.unwrap_or_else(|| self.source.to_string()),
             started: environment.clock.wall(),
             base: None,
@@ -268,7 +334,7 @@ impl CreateSnapshot {
             catalog = Catalog::change(repository, |catalog| Ok(catalog.start(&new, true))).await?;
         }
         let seen = |id: &str| catalog.last_origin(id);
-        let origin = match Box::pin(self.origin(seen)).await {
+        let (origin, identity_error) = match Box::pin(self.origin(seen)).await {
             Err(error) if error.kind() == ErrorKind::InvalidInput => {
                 Catalog::change(repository, |catalog| Ok(catalog.delete(std::slice::from_ref(&new.id))))
                     .await?;
@@ -290,8 +356,18 @@ impl CreateSnapshot {
             });
             is_same_store && old.source_id() == new.source_id() && has_same_layers
         };
-        if let Some(same) = resumable.iter().rfind(is_same) {
-            return Ok((catalog, same.clone()));
+        let started = |catalog: &Catalog, unfinished: &UnfinishedSnapshot, attempts| Started {
+            unfinished: unfinished.clone(),
+            base: unfinished.base.as_ref().and_then(|base| catalog.find(base)).cloned(),
+            attempts,
+            identity_error,
+        };
+        if let Some(same) = resumable.iter().rfind(is_same).filter(|_| !self.source.has_moments()) {
+            return Ok(started(&catalog, same, Vec::new()));
+        }
+        let mut attempts = Vec::new();
+        for old in resumable.iter().filter(is_same) {
+            attempts.push((old.clone(), Trust::between(&old.to_snapshot(), &new, &self.source).await?));
         }
         let mut replaced = Vec::new();
         if let Some(old) = resumable.iter().rfind(|old| old.origin.is_none()) {
@@ -306,33 +382,49 @@ impl CreateSnapshot {
             Ok(catalog.delete(&replaced) | catalog.start(&new, self.is_full))
         };
         let catalog = Catalog::change(repository, start).await?;
-        let started =
-            catalog.unfinished.iter().find(|it| it.id == new.id && it.source_id() == new.source_id());
-        let started = started.cloned().ok_or_else(|| {
+        let own = catalog.unfinished.iter().find(|it| it.id == new.id && it.source_id() == new.source_id());
+        own.map(|own| started(&catalog, own, attempts)).ok_or_else(|| {
             Error::conflict(format!("another process continues or has deleted snapshot {}", new.id))
-        })?;
-        Ok((catalog, started))
-    }
-
-    /// Checks the source, and returns its identity.
-    async fn origin<'a>(&self, seen: impl Fn(&str) -> Option<&'a Origin> + Sync) -> Result<Origin> {
-        // Ignore a failed write, or a store that is read-only, full or partly down would get no
-        // snapshot.
-        if !Box::pin(check_source(&self.source)).await?
-            && let Ok(origin) = Box::pin(Origin::advance(&self.source, seen)).await
-        {
-            return Ok(origin);
-        }
-        Ok(Origin {
-            is_clone: Identity::is_clone(&self.source).await.unwrap_or(false),
-            recovery: Box::pin(read_recovery(&self.source)).await.ok(),
-            ..Origin::default()
         })
     }
 
-    async fn finish(&self, snapshot: &Snapshot) -> Result<Snapshot> {
+    /// Checks the source. Returns its origin, and the error if that lacks an identity it should have.
+    async fn origin<'a>(
+        &self,
+        seen: impl Fn(&str) -> Option<&'a Origin> + Sync,
+    ) -> Result<(Origin, Option<String>)> {
+        if Box::pin(check_source(&self.source)).await? {
+            // A replica has the record of its primary, but can have older values.
+            return Ok((Box::pin(Origin::anonymous(&self.source)).await?, None));
+        }
+        let error = match Box::pin(Origin::advance(&self.source, &seen)).await {
+            Ok(origin) => return Ok((origin, None)),
+            Err(error) => error,
+        };
+        // A store that is read-only, full or partly down still gets a snapshot.
+        let is_refused = matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::Unsupported(_))
+            && MissingKey::of(&error).is_none();
+        Ok(match Box::pin(Origin::read(&self.source, &seen)).await {
+            Ok(origin) if is_refused || origin.id.is_some() => (origin, None),
+            Ok(origin) => (origin, Some(error.message().to_owned())),
+            Err(error) => (Origin::default(), Some(error.message().to_owned())),
+        })
+    }
+
+    /// Stores the result, and deletes the earlier `attempts`.
+    async fn finish(&self, snapshot: &Snapshot, attempts: &[String]) -> Result<Snapshot> {
         let id = &snapshot.id;
-        let finish = |catalog: &mut Catalog| Ok(catalog.finish(snapshot) || catalog.abandon(id));
+        let finish = |catalog: &mut Catalog| {
+            Ok(match attempts.iter().all(|attempt| catalog.is_unfinished(attempt)) {
+                true if catalog.finish(snapshot) => {
+                    catalog.delete(attempts);
+                    true
+                }
+                // A prune may have deleted the data of that attempt.
+                false if catalog.is_unfinished(id) => catalog.delete(std::slice::from_ref(id)),
+                _ => catalog.abandon(id),
+            })
+        };
         let Some(snapshot) = Catalog::change(&self.repository, finish).await?.find(id).cloned() else {
             return Err(deleted_while_created(id));
         };
@@ -348,6 +440,10 @@ impl CreateSnapshot {
         );
         Err(Error::new(ErrorKind::Corrupt, message).with_store(&self.source))
     }
+}
+
+fn new_id(environment: &Environment) -> String {
+    environment.random_id()[..ID_DIGITS].to_owned()
 }
 
 impl IntoFuture for CreateSnapshot {

@@ -197,6 +197,8 @@ pub(crate) fn read_index(store: &Store, snapshot: &Snapshot) -> BoxStream<'stati
 pub(crate) struct IndexWriter {
     store: Store,
     snapshot: String,
+    /// The ids of the earlier attempts, whose data counts as new.
+    pub(crate) attempts: Vec<String>,
     next_part: u64,
     totals: Totals,
     damaged: Option<DamagedValues>,
@@ -234,6 +236,7 @@ impl IndexWriter {
         Ok(Self {
             store: store.clone(),
             snapshot: snapshot.to_owned(),
+            attempts: Vec::new(),
             next_part,
             totals,
             damaged,
@@ -278,22 +281,27 @@ impl IndexWriter {
                 _ => continue,
             }
             self.totals.bytes += value.size;
-            if value.data.starts_with(&self.snapshot) {
+            if self.attempts.iter().chain([&self.snapshot]).any(|id| value.data.starts_with(id)) {
                 self.totals.new_bytes += value.size;
             }
         }
         let age = self.store.environment().clock.monotonic().saturating_sub(self.last_write);
-        if self.lines.len() >= MAX_PART_BYTES || age >= MAX_PART_AGE && !self.lines.is_empty() {
-            // Stop if a prune has removed this snapshot. An index that the catalog does not list
-            // would be reported as a lost catalog.
-            let abandon =
-                |catalog: &mut Catalog| Ok(*catalog != Catalog::default() && catalog.abandon(&self.snapshot));
-            if Catalog::change(&self.store, abandon).await?.deleted.contains(&self.snapshot) {
-                return Err(deleted_while_created(&self.snapshot));
-            }
-            self.write_part(None).await?;
+        if self.lines.len() >= MAX_PART_BYTES || age >= MAX_PART_AGE { self.flush().await } else { Ok(()) }
+    }
+
+    /// Writes the values that were added since the last part.
+    pub(crate) async fn flush(&mut self) -> Result<()> {
+        if self.lines.is_empty() {
+            return Ok(());
         }
-        Ok(())
+        // Stop if a prune has removed this snapshot. An index that the catalog does not list would
+        // be reported as a lost catalog.
+        let abandon =
+            |catalog: &mut Catalog| Ok(*catalog != Catalog::default() && catalog.abandon(&self.snapshot));
+        if Catalog::change(&self.store, abandon).await?.deleted.contains(&self.snapshot) {
+            return Err(deleted_while_created(&self.snapshot));
+        }
+        self.write_part(None).await
     }
 
     /// Writes the last part. Returns `snapshot` with what the index contains.

@@ -43,14 +43,8 @@ pub enum KeepReason {
     Incomplete,
     /// An unfinished snapshot builds on it.
     Base,
-    /// It is of another store than [the clone](crate::Prune::only_of) that is pruned.
-    OfOriginal,
-    /// It is the newest good snapshot before a change of the store's name, and at most 35 days old.
-    ///
-    /// The later ones may be of an identical clone, such as a disk image on another host.
-    LastWithFormerName,
-    /// It is the newest good snapshot before a clone began to save, and at most 35 days old.
-    LastBeforeClone,
+    /// It is of a series that the prune [does not cover](crate::Prune::only_of).
+    OtherSeries,
 }
 
 /// The rules with the periods for which each has kept a snapshot of one store.
@@ -137,9 +131,7 @@ impl fmt::Display for KeepReason {
             Self::LastWithValues => f.write_str("last with values"),
             Self::Incomplete => f.write_str("incomplete"),
             Self::Base => f.write_str("base of an unfinished one"),
-            Self::OfOriginal => f.write_str("of the original store"),
-            Self::LastWithFormerName => f.write_str("last with its former name"),
-            Self::LastBeforeClone => f.write_str("last before a clone"),
+            Self::OtherSeries => f.write_str("of another series"),
         }
     }
 }

@@ -15,11 +15,12 @@ const CLUSTER_ID: &str = "_cluster/shard-data-id";
 /// The start of the records with the locations of this data.
 const LOCATIONS: &str = leasehold_coordination::records::SHARD_DATA;
 /// The names below `_cluster/` that Leasehold uses, besides those of the records above.
-const CLUSTER_RECORDS: [&str; 15] = [
+const CLUSTER_RECORDS: [&str; 16] = [
     "atomic",
     "barriers",
     "blocks",
     "commits",
+    "counter-floors",
     "counters",
     "elections",
     "ids",
@@ -43,7 +44,7 @@ pub(crate) enum KeyKind {
     /// A key in a folder of an application that is named `_locks` or `_cluster`, or else a lock in
     /// a namespace. It is saved unless it [is a lock](is_lock).
     ValueOrLock,
-    /// The state of ids or of a counter. A restore raises it.
+    /// The state of ids or of a counter. A restore makes it skip numbers.
     Sequence(SequenceRecord),
     /// The identity of a cluster with shard data. It sorts before the locations.
     ClusterId,

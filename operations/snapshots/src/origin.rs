@@ -1,9 +1,10 @@
-//! The history to which a snapshot belongs, and the layers through which it was created.
+//! The store from which a snapshot comes, and the layers through which it was created.
 //!
-//! The name of the history is stored in the source. It is not the store id, because a history
-//! continues if the values migrate to another store. A clone has that record, too, and so continues
-//! the history. Each snapshot leaves a random stamp in its source. By these stamps, a store
-//! recognises its own snapshots. An [`Instance`] distinguishes the stores that share a history.
+//! The source has a record with its identity and its series. The identity is not the store id,
+//! because it stays if the values migrate to another store. A clone has that record, too. It keeps
+//! the identity, and starts another series.
+
+use std::time::SystemTime;
 
 use futures_util::stream::TryStreamExt;
 use leasehold_coordination::SequenceRecord;
@@ -26,30 +27,32 @@ const MAX_STAMPS: usize = 64;
 /// The store from which a snapshot comes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Origin {
-    /// `None` if the record in the source could not be read or written.
+    /// `None` if the source has no record that could be read.
     pub(crate) id: Option<String>,
-    /// A number that is above those of all earlier snapshots in this history.
+    /// A number that is above those of all earlier snapshots with this identity.
     pub(crate) generation: u64,
-    /// A random number, which the source remembers.
+    /// A random number, which the source remembers. `None` if its record could not be written.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) stamp: Option<u32>,
-    /// Whether the caller has chosen the name, and so promised that no other store has it.
+    /// Whether the caller has chosen the name. Only release 0.1.4 and earlier ones read it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) is_named: bool,
     /// Whether the source was a clone of another store.
     #[serde(rename = "is_copy", default, skip_serializing_if = "is_default")]
     pub(crate) is_clone: bool,
-    /// Whether a clone had saved the snapshot before this one, and the source was an original or
-    /// had saved before. Release 0.1.3 and earlier ones set it only for an original.
+    /// Whether a clone had saved the snapshot before this one. Only releases up to 0.1.4 use it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) follows_clone: bool,
     /// `None` if release 0.1.2 or an earlier one has written the snapshot, or the catalog after it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) instance: Option<Instance>,
+    /// `None` if release 0.1.4 or an earlier one has written the snapshot, or the catalog after it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) series: Option<Lineage>,
     /// `None` if a preview has written the snapshot, or the catalog after it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) encodings: Option<Encodings>,
-    /// The [last recovery](read_recovery) of a source without an `id`.
+    /// The [last recovery](read_recovery) of a source whose record could not be written.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) recovery: Option<Checksum>,
     /// Whether release 0.1.1 has seen the source go back behind this snapshot.
@@ -57,7 +60,30 @@ pub(crate) struct Origin {
     pub(crate) is_undone: bool,
 }
 
-/// One of the stores that share a history: the first one, or a clone. An adoption does not end it.
+/// One of the series with the same identity. The default is that of the first store.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct Lineage {
+    /// 0 for the first store, and a random number for a clone.
+    pub(crate) id: u32,
+    /// The series of the store from which the clone was copied.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) parent: Option<u32>,
+    /// The time of the last adoption of the store, in microseconds since 1970.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) adopted: Option<u64>,
+}
+
+impl Lineage {
+    /// Returns the series of a store that has not recorded one.
+    fn unrecorded(is_clone: bool, instance: Option<Instance>) -> Option<Self> {
+        match is_clone {
+            true => instance.map(|instance| Self { id: instance.id, parent: Some(0), adopted: None }),
+            false => Some(Self::default()),
+        }
+    }
+}
+
+/// A store at one place. A clone is another instance, and so is a store after its migration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Instance {
     /// The stamp of its first snapshot.
@@ -102,6 +128,9 @@ pub(crate) struct SourceRecord {
     /// The store that has saved last. In a new clone, that is the store that it was copied from.
     #[serde(default, skip_serializing_if = "is_default")]
     saver: Option<Saver>,
+    /// The series of that store. Release 0.1.4 and earlier ones drop it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    series: Option<Lineage>,
 }
 
 /// An instance, with the facts by which it recognises itself.
@@ -114,20 +143,31 @@ struct Saver {
 }
 
 impl SourceRecord {
-    /// Returns the instance that `source` is, or `None` if it has not saved since it was copied.
-    pub(crate) fn instance_of(&self, source: &Store, is_clone: bool) -> Option<Instance> {
+    /// Returns the series of `source`, or `None` if it is a clone that has not started its own.
+    pub(crate) fn lineage_of(&self, source: &Store, is_clone: bool) -> Option<Lineage> {
+        (!is_clone || self.instance_of(source, is_clone).is_some()).then(|| self.last_lineage())
+    }
+
+    fn last_lineage(&self) -> Lineage {
+        let unrecorded = |saver: Saver| Lineage::unrecorded(saver.is_clone, Some(saver.instance));
+        self.series.or_else(|| self.saver.and_then(unrecorded)).unwrap_or_default()
+    }
+
+    /// Returns the instance that `source` is, or `None` if it has not saved at its place.
+    fn instance_of(&self, source: &Store, is_clone: bool) -> Option<Instance> {
         let is_same = |saver: &Saver| saver.place == place(source) && (saver.is_clone || !is_clone);
         self.saver.filter(is_same).map(|saver| saver.instance)
     }
 
-    /// Returns the instance that has saved last: this store, or the one that it was copied from.
-    pub(crate) fn last_saver(&self) -> Option<Instance> {
-        self.saver.map(|saver| saver.instance)
-    }
-
-    /// Returns `true` if this store has saved the snapshot, or one that it was copied from.
-    pub(crate) fn descends_from(&self, origin: &Origin) -> bool {
-        self.has_saved(origin) || self.saver.is_some_and(|saver| origin.instance == Some(saver.instance))
+    /// Makes `source` the store that has saved last. A new clone starts the series `random`.
+    fn claim(&mut self, source: &Store, is_clone: bool, random: u32) -> &mut Lineage {
+        let new = Lineage { id: random, parent: Some(self.last_lineage().id), adopted: None };
+        let lineage = self.lineage_of(source, is_clone).unwrap_or(new);
+        let new =
+            Instance { id: random, since: self.generation, parent: self.saver.map(|it| it.instance.id) };
+        let instance = self.instance_of(source, is_clone).unwrap_or(new);
+        self.saver = Some(Saver { instance, place: place(source), is_clone });
+        self.series.insert(lineage)
     }
 
     /// Returns `true` if this store has been in the state that the snapshot with `origin` has saved.
@@ -169,6 +209,11 @@ pub(crate) fn is_framed(source: &Store) -> bool {
 }
 
 impl Origin {
+    /// Returns the series, or `None` if only the name distinguishes the source from other stores.
+    pub(crate) fn lineage(&self) -> Option<Lineage> {
+        self.id.as_ref().and(self.series.or_else(|| Lineage::unrecorded(self.is_clone, self.instance)))
+    }
+
     /// Raises the generation of `source`, and returns its identity.
     ///
     /// `seen` returns the last origin with an identity in the repository.
@@ -188,28 +233,42 @@ impl Origin {
                     ..Default::default()
                 },
             };
-            let last = seen(&record.id);
-            let has_saved_before = record.instance_of(source, is_clone).is_some();
-            origin.follows_clone = (!is_clone || has_saved_before)
-                && last.is_some_and(|last| last.is_clone && !record.has_saved(last));
-            // A store that was set back would otherwise sort its new snapshots before the old ones.
-            record.generation =
-                record.generation.max(last.map_or(0, |last| last.generation)).saturating_add(1);
+            record.generation = next_generation(&record, seen(&record.id));
             record.is_framed |= is_framed(source);
             record.encoding = record.encoding.union(Encoding::of(source)).without_keys();
-            let stamp = source.environment().random.next_u64() as u32;
+            let stamp = random_stamp(source);
             record.stamps.insert(0, stamp);
             record.stamps.truncate(MAX_STAMPS);
-            let parent = record.last_saver().map(|instance| instance.id);
-            let new = Instance { id: stamp, since: record.generation, parent };
-            let instance = record.instance_of(source, is_clone).unwrap_or(new);
-            record.saver = Some(Saver { instance, place: place(source), is_clone });
-            (origin.id, origin.generation, origin.stamp, origin.instance) =
-                (Some(record.id.clone()), record.generation, Some(stamp), Some(instance));
+            origin.series = Some(*record.claim(source, is_clone, stamp));
+            (origin.id, origin.generation, origin.stamp) =
+                (Some(record.id.clone()), record.generation, Some(stamp));
+            origin.instance = record.instance_of(source, is_clone);
             Json(record).to_bytes().map(Change::Put)
         });
         advanced.await?;
         source.flush().await.map(|()| origin)
+    }
+
+    /// Works like [`advance`](Self::advance) for a `source` whose record cannot be written.
+    pub(crate) async fn read<'a>(
+        source: &Store,
+        seen: impl Fn(&str) -> Option<&'a Self> + Sync,
+    ) -> Result<Self> {
+        let anonymous = Self::anonymous(source).await?;
+        let Some(record) = read_record(source).await? else { return Ok(anonymous) };
+        Ok(Self {
+            generation: next_generation(&record, seen(&record.id)),
+            instance: record.instance_of(source, anonymous.is_clone),
+            series: record.lineage_of(source, anonymous.is_clone),
+            id: Some(record.id),
+            ..anonymous
+        })
+    }
+
+    /// Returns the origin of a `source` without an identity.
+    pub(crate) async fn anonymous(source: &Store) -> Result<Self> {
+        let is_clone = if_readable(Identity::is_clone(source).await)? == Some(true);
+        Ok(Self { is_clone, recovery: Some(read_recovery(source).await?), ..Self::default() })
     }
 
     /// Deletes an identity that was just created through layers that can read no value.
@@ -221,6 +280,33 @@ impl Origin {
             let _ = source.flush().await;
         }
     }
+}
+
+/// Records the time of an adoption in `source`, and gives a clone its own series.
+pub(crate) async fn record_adoption(source: &Store) -> Result<()> {
+    if read_record(source).await?.is_none() {
+        return Ok(());
+    }
+    let is_clone = Identity::is_clone(source).await?;
+    let now = source.environment().clock.wall().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    let recorded = source.try_update(SOURCE, |stored| -> Result<Change> {
+        let Some(mut record) = stored.as_deref().map(parse).transpose()? else { return Ok(Change::Keep) };
+        record.generation = next_generation(&record, None);
+        record.claim(source, is_clone, random_stamp(source)).adopted = now.as_micros().try_into().ok();
+        Json(record).to_bytes().map(Change::Put)
+    });
+    recorded.await?;
+    source.flush().await
+}
+
+/// Without the `last` snapshot, a store that was set back would sort new ones before old ones.
+fn next_generation(record: &SourceRecord, last: Option<&Origin>) -> u64 {
+    record.generation.max(last.map_or(0, |last| last.generation)).saturating_add(1)
+}
+
+/// Returns a random number other than 0, which is the id of the first series.
+fn random_stamp(source: &Store) -> u32 {
+    (source.environment().random.next_u64() as u32).max(1)
 }
 
 /// Deletes the record of a snapshot that lacked a layer of `source`, such as `Encrypt`.
@@ -235,7 +321,7 @@ async fn delete_if_written_below_layers(source: &Store) -> Result<()> {
         Some(object) => object.bytes().await.map(Some),
         None => Ok(None),
     };
-    // `Verify` accepts values without checksums, so the history continues through it.
+    // `Verify` accepts values without checksums, so the series continues through it.
     if !read(SOURCE, MAX_RECORD_BYTES).await.is_err_and(|error| error.kind() == ErrorKind::Corrupt) {
         return Ok(());
     }
@@ -299,7 +385,8 @@ mod tests {
         let stored = source.get(SOURCE).await.unwrap().unwrap().text().await.unwrap();
         let (stamp, place) = (stamp.unwrap(), place(&source));
         let instance = format!(r#""instance":{{"id":{stamp},"since":4,"parent":null}}"#);
-        let saver = format!(r#""saver":{{{instance},"place":"{place}","is_clone":false}}"#);
+        let saver =
+            format!(r#""saver":{{{instance},"place":"{place}","is_clone":false}},"series":{{"id":0}}"#);
         assert_eq!(stored, sample(format!(r#""generation":4,"is_framed":false,"stamps":[{stamp}],{saver}"#)));
     }
 }

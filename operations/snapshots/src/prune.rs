@@ -1,6 +1,6 @@
 //! [`Prune`]: chooses the snapshots to delete, and stops when in doubt.
 
-use std::{collections::HashSet, time::SystemTime};
+use std::collections::HashSet;
 
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{Error, ErrorKind, Result, Store};
@@ -9,12 +9,11 @@ use crate::{
     AffectedKeys, KeepReason, KeepRule, PruneStats, Snapshot, SnapshotProgress,
     catalog::Catalog,
     data::StoredData,
-    histories::Histories,
     index::{SavedValue, read_index},
     keep_rules::Quotas,
     repair::read_current,
+    series::{SeriesList, with_failures},
     sharing::check_is_readable,
-    spared::find_spared,
     sweep::sweep,
     verify::{find_damaged, find_missing, with_same_damage},
 };
@@ -28,8 +27,8 @@ const MAX_ATTEMPTS: u32 = 5;
 pub struct PruneReport {
     /// The ids of the deleted snapshots.
     pub deleted: Vec<String>,
-    /// The finished snapshots that remain, each with the reasons. Those of one store follow each
-    /// other, from the oldest to the newest. It is empty after [`Prune::delete`].
+    /// The finished snapshots that remain, each with the reasons. Those of one series follow
+    /// each other, from the oldest to the newest. It is empty after [`Prune::delete`].
     pub kept: Vec<(Snapshot, Vec<KeepReason>)>,
     /// The number of complete snapshots that remain.
     pub remaining: u64,
@@ -38,8 +37,11 @@ pub struct PruneReport {
     /// The ids of snapshots with missing or damaged data, each with the number of affected values.
     /// They were kept, and not counted.
     pub damaged: Vec<(String, u64)>,
-    /// The names that several stores have, or may have. Each store has kept its own snapshots.
-    pub shared_names: Vec<String>,
+    /// The newest snapshot of each series whose store may be gone, and which no rule ever ends.
+    ///
+    /// These are the series that [`Prune::only_of`] leaves out, and those for which a newer series
+    /// has the same identity or name.
+    pub other_series: Vec<Snapshot>,
 }
 
 /// A request to delete snapshots, created by
@@ -52,13 +54,15 @@ pub struct Prune {
     /// The store whose snapshots the rules may delete, or `None` for all.
     source: Option<Store>,
     default_name: Option<String>,
+    name: Option<String>,
+    is_by_name: bool,
     progress: SnapshotProgress,
 }
 
 impl Prune {
     pub(crate) fn new(repository: Store) -> Self {
-        let progress = SnapshotProgress::default();
-        Self { repository, is_dry_run: false, source: None, default_name: None, progress }
+        let (source, default_name, name, progress) = Default::default();
+        Self { repository, is_dry_run: false, source, default_name, name, is_by_name: false, progress }
     }
 
     /// Checks everything and reports the result, but writes and deletes nothing.
@@ -67,21 +71,32 @@ impl Prune {
         self
     }
 
-    /// Lets [`keep_by`](Self::keep_by) delete only snapshots [of `source`](Snapshot::is_of).
+    /// Limits [`keep_by`](Self::keep_by) to [the series of `source`](SeriesList::of_store).
     ///
-    /// Use it in a clone or a restored store that shares the repository with its original. A clone
-    /// also keeps the snapshots of each other store that has saved within 35 days. If that store
-    /// has another name, it also keeps those of the stores from which that one was copied.
-    /// Otherwise its rules also cover the earlier clones of its parent.
+    /// Use it in a clone or a restored store that shares the repository with its original.
     pub fn only_of(mut self, source: &Store) -> Self {
         self.source = Some(source.clone());
         self
     }
 
-    /// Sets the name that the source of [`only_of`](Self::only_of) has until its first snapshot.
-    /// The default is its URL.
+    /// Sets the name under which the source of [`only_of`](Self::only_of) saves, unless
+    /// [`named`](Self::named) does. The default is its URL.
     pub fn default_name(mut self, name: impl Into<String>) -> Self {
         self.default_name = Some(name.into());
+        self
+    }
+
+    /// Limits [`keep_by`](Self::keep_by) to the series whose newest snapshot has this name.
+    pub fn named(mut self, name: impl Into<String>) -> Self {
+        self.name = Some(name.into());
+        self
+    }
+
+    /// Counts all series of one name together, for copies of a store that are made for each run.
+    ///
+    /// With [`only_of`](Self::only_of), the rules cover all series with the name of that source.
+    pub fn by_name(mut self) -> Self {
+        self.is_by_name = true;
         self
     }
 
@@ -91,9 +106,8 @@ impl Prune {
         self
     }
 
-    /// Keeps the snapshots that one of `rules` chooses for
-    /// [each source](crate::SnapshotRepository::histories), and deletes the others. Then deletes
-    /// all data that is not used any more.
+    /// Keeps the snapshots that one of `rules` chooses in each [series](Snapshot::series), and
+    /// deletes the others. Then deletes all data that is not used any more.
     ///
     /// A rule with the number N chooses the newest good snapshot of each of the last N periods that
     /// have one. If there are fewer periods, it also chooses the oldest good snapshot. So
@@ -114,7 +128,7 @@ impl Prune {
     ///   deleted then.
     ///
     /// # Cost
-    /// Reads the indexes of all remaining snapshots and the new data of one for each source, and
+    /// Reads the indexes of all remaining snapshots and the new data of one for each series, and
     /// lists the repository. Takes about 50 bytes of memory for each of its objects.
     pub async fn keep_by(self, rules: &[(KeepRule, usize)]) -> Result<PruneReport> {
         if rules.iter().all(|(_, count)| *count == 0) {
@@ -174,18 +188,13 @@ impl Prune {
 
     async fn keep_in(&self, catalog: Catalog, rules: &[(KeepRule, usize)]) -> Result<PruneReport> {
         let stored = StoredData::list(&self.repository).await?;
-        let histories = Histories::read(&self.repository, catalog.snapshots.clone()).await?;
-        let foreign = self.find_foreign(&histories).await?;
-        let mut report =
-            PruneReport { shared_names: shared_names(&histories.parts), ..PruneReport::default() };
+        let all = SeriesList(with_failures(&self.repository, catalog.snapshots.clone()).await?);
+        let mut report = PruneReport::default();
         let (mut good, mut old) = (Vec::new(), Vec::new());
-        for part in histories.parts {
-            let (others, history): (Vec<_>, Vec<_>) =
-                part.into_iter().partition(|it| foreign.contains(&it.id));
-            report.kept.extend(others.into_iter().map(|snapshot| (snapshot, vec![KeepReason::OfOriginal])));
+        for series in self.find_covered(&all, &mut report).await? {
             let reasons = loop {
-                let reasons = self.choose(&history, rules, &stored, &mut report.damaged).await?;
-                match self.verify_successor(&history, &reasons).await? {
+                let reasons = self.choose(&series, rules, &stored, &mut report.damaged).await?;
+                match self.verify_successor(&series, &reasons).await? {
                     Some((successor, keys)) => {
                         let mut found =
                             with_same_damage(&self.repository, &catalog, successor, &keys).await?;
@@ -196,7 +205,7 @@ impl Prune {
                 }
             };
             let mut kept = Vec::new();
-            for (snapshot, mut reasons) in history.into_iter().zip(reasons).rev() {
+            for (snapshot, mut reasons) in series.into_iter().zip(reasons).rev() {
                 match reasons[..] {
                     [] => old.push(snapshot.id.clone()),
                     [KeepReason::Incomplete] => {}
@@ -227,29 +236,54 @@ impl Prune {
         Ok(report)
     }
 
-    /// Returns the ids of the snapshots that the rules must not delete through [`Self::source`].
-    async fn find_foreign(&self, histories: &Histories) -> Result<HashSet<String>> {
-        let Some(source) = &self.source else { return Ok(HashSet::new()) };
-        let name = self.default_name.clone().unwrap_or_else(|| source.to_string());
-        find_spared(histories, source, &name, self.now()).await
+    /// Returns the groups of snapshots to which the rules apply. Adds all others to `report`.
+    async fn find_covered(&self, all: &SeriesList, report: &mut PruneReport) -> Result<Vec<Vec<Snapshot>>> {
+        let own = match &self.source {
+            Some(source) => {
+                let name =
+                    self.name.clone().or(self.default_name.clone()).unwrap_or_else(|| source.to_string());
+                Some((all.of_store(source, Some(&name)).await?, name))
+            }
+            None => None,
+        };
+        let groups = if self.is_by_name { all.each_name() } else { all.each() };
+        let newest = Vec::from_iter(groups.iter().map(|group| *group.last().expect("no group is empty")));
+        let mut covered = Vec::new();
+        for (index, group) in groups.into_iter().enumerate() {
+            let (last, newer) = (newest[index], &newest[index + 1..]);
+            let is_named = self.name.as_ref().is_none_or(|name| *name == last.source);
+            let is_own = own.as_ref().is_none_or(|(own, name)| {
+                self.is_by_name && *name == last.source
+                    || own.snapshots().iter().any(|it| group.contains(&it))
+            });
+            let is_followed = |newer: &&Snapshot| {
+                newer.source == last.source
+                    || last.source_id().is_some_and(|id| newer.source_id() == Some(id))
+            };
+            if is_named && (!is_own || newer.iter().any(is_followed)) {
+                report.other_series.push(last.clone());
+            }
+            let group = group.into_iter().cloned();
+            match is_named && is_own {
+                true => covered.push(group.collect()),
+                false => report.kept.extend(group.map(|snapshot| (snapshot, vec![KeepReason::OtherSeries]))),
+            }
+        }
+        Ok(covered)
     }
 
-    fn now(&self) -> SystemTime {
-        self.repository.environment().clock.wall()
-    }
-
-    /// Returns the reasons to keep each snapshot of one store. Only good ones count for a rule.
+    /// Returns the reasons to keep each snapshot of one series. Only good ones count for a rule.
     async fn choose(
         &self,
-        history: &[Snapshot],
+        series: &[Snapshot],
         rules: &[(KeepRule, usize)],
         stored: &StoredData,
         damaged: &mut Vec<(String, u64)>,
     ) -> Result<Vec<Vec<KeepReason>>> {
-        let mut chosen = vec![Vec::new(); history.len()];
+        let mut chosen = vec![Vec::new(); series.len()];
         let mut quotas = Quotas::new(rules);
         let mut has_values = false;
-        for (snapshot, reasons) in history.iter().zip(&mut chosen).rev() {
+        for (snapshot, reasons) in series.iter().zip(&mut chosen).rev() {
             // Snapshots of a store that was emptied must not replace the last one with values.
             if !quotas.wants(snapshot.started) && (has_values || snapshot.values == 0) {
                 continue;
@@ -265,7 +299,7 @@ impl Prune {
             has_values |= snapshot.values > 0;
         }
         let mut unused = quotas.unused();
-        for (snapshot, reasons) in history.iter().zip(&mut chosen) {
+        for (snapshot, reasons) in series.iter().zip(&mut chosen) {
             // The missing key or data may be found again. Deleting this snapshot could then lose
             // the oldest good one.
             if !unused.is_empty()
@@ -284,36 +318,7 @@ impl Prune {
             reasons.extend(unused.into_iter().map(KeepReason::Oldest));
             break;
         }
-        for (start, reason) in self.recent_changes(history) {
-            for index in (0..start).rev() {
-                let is_good = self.is_good(&history[index], stored, damaged).await?;
-                if chosen[index].is_empty() {
-                    chosen[index].push(if is_good { reason } else { KeepReason::Incomplete });
-                }
-                if is_good {
-                    break;
-                }
-            }
-        }
         Ok(chosen)
-    }
-
-    /// Returns the index of the first snapshot with the current name, and of the first of a clone.
-    ///
-    /// From there on, the snapshots may be of another store. Old changes are left out.
-    fn recent_changes(&self, history: &[Snapshot]) -> Vec<(usize, KeepReason)> {
-        let complete: Vec<_> = history.iter().enumerate().filter(|(_, it)| it.is_complete()).collect();
-        let last = |is_change: fn([&Snapshot; 2]) -> bool, reason| {
-            let before = complete.windows(2).rfind(|pair| is_change([pair[0].1, pair[1].1]))?[0].0;
-            // Count from the snapshot before the change. Those after it are pruned, so counting
-            // from the first of them would restart the period each time.
-            history[before].is_recent(self.now()).then_some((before + 1, reason))
-        };
-        let clone = last(|it| !it[0].is_of_a_copy() && it[1].is_of_a_copy(), KeepReason::LastBeforeClone);
-        clone
-            .into_iter()
-            .chain(last(|it| it[0].source != it[1].source, KeepReason::LastWithFormerName))
-            .collect()
     }
 
     /// Reads the first kept snapshot after a complete one that has no `reasons` to stay.
@@ -324,10 +329,10 @@ impl Prune {
     /// prunes read about as much as the snapshots write.
     async fn verify_successor<'a>(
         &self,
-        history: &'a [Snapshot],
+        series: &'a [Snapshot],
         reasons: &[Vec<KeepReason>],
     ) -> Result<Option<(&'a Snapshot, AffectedKeys)>> {
-        let mut later = history.iter().zip(reasons);
+        let mut later = series.iter().zip(reasons);
         let deleted = later.find(|(snapshot, reasons)| reasons.is_empty() && snapshot.is_complete());
         let kept = later.find(|(_, reasons)| !matches!(reasons[..], [] | [KeepReason::Incomplete]));
         let Some(((deleted, _), (successor, _))) = deleted.zip(kept) else { return Ok(None) };
@@ -390,12 +395,4 @@ fn explain_full(error: Error) -> Error {
                    the quota for one prune, or free some space outside of the repository";
     let explained = Error::new(ErrorKind::StorageFull, message);
     if error.is_indeterminate() { explained.indeterminate() } else { explained }.with_source(error)
-}
-
-/// Returns the names that the newest snapshots of several stores have.
-fn shared_names(histories: &[Vec<Snapshot>]) -> Vec<String> {
-    let mut names: Vec<&String> =
-        histories.iter().filter_map(|history| history.last()).map(|newest| &newest.source).collect();
-    names.sort_unstable();
-    names.chunk_by(PartialEq::eq).filter(|same| same.len() > 1).map(|same| same[0].clone()).collect()
 }

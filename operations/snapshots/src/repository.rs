@@ -6,18 +6,19 @@ use crate::{
     AffectedKeys, CreateSnapshot, Prune, Restore, Snapshot, SnapshotProgress, UnfinishedSnapshot,
     catalog::Catalog,
     data::StoredData,
-    histories::{Histories, with_failures},
     limits::find_unfit,
+    origin::record_adoption,
     repair::{read_current, repair},
+    series::{SeriesList, with_failures},
     source::check_source,
     verify::{find_damaged, find_missing, record_damage},
 };
 
 /// A store that contains snapshots of other stores.
 ///
-/// A snapshot has the values and attributes of all keys. It is **consistent for each key**: each
-/// value is one that its key had while the snapshot was created. Writers do not have to stop.
-/// Values of different keys can be from different moments.
+/// A snapshot has the values and attributes of all keys. Writers do not have to stop. If the store
+/// [has moments](Store::has_moments), the snapshot shows one of them. Otherwise each value is one
+/// that its key had while the snapshot was created.
 ///
 /// - Only values that have changed since the last snapshot are copied. Small values are stored
 ///   together in objects of about 8 MiB.
@@ -113,18 +114,23 @@ impl SnapshotRepository {
         with_failures(&self.0, Catalog::read(&self.0).await?.snapshots).await
     }
 
-    /// Returns the [finished](Self::finished) snapshots of each store. The newest one is the last.
-    ///
-    /// Snapshots are of one store if they have the same [`source_id`](Snapshot::source_id). Without
-    /// one, they must have the same name, and a key with the same version and content. A name from
-    /// [`source_name`](CreateSnapshot::source_name) is enough.
-    ///
-    /// A store and its clones count as one, unless they have taken turns.
+    /// Returns the [finished](Self::finished) snapshots, to be sorted into series.
     ///
     /// # Errors
     /// The errors of [`check_catalog`](Self::check_catalog).
-    pub async fn histories(&self) -> Result<Histories> {
-        Histories::read(&self.0, read_current(&self.0).await?.snapshots).await
+    pub async fn series(&self) -> Result<SeriesList> {
+        with_failures(&self.0, read_current(&self.0).await?.snapshots).await.map(SeriesList)
+    }
+
+    /// Records in `store` that it is adopted. Call it while a clone still counts as one.
+    ///
+    /// A clone starts its own series, unless it has done so. The next snapshots show the adoption
+    /// to [a restore](SeriesList::for_restore). A store that was never saved is not changed.
+    ///
+    /// # Errors
+    /// The error of the store.
+    pub async fn record_adoption(store: &Store) -> Result<()> {
+        record_adoption(store).await
     }
 
     /// Checks that the list of snapshots has all that are stored.

@@ -117,7 +117,7 @@ impl Restore {
     ///
     /// The snapshot does not know the ids that were allocated after it. So a restore raises every
     /// sequence, also those that have no record yet, and drops released ranges. It never lowers
-    /// one.
+    /// one. The value of a counter is restored like any other, and only its `next` skips numbers.
     ///
     /// The default is [`IdSkip::at`], which also skips the ids that were used after any earlier
     /// recovery.
@@ -246,7 +246,7 @@ impl Restore {
         if !self.prefix.is_empty()
             && matches!(read_index(&self.repository, &self.snapshot).try_any(is_restored).await, Ok(false))
         {
-            // The prefix may be mistyped, and a raised counter cannot be lowered.
+            // The prefix may be mistyped, and a raised sequence cannot be lowered.
             return (RestoreStats::default(), Ok(()));
         }
         let now = self.destination.environment().clock.wall();
@@ -255,6 +255,7 @@ impl Restore {
             destination: &self.destination,
             prefix: &self.prefix,
             skip: self.skipped_ids.map_or(IdSkip::at(now), IdSkip::by),
+            overwrite: &self.overwrite,
             is_dry_run: self.is_dry_run,
             stats: RestoreStats { is_opaque, ..RestoreStats::default() },
             damaged: AffectedKeys::default(),

@@ -22,6 +22,7 @@ use crate::{
     groups::{MAX_CONCURRENT_VALUES, group},
     index::{SavedValue, read_index},
     key_kind::{KeyKind, is_opaque_floor},
+    overwrite::Overwrite,
 };
 
 /// Restores the records of one snapshot.
@@ -30,6 +31,7 @@ pub(crate) struct RecordRestore<'a> {
     pub(crate) destination: &'a Store,
     pub(crate) prefix: &'a str,
     pub(crate) skip: IdSkip,
+    pub(crate) overwrite: &'a Overwrite,
     pub(crate) is_dry_run: bool,
     pub(crate) stats: RestoreStats,
     pub(crate) damaged: AffectedKeys,
@@ -47,6 +49,21 @@ pub(crate) enum Cluster {
     Marked,
     /// It is another cluster.
     Other,
+}
+
+/// A record of ids or of a counter that the snapshot or the destination has.
+struct Raise {
+    record: SequenceRecord,
+    key: Key,
+    saved: Option<(SavedValue, Bytes)>,
+}
+
+/// The effect of a restore on the value of a counter.
+enum CounterValue {
+    /// The destination has no other value that the restore concerns, or the record is no counter.
+    Saved,
+    Replaced,
+    Refused,
 }
 
 impl RecordRestore<'_> {
@@ -94,7 +111,7 @@ impl RecordRestore<'_> {
                 with_floor.extend(sequence.iter().filter(|it| it.is_unknown()).map(|_| namespace.to_owned()));
                 match value {
                     Some(value) => saved.extend(is_record(&key).then_some(value)),
-                    None => sequences.extend(sequence.map(|sequence| (sequence, key, None))),
+                    None => sequences.extend(sequence.map(|record| Raise { record, key, saved: None })),
                 }
             }
             self.restore_group(saved, sequences).await?;
@@ -126,11 +143,7 @@ impl RecordRestore<'_> {
     }
 
     /// Restores the `saved` records, and raises the `sequences` that only the destination has.
-    async fn restore_group(
-        &mut self,
-        saved: Vec<SavedValue>,
-        mut sequences: Vec<(SequenceRecord, Key, Option<Bytes>)>,
-    ) -> Result<()> {
+    async fn restore_group(&mut self, saved: Vec<SavedValue>, mut sequences: Vec<Raise>) -> Result<()> {
         for (value, content) in read_group(self.repository, saved).await? {
             let content = match self.whole_content(&value, content).await {
                 Err(error) if error.kind() == ErrorKind::Corrupt => {
@@ -140,7 +153,9 @@ impl RecordRestore<'_> {
                 content => content?,
             };
             match KeyKind::of(&value.key) {
-                KeyKind::Sequence(sequence) => sequences.push((sequence, value.key, Some(content))),
+                KeyKind::Sequence(record) => {
+                    sequences.push(Raise { record, key: value.key.clone(), saved: Some((value, content)) });
+                }
                 // A restore of one prefix must not change the locations of shards outside of it.
                 _ if !value.key.starts_with(self.prefix) => {}
                 KeyKind::ClusterId => self.restore_cluster_id(value.key, &content).await?,
@@ -148,32 +163,48 @@ impl RecordRestore<'_> {
                 _ => {}
             }
         }
-        self.stats.sequences +=
-            sequences.iter().filter(|(sequence, ..)| !sequence.is_unknown()).count() as u64;
-        for (sequence, _, saved) in &sequences {
-            // Ignore an unreadable record here. Raising it returns the error.
-            self.stats
-                .counters
-                .extend(sequence.counter(self.destination, saved.as_deref()).await.unwrap_or(None));
-        }
-        if self.is_dry_run {
-            return Ok(());
-        }
-        let (destination, skip) = (self.destination, self.skip);
-        let raise = move |(sequence, key, saved): (SequenceRecord, Key, Option<Bytes>)| async move {
-            (key, sequence.skip(destination, saved.as_deref(), skip).await)
-        };
-        let mut raised = stream::iter(sequences).map(raise).buffer_unordered(MAX_CONCURRENT_VALUES);
-        while let Some((key, result)) = raised.next().await {
-            if !is_damaged(&result) {
-                result?;
-            } else if is_damaged(&read(destination, &key).await) {
-                self.unreadable = Some(key);
-            } else {
-                self.damaged.add(key);
+        let (named, floors): (Vec<_>, Vec<_>) = sequences.into_iter().partition(|it| it.record.is_named());
+        self.stats.sequences += named.len() as u64;
+        for records in [floors, named] {
+            let raise = async |raise: Raise| (raise.key.clone(), self.raise(raise).await);
+            let results: Vec<_> =
+                stream::iter(records).map(raise).buffered(MAX_CONCURRENT_VALUES).collect().await;
+            for (key, result) in results {
+                match result {
+                    Ok(CounterValue::Saved) => {}
+                    Ok(CounterValue::Replaced) => self.stats.replaced += 1,
+                    Ok(CounterValue::Refused) => self.stats.refused.add(key),
+                    Err(error) if error.kind() != ErrorKind::Corrupt => return Err(error),
+                    Err(_) if is_damaged(&read(self.destination, &key).await) => self.unreadable = Some(key),
+                    Err(_) => self.damaged.add(key),
+                }
             }
         }
         Ok(())
+    }
+
+    /// Makes a record skip numbers, and restores the value of a counter like any other value.
+    async fn raise(&self, Raise { record, key, saved }: Raise) -> Result<CounterValue> {
+        let (store, mut outcome, mut is_restored) = (self.destination, CounterValue::Saved, false);
+        if let Some((value, content)) = &saved
+            && let Some(sum) = record.counter_value(content)?
+        {
+            match read(store, &key).await? {
+                None => is_restored = true,
+                Some(stored)
+                    if !key.starts_with(self.prefix) || record.counter_value(&stored)? == Some(sum) => {}
+                Some(_) => {
+                    is_restored = self.overwrite.applies(store, value, false).await?;
+                    outcome = if is_restored { CounterValue::Replaced } else { CounterValue::Refused };
+                }
+            }
+        }
+        match saved.as_ref().map(|(_, content)| &**content) {
+            _ if self.is_dry_run => {}
+            Some(content) if is_restored => record.restore(store, content, self.skip).await?,
+            content => record.skip(store, content, self.skip).await?,
+        }
+        Ok(outcome)
     }
 
     async fn whole_content(&self, value: &SavedValue, content: Content) -> Result<Bytes> {

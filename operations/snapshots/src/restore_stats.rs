@@ -18,10 +18,8 @@ pub struct RestoreStats {
     pub replaced: u64,
     /// The number of ids that a new sequence has skipped. All others continue there, or later.
     pub skipped_ids: u64,
-    /// The number of sequences of ids and counters that were raised, without the unknown ones.
+    /// The number of sequences of ids and counters that skip numbers, without the unknown ones.
     pub sequences: u64,
-    /// The name of each counter among these, and its value before it was raised.
-    pub counters: Vec<(String, i64)>,
     /// The number of locations of shard data that were written.
     pub locations: u64,
     /// The records that show another cluster in the destination. Its locations were not restored.

@@ -12,7 +12,7 @@ use crate::{
     checksum::Checksum,
     format::{self, is_default},
     frames::may_repeat,
-    origin::{Encodings, Instance, Origin},
+    origin::{Encodings, Lineage, Origin},
 };
 
 /// A snapshot whose creation has ended.
@@ -45,6 +45,9 @@ pub struct Snapshot {
     /// The number of names in the store that are not valid keys, and were left out on request.
     #[serde(default, skip_serializing_if = "is_default")]
     pub omitted: u64,
+    /// Whether all values are from [one moment](Store::at_one_moment), with whole transactions.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_point_in_time: bool,
     /// The frames of the values that were saved as a layer has stored them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) frames: BTreeSet<Frame>,
@@ -58,9 +61,25 @@ impl Snapshot {
 
     /// Returns the random identity of the store of which this is a snapshot.
     ///
-    /// Returns `None` if the store could not be written, and for a snapshot of format 1.
+    /// Returns `None` for a replica, a read-only store without one, and a snapshot of format 1.
     pub fn source_id(&self) -> Option<&str> {
         self.origin.as_ref()?.id.as_deref()
+    }
+
+    /// Returns 16 hexadecimal digits that are equal for all snapshots that one store has saved.
+    ///
+    /// A rename, a migration and a restore into the store continue its series. A clone, a new
+    /// store and a detached one each start their own. If the store could not record a series, as
+    /// a read-only one, the [name](Self::source) decides.
+    pub fn series(&self) -> String {
+        let id = self.source_id().unwrap_or_default();
+        let key = match (self.lineage(), self.recovery()) {
+            (Some(lineage), _) => format!("{id} {}", lineage.id),
+            // Earlier releases gave the snapshots of a read-only clone no identity.
+            (None, Some(recovery)) => format!("{recovery} {} {}", self.is_of_a_copy(), self.source),
+            (None, None) => format!("{id} {} {}", self.is_of_a_copy(), self.source),
+        };
+        Checksum::of(key.as_bytes()).to_string()
     }
 
     /// Returns `true` if the store was a clone of another one.
@@ -108,47 +127,21 @@ impl Snapshot {
         self.origin.as_ref()?.encodings
     }
 
-    /// Returns `true` if the source of `other` is known to be another store, despite an equal name.
-    ///
-    /// This is for snapshots without an identity. The job of a clone often keeps the name.
-    #[doc(hidden)]
-    pub fn is_apart_from(&self, other: &Self) -> bool {
-        self.is_of_a_copy() != other.is_of_a_copy()
-            || self.is_undone()
-            || other.is_undone()
-            || self.recovery().zip(other.recovery()).is_some_and(|(own, other)| own != other)
-    }
-
     /// Returns `true` if the store has gone back behind this snapshot without a new identity.
     #[doc(hidden)]
     pub fn is_undone(&self) -> bool {
         self.origin.as_ref().is_some_and(|origin| origin.is_undone)
     }
 
-    /// Returns `true` if a read-only `store` was restored, adopted or detached since this snapshot.
-    ///
-    /// # Errors
-    /// The errors of [`Store::get`].
-    #[doc(hidden)]
-    pub async fn is_apart_from_store(&self, store: &Store) -> Result<bool> {
-        let Some(recovery) = self.recovery() else { return Ok(false) };
-        Ok(recovery != crate::origin::read_recovery(store).await?)
-    }
-
-    pub(crate) fn instance(&self) -> Option<Instance> {
-        self.origin.as_ref()?.instance
+    pub(crate) fn lineage(&self) -> Option<Lineage> {
+        self.origin.as_ref()?.lineage()
     }
 
     pub(crate) fn generation(&self) -> u64 {
         self.origin.as_ref().map_or(0, |origin| origin.generation)
     }
 
-    /// Returns `true` if its store may only be waiting for its timer, which can be monthly.
-    pub(crate) fn is_recent(&self, now: SystemTime) -> bool {
-        now.duration_since(self.started).unwrap_or_default().as_secs() < 35 * 24 * 60 * 60
-    }
-
-    fn recovery(&self) -> Option<Checksum> {
+    pub(crate) fn recovery(&self) -> Option<Checksum> {
         self.origin.as_ref()?.recovery
     }
 
@@ -201,6 +194,9 @@ pub struct Missing {
     /// The id of the key that encrypts the snapshot, if this handle of the repository lacks it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption_key: Option<String>,
+    /// The error that has left the snapshot without an identity, so that no restore would find it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub identity: Option<String>,
 }
 
 impl fmt::Display for Missing {
@@ -215,6 +211,7 @@ impl fmt::Display for Missing {
             counts.into_iter().filter(|(count, _)| *count > 0).map(phrase).collect();
         phrases.extend(self.is_truncated.then(|| "an unknown number of values".to_owned()));
         phrases.extend(self.encryption_key.iter().map(|id| format!("the encryption key {id:?}")));
+        phrases.extend(self.identity.as_ref().map(|_| "the identity of its store".to_owned()));
         f.write_str(&if phrases.is_empty() { "nothing".to_owned() } else { phrases.join(" and ") })
     }
 }
@@ -272,6 +269,7 @@ impl UnfinishedSnapshot {
             origin: self.origin.clone(),
             missing: Missing::default(),
             omitted: 0,
+            is_point_in_time: false,
             frames: BTreeSet::new(),
         }
     }

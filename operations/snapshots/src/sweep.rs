@@ -1,7 +1,7 @@
 //! Deletes the data that no snapshot uses any more.
 //!
-//! It needs no lock, also beside processes that create snapshots. A new snapshot uses only its own
-//! data and that of a complete snapshot, which cannot be deleted until the new one is complete.
+//! It needs no lock, also beside processes that create snapshots. A new snapshot uses only the data
+//! of its own attempts, and that of a complete snapshot, which cannot be deleted until it ends.
 
 use std::{collections::HashSet, future::ready};
 

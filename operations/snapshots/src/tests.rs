@@ -6,12 +6,13 @@ mod faults;
 mod keep_rules;
 mod logs;
 mod model;
+mod moments;
 mod overlaps;
 mod races;
 mod records;
 mod restore;
+mod series;
 mod sources;
-mod turns;
 
 use std::collections::BTreeMap;
 

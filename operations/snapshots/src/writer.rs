@@ -4,8 +4,8 @@ use std::{future::ready, mem, pin::pin, sync::Mutex};
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use leasehold_core::{
-    Attributes, Body, Bytes, Capability, Entry, Error, ErrorKind, GetResult, Key, Metadata, OmittedNames,
-    Result, Store, pair_lists,
+    Attributes, Body, BoxStream, Bytes, Capability, Entry, Error, ErrorKind, GetResult, Key, Metadata,
+    OmittedNames, Result, Store, pair_lists,
     safety::{Encoding, Frame, MEMBER_RECORD},
 };
 use leasehold_formats::snapshots::CATALOG;
@@ -16,8 +16,8 @@ use leasehold_log::{
 use tokio::sync::Semaphore;
 
 use crate::{
-    Snapshot, SnapshotProgress,
-    base::{Trust, is_damaged, is_unreadable, reusable_values, settled_stamp, stamp},
+    SnapshotProgress,
+    base::{KnownValue, Trust, is_damaged, is_unreadable, settled_stamp, stamp},
     catalog::Catalog,
     checksum::{Checksum, ChecksumReader, checksum_of_body},
     data::data_key,
@@ -32,10 +32,11 @@ use crate::{
 /// Writes the data of one snapshot.
 #[derive(Debug)]
 pub(crate) struct SnapshotWriter {
+    /// The store from which values are read: `live`, or a view of one of its moments.
     pub(crate) source: Store,
+    pub(crate) live: Store,
     pub(crate) repository: Store,
     pub(crate) id: String,
-    pub(crate) trust: Trust,
     /// The layers through which the source is known to be used.
     pub(crate) layers: Encoding,
     pub(crate) omitted: OmittedNames,
@@ -58,18 +59,16 @@ enum ReadValue {
 }
 
 impl SnapshotWriter {
-    /// Saves all values that are not in the index yet. Returns the index, which lacks its end.
-    pub(crate) async fn write(&self, base: Option<&Snapshot>) -> Result<IndexWriter> {
-        self.check_not_inside(&Key::new(CATALOG)?).await?;
-        let mut index = IndexWriter::open(&self.repository, &self.id).await?;
+    /// Saves all values that are not in `index` yet.
+    pub(crate) async fn write(
+        &self,
+        index: &mut IndexWriter,
+        known: BoxStream<'static, Result<KnownValue>>,
+    ) -> Result<()> {
         let last_key = index.last_key().cloned();
         // The list starts at the first key also after an interruption, to count all omitted names.
         let entries = self.source.list("").count_omitted(&self.omitted).stream();
         let entries = entries.try_filter(move |entry| ready(Some(&entry.key) > last_key.as_ref()));
-        let known = match base {
-            Some(base) => reusable_values(&self.repository, base).await?,
-            None => stream::empty().boxed(),
-        };
         let values = pair_lists(entries.boxed(), known)
             .try_filter_map(|(entry, known)| ready(Ok(entry.map(|entry| (entry, known)))));
         let saved = group(values, new_bytes)
@@ -89,15 +88,14 @@ impl SnapshotWriter {
             complete_beside(add, saved.as_mut(), &mut waiting).await?;
         }
         logs.add_archives(&mut waiting).await?;
-        index.add(waiting).await?;
-        Ok(index)
+        index.add(waiting).await
     }
 
     /// Saves a group of values. Returns what the index contains about them, or the key of each
     /// damaged one.
     async fn save_group(
         &self,
-        values: Vec<(Entry, Option<SavedValue>)>,
+        values: Vec<(Entry, Option<KnownValue>)>,
     ) -> Result<Vec<Result<SavedValue, Key>>> {
         let values: Vec<ReadValue> = stream::iter(values)
             .map(|(entry, known)| self.read_unless_damaged(entry, known))
@@ -129,7 +127,7 @@ impl SnapshotWriter {
     async fn read_unless_damaged(
         &self,
         entry: Entry,
-        known: Option<SavedValue>,
+        known: Option<KnownValue>,
     ) -> Result<Option<ReadValue>> {
         let (key, modified) = (entry.key.clone(), write_time(&entry.metadata));
         let mut result = self.read(entry, known).await;
@@ -157,7 +155,7 @@ impl SnapshotWriter {
 
     /// Reads a value if it has changed, and stores it if it is large. Returns `None` if it is not
     /// part of the snapshot.
-    async fn read(&self, entry: Entry, known: Option<SavedValue>) -> Result<Option<ReadValue>> {
+    async fn read(&self, entry: Entry, known: Option<KnownValue>) -> Result<Option<ReadValue>> {
         let Entry { key, metadata: listed, .. } = entry;
         if key.ends_with(&format!("/{CATALOG}")) {
             self.check_not_inside(&key).await?;
@@ -179,10 +177,12 @@ impl SnapshotWriter {
         let _permits = self.permits.acquire_many(permits).await.expect("the semaphore is never closed");
         let object = match known {
             None => self.source.get(&key).await?,
-            Some(mut known) => match self.read_if_changed(&listed, &mut known).await? {
-                GetResult::NotModified => return Ok(Some(ReadValue::Saved(known))),
-                result => result.found(),
-            },
+            Some(KnownValue { saved: mut known, trust }) => {
+                match self.read_if_changed(&listed, &mut known, trust).await? {
+                    GetResult::NotModified => return Ok(Some(ReadValue::Saved(known))),
+                    result => result.found(),
+                }
+            }
         };
         let Some(object) = object else { return Ok(None) };
         let stamp = settled_stamp(&self.source, &listed, &object.metadata);
@@ -238,7 +238,12 @@ impl SnapshotWriter {
     }
 
     /// Reads a value unless it is the `known` one of an earlier snapshot, which is updated then.
-    async fn read_if_changed(&self, listed: &Metadata, known: &mut SavedValue) -> Result<GetResult> {
+    async fn read_if_changed(
+        &self,
+        listed: &Metadata,
+        known: &mut SavedValue,
+        trust: Trust,
+    ) -> Result<GetResult> {
         // The layers of a server are unknown. It may have lacked one when the value was saved.
         if known.frame.is_some()
             && is_framed(&self.source)
@@ -247,18 +252,18 @@ impl SnapshotWriter {
             return Ok(self.source.get(&known.key).await?.map_or(GetResult::NotFound, GetResult::Found));
         }
         let listed_stamp = stamp(&self.source, listed);
-        if self.trust >= Trust::Stamp && known.stamp.is_some() && known.stamp == listed_stamp {
+        if trust >= Trust::Stamp && known.stamp.is_some() && known.stamp == listed_stamp {
             return Ok(GetResult::NotModified);
         }
         let key = &known.key;
         // A value that was moved between two stores has another version in lists.
-        if self.trust == Trust::Version && known.version != listed.version {
+        if trust == Trust::Version && known.version != listed.version {
             let result = self.source.get(key).if_none_match(known.version.clone()).await?;
             if !matches!(result, GetResult::NotModified) {
                 return Ok(result);
             }
         }
-        let unchanged = match self.trust {
+        let unchanged = match trust {
             Trust::Version if self.source.capabilities().supports(Capability::UniqueVersions) => {
                 known.stamp = listed_stamp.filter(|_| known.version == listed.version);
                 return Ok(GetResult::NotModified);
@@ -292,7 +297,7 @@ impl SnapshotWriter {
     /// Checks that `key` of the source is not the catalog of this repository.
     ///
     /// A refused snapshot is deleted, because it cannot be continued.
-    async fn check_not_inside(&self, key: &Key) -> Result<()> {
+    pub(crate) async fn check_not_inside(&self, key: &Key) -> Result<()> {
         let message = "the snapshots would be stored in the store that they save; use another store for them";
         let refusal = match self.is_own_catalog(key).await {
             Ok(true) => Error::invalid_input(message).with_store(&self.source),
@@ -309,7 +314,7 @@ impl SnapshotWriter {
     ///
     /// The content of the catalog would not do, because one of the stores may encrypt it.
     async fn is_own_catalog(&self, catalog: &Key) -> Result<bool> {
-        let exists = async |key: &str| match self.source.head(Key::from_stored(key)?).await {
+        let exists = async |key: &str| match self.live.head(Key::from_stored(key)?).await {
             result if is_damaged(&result) => Ok(true),
             result => result.map(|found| found.is_some()),
         };
@@ -325,8 +330,8 @@ impl SnapshotWriter {
 }
 
 /// Returns the number of bytes that must be read to save a value.
-fn new_bytes((entry, known): &(Entry, Option<SavedValue>)) -> u64 {
-    let is_unchanged = known.as_ref().is_some_and(|known| known.version == entry.metadata.version);
+fn new_bytes((entry, known): &(Entry, Option<KnownValue>)) -> u64 {
+    let is_unchanged = known.as_ref().is_some_and(|known| known.saved.version == entry.metadata.version);
     if is_unchanged { 0 } else { entry.metadata.size }
 }
 

@@ -12,7 +12,7 @@ use super::report::CheckedPart;
 use crate::{
     Context, Progress,
     health::{self, times::MAX_CLOCK_DIFFERENCE},
-    snapshot::{repository::may_lack_cold_data, select::passed_over},
+    snapshot::repository::may_lack_cold_data,
     stores::{standing::is_replaced, traces::is_used},
     text::{count, first_keys, size, values},
 };
@@ -30,11 +30,10 @@ pub(super) struct Backup {
     snapshots: Vec<Snapshot>,
     /// The number of all other ones.
     others: u64,
-    passed_over: Option<String>,
 }
 
 impl Backup {
-    /// Finds the snapshots with the identity of `source`. Those without one must have `name`.
+    /// Finds the series of `source`. With a `name`, its newest snapshot must have that.
     pub(super) async fn find(stack: &Stack, source: &Store, name: Option<&str>) -> Result<Self> {
         let store = stack.open_existing().await?.store;
         if is_replaced(stack).await.if_unknown(false) {
@@ -43,21 +42,8 @@ impl Backup {
             ));
         }
         let repository = SnapshotRepository::new(store.clone())?;
-        let histories = repository.histories().await?;
-        let own = histories.of_store(source).await?.unwrap_or_default();
-        let mut snapshots = own.to_check();
-        for history in histories.parts() {
-            if let Some(snapshot) = history.last()
-                && history.iter().all(|it| it.source_id().is_none())
-                && name == Some(snapshot.source.as_str())
-                && !snapshot.is_apart_from_store(source).await?
-            {
-                snapshots.extend_from_slice(history);
-            }
-        }
-        // A restore chooses by this order, and not by the clocks of the hosts.
-        let finished = repository.finished().await?;
-        snapshots.sort_by_cached_key(|snapshot| finished.iter().position(|other| other.id == snapshot.id));
+        let all = repository.series().await?;
+        let snapshots = all.of_store(source, name).await?.named(name).snapshots().to_vec();
         let may_lack_cold_data = may_lack_cold_data(stack).await?;
         Ok(Self {
             source: source.clone(),
@@ -65,9 +51,8 @@ impl Backup {
             repository,
             is_encrypted: stack.encrypts(),
             may_lack_cold_data,
-            others: finished.len().saturating_sub(snapshots.len()) as u64,
+            others: (all.snapshots().len() - snapshots.len()) as u64,
             snapshots,
-            passed_over: passed_over(&own),
         })
     }
 
@@ -89,8 +74,9 @@ impl Backup {
             let detail = match self.others {
                 0 => "it is empty; check its URL, and run leasehold snapshot create".to_owned(),
                 others => format!(
-                    "it has {} of other stores, or without an identity, or created with other layers or keys; \
-                     see leasehold snapshot list (after a recovery, create a snapshot; for a read-only job, add --name)",
+                    "it has {} of other stores or names, or created with other layers or keys; see leasehold \
+                     snapshot list (after a move or a recovery, run leasehold snapshot create; for a read-only \
+                     job, add its --name)",
                     count(others, "snapshot", "snapshots")
                 ),
             };
@@ -98,9 +84,6 @@ impl Backup {
             return Ok(());
         };
         part.add(health::snapshots::section(newest, &[], max_age));
-        if let Some(fact) = &self.passed_over {
-            part.note(format!("The check has {fact}"), "give staging a repository of its own".to_owned());
-        }
         let Some(snapshot @ Snapshot { id, values: saved, .. }) = self.newest_complete() else {
             return Ok(());
         };
@@ -156,8 +139,11 @@ impl Backup {
             }
         };
         let damaged = cx.track(verify, || Progress::Bytes(progress.bytes(), Some(*bytes))).await?;
-        let (how, size) = (if reads_all { "read" } else { "found" }, size(*bytes));
-        part.checked(format!("{how} {} ({size}) of {id}", values(*saved - damaged.count().min(*saved))));
+        let (intact, size) = (values(*saved - damaged.count().min(*saved)), size(*bytes));
+        part.checked(match reads_all {
+            true => format!("read {intact} ({size}) of {id}"),
+            false => format!("found {intact} ({size}) of {id}, and did not read them"),
+        });
         if damaged.count() > 0 {
             let (count, keys) = (damaged.count(), first_keys(damaged.first(), damaged.count()));
             let fact = format!("Snapshot {id} cannot restore {}: {keys}", values(count));

@@ -1,4 +1,4 @@
-//! The section with the newest snapshot of each store in a repository.
+//! The section with the newest snapshot of each series in a repository.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -19,9 +19,10 @@ pub fn section(finished: &[Snapshot], unfinished: &[UnfinishedSnapshot], max_age
         section.warning("The repository lists no snapshot".to_owned(), "see leasehold snapshot list");
     }
     // The list starts with the oldest snapshot, and a later entry replaces an earlier one.
-    let newest: BTreeMap<_, _> =
-        finished.iter().map(|snapshot| ((&snapshot.source, snapshot.source_id()), snapshot)).collect();
-    for snapshot in newest.into_values() {
+    let newest: BTreeMap<_, _> = finished.iter().map(|snapshot| (snapshot.series(), snapshot)).collect();
+    let mut newest = Vec::from_iter(newest.into_values());
+    newest.sort_by_key(|snapshot| &snapshot.source);
+    for snapshot in newest {
         let (source, age) = (snapshot.source.as_str(), since(snapshot.started));
         let (health, state) = if !snapshot.is_complete() {
             let fact = format!("The newest snapshot of {source} is incomplete");

@@ -16,8 +16,6 @@ pub(super) struct Sequences {
     first_encoded: Option<Key>,
     /// Whether a namespace is left out, because it needs these, or is part of a combined store.
     pub(super) has_foreign: bool,
-    /// The name of each raised counter, and its former value.
-    pub(super) counters: Vec<(String, i64)>,
 }
 
 impl Sequences {
@@ -52,7 +50,7 @@ impl Sequences {
             }
         }
         namespaces.retain(|namespace, _| !foreign.contains(namespace));
-        Ok(Self { namespaces, first_encoded, has_foreign: !foreign.is_empty(), counters: Vec::new() })
+        Ok(Self { namespaces, first_encoded, has_foreign: !foreign.is_empty() })
     }
 
     pub(super) fn first_encoded(&self) -> Option<&Key> {
@@ -65,10 +63,9 @@ impl Sequences {
     }
 
     /// Raises all records, and in each namespace also the sequences whose record is lost.
-    pub(super) async fn raise(&mut self, store: &Store, skip: IdSkip) -> Result<()> {
+    pub(super) async fn raise(&self, store: &Store, skip: IdSkip) -> Result<()> {
         for (namespace, records) in &self.namespaces {
             for record in records.iter().chain([&SequenceRecord::unknown_in(namespace)]) {
-                self.counters.extend(record.counter(store, None).await?);
                 record.skip(store, None, skip).await?;
             }
         }

@@ -10,7 +10,7 @@ use leasehold_core::{
     store_url::StoreUrl,
 };
 use leasehold_snapshots::{CreateSnapshot, Snapshot, SnapshotProgress, SnapshotRepository};
-use leasehold_stack::{OpenStack, Stack};
+use leasehold_stack::{Level, OpenStack, Stack};
 
 use super::{
     place::check_not_inside,
@@ -156,7 +156,13 @@ impl SavePlan {
                  save them decoded, use the stack file that has this layer"
             ));
         }
-        if self.stack.has_atomic() || uses_atomic(&self.source.store).await {
+        // The layer `read-only` hides the transactions that other programs use.
+        let has_transactions = |level: &Level| level.capabilities.supports(Capability::AtomicBatch);
+        if !snapshot.is_point_in_time
+            && (self.source.levels.iter().any(has_transactions)
+                || self.stack.has_atomic()
+                || uses_atomic(&self.source.store).await)
+        {
             cx.warn(
                 "keys were read one by one, so the snapshot cannot promise whole transactions; for that, stop all \
                  writers while you create it",

@@ -2,7 +2,8 @@
 
 use leasehold_core::{Error, Result, Store, async_trait, safety::Identity};
 use leasehold_snapshots::{
-    KeepReason, KeepRule, PruneReport, Snapshot, SnapshotProgress, SnapshotRepository, UnfinishedSnapshot,
+    KeepReason, KeepRule, Prune, PruneReport, Snapshot, SnapshotProgress, SnapshotRepository,
+    UnfinishedSnapshot,
 };
 use leasehold_stack::Stack;
 use serde::Serialize;
@@ -11,12 +12,12 @@ use serde_json::json;
 use super::{
     create::name_of,
     repository::{check_may_write, open_repository, run_with_progress},
-    select::find_id,
+    select::{MAX_NAMED_SERIES, find_id},
 };
 use crate::{
     Context, Emit, Mode, Operation, Plan, Report, Severity, Summary,
     stores::{open::open_existing, traces::has_predecessor},
-    text::{count, rfc3339, size, values},
+    text::{count, escape_control, rfc3339, shell_word, size, values},
 };
 
 /// The operation of `leasehold snapshot prune`.
@@ -29,16 +30,19 @@ pub struct PruneSnapshots {
     pub rules: Vec<(KeepRule, usize)>,
     pub snapshots: Vec<String>,
     pub with_older: bool,
+    pub name: Option<String>,
+    pub by_name: bool,
 }
 
 /// The plan of [`PruneSnapshots`].
 pub struct PrunePlan {
+    request: PruneSnapshots,
     repository: SnapshotRepository,
     choice: Choice,
 }
 
 enum Choice {
-    Keep { rules: Vec<(KeepRule, usize)>, only_of: Option<(Store, String)> },
+    Keep { only_of: Option<(Store, String)> },
     Delete(Vec<String>),
 }
 
@@ -49,6 +53,7 @@ pub struct Pruned {
     pub report: PruneReport,
     /// The unfinished snapshots, which rules never delete.
     pub unfinished: Vec<UnfinishedSnapshot>,
+    repository: String,
 }
 
 #[async_trait(?Send)]
@@ -58,28 +63,20 @@ impl Operation for PruneSnapshots {
     async fn plan(self, cx: &Context) -> Result<PrunePlan> {
         check_may_write(&self.repository).await?;
         let repository = open_repository(cx, &self.repository).await?;
-        let choice = match self.rules.is_empty() {
-            true => Choice::Delete(self.find_named(&repository).await?),
-            false => self.choose_by_rules(cx, &repository).await?,
+        let choice = match &self.url {
+            _ if self.rules.is_empty() => Choice::Delete(self.find_named(&repository).await?),
+            None => Choice::Keep { only_of: None },
+            Some(url) => Choice::Keep {
+                only_of: find_descendant(cx, url).await.inspect_err(|_| {
+                    cx.note("no snapshot was deleted, because the store may be a clone; to prune all series, name no store");
+                })?,
+            },
         };
-        Ok(PrunePlan { repository, choice })
+        Ok(PrunePlan { request: self, repository, choice })
     }
 }
 
 impl PruneSnapshots {
-    async fn choose_by_rules(self, cx: &Context, repository: &SnapshotRepository) -> Result<Choice> {
-        let Some(url) = &self.url else { return Ok(Choice::Keep { rules: self.rules, only_of: None }) };
-        Ok(match find_descendant(cx, url).await {
-            Err(error) if is_shared(repository).await? => {
-                cx.warn(&format!(
-                    "all snapshots are kept, because the store cannot be read, and may be for staging ({error})"
-                ));
-                Choice::Keep { rules: vec![(KeepRule::Last, usize::MAX)], only_of: None }
-            }
-            only_of => Choice::Keep { rules: self.rules, only_of: only_of.unwrap_or(None) },
-        })
-    }
-
     /// Returns the ids of the snapshots that the request names.
     async fn find_named(&self, repository: &SnapshotRepository) -> Result<Vec<String>> {
         let mut ids = Vec::from_iter(repository.finished().await?.into_iter().map(|snapshot| snapshot.id));
@@ -97,9 +94,9 @@ impl PruneSnapshots {
         if !self.with_older {
             return Ok(named);
         }
-        for history in repository.histories().await?.parts() {
-            let newest = history.iter().rposition(|snapshot| named.contains(&snapshot.id));
-            let older = history[..newest.unwrap_or(0)].iter().map(|snapshot| snapshot.id.clone());
+        for series in repository.series().await?.each() {
+            let newest = series.iter().rposition(|snapshot| named.contains(&snapshot.id));
+            let older = series[..newest.unwrap_or(0)].iter().map(|snapshot| snapshot.id.clone());
             named.extend(older.filter(|id| !named.contains(id)).collect::<Vec<_>>());
         }
         Ok(named)
@@ -114,29 +111,64 @@ impl Plan for PrunePlan {
         let progress = SnapshotProgress::default();
         let prune = self.repository.pruning().progress(&progress);
         let prune = if cx.is_dry_run() { prune.dry_run() } else { prune };
-        emit(match self.choice {
-            Choice::Keep { rules, only_of } => {
+        let PruneSnapshots { repository, rules, name, by_name, .. } = self.request;
+        let (report, unfinished) = match self.choice {
+            Choice::Keep { only_of } => {
                 let prune = only_of
                     .iter()
                     .fold(prune, |prune, (store, name)| prune.only_of(store).default_name(name));
+                let prune = name.into_iter().fold(prune, Prune::named);
+                let prune = if by_name { prune.by_name() } else { prune };
                 let report = run_with_progress(cx, prune.keep_by(&rules), &progress, None).await?;
-                Pruned { report, unfinished: self.repository.unfinished().await? }
+                (report, self.repository.unfinished().await?)
             }
             Choice::Delete(ids) => {
-                let report = run_with_progress(cx, prune.delete(&ids), &progress, None).await?;
-                Pruned { report, unfinished: Vec::new() }
+                (run_with_progress(cx, prune.delete(&ids), &progress, None).await?, Vec::new())
             }
-        });
+        };
+        emit(Pruned { report, unfinished, repository });
         Ok(())
+    }
+}
+
+impl Pruned {
+    /// Names the series that no rule ever ends, and the commands that delete them.
+    fn describe_other_series(&self) -> Vec<String> {
+        let PruneReport { other_series, kept, .. } = &self.report;
+        let describe = |Snapshot { id, source, started, .. }: &Snapshot| {
+            format!(
+                "the series of {} with its last snapshot from {} stays; if that store is gone, delete it with \
+                 `leasehold snapshot prune {} {id} --with-older`",
+                escape_control(source),
+                rfc3339(*started),
+                shell_word(&self.repository)
+            )
+        };
+        let mut notes = Vec::from_iter(other_series.iter().rev().take(MAX_NAMED_SERIES).map(describe));
+        let more = (other_series.len() - notes.len()) as u64;
+        notes.extend((more > 0).then(|| {
+            format!(
+                "{} too; see leasehold snapshot list",
+                count(more, "older series stays", "older series stay")
+            )
+        }));
+        let is_copied = |last: &&Snapshot| {
+            kept.iter()
+                .any(|(it, _)| it.is_of_a_copy() && it.source == last.source && it.series() != last.series())
+        };
+        notes.extend(other_series.iter().rfind(is_copied).map(|Snapshot { source, .. }| {
+            format!(
+                "if the store is copied for each run, add `--by-name --name {}` to count all copies together",
+                shell_word(source)
+            )
+        }));
+        notes
     }
 }
 
 impl Report for Pruned {
     fn summary(&self, mode: Mode) -> Summary {
-        let PruneReport { deleted, remaining, stats, damaged, kept, shared_names, .. } = &self.report;
-        let is_for_clone =
-            |it: &KeepReason| matches!(it, KeepReason::OfOriginal | KeepReason::LastBeforeClone);
-        let keeps_others = kept.iter().any(|(_, reasons)| reasons.first().is_some_and(is_for_clone));
+        let PruneReport { deleted, remaining, stats, damaged, kept, .. } = &self.report;
         let kept = Vec::from_iter(
             kept.iter().map(Kept::finished).chain(self.unfinished.iter().map(Kept::unfinished)),
         );
@@ -152,12 +184,6 @@ impl Report for Pruned {
         let kept = kept.iter().filter(|_| mode.is_dry_run()).map(|Kept { id, store, started, reasons }| {
             format!("would keep snapshot {id} of {store} from {started}: {}", reasons.join(", "))
         });
-        let shared_names = shared_names.iter().map(|name| {
-            format!(
-                "the snapshots of {name} may be of different stores, so each has kept its own; see leasehold \
-                 snapshot list"
-            )
-        });
         let damaged = damaged.iter().map(|(id, lost)| {
             let lost = values(*lost);
             format!("snapshot {id} lacks the data of {lost}, so it was not counted; create another snapshot")
@@ -168,13 +194,7 @@ impl Report for Pruned {
             .lines(kept)
             .lines(deleted.iter().map(|id| format!("{verb} snapshot {id}")))
             .line(format!("{verb} {}; {remaining}", size(stats.bytes)))
-            .message_if(
-                keeps_others,
-                Severity::Note,
-                "a store is a clone or was restored, so the snapshots of other stores are kept; after a move, run \
-                 `leasehold adopt --skip-ids 0`, and give staging a repository of its own",
-            )
-            .messages(Severity::Note, shared_names)
+            .messages(Severity::Note, self.describe_other_series())
             .problems(damaged)
     }
 }
@@ -207,13 +227,4 @@ async fn find_descendant(cx: &Context, url: &str) -> Result<Option<(Store, Strin
     let is_descendant = Identity::is_clone(&store).await? || has_predecessor(&store).await?;
     let name = name_of(&Stack::from_url(url)?, &store);
     Ok(is_descendant.then_some((store, name)))
-}
-
-/// Returns `true` if `repository` has snapshots of a clone, or of several stores.
-async fn is_shared(repository: &SnapshotRepository) -> Result<bool> {
-    let histories = repository.histories().await?;
-    let parts = histories.parts();
-    // A read-only copy gives its snapshots no identity. It is often removed before the prune.
-    let is_of_clone = |it: &Snapshot| it.is_of_a_copy() && it.source_id().is_some();
-    Ok(parts.len() > 1 || parts.iter().flatten().any(is_of_clone))
 }

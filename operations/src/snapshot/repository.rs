@@ -74,6 +74,9 @@ pub(super) fn require_complete(snapshot: &Snapshot) -> Result<()> {
         None if missing.is_truncated => {
             "if the store was moved, emptied or being restored, run `leasehold check`, and create another one"
         }
+        None if let Some(error) = &missing.identity => {
+            &format!("remove the cause of that ({error}), and create another one")
+        }
         None => "create another one",
     };
     Err(failed(format!("snapshot {id} is incomplete, because it lacks {missing}; {next_step}")))
@@ -101,6 +104,8 @@ pub fn snapshot_json(snapshot: &Snapshot) -> Value {
         "store": snapshot.source,
         "started": rfc3339(snapshot.started),
         "store_id": snapshot.source_id(),
+        "series": snapshot.series(),
+        "point_in_time": snapshot.is_point_in_time,
         "is_of_a_copy": snapshot.is_of_a_copy(),
         "undecoded_layers": snapshot.undecoded_layers(),
         "complete": snapshot.is_complete(),

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     Context, Emit, Mode, Operation, Plan, Report, Severity, Status, Summary,
-    ids::{SkipIds, describe_counters},
+    ids::SkipIds,
     logs::{found::FoundLogs, recovered::check_recovered_logs},
     mirror::sync::confirm_writes,
     stores::{
@@ -19,7 +19,7 @@ use crate::{
         paths::refuse_database_inside,
         roles::refuse_uncombined,
     },
-    text::{count, escape_control, rfc3339, values},
+    text::{count, escape_control, rfc3339, shell_word, values},
 };
 
 /// The operation of `leasehold snapshot restore`.
@@ -29,6 +29,7 @@ pub struct RestoreSnapshot {
     pub url: String,
     pub repository: String,
     pub snapshot: Option<String>,
+    pub name: Option<String>,
     pub prefix: Option<String>,
     pub replace: bool,
     pub replace_older: bool,
@@ -64,8 +65,8 @@ impl Operation for RestoreSnapshot {
         let snapshot = match &self.snapshot {
             Some(id) => select::by_id(&repository, id).await?,
             None => {
-                select::for_restore(cx, &repository, &stack.clone().without_writes(), self.overwrites())
-                    .await?
+                let all = select::read_series(&repository, self.name.as_deref()).await?;
+                select::for_restore(cx, &all, &stack.clone().without_writes(), &self.repository).await?
             }
         };
         if let Some(layer) = snapshot.undecoded_layers().first().filter(|_| stack.has_atomic()) {
@@ -84,15 +85,13 @@ impl Operation for RestoreSnapshot {
             Err(error) if error.kind() == ErrorKind::StoreNotFound => {}
             checked => checked?,
         }
+        // The store may have opened only with writes, so that the choice has not seen its identity.
         if self.snapshot.is_none() && snapshot.is_of_another_store(&destination).await? {
-            let fact = format!("snapshot {} is not of {destination}", snapshot.id);
-            if self.overwrites() {
-                return Err(Error::invalid_input(format!(
-                    "{fact}, so nothing was overwritten; check both URLs, and name the snapshot only if it is the \
-                     right one"
-                )));
-            }
-            cx.warn(&format!("{fact}, so the values of two stores are mixed; check both URLs"));
+            return Err(Error::invalid_input(format!(
+                "snapshot {} is not of {destination}, so nothing was written; check both URLs, and name the \
+                 snapshot only if it is the right one",
+                snapshot.id
+            )));
         }
         if repository_stack.encrypts() && !stack.encrypts() {
             warn_of_plain_text(cx, &destination.to_string());
@@ -175,10 +174,19 @@ impl RestoreSnapshot {
             return Ok(());
         }
         let refused = count(stats.refused.count(), "key has another value", "keys have other values");
+        let (keys, first) = (name_keys(&stats.unreadable), stats.unreadable.first().first());
+        let next_step = match first.filter(|_| self.replace_damaged) {
+            Some(key) => format!(
+                "they were written after the snapshot, so to accept the older values, delete each, as with \
+                 `leasehold --store {} del {}`, and restore again",
+                shell_word(&self.url),
+                shell_word(key)
+            ),
+            None => "otherwise see --replace-damaged in docs/backup.md".to_owned(),
+        };
         let unreadable = format!(
-            "and {} cannot be read; check the layers and keys, and in a mirror, see \"Damaged values\" in docs/mirrors.md; \
-             otherwise see --replace-damaged in docs/backup.md",
-            name_keys(&stats.unreadable)
+            "and {keys} cannot be read; check the layers and keys, and in a mirror, see \"Damaged values\" in \
+             docs/mirrors.md; {next_step}"
         );
         let reason = match self.overwrites() {
             _ if stats.unreadable.count() > 0 => &unreadable,
@@ -201,12 +209,8 @@ impl RestoredSnapshot {
         let sequences = count(stats.sequences, "sequence or counter", "sequences and counters");
         let (raised, ids) = (mode.pick("raised", "would raise"), stats.skipped_ids);
         let how = if skip_ids.margin.is_some() { "by" } else { "to at least" };
-        let summary =
-            summary.line(format!("{raised} {sequences}, and all unknown ones, {how} {ids} (--skip-ids)"));
-        if *skip_ids == SkipIds::NONE {
-            return summary;
-        }
-        summary.messages(Severity::Notice, describe_counters(&stats.counters, mode))
+        summary
+            .line(format!("{raised} the ids of {sequences}, and all unknown ones, {how} {ids} (--skip-ids)"))
     }
 
     fn encoding_warning(&self) -> Option<String> {

@@ -1,10 +1,16 @@
 //! Finds the snapshot that an operation uses.
 
 use leasehold_core::{Error, ErrorKind, Result};
-use leasehold_snapshots::{Histories, OwnSnapshots, Snapshot, SnapshotRepository};
+use leasehold_snapshots::{RestoreChoice, SeriesList, Snapshot, SnapshotRepository};
 use leasehold_stack::Stack;
 
-use crate::{Context, text::rfc3339};
+use crate::{
+    Context,
+    text::{escape_control, rfc3339, shell_word},
+};
+
+/// The number of series that a message names. A volume that is copied for each run has many.
+pub(super) const MAX_NAMED_SERIES: usize = 10;
 
 /// Returns the finished snapshot whose id starts with `id`.
 pub(super) async fn by_id(repository: &SnapshotRepository, id: &str) -> Result<Snapshot> {
@@ -13,113 +19,102 @@ pub(super) async fn by_id(repository: &SnapshotRepository, id: &str) -> Result<S
     Ok(snapshots.swap_remove(position))
 }
 
-/// Returns the newest complete snapshot of `store`, or else of the only store in the repository.
-///
-/// If the restore `overwrites` values, the same name does not show that two stores are one.
+/// Returns the series in `repository`, or only those whose newest snapshot has `name`.
+pub(super) async fn read_series(repository: &SnapshotRepository, name: Option<&str>) -> Result<SeriesList> {
+    let all = repository.series().await?.named(name);
+    match name {
+        Some(name) if all.snapshots().is_empty() => {
+            Err(Error::conflict(format!("no series has the name {name:?}; see leasehold snapshot list")))
+        }
+        _ => Ok(all),
+    }
+}
+
+/// Returns the snapshot that a restore into `store` uses, or an error that lists the candidates.
 pub(super) async fn for_restore(
     cx: &Context,
-    repository: &SnapshotRepository,
+    all: &SeriesList,
     store: &Stack,
-    overwrites: bool,
+    repository: &str,
 ) -> Result<Snapshot> {
-    let all = repository.histories().await?;
-    let own = match own_snapshots(&all, store).await {
+    let choose = async { all.for_restore(Some(&store.open_existing().await?.store)).await };
+    let RestoreChoice { snapshot, candidates, .. } = match choose.await {
         // The snapshot of another store could be chosen in its place.
-        Err(error) if error.is_outage() || error.kind() == ErrorKind::Unexpected => {
-            return Err(error);
-        }
-        own => own.unwrap_or(None),
+        Err(error) if error.is_outage() || error.kind() == ErrorKind::Unexpected => return Err(error),
+        Err(_) => all.for_restore(None).await?,
+        Ok(choice) => choice,
     };
-    let histories = own.as_ref().map_or_else(|| all.current_parts(), |own| vec![&own.part]);
-    let newest_of_each = newest_of_each(cx, &histories)?;
-    let newest = newest_of_each.last().expect("there is a complete snapshot");
-    let is_same = |other: &Snapshot| {
-        other.id == newest.id
-            || other.source_id().is_none()
-                && !overwrites
-                && other.source == newest.source
-                && !other.is_apart_from(newest)
+    let ask = |fact: &str, series: &SeriesList| {
+        Error::invalid_input(format!(
+            "{fact}, and the newest of each series are {}; add one to this command, as in `leasehold \
+             snapshot restore {} SNAPSHOT`",
+            describe(series),
+            shell_word(repository)
+        ))
     };
-    if !newest_of_each.iter().all(is_same) {
-        // A part ends with the newest clone, which hides the store that it was copied from.
-        let clone = newest_of_each.iter().rfind(|it| it.is_of_a_copy());
-        let parent = clone.and_then(|it| all.newest_of_parent(it)).filter(|it| !newest_of_each.contains(it));
-        return Err(Error::invalid_input(format!(
-            "the repository has snapshots of several stores, and the newest of each are {}; name one",
-            describe(parent.into_iter().chain(&newest_of_each))
-        )));
+    let Some(snapshot) = snapshot else {
+        newest_of_each(all)?;
+        return Err(match candidates.snapshots().iter().any(Snapshot::is_complete) {
+            true => ask("the repository has snapshots of several stores", &candidates),
+            false => ask("the repository has no complete snapshot of this store", all),
+        });
+    };
+    // A timer can have saved a new store before the restore into it.
+    if snapshot.values == 0 && all.snapshots().iter().any(|other| other.values > 0) {
+        return Err(ask(
+            &format!("the newest complete snapshot {} is empty, but others are not", snapshot.id),
+            all,
+        ));
     }
-    if let Some(OwnSnapshots { of_clones, may_have_moved: true, .. }) = &own {
-        return Err(Error::invalid_input(format!(
-            "the store may have moved, because only its clones have saved since its snapshot {}, last {}; name one",
-            describe([newest]),
-            describe(of_clones.iter().rev().take(2))
-        )));
-    }
-    own.iter().for_each(|own| note_clone(cx, own));
-    if newest.values == 0 && histories.iter().copied().flatten().any(|snapshot| snapshot.values > 0) {
-        return Err(Error::invalid_input(format!(
-            "the newest complete snapshot {} is empty, and others are not; name one, as leasehold snapshot list \
-             shows it",
-            newest.id
-        )));
-    }
-    if own.is_none() && histories.len() < all.parts().len() {
-        cx.note("passed over the snapshots of a clone; to restore one of them, name it");
-    }
-    Ok(newest.clone())
+    warn_of_newer(cx, &snapshot, &candidates);
+    Ok(snapshot)
 }
 
-/// Returns the newest complete snapshot of `store`, or else that of each store.
+/// Returns the newest complete snapshot of `store`, or else that of each series.
 pub(super) async fn for_verify(
     cx: &Context,
-    repository: &SnapshotRepository,
+    all: SeriesList,
     store: Option<&Stack>,
+    name: Option<&str>,
 ) -> Result<Vec<Snapshot>> {
-    let all = repository.histories().await?;
-    if let Some(store) = store
-        && let Ok(Some(own)) = own_snapshots(&all, store).await
-    {
-        note_clone(cx, &own);
-        return newest_of_each(cx, &[&own.to_check()]);
-    }
-    newest_of_each(cx, &Vec::from_iter(all.parts().iter().map(Vec::as_slice)))
+    let own = async { all.of_store(&store?.open_existing().await.ok()?.store, name).await.ok() };
+    let series = own.await.filter(|own| !own.snapshots().is_empty()).unwrap_or(all);
+    let newest = newest_of_each(&series)?;
+    newest.last().into_iter().for_each(|used| warn_of_newer(cx, used, &series));
+    Ok(newest)
 }
 
-/// Returns the snapshots of `store`, if one of them is complete.
-async fn own_snapshots(histories: &Histories, store: &Stack) -> Result<Option<OwnSnapshots>> {
-    let own = histories.of_store(&store.open_existing().await?.store).await?;
-    Ok(own.filter(|own| own.part.iter().any(Snapshot::is_complete)))
-}
-
-/// Returns a sentence about the newer snapshot of a clone, if one does not count.
-pub(crate) fn passed_over(own: &OwnSnapshots) -> Option<String> {
-    let newest = own.of_clones.last().filter(|_| !own.may_have_moved)?;
-    Some(format!("passed over the newer snapshot {}, which is of a clone", describe([newest])))
-}
-
-fn note_clone(cx: &Context, own: &OwnSnapshots) {
-    passed_over(own).iter().for_each(|note| cx.note(note));
-}
-
-fn describe<'a>(snapshots: impl IntoIterator<Item = &'a Snapshot>) -> String {
-    let describe = |it: &Snapshot| format!("{} of {} from {}", it.id, it.source, rfc3339(it.started));
-    Vec::from_iter(snapshots.into_iter().map(describe)).join(", ")
-}
-
-/// Returns the newest complete snapshot of each history that has one. Fails if none has.
-fn newest_of_each(cx: &Context, histories: &[&[Snapshot]]) -> Result<Vec<Snapshot>> {
-    let newest =
-        Vec::from_iter(histories.iter().filter_map(|it| it.iter().rfind(|it| it.is_complete())).cloned());
-    let (Some(used), Some(last)) = (newest.last(), histories.last().and_then(|history| history.last()))
-    else {
-        let next_step = if histories.is_empty() { "check its URL" } else { "see leasehold snapshot list" };
-        return Err(Error::conflict(format!("the repository has no complete snapshot; {next_step}")));
+/// Names the newest complete snapshot of each series, or the newest one if none is complete.
+fn describe(list: &SeriesList) -> String {
+    let describe = |series: &Vec<&Snapshot>| {
+        let it = series.iter().rfind(|it| it.is_complete()).or(series.last()).expect("no series is empty");
+        let state = if it.is_complete() { "" } else { " (incomplete)" };
+        format!("{} of {} from {}{state}", it.id, escape_control(&it.source), rfc3339(it.started))
     };
-    if !last.is_complete() {
-        cx.warn(&format!("using snapshot {}, because the newer {} lacks {}", used.id, last.id, last.missing));
+    let all = list.each();
+    let mut named = Vec::from_iter(all.iter().rev().take(MAX_NAMED_SERIES).map(describe));
+    named.extend(
+        (all.len() > named.len()).then(|| "older ones that `leasehold snapshot list` shows".to_owned()),
+    );
+    named.join(", ")
+}
+
+/// Returns the newest complete snapshot of each series that has one. Fails if none has.
+fn newest_of_each(list: &SeriesList) -> Result<Vec<Snapshot>> {
+    let newest = |series: Vec<&Snapshot>| series.into_iter().rfind(|it| it.is_complete()).cloned();
+    let newest = Vec::from_iter(list.each().into_iter().filter_map(newest));
+    if newest.is_empty() {
+        let next_step =
+            if list.snapshots().is_empty() { "check its URL" } else { "see leasehold snapshot list" };
+        return Err(Error::conflict(format!("the repository has no complete snapshot; {next_step}")));
     }
     Ok(newest)
+}
+
+fn warn_of_newer(cx: &Context, used: &Snapshot, list: &SeriesList) {
+    if let Some(last) = list.snapshots().last().filter(|last| !last.is_complete()) {
+        cx.warn(&format!("using snapshot {}, because the newer {} lacks {}", used.id, last.id, last.missing));
+    }
 }
 
 /// Returns the position of the only id that starts with `start`.

@@ -24,7 +24,8 @@ pub struct VerifySnapshots {
     pub url: Option<String>,
     pub repository: String,
     pub snapshot: Option<String>,
-    pub read: bool,
+    pub name: Option<String>,
+    pub no_read: bool,
 }
 
 /// The plan of [`VerifySnapshots`]. It has no dry run.
@@ -54,10 +55,14 @@ impl Operation for VerifySnapshots {
         let store = self.url.and_then(|url| Stack::from_url(&url).ok()).map(Stack::without_writes);
         let snapshots = match &self.snapshot {
             Some(id) => vec![select::by_id(&repository, id).await?],
-            None => select::for_verify(cx, &repository, store.as_ref()).await?,
+            None => {
+                let name = self.name.as_deref();
+                select::for_verify(cx, select::read_series(&repository, name).await?, store.as_ref(), name)
+                    .await?
+            }
         };
         let stack = Stack::from_url(&self.repository)?;
-        let read = self.read || may_lack_cold_data(&stack).await?;
+        let read = !self.no_read || may_lack_cold_data(&stack).await?;
         Ok(VerifyPlan { stack, repository, snapshots, read })
     }
 }
@@ -118,7 +123,7 @@ impl VerifyPlan {
             }
         };
         if result.is_ok() && !self.read && has_server(&self.stack) {
-            cx.note("not checked: the cold values behind a server, if it has any; add --read");
+            cx.note("not checked: the cold values behind a server, if it has any; leave out --no-read");
         }
         emit(VerifiedSnapshot { snapshot, damaged, was_read: self.read });
         result
@@ -135,7 +140,7 @@ impl VerifyPlan {
         String::from(match opened.is_ok_and(|opened| !opened.mirrors.is_empty()) {
             true => {
                 "if a replica has the data, `leasehold mirror verify --heal` returns it; then verify each \
-                 incomplete snapshot with --read, or create another snapshot"
+                 incomplete snapshot, or create another snapshot"
             }
             false => "create another snapshot",
         })
@@ -145,7 +150,7 @@ impl VerifyPlan {
 impl Report for VerifiedSnapshot {
     fn summary(&self, _: Mode) -> Summary {
         let (Snapshot { id, values, .. }, complete) = (&self.snapshot, self.snapshot.is_complete());
-        let state = if self.was_read { "intact" } else { "complete" };
+        let state = if self.was_read { "intact" } else { "present, but not read" };
         Summary::new(
             json!({"id": id, "values": values, "damaged": self.damaged.count(), "complete": complete}),
         )

@@ -75,8 +75,9 @@ fn snapshots_from_before_a_move_are_deleted_on_request() {
     let last = app.save("backup").report();
     let moved = site.clone_app();
     moved.adopt().succeeds();
-    moved.check_with("backup").passes();
+    moved.check_with("backup").finds("snapshots", "no snapshot of this store");
     let newest = moved.save("backup").report();
+    moved.check_with("backup").passes();
     PruneSnapshots { with_older: true, ..site.at("backup").delete_snapshot(&last.id) }.succeeds();
     assert_eq!(Vec::from_iter(site.at("backup").snapshots().into_iter().map(|it| it.id)), [newest.id]);
 }

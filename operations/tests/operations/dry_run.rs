@@ -38,7 +38,7 @@ fn ended_migration_is_refused_and_its_release_names_ids() {
     let (_site, app) = maintained(SINGLE, &[]);
     app.migrate("new").succeeds();
     app.migrate("new").dry_run().has_status(Status::Negative).mentions("has ended before");
-    assert!(app.release().dry_run().succeeds().steps[0].contains("raise all sequences"));
+    assert!(app.release().dry_run().succeeds().steps[0].contains("raise all ids"));
 }
 
 #[test]

@@ -34,7 +34,7 @@ pub(super) struct RepairArgs {
     accept_loss: bool,
     /// Let this clone of the store delete blocks. The original must never be used again
     ///
-    /// It makes the whole store the original, and raises its sequences and counters.
+    /// It makes the whole store the original, and raises its ids.
     #[arg(long, conflicts_with = "cut")]
     adopt: bool,
     #[command(flatten)]

@@ -68,7 +68,7 @@ fn describe(summary: &RecoverySummary) -> Summary {
         "A lock that was acquired by a lost write can be granted again before its ttl has passed.".to_owned(),
         format!("The new cluster skips {skipped_versions} versions."),
         format!(
-            "It raises each sequence of ids and each `Counter` of the library by {skipped_ids} (--skip-ids)."
+            "It raises each sequence of ids, and `Counter::next` of the library, by {skipped_ids} (--skip-ids)."
         ),
         "The numbers of `leasehold incr` and the positions in logs are not raised, so they can repeat."
             .to_owned(),

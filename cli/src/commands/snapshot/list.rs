@@ -16,7 +16,8 @@ use crate::{
 #[derive(Args, Debug)]
 #[command(after_help = "\
 NEW is the size of the values that had changed since the snapshot before. Snapshots that are being \
-created or were interrupted follow at the end. ID is the start of the identity of the store.
+created or were interrupted follow at the end. SERIES is equal for the snapshots that one store has \
+saved. With ONE MOMENT, a snapshot has no part of a transaction.
 
 Exits with 4 if the repository has snapshots that its catalog lacks.")]
 pub(super) struct ListArgs {
@@ -39,9 +40,20 @@ impl ListArgs {
             }
             return Ok(repository.check_catalog().await.map(|()| 0)?);
         }
-        let mut table = Table::new(["SNAPSHOT", "STARTED", "VALUES", "SIZE", "NEW", "STORE", "ID", "STATE"]);
+        let mut table = Table::new([
+            "SNAPSHOT",
+            "STARTED",
+            "VALUES",
+            "SIZE",
+            "NEW",
+            "STORE",
+            "SERIES",
+            "ONE MOMENT",
+            "STATE",
+        ]);
         for snapshot in snapshots {
-            let store_id = snapshot.source_id().map_or("-", |id| id.get(..8).unwrap_or(id)).to_owned();
+            let series = snapshot.series()[..8].to_owned();
+            let moment = if snapshot.is_point_in_time { "yes" } else { "no" }.to_owned();
             let state = match snapshot.is_complete() {
                 true if snapshot.is_of_a_copy() => "complete, of a clone".to_owned(),
                 true if snapshot.is_undone() => "complete, before a rollback".to_owned(),
@@ -50,12 +62,22 @@ impl ListArgs {
             };
             let Snapshot { id, source, started, values, bytes, new_bytes, .. } = snapshot;
             let (size, new) = (HumanBytes(bytes).to_string(), HumanBytes(new_bytes).to_string());
-            table.add_row([id, rfc3339(started), values.to_string(), size, new, source, store_id, state]);
+            table.add_row([
+                id,
+                rfc3339(started),
+                values.to_string(),
+                size,
+                new,
+                source,
+                series,
+                moment,
+                state,
+            ]);
         }
         for UnfinishedSnapshot { id, source, started, .. } in unfinished {
-            let [size, new, store_id] = [(); 3].map(|()| "-".to_owned());
+            let [size, new, series, moment] = [(); 4].map(|()| "-".to_owned());
             let state = "unfinished".to_owned();
-            table.add_row([id, rfc3339(started), state.clone(), size, new, source, store_id, state]);
+            table.add_row([id, rfc3339(started), state.clone(), size, new, source, series, moment, state]);
         }
         output::print_bytes(table.text(output::stdout_has_colors()).as_bytes())?;
         repository.check_catalog().await?;

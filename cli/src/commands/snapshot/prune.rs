@@ -13,14 +13,14 @@ const RULES: [&str; 7] =
 #[command(group(ArgGroup::new("rules").args(RULES).multiple(true)), after_help = "\
 Snapshots can be created at the same time. If the command is interrupted, run it again.
 
-The rules are those of restic, and apply to each store. A snapshot stays if any rule keeps it. Periods \
+The rules are those of restic, and apply to each series: the snapshots that one store has saved. A snapshot stays if any rule keeps it. Periods \
 without a snapshot are not counted, and a rule that finds fewer than N also keeps the oldest snapshot. \
 Periods are in UTC, and weeks start on Monday. Except with --keep, N can be 0 or \"unlimited\".
 
 The rules count only complete snapshots whose data exists, and also keep the last one with values of a \
 store that is empty. Nothing is deleted if the catalog lacks a stored snapshot. If --store names a \
-store that was cloned or restored, as for staging, the rules delete only its own snapshots. Those \
-from before a clone count as its own after 35 days without a snapshot of their store, or after adopt.
+store that was cloned, restored or detached, the rules delete only in its own series. If that store \
+cannot be read, the command fails.
 
 Exits with 4 if a snapshot is found to be damaged.
 
@@ -34,10 +34,16 @@ pub(super) struct PruneArgs {
     /// The snapshots to delete, also unfinished ones, or the starts of their names
     #[arg(required_unless_present = "rules", conflicts_with = "rules")]
     snapshots: Vec<String>,
-    /// Also delete the older snapshots of the same stores
+    /// Also delete the older snapshots of the same series
     #[arg(long, conflicts_with = "rules")]
     with_older: bool,
-    /// Keep the newest N complete snapshots of each store
+    /// Apply the rules only to the series whose newest snapshot has this name
+    #[arg(long, conflicts_with = "snapshots")]
+    name: Option<String>,
+    /// Count all series of one name together, as for a volume that is copied for each run
+    #[arg(long, conflicts_with = "snapshots")]
+    by_name: bool,
+    /// Keep the newest N complete snapshots of each series
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     keep: Option<u16>,
     /// The name that restic has for --keep
@@ -68,8 +74,10 @@ pub(super) struct PruneArgs {
 
 impl PruneArgs {
     pub(super) async fn run(self, url: Option<String>) -> Result<u8, CliError> {
-        let (rules, Self { repository, snapshots, with_older, json, .. }) = (self.rules(), self);
-        operation::run(PruneSnapshots { url, repository, rules, snapshots, with_older }, json).await
+        let (rules, Self { repository, snapshots, with_older, name, by_name, json, .. }) =
+            (self.rules(), self);
+        operation::run(PruneSnapshots { url, repository, rules, snapshots, with_older, name, by_name }, json)
+            .await
     }
 
     fn rules(&self) -> Vec<(KeepRule, usize)> {

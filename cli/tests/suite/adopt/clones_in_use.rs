@@ -61,22 +61,21 @@ fn contested_block_store_keeps_the_blocks_of_both() {
     assert_eq!(workspace.run("$LH --store clone log read jobs").expect(0).stdout, "1\n2\n3\n4\n");
 }
 
-#[test]
-fn raised_counters_are_announced_and_named() {
+#[tokio::test]
+async fn restore_and_adoption_change_no_sum() {
     let workspace = cloned("'data'");
-    let url = format!("fs:{}", workspace.path("clone").display());
-    let runtime = tokio::runtime::Runtime::new().unwrap();
-    runtime.block_on(async {
-        let store = leasehold::open(&url).await.unwrap();
-        let counter = leasehold::coordination::Counter::connect(store, "revenue").await.unwrap();
-        counter.add(42).await.unwrap();
-    });
-    assert!(workspace.run("$LH adopt clone -n").expect(0).stdout.contains("plan: raise all sequences"));
-    for command in
-        ["--store clone snapshot create backup; $LH --store new snapshot restore backup", "adopt clone"]
-    {
-        let stderr = workspace.run(&format!("$LH {command}")).expect(0).stderr;
-        assert!(stderr.contains(r#"raised the counter "revenue" from 42"#), "{command}: {stderr}");
+    let counter = async |name: &str| {
+        let store = leasehold::open(&format!("fs:{}", workspace.path(name).display())).await.unwrap();
+        leasehold::coordination::Counter::connect(store, "revenue").await.unwrap()
+    };
+    counter("clone").await.add(480).await.unwrap();
+    assert!(workspace.run("$LH adopt clone -n").expect(0).stdout.contains("plan: raise all ids"));
+    let restore =
+        "$LH init saved; $LH --store clone snapshot create saved; $LH --store new snapshot restore saved";
+    workspace.run(&format!("{restore}; $LH adopt clone")).expect(0);
+    for name in ["new", "clone"] {
+        assert_eq!(counter(name).await.get().await.unwrap(), 480);
+        assert!(counter(name).await.next().await.unwrap() > 1_000_000_000);
     }
     assert!(!workspace.run("$LH adopt clone").expect(0).stdout.contains("raise"));
 }

@@ -27,5 +27,5 @@ fn mirror_restore_raises_ids_before_programs_can_start() {
         $LH maintain; rm -r data; sed -i s/data/new/ stack.toml"#,
     );
     let output = workspace.run("$LH mirror restore stack.toml 2>&1").expect(0).stdout;
-    assert!(output.find("raised all sequences").unwrap() < output.find("\nrestored ").unwrap(), "{output}");
+    assert!(output.find("raised all ids").unwrap() < output.find("\nrestored ").unwrap(), "{output}");
 }

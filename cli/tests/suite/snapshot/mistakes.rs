@@ -66,7 +66,8 @@ fn lost_catalog_is_reported_and_repaired() {
     store.run(["snapshot", "create", backup]).expect(0);
     repository.run(["del", "--force", "_snapshots/catalog"]).expect(0);
     new.run(["snapshot", "restore", backup]).expect_error(4, "snapshot repair");
-    new.run(["snapshot", "prune", backup, "--keep", "1"]).expect_error(4, "snapshot repair");
+    new.run(["snapshot", "prune", backup, "--keep", "1"]).expect(2);
+    store.run(["snapshot", "prune", backup, "--keep", "1"]).expect_error(4, "snapshot repair");
     new.run(["snapshot", "repair", backup, "--dry-run"]).expect(0);
     new.run(["snapshot", "list", backup]).expect(4);
     new.run(["snapshot", "repair", backup]).expect(0);

@@ -44,7 +44,7 @@ fn read_only_job_keeps_the_snapshots_of_an_old_clone_apart() {
         "$LH maintain; cp -a data monday; $LH put b 1; {save}; rm -r data; mv monday data
         {save}; $LH --store job.toml snapshot prune backup --keep 1"
     ));
-    assert!(restored.expect(0).stderr.contains("is a clone"));
+    assert!(restored.expect(0).stderr.contains("--with-older"));
     assert_eq!(snapshots_with(&workspace, 2), 1);
 }
 

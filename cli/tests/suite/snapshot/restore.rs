@@ -44,5 +44,8 @@ fn first_restore_mentions_ids_only_if_there_are_any() {
     assert!(["raised", "-ids", " ids"].iter().all(|words| !without.contains(words)), "{without}");
     workspace.run("$LH ids allocate orders 1; $LH snapshot create backup").expect(0);
     let with = workspace.run("$LH --store second snapshot restore backup").expect(0);
-    assert!(with.stdout.contains("raised 1 sequence") && !with.stderr.contains("adopt"), "{with:?}");
+    assert!(
+        with.stdout.contains("raised the ids of 1 sequence") && !with.stderr.contains("adopt"),
+        "{with:?}"
+    );
 }

@@ -63,5 +63,5 @@ impl OwnWrite {
 pub(super) fn is_sequence(key: &str) -> bool {
     let segments = Vec::from_iter(key.split('/'));
     matches!(segments[..], [.., "_cluster", "ids", _, "pool"])
-        || segments.windows(3).any(|part| matches!(part, ["_cluster", "counters", _]))
+        || segments.windows(3).any(|part| matches!(part, ["_cluster", "counters" | "counter-floors", _]))
 }

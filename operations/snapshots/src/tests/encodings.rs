@@ -250,7 +250,7 @@ fn recovery_in_the_catalog_matches_the_sample() {
     let [snapshot, other]: [crate::Snapshot; 2] =
         [sample, &sample.replace("8f3a", "0000")].map(|text| serde_json::from_str(text).unwrap());
     assert_eq!(serde_json::to_string(&snapshot).unwrap(), sample.trim_end());
-    assert!(snapshot.is_apart_from(&other) && !snapshot.is_apart_from(&snapshot));
+    assert_ne!(snapshot.series(), other.series());
 }
 
 #[test]

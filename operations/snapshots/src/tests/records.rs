@@ -37,6 +37,30 @@ async fn restore_skips_ids_of_known_and_unknown_sequences() {
 }
 
 #[tokio::test]
+async fn counter_is_restored_like_a_value_and_repeats_no_number() {
+    let [source, target, new] = stores();
+    let connect = async |store: &Store| Counter::connect(store.clone(), "revenue").await.unwrap();
+    connect(&source).await.add(480).await.unwrap();
+    let (repository, snapshot) = (repository(&target), repository(&target).create(&source).await.unwrap());
+    let skipped = repository.restore(&snapshot, &new).await.unwrap().skipped_ids as i64;
+    assert_eq!(connect(&new).await.add(20).await.unwrap(), 500);
+    // The floor is a part of the next snapshot.
+    let [third, ..] = stores();
+    repository.restore(&repository.create(&new).await.unwrap(), &third).skip_ids(7).await.unwrap();
+    assert_eq!(
+        [connect(&third).await.get().await.unwrap(), connect(&third).await.next().await.unwrap()],
+        [500, skipped + 8]
+    );
+
+    connect(&source).await.add(20).await.unwrap();
+    let kept = repository.restore(&snapshot, &source).skip_ids(0).await.unwrap();
+    assert_eq!((kept.refused.count(), connect(&source).await.get().await.unwrap()), (1, 500));
+    let replaced = repository.restore(&snapshot, &source).skip_ids(0).replace().await.unwrap();
+    assert_eq!((replaced.replaced, connect(&source).await.get().await.unwrap()), (1, 480));
+    assert_eq!(connect(&source).await.next().await.unwrap(), 501);
+}
+
+#[tokio::test]
 async fn default_skip_follows_the_clock() {
     let [source, target, destination] = stores();
     let snapshot = repository(&target).create(&source).await.unwrap();

@@ -1,18 +1,15 @@
 //! Stores that have the same name, are copies of each other, or cannot be written.
 
-use std::time::Duration;
-
 use futures_util::TryStreamExt;
 use leasehold_core::{
-    BoxStream, Clock, Entry, ErrorKind, GetOptions, GetResult, Key, ListOptions, Middleware, Result,
-    StorageAdapter, Store, SystemClock, Version, safety::Identity,
+    Body, BoxStream, Entry, Error, ErrorKind, GetOptions, GetResult, Key, ListOptions, Middleware,
+    PutOptions, Result, StorageAdapter, Store, Version, safety::Identity,
 };
 use leasehold_formats::snapshots::CATALOG;
 use leasehold_layers::{Codec, Compress, ReadOnly, Verify};
-use leasehold_testkit::with_wall_time;
 
 use super::{copy, repository, restored, stores, values};
-use crate::{SnapshotRepository, catalog::Catalog, origin::SOURCE};
+use crate::{SnapshotRepository, origin::SOURCE};
 
 async fn create(repository: &SnapshotRepository, source: &Store) -> crate::Snapshot {
     repository.create(source).default_name("db").await.unwrap()
@@ -20,55 +17,71 @@ async fn create(repository: &SnapshotRepository, source: &Store) -> crate::Snaps
 
 #[tokio::test]
 async fn stores_with_one_name_keep_their_own_snapshots() {
-    for is_read_only in [false, true] {
-        let [one, other, target] = stores();
-        let repository = repository(&target);
-        let mut expected = Vec::new();
-        for (store, value) in [(&one, "one"), (&other, "two")] {
-            store.put("key", value).await.unwrap();
-            expected.push(values(store).await);
-            create(&repository, &if is_read_only { store.clone().layer(ReadOnly) } else { store.clone() })
-                .await;
-        }
-        let report = repository.pruning().keep_last(1).await.unwrap();
-        assert_eq!((report.deleted.len(), report.shared_names), (0, vec!["db".to_owned()]));
-        for (snapshot, expected) in repository.complete().await.unwrap().iter().zip(expected) {
-            assert_eq!(snapshot.source_id().is_none(), is_read_only);
-            assert_eq!(restored(&repository, snapshot).await, expected);
-        }
-    }
-}
-
-#[tokio::test]
-async fn renamed_or_read_only_store_continues_its_snapshots() {
-    let [source, target, other_target] = stores();
-    source.put("key", "1").await.unwrap();
+    let [one, other, target] = stores();
     let repository = repository(&target);
-    repository.create(&source).default_name("host-1").await.unwrap();
-    assert_eq!(repository.create(&source).default_name("host-2").await.unwrap().new_bytes, 0);
-    // A disk image on another host looks the same, and must not take the last snapshot away.
-    for (days, deleted) in [(34, 0), (36, 1)] {
-        let later = with_wall_time(move || SystemClock.wall() + Duration::from_secs(days * 24 * 60 * 60));
-        let repository = super::repository(&target.clone().with_environment(later));
-        assert_eq!(repository.pruning().keep_last(1).await.unwrap().deleted.len(), deleted);
+    let mut expected = Vec::new();
+    for (store, value) in [(&one, "one"), (&other, "two")] {
+        store.put("key", value).await.unwrap();
+        expected.push((create(&repository, store).await, values(store).await));
     }
-
-    let (read_only, repository) = (source.layer(ReadOnly), super::repository(&other_target));
-    create(&repository, &read_only).await;
-    assert_eq!(create(&repository, &read_only).await.new_bytes, 0);
-    assert_eq!(repository.pruning().keep_last(1).await.unwrap().deleted.len(), 1);
+    let report = repository.pruning().keep_last(1).await.unwrap();
+    assert_eq!((report.deleted.len(), report.other_series), (0, vec![expected[0].0.clone()]));
+    for (snapshot, expected) in expected {
+        assert_eq!(restored(&repository, &snapshot).await, expected);
+    }
 }
 
 #[tokio::test]
-async fn old_clone_does_not_replace_the_last_snapshot_before_it() {
-    let repository = repository(&stores()[0]);
-    let [source, clone] = original_and_copy(&repository).await;
-    let newest = repository.complete().await.unwrap().pop().unwrap();
-    for _ in 0..3 {
-        assert_eq!(create(&repository, &clone).await.source_id(), newest.source_id());
+async fn renamed_or_read_only_store_continues_its_series() {
+    let [source, target, _] = stores();
+    source.put("key", "1").await.unwrap();
+    let (repository, read_only) = (repository(&target), source.clone().layer(ReadOnly));
+    for (store, name) in [(&source, "host-1"), (&source, "host-2"), (&read_only, "job"), (&source, "host-2")]
+    {
+        let snapshot = repository.create(store).source_name(name).await.unwrap();
+        repository.pruning().keep_last(1).await.unwrap();
+        assert_eq!(repository.complete().await.unwrap(), [snapshot]);
     }
-    assert_eq!(repository.pruning().keep_last(1).await.unwrap().remaining, 2);
-    assert_eq!(restored(&repository, &newest).await, values(&source).await);
+}
+
+#[tokio::test]
+async fn stores_without_an_identity_form_series_by_name() {
+    let [source, target, _] = stores();
+    let (repository, read_only) = (repository(&target), source.clone().layer(ReadOnly));
+    for (value, name) in ["a", "b", "a"].into_iter().enumerate() {
+        source.put("key", value.to_string()).await.unwrap();
+        assert_eq!(repository.create(&read_only).default_name(name).await.unwrap().source_id(), None);
+    }
+    repository.pruning().keep_last(1).await.unwrap();
+    assert_eq!(
+        Vec::from_iter(repository.complete().await.unwrap().into_iter().map(|it| it.source)),
+        ["b", "a"]
+    );
+}
+
+/// Answers each write like a server with status 503.
+struct Overloaded;
+
+#[leasehold_core::async_trait]
+impl Middleware for Overloaded {
+    async fn put(&self, _: &dyn StorageAdapter, _: &Key, _: Body, _: PutOptions) -> Result<Version> {
+        Err(Error::new(ErrorKind::Unavailable, "status 503"))
+    }
+}
+
+#[tokio::test]
+async fn failed_write_of_the_identity_hides_no_snapshot() {
+    let [source, target, _] = stores();
+    source.put("key", "1").await.unwrap();
+    let (repository, overloaded) = (repository(&target), source.clone().layer(Overloaded.into_layer()));
+    let first = repository.create(&overloaded).allow_incomplete().await.unwrap();
+    assert_eq!((first.is_complete(), first.missing.identity.as_deref()), (false, Some("status 503")));
+    create(&repository, &source).await;
+    let newest = create(&repository, &overloaded).await;
+    for store in [Some(&source), None] {
+        let choice = repository.series().await.unwrap().for_restore(store).await.unwrap();
+        assert_eq!(choice.snapshot.as_ref(), Some(&newest));
+    }
 }
 
 /// Returns a store with two snapshots, and a copy of it from between them.
@@ -93,46 +106,12 @@ async fn original_and_clone_in_use_are_pruned_separately() {
         create(&repository, &clone).await,
         create(&repository, &clone).await,
     ];
-    // The last snapshot before a turn stays in any case, so keeping one would show nothing.
     repository.pruning().keep_last(2).await.unwrap();
     assert_eq!(repository.complete().await.unwrap(), two_of_each);
     let [_, of_original, _, of_clone] = two_of_each;
     assert_eq!(repository.pruning().only_of(&clone).keep_last(1).await.unwrap().deleted.len(), 1);
     assert_eq!(repository.pruning().keep_last(1).await.unwrap().deleted.len(), 1);
     assert_eq!(repository.complete().await.unwrap(), [of_original, of_clone]);
-}
-
-#[tokio::test]
-async fn read_only_clone_continues_its_snapshots_of_0_1_1() {
-    let [source, target, _] = stores();
-    source.put("key", "1").await.unwrap();
-    let (read_only, repository) = (source.layer(ReadOnly), repository(&target));
-    for _ in 0..2 {
-        create(&repository, &read_only).await;
-    }
-    let as_clones = |catalog: &mut Catalog| {
-        for (snapshot, id) in catalog.snapshots.iter_mut().zip([Some("1-copy"), None]) {
-            let origin = snapshot.origin.as_mut().unwrap();
-            (origin.id, origin.is_clone) = (id.map(str::to_owned), true);
-        }
-        Ok(true)
-    };
-    Catalog::change(&target, as_clones).await.unwrap();
-    assert_eq!(repository.pruning().keep_last(1).await.unwrap().deleted.len(), 1);
-}
-
-#[tokio::test]
-async fn adopted_clone_continues_the_history() {
-    let [source, moved, target] = stores();
-    let repository = repository(&target);
-    source.put("key", "value").await.unwrap();
-    let before = create(&repository, &source).await;
-    copy(&source, &moved).await;
-    Identity::adopt(&moved).await.unwrap();
-    let after = create(&repository, &moved).await;
-    assert_eq!(after.source_id(), before.source_id());
-    repository.pruning().keep_last(1).await.unwrap();
-    assert_eq!(repository.complete().await.unwrap(), [after]);
 }
 
 /// Gives each value the same version, like a counter of a server that was set back.
@@ -173,7 +152,7 @@ async fn repeated_version_hides_no_write_after_a_rollback() {
 }
 
 #[tokio::test]
-async fn detached_copy_starts_a_history() {
+async fn detached_copy_has_another_identity() {
     let repository = repository(&stores()[0]);
     let [source, _] = original_and_copy(&repository).await;
     let [clone, ..] = stores();
@@ -307,21 +286,21 @@ async fn format(target: &Store) -> serde_json::Value {
 }
 
 #[tokio::test]
-async fn snapshots_of_format_1_are_pruned_only_with_evidence() {
+async fn snapshots_of_format_1_form_series_by_name() {
     let [source, other, target] = stores();
     let repository = repository(&target);
     source.put("key", "one").await.unwrap();
     other.put("key", "two").await.unwrap();
-    let of_other = create(&repository, &other).await;
+    let of_other = repository.create(&other).source_name("other").await.unwrap();
     let first = create(&repository, &source).await;
-    let second = create(&repository, &source).await;
+    create(&repository, &source).await;
     downgrade(&target).await;
     assert_eq!(repository.pruning().keep_last(1).await.unwrap().deleted, [first.id]);
     assert_eq!(format(&target).await, 1);
 
     assert_eq!(create(&repository, &source).await.new_bytes, 0);
     assert_eq!(format(&target).await, 2);
-    assert_eq!(repository.pruning().keep_last(1).await.unwrap().deleted, [second.id]);
+    assert_eq!(repository.pruning().keep_last(1).await.unwrap().remaining, 3);
     assert_eq!(restored(&repository, &of_other).await, values(&other).await);
 }
 

@@ -97,7 +97,7 @@ fn heal_follows_the_checksums_of_logs_and_snapshots() {
             let (site, app) = maintained(MIRROR, &[NAMESPACE]);
             site.at("source").put("a", &value).put("b", &value).put("c", &value).save("app.toml").succeeds();
             damage_and_heal(&site, &app, folder);
-            assert_eq!(app.read_newest().report().snapshot.values, 3);
+            assert_eq!(app.verify_newest().report().snapshot.values, 3);
         }
     }
 }

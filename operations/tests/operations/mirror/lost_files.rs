@@ -121,7 +121,7 @@ fn damaged_snapshot_that_a_rule_would_keep_is_not_pruned() {
     site.at("source").save("app.toml").succeeds();
     PruneSnapshots { rules: vec![(KeepRule::Yearly, 5)], ..app.keep_last(1) }.succeeds();
     app.heal().succeeds();
-    VerifySnapshots { read: true, ..app.verify_snapshot(&first.id) }.succeeds();
+    app.verify_snapshot(&first.id).succeeds();
 }
 
 #[test]
@@ -161,7 +161,7 @@ fn sync_removes_no_repository_that_its_primary_has_lost() {
     let (site, app) = mirrored_repository(MIRROR, &[]);
     site.remove("data/_snapshots%");
     app.sync().is_refused("has lost");
-    site.at("replica").read_newest().succeeds();
+    site.at("replica").verify_newest().succeeds();
     app.sync_older().succeeds();
     app.maintain().succeeds();
 }

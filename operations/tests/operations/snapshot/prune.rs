@@ -1,4 +1,4 @@
-//! Which snapshots a prune keeps after a store was cloned or restored.
+//! Which snapshots a prune keeps and a restore uses after a store was cloned or restored.
 
 use crate::fixture::*;
 
@@ -82,18 +82,85 @@ fn derived_store_replaces_no_snapshot_of_the_original() {
 }
 
 #[test]
-fn prune_keeps_the_last_snapshot_before_a_clone() {
+fn series_from_before_a_move_stays_until_it_is_deleted() {
     let (site, app) = saved(SINGLE, &[]);
+    let old = site.at("backup").snapshots().remove(0).id;
     site.copy("data", "clone").rename("clone", "data");
-    for value in ["2", "3", "4"] {
-        save_and_prune(app.put("a", value), 1);
-    }
-    assert_eq!(saved_values(&site), ["1", "4"]);
+    save_and_prune(app.put("a", "2"), 1);
     Adopt { skip_ids: KEEP_IDS, ..app.adopt() }.succeeds();
-    for value in ["5", "6"] {
-        save_and_prune(app.put("a", value), 1);
+    app.put("a", "3").save("backup").succeeds();
+    app.prune("backup", 1).succeeds().mentions(&format!("{old} --with-older"));
+    assert_eq!(saved_values(&site), ["1", "3"]);
+    site.at("new").restore("backup").succeeds();
+    assert_eq!(site.at("new").get("a"), "3");
+    PruneSnapshots { with_older: true, ..site.at("backup").delete_snapshot(&old) }.succeeds();
+    app.prune("backup", 1).succeeds().never_mentions("series");
+}
+
+#[test]
+fn staging_from_the_same_disk_prunes_nothing_of_production() {
+    let (site, _) = saved(SINGLE, &[]);
+    let [production, staging] = ["production", "staging"].map(|name| site.copy("data", name).at(name));
+    for store in [&production, &production, &staging, &staging] {
+        store.save("backup").succeeds();
     }
-    assert_eq!(saved_values(&site), ["6"]);
+    assert_eq!(staging.prune("backup", 1).report().report.remaining, 4);
+}
+
+#[test]
+fn restore_into_the_old_disk_passes_over_no_snapshot() {
+    let (site, old) = saved(SINGLE, &[]);
+    let moved = site.clone_app();
+    moved.adopt().succeeds();
+    let newest = moved.put("a", "2").save("backup").report().id;
+    site.remove("clone");
+    RestoreSnapshot { replace: true, ..old.restore("backup") }.is_refused(&newest);
+}
+
+#[test]
+fn copies_for_each_run_are_pruned_by_name() {
+    let (site, app) = saved(SINGLE, &[]);
+    let production = site.copy("data", "production").at("production");
+    for run in 0..4 {
+        production.save("backup").succeeds();
+        // The old directory stays, so that no inode is reused.
+        site.rename("data", &format!("run-{run}")).copy(&format!("run-{run}"), "data");
+        let pruned = app.prune("backup", 1).succeeds();
+        assert!(
+            (if run > 0 { pruned.mentions("--by-name --name") } else { pruned })
+                .report()
+                .report
+                .deleted
+                .is_empty()
+        );
+        PruneSnapshots { by_name: true, ..app.prune("backup", 1) }.succeeds();
+        app.put("a", &format!("run {run}")).save("backup").succeeds();
+    }
+    assert_eq!(saved_values(&site), ["1", "1", "1", "run 2", "1", "run 3"]);
+}
+
+#[test]
+fn name_limits_each_command_to_its_series() {
+    let (site, app) = setup(SINGLE, &[]);
+    site.at("backup").init();
+    let name = |name: &str| Some(name.to_owned());
+    for (store, own) in
+        [(&app, "app"), (&site.at("other"), "other"), (&app, "app"), (&site.at("other"), "other")]
+    {
+        Save { name: name(own), ..store.put("a", own).save("backup") }.succeeds();
+    }
+    PruneSnapshots { name: name("app"), ..site.at("backup").keep_last(1) }.succeeds();
+    assert_eq!(saved_values(&site), ["other", "app", "other"]);
+    RestoreSnapshot { name: name("app"), ..site.at("new").restore("backup") }.succeeds();
+    assert_eq!(site.at("new").get("a"), "app");
+    RestoreSnapshot { name: name("other"), replace: true, ..app.restore("backup") }
+        .is_refused("of this store");
+    assert_eq!(
+        VerifySnapshots { name: name("app"), ..site.at("backup").verify_newest() }.succeeds().reports.len(),
+        1
+    );
+    app.check_with("backup").source_name("app").passes();
+    app.check_with("backup").source_name("other").finds("snapshots", "no snapshot of this store");
 }
 
 #[test]
@@ -111,8 +178,7 @@ fn store_and_clone_in_use_are_pruned_separately() {
     app.put("a", "data3").save("backup").succeeds();
     clone.save("backup").succeeds();
     site.remove("data");
-    app.restore("backup").succeeds().mentions("passed over");
-    assert_eq!(app.get("a"), "data3");
+    app.restore("backup").is_refused("several stores");
 }
 
 #[test]
@@ -136,7 +202,7 @@ fn moved_store_restores_its_own_after_a_late_old_timer() {
 }
 
 #[test]
-fn moved_store_and_its_staging_have_their_own_parts() {
+fn moved_store_and_its_staging_have_their_own_series() {
     let (site, app) = saved(SINGLE, &[]);
     site.copy("data", "moved").rename("moved", "data");
     for value in ["data1", "data2"] {
@@ -151,7 +217,7 @@ fn moved_store_and_its_staging_have_their_own_parts() {
     assert_eq!(saved_values(&site), ["1", "data1", "data2", "data3", "clone3"]);
     let own = site.at("backup").snapshots().remove(3).id;
     assert!(format!("{:?}", app.check_with("backup").passes()).contains(&own));
-    assert_eq!(app.restore("backup").dry_run().report().snapshot.id, own);
+    app.restore("backup").is_refused(&own);
     site.at("new").restore("backup").is_refused("several stores");
 }
 
@@ -238,24 +304,18 @@ fn clone_of_an_unsaved_store_keeps_its_newest_snapshot() {
 }
 
 #[test]
-fn production_ignores_the_snapshots_of_its_staging() {
+fn restore_asks_after_a_snapshot_of_staging() {
     let (site, app) = saved(SINGLE, &[]);
-    let staging = site.clone_app();
+    let (own, staging) = (site.at("backup").snapshots().remove(0).id, site.clone_app());
+    staging.check_with("backup").finds("snapshots", "no snapshot of this store");
     let newer = staging.put("a", "staging").save("backup").report().id;
-    let restore = || RestoreSnapshot { replace: true, ..app.put("a", "mistake").restore("backup") };
-    restore().succeeds().mentions(&format!("passed over the newer snapshot {newer}"));
-    assert_eq!(app.get("a"), "1");
-    assert!(app.check_with("backup").passes().findings().any(|it| it.fact.contains(&newer)));
-
-    let newest = staging.save("backup").report().id;
-    restore().is_refused(&format!("last {newest} of "));
-    assert!(format!("{:?}", app.check_with("backup").passes()).contains(&format!(") of {newest}")));
-
-    app.put("a", "2").save("backup").succeeds();
-    for _ in 0..2 {
-        site.remove("clone").clone_app().put("a", "staging").save("backup").succeeds();
+    for id in [&own, &newer] {
+        site.at("new").restore("backup").is_refused(id);
+        RestoreSnapshot { replace: true, ..app.restore("backup") }.is_refused(id);
     }
-    restore().succeeds();
+    assert!(format!("{:?}", app.check_with("backup").passes()).contains(&format!(") of {own}")));
+    app.put("a", "2").save("backup").succeeds();
+    RestoreSnapshot { replace: true, ..app.put("a", "mistake").restore("backup") }.succeeds();
     assert_eq!(app.get("a"), "2");
 }
 
@@ -271,18 +331,11 @@ fn third_store_lists_the_moved_production() {
 }
 
 #[test]
-fn prune_through_an_unmounted_clone_keeps_all() {
+fn prune_through_an_unmounted_store_keeps_all() {
     let (site, app) = saved(SINGLE, &[]);
     app.save("backup").succeeds();
-    site.without("data", || assert_eq!(app.prune("backup", 1).report().report.deleted.len(), 1));
-    app.save("backup").succeeds();
-    let staging = site.clone_app();
-    for _ in 0..2 {
-        staging.save("backup").succeeds();
-    }
-    site.without("clone", || staging.prune("backup", 1).succeeds().mentions("all snapshots are kept"));
-    assert_eq!(sizes(&site).len(), 4);
-    staging.prune("backup", 1).succeeds().mentions("adopt --skip-ids 0");
+    site.without("data", || app.prune("backup", 1).run().mentions("no snapshot was deleted"));
+    assert_eq!(sizes(&site).len(), 2);
 }
 
 #[cfg(target_os = "linux")]
@@ -306,14 +359,15 @@ fn prune_frees_a_full_repository() {
 }
 
 #[test]
-fn snapshots_of_a_removed_read_only_copy_are_pruned() {
+fn snapshots_of_read_only_copies_are_one_series() {
     let (site, _) = saved(SINGLE, &[]);
     site.at("nightly").init();
     for _ in 0..2 {
         let job = site.copy("data", "copy").stack("job.toml", "<copy>", &[READ_ONLY]);
         Save { name: Some("app".into()), ..job.save("nightly") }.succeeds();
+        let prune = PruneSnapshots { name: Some("app".into()), ..job.prune("nightly", 1) };
+        assert_eq!(prune.report().report.remaining, 1);
         site.remove("copy");
-        assert_eq!(job.prune("nightly", 1).report().report.remaining, 1);
     }
 }
 

@@ -28,7 +28,7 @@ fn repository_without_its_layer_marks_no_damage() {
     let (site, app, _) = saved_in("<backup>", &[COMPRESS]);
     site.at("backup").keep_last(1).is_refused("layer compress");
     site.at("backup").verify_newest().is_refused("layer compress");
-    site.at("backup").read_newest().is_refused("layer compress");
+    site.at("backup").verify_newest().is_refused("layer compress");
     app.check_with("backup.toml").passes();
 }
 
@@ -95,7 +95,7 @@ fn prune_without_the_key_of_the_oldest_snapshot_keeps_it() {
 #[test]
 fn damage_makes_all_snapshots_with_that_data_incomplete() {
     let finders: [fn(&Site); 3] = [
-        |site| _ = site.at("backup").read_newest().fails(),
+        |site| _ = site.at("backup").verify_newest().fails(),
         |site| _ = site.at("data").save("backup").succeeds(),
         |site| _ = site.at("backup").keep_last(2).fails(),
     ];

@@ -12,7 +12,10 @@ fn unfinished_restore_is_no_whole_store() {
     // The crash tests of the library show that an interruption leaves this marker.
     new.put("a", "1").put("_snapshots/restoring", "").check().finds("stores", "has not ended");
     assert!(new.save("backup").fails().report().missing.is_truncated);
-    new.restore("backup").succeeds();
+    // That snapshot has given the store another identity.
+    let id = site.at("backup").snapshots().remove(0).id;
+    new.restore("backup").is_refused(&id);
+    RestoreSnapshot { snapshot: Some(id), ..new.restore("backup") }.succeeds();
     new.check().read().passes();
     assert_eq!(new.get("b"), "2");
 }
@@ -27,14 +30,14 @@ fn unfinished_restore_is_found_from_a_namespace() {
 }
 
 #[test]
-fn restore_into_another_saved_store_warns() {
+fn restore_into_another_saved_store_asks() {
     let (site, app) = saved(SINGLE, &[]);
     site.at("second").init();
     site.at("other").put("b", "1").save("second").succeeds();
     assert!(
         app.restore("backup").succeeds().messages.iter().all(|(severity, _)| *severity != Severity::Warning)
     );
-    app.restore("second").succeeds().mentions("is not of");
+    app.restore("second").is_refused("no complete snapshot of this store");
 }
 
 #[test]
@@ -84,6 +87,27 @@ fn restore_replaces_a_value_that_is_damaged_everywhere() {
     Damage::Truncate(500).apply(&[site.path("data/a"), site.path("replica/a")]);
     RestoreSnapshot { replace: true, ..app.restore("backup") }.succeeds();
     assert_eq!(app.get("a"), large());
+}
+
+#[test]
+fn later_damaged_value_is_kept_with_a_step_that_works() {
+    let (site, app) = saved(SINGLE, &[ENCRYPT]);
+    app.put("a", &large());
+    Damage::Truncate(500).apply(&[site.path("data/a")]);
+    let restore = || RestoreSnapshot { replace_damaged: true, ..app.restore("backup") };
+    restore().is_negative().mentions(" del a`").never_mentions("--replace-damaged");
+    app.delete("a");
+    restore().succeeds();
+    assert_eq!(app.get("a"), "1");
+}
+
+#[test]
+fn verify_finds_a_changed_byte_by_default() {
+    let (site, app) = saved(SINGLE, &[]);
+    std::fs::write(&site.files("backup", "/data")[0], "2").unwrap();
+    assert!(format!("{:?}", app.check_with("backup").passes()).contains("did not read them"));
+    VerifySnapshots { no_read: true, ..site.at("backup").verify_newest() }.succeeds();
+    site.at("backup").verify_newest().fails().mentions("1 value is damaged");
 }
 
 #[test]
