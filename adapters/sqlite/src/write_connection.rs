@@ -7,9 +7,9 @@ use std::{
     time::Duration,
 };
 
-use leasehold_core::Result;
+use leasehold_core::{Clock, Result, SystemClock};
 use parking_lot::Mutex;
-use rusqlite::Connection;
+use rusqlite::{Connection, Row};
 
 use crate::error::from_sqlite;
 
@@ -54,10 +54,32 @@ impl WriteConnection {
 
     /// Copies the write-ahead log into the database and truncates it, as far as readers allow.
     pub(crate) fn checkpoint(&mut self) {
-        if self.has_written {
+        // A truncation keeps all writers waiting for as long as it waits for readers.
+        if self.has_written && self.outlasts_readers() {
             // After a failure the writes are still in the log, where SQLite finds them.
             let is_busy = self.connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |row| row.get(0));
             self.has_written = is_busy.unwrap_or(true);
+        }
+    }
+
+    /// Copies the log as it is now, and takes no lock that writers need. Returns `false` if a
+    /// reader keeps an older state for longer than the timeout, as a snapshot does.
+    #[expect(clippy::disallowed_methods, reason = "SQLite has no event for the end of a read")]
+    fn outlasts_readers(&self) -> bool {
+        let (deadline, mut end) = (SystemClock.monotonic() + BUSY_TIMEOUT, None);
+        loop {
+            let frames = |row: &Row<'_>| Ok((row.get::<_, i64>(1)?, row.get::<_, i64>(2)?));
+            // Both numbers are -1 while another connection runs a checkpoint.
+            if let Ok((logged @ 0.., copied)) =
+                self.connection.query_row("PRAGMA wal_checkpoint(PASSIVE)", [], frames)
+                && (logged < *end.get_or_insert(logged) || Some(copied) >= end)
+            {
+                return true;
+            }
+            if SystemClock.monotonic() >= deadline {
+                return false;
+            }
+            std::thread::sleep(BUSY_TIMEOUT / 50);
         }
     }
 }
