@@ -53,6 +53,9 @@ pub(super) struct CounterState {
     /// A copy of the floor, for the handles that have connected before it was raised.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) floor: Option<i64>,
+    /// The time of the value in microseconds since 1970, if that copy has changed the record since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) modified: Option<u64>,
 }
 
 /// The last number that [`Counter::next`] may have returned before a recovery.
@@ -125,7 +128,7 @@ impl Counter {
                 let sum = value.checked_add(delta).ok_or_else(|| {
                     Error::invalid_input(format!("{value} plus {delta} does not fit into 64 bits"))
                 })?;
-                state.value = sum;
+                (state.value, state.modified) = (sum, None);
                 Ok(Transition::Write(sum))
             })
             .await
@@ -178,8 +181,11 @@ mod tests {
     #[test]
     fn counter_format_matches_the_sample() {
         use crate::cas_record::assert_stored_as;
-        assert_stored_as(&CounterState { value: -7, floor: None }, r#"{"value":-7}"#);
-        assert_stored_as(&CounterState { value: 1, floor: Some(9) }, r#"{"value":1,"floor":9}"#);
+        assert_stored_as(&CounterState { value: -7, floor: None, modified: None }, r#"{"value":-7}"#);
+        assert_stored_as(
+            &CounterState { value: 1, floor: Some(9), modified: Some(5) },
+            r#"{"value":1,"floor":9,"modified":5}"#,
+        );
         assert_stored_as(&CounterFloor { last: Some(9) }, r#"{"last":9}"#);
     }
 }

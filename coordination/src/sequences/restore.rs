@@ -1,5 +1,7 @@
 //! Continues sequences of IDs and counters after a restore.
 
+use std::time::SystemTime;
+
 use leasehold_core::{
     Error, ErrorKind, Key, Result, Store,
     safety::{InternalFolder, SNAPSHOT_HISTORY},
@@ -89,12 +91,14 @@ impl SequenceRecord {
 
     /// Returns the value of a counter in its `content`, or `None` for any other record.
     ///
+    /// If a recovery has written the record since, also returns the time at which the value was
+    /// written, in microseconds since 1970.
+    ///
     /// # Errors
     /// Those of [`raise`](Self::raise) for the saved value.
-    pub fn counter_value(&self, content: &[u8]) -> Result<Option<i64>> {
-        (self.kind == SequenceKind::Counter)
-            .then(|| Ok(parse::<CounterState>(Some(content))?.value))
-            .transpose()
+    pub fn counter_value(&self, content: &[u8]) -> Result<Option<(i64, Option<u64>)>> {
+        let state = (self.kind == SequenceKind::Counter).then(|| parse::<CounterState>(Some(content)));
+        Ok(state.transpose()?.map(|state| (state.value, state.modified)))
     }
 
     /// Checks that a restore could [raise](Self::raise) this record with the `saved` value.
@@ -179,10 +183,10 @@ impl SequenceRecord {
         let saved = saved.map(|saved| parse::<CounterState>(Some(saved)).map(|it| it.value)).transpose()?;
         let record = CasRecord::<CounterState>::new(store.clone(), Key::from_stored(&self.key)?);
         // The 0 of a counter without a record must not replace a negative number.
-        let stored = match store.head(&self.key).await? {
-            Some(_) => Some(record.read().await?.value),
-            None => None,
-        };
+        let head = store.head(&self.key).await?;
+        let stored = if head.is_some() { Some(record.read().await?.value) } else { None };
+        let time = head.and_then(|head| head.modified?.duration_since(SystemTime::UNIX_EPOCH).ok());
+        let modified = time.and_then(|time| time.as_micros().try_into().ok());
         let restored = saved.filter(|_| replaces);
         // A needless floor would change the sum of a program that calls `next` after a subtraction.
         let needed = stored.max(saved).map(|last| skip.after_signed(last));
@@ -191,9 +195,13 @@ impl SequenceRecord {
         let floor_key = Key::from_stored(self.key.replacen(COUNTERS, COUNTER_FLOORS, 1))?;
         let floor = raise_floor(store, floor_key, |_| needed).await?;
         let change = |state: &mut CounterState| {
-            let new = CounterState { value: restored.unwrap_or(state.value), floor: state.floor.max(floor) };
-            let is_same = std::mem::replace(state, new) == *state && (stored.is_some() || restored.is_none());
-            Ok(if is_same { Transition::Keep(()) } else { Transition::Write(()) })
+            let floor = state.floor.max(floor);
+            *state = match restored {
+                Some(value) => CounterState { value, floor, modified: None },
+                None if floor == state.floor => return Ok(Transition::Keep(())),
+                None => CounterState { value: state.value, floor, modified: state.modified.or(modified) },
+            };
+            Ok(Transition::Write(()))
         };
         record.change(change).await
     }

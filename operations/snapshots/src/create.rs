@@ -1,30 +1,28 @@
 //! [`CreateSnapshot`]: starts or continues a snapshot, and stores how it has ended.
 
-use std::{future::IntoFuture, mem, sync::Arc};
+mod entry;
 
-use leasehold_core::{
-    BoxFuture, Environment, Error, ErrorKind, Key, OmittedNames, Result, Store,
-    safety::{Encoding, Identity, MissingKey},
-};
-use leasehold_formats::snapshots::{CATALOG, index_folder};
+use std::{future::IntoFuture, sync::Arc};
+
+use leasehold_core::{BoxFuture, ErrorKind, Key, OmittedNames, Result, Store, safety::Identity};
+use leasehold_formats::snapshots::CATALOG;
 use leasehold_log::Opener;
 use tokio::sync::Semaphore;
 
+use self::entry::Started;
 use crate::{
-    Snapshot, SnapshotProgress, SnapshotRepository, UnfinishedSnapshot,
+    Snapshot, SnapshotProgress, SnapshotRepository,
     base::{Trust, reusable_values},
-    catalog::Catalog,
     data::StoredData,
     groups::MAX_CONCURRENT_VALUES,
-    index::{IndexWriter, deleted_while_created},
-    origin::{Encodings, Origin, RecordedLayers, SOURCE, read_id},
-    source::{Reopen, check_source, has_changed, if_readable},
+    index::IndexWriter,
+    interruption::Interruption,
+    origin::{RecordedLayers, SOURCE, read_id},
+    source::{Reopen, has_changed, if_readable},
     verify::{find_damaged, find_damaged_in_sample, find_missing, record_damage},
     writer::SnapshotWriter,
 };
 
-/// The number of hexadecimal digits in the id of a snapshot.
-const ID_DIGITS: usize = 16;
 /// The number of moments that a server may give up during one request.
 const MAX_RESTARTS: usize = 10;
 
@@ -84,22 +82,6 @@ pub struct CreateSnapshot {
     progress: SnapshotProgress,
     opener: Opener,
     reopen: Option<Reopen>,
-}
-
-/// A snapshot that has its entry in the catalog.
-struct Started {
-    unfinished: UnfinishedSnapshot,
-    base: Option<Snapshot>,
-    /// The unfinished snapshots of earlier moments, whose data this one takes over.
-    attempts: Vec<(UnfinishedSnapshot, Trust)>,
-    /// The error that has left it without an identity.
-    identity_error: Option<String>,
-}
-
-impl Started {
-    fn attempt_ids(&self) -> Vec<String> {
-        self.attempts.iter().map(|(attempt, _)| attempt.id.clone()).collect()
-    }
 }
 
 impl CreateSnapshot {
@@ -268,6 +250,7 @@ impl CreateSnapshot {
                 progress: self.progress.clone(),
                 permits: Semaphore::new(MAX_CONCURRENT_VALUES),
                 opener: self.opener.clone(),
+                interruption: Interruption::new(self.source.has_moments()),
                 checked_log: Default::default(),
             };
             writer.check_not_inside(&Key::new(CATALOG)?).await?;
@@ -278,31 +261,20 @@ impl CreateSnapshot {
             let Err(error) = writer.write(&mut index, known).await else {
                 return Ok((index, writer.omitted.count()));
             };
-            // The server has given the moment up if only the view has stopped to respond.
-            let responds = async |store: &Store| if_readable(store.head(SOURCE).await).is_ok();
-            if !self.source.has_moments() || responds(&writer.source).await {
+            if !self.source.has_moments() {
                 return Err(error);
             }
+            // The server has given the moment up if only the view has stopped to respond.
+            let responds = async |store: &Store| if_readable(store.head(SOURCE).await).is_ok();
+            let is_lost = writer.interruption.is_outdated() || !responds(&writer.source).await;
             drop(writer);
-            index.flush().await?;
-            if restarts.next().is_none() || !responds(&self.source).await {
+            // A failure of the repository here would hide the first one.
+            let is_saved = index.flush().await.is_ok();
+            if !is_lost || !is_saved || restarts.next().is_none() || !responds(&self.source).await {
                 return Err(error);
             }
             self.restart(started).await?;
         }
-    }
-
-    /// Starts another attempt. An index is never rewritten, so the attempt has another id.
-    async fn restart(&self, started: &mut Started) -> Result<()> {
-        let (old, environment) = (&started.unfinished, self.repository.environment());
-        let new =
-            UnfinishedSnapshot { id: new_id(environment), started: environment.clock.wall(), ..old.clone() };
-        let catalog = Catalog::change(&self.repository, |catalog| Ok(catalog.restart(&old.id, &new))).await?;
-        if !catalog.is_unfinished(&new.id) {
-            return Err(deleted_while_created(&old.id));
-        }
-        started.attempts.push((mem::replace(&mut started.unfinished, new), Trust::Version));
-        Ok(())
     }
 
     /// Returns `base`, unless its data is known or found to be damaged.
@@ -314,136 +286,6 @@ impl CreateSnapshot {
         }
         record_damage(&self.repository, base, &damaged).await.map(|()| None)
     }
-
-    /// Adds the snapshot to the catalog, or finds the one to continue.
-    async fn start(&self) -> Result<Started> {
-        let (repository, environment) = (&self.repository, self.repository.environment());
-        let name = self.source_name.clone().or_else(|| self.default_name.clone());
-        let mut new = UnfinishedSnapshot {
-            id: new_id(environment),
-            source: name.unwrap_or_else(|| self.source.to_string()),
-            started: environment.clock.wall(),
-            base: None,
-            origin: None,
-        };
-        let mut catalog = if self.resumes { Catalog::read(repository).await? } else { Catalog::default() };
-        let mut resumable = catalog.unfinished.clone();
-        resumable.retain(|old| old.source == new.source);
-        if resumable.is_empty() {
-            // The attempt is in the list of snapshots even if the source never responds.
-            catalog = Catalog::change(repository, |catalog| Ok(catalog.start(&new, true))).await?;
-        }
-        let seen = |id: &str| catalog.last_origin(id);
-        let (origin, identity_error) = match Box::pin(self.origin(seen)).await {
-            Err(error) if error.kind() == ErrorKind::InvalidInput => {
-                Catalog::change(repository, |catalog| Ok(catalog.delete(std::slice::from_ref(&new.id))))
-                    .await?;
-                return Err(error);
-            }
-            origin => origin?,
-        };
-        let encodings =
-            Encodings { source: Encoding::of(&self.source), repository: Encoding::of(repository) };
-        new.origin =
-            Some(Origin { is_named: self.source_name.is_some(), encodings: Some(encodings), ..origin });
-        let is_same = |old: &&UnfinishedSnapshot| {
-            let has_same_layers =
-                old.encodings().is_none_or(|old| old == encodings) && encodings.can_reuse(old.encodings());
-            // A clone has the id of its original. Resuming the snapshot of the other one would mix
-            // the values of both.
-            let is_same_store = old.origin.as_ref().zip(new.origin.as_ref()).is_some_and(|(old, new)| {
-                old.is_clone == new.is_clone && old.instance.is_none_or(|old| Some(old) == new.instance)
-            });
-            is_same_store && old.source_id() == new.source_id() && has_same_layers
-        };
-        let started = |catalog: &Catalog, unfinished: &UnfinishedSnapshot, attempts| Started {
-            unfinished: unfinished.clone(),
-            base: unfinished.base.as_ref().and_then(|base| catalog.find(base)).cloned(),
-            attempts,
-            identity_error,
-        };
-        if let Some(same) = resumable.iter().rfind(is_same).filter(|_| !self.source.has_moments()) {
-            return Ok(started(&catalog, same, Vec::new()));
-        }
-        let mut attempts = Vec::new();
-        for old in resumable.iter().filter(is_same) {
-            attempts.push((old.clone(), Trust::between(&old.to_snapshot(), &new, &self.source).await?));
-        }
-        let mut replaced = Vec::new();
-        if let Some(old) = resumable.iter().rfind(|old| old.origin.is_none()) {
-            match repository.list(index_folder(&old.id)).await?.is_empty() {
-                true => new.id.clone_from(&old.id),
-                // An index of format 1 lacks the records of ids, and may be of another store.
-                false => replaced.push(old.id.clone()),
-            }
-        }
-        let start = |catalog: &mut Catalog| {
-            replaced.retain(|id| catalog.unfinished.iter().any(|old| old.id == *id && old.origin.is_none()));
-            Ok(catalog.delete(&replaced) | catalog.start(&new, self.is_full))
-        };
-        let catalog = Catalog::change(repository, start).await?;
-        let own = catalog.unfinished.iter().find(|it| it.id == new.id && it.source_id() == new.source_id());
-        own.map(|own| started(&catalog, own, attempts)).ok_or_else(|| {
-            Error::conflict(format!("another process continues or has deleted snapshot {}", new.id))
-        })
-    }
-
-    /// Checks the source. Returns its origin, and the error if that lacks an identity it should have.
-    async fn origin<'a>(
-        &self,
-        seen: impl Fn(&str) -> Option<&'a Origin> + Sync,
-    ) -> Result<(Origin, Option<String>)> {
-        if Box::pin(check_source(&self.source)).await? {
-            // A replica has the record of its primary, but can have older values.
-            return Ok((Box::pin(Origin::anonymous(&self.source)).await?, None));
-        }
-        let error = match Box::pin(Origin::advance(&self.source, &seen)).await {
-            Ok(origin) => return Ok((origin, None)),
-            Err(error) => error,
-        };
-        // A store that is read-only, full or partly down still gets a snapshot.
-        let is_refused = matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::Unsupported(_))
-            && MissingKey::of(&error).is_none();
-        Ok(match Box::pin(Origin::read(&self.source, &seen)).await {
-            Ok(origin) if is_refused || origin.id.is_some() => (origin, None),
-            Ok(origin) => (origin, Some(error.message().to_owned())),
-            Err(error) => (Origin::default(), Some(error.message().to_owned())),
-        })
-    }
-
-    /// Stores the result, and deletes the earlier `attempts`.
-    async fn finish(&self, snapshot: &Snapshot, attempts: &[String]) -> Result<Snapshot> {
-        let id = &snapshot.id;
-        let finish = |catalog: &mut Catalog| {
-            Ok(match attempts.iter().all(|attempt| catalog.is_unfinished(attempt)) {
-                true if catalog.finish(snapshot) => {
-                    catalog.delete(attempts);
-                    true
-                }
-                // A prune may have deleted the data of that attempt.
-                false if catalog.is_unfinished(id) => catalog.delete(std::slice::from_ref(id)),
-                _ => catalog.abandon(id),
-            })
-        };
-        let Some(snapshot) = Catalog::change(&self.repository, finish).await?.find(id).cloned() else {
-            return Err(deleted_while_created(id));
-        };
-        if snapshot.is_complete() || self.allows_incomplete {
-            return Ok(snapshot);
-        }
-        let missing = &snapshot.missing;
-        let first = missing.first_unreadable.as_ref().map(|key| format!(", the first one is {key:?}"));
-        let message = format!(
-            "the new snapshot {id} is incomplete, because it lacks {missing}{}; check the layers and encryption \
-             keys of the store, and create another one",
-            first.unwrap_or_default()
-        );
-        Err(Error::new(ErrorKind::Corrupt, message).with_store(&self.source))
-    }
-}
-
-fn new_id(environment: &Environment) -> String {
-    environment.random_id()[..ID_DIGITS].to_owned()
 }
 
 impl IntoFuture for CreateSnapshot {

@@ -12,6 +12,7 @@ mod format;
 mod frames;
 mod groups;
 mod index;
+mod interruption;
 mod keep_rules;
 mod key_kind;
 mod limits;

@@ -1,8 +1,11 @@
 //! Saves and restores logs. Their segments are saved like values, and an archive has the rest.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering},
+use std::{
+    future::ready,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use futures_util::stream::{StreamExt, TryStreamExt};
@@ -18,6 +21,7 @@ use crate::{
     checksum::{Checksum, ChecksumReader, verified},
     data::{data_key, read_group, read_large},
     index::{SavedValue, read_index},
+    interruption::Interruption,
     overwrite::is_same_write,
 };
 
@@ -41,6 +45,9 @@ pub(crate) fn placeholder(key: Key, version: Version) -> SavedValue {
 /// Adds the archives of logs to a new snapshot.
 pub(crate) struct LogArchiver<'a> {
     pub(crate) source: &'a Store,
+    /// The store of which `source` is a view, or else that store itself.
+    pub(crate) live: &'a Store,
+    pub(crate) interruption: &'a Interruption,
     pub(crate) repository: &'a Store,
     pub(crate) snapshot: &'a str,
     pub(crate) progress: &'a SnapshotProgress,
@@ -61,12 +68,30 @@ impl LogArchiver<'_> {
                 Some((folder, LogKey::Segment(name))) => self.segments.push((folder.to_owned(), name)),
                 Some((folder, LogKey::Settings)) => {
                     let archive = self.archive(folder, saved).await;
-                    *value = if is_unreadable(&archive) { Err(saved.key.clone()) } else { Ok(archive?) };
+                    let archive = match is_unreadable(&archive) {
+                        true if self.live.has_moments() && self.is_readable_now(folder).await => {
+                            self.interruption.set_outdated();
+                            None
+                        }
+                        true => None,
+                        false => self.interruption.defer(archive)?,
+                    };
+                    *value = archive.ok_or_else(|| saved.key.clone());
                 }
                 _ => {}
             }
         }
         Ok(())
+    }
+
+    /// Returns `false` if the log is damaged. A view also fails if retention has deleted its blocks.
+    async fn is_readable_now(&self, folder: &str) -> bool {
+        let offsets = EarlyOffsets::default();
+        let read = async {
+            let chunks = export(self.live, folder, Vec::new(), &offsets, self.opener).await?;
+            chunks.try_for_each(|_| ready(Ok(()))).await
+        };
+        !is_unreadable(&Box::pin(read).await)
     }
 
     async fn archive(&mut self, folder: &str, settings: &SavedValue) -> Result<SavedValue> {
@@ -161,7 +186,7 @@ impl LogRestore<'_> {
             self.note_damage(result, &segment)?;
         }
         match self.is_dry_run {
-            true => self.open(archive).await?.try_for_each(|_| std::future::ready(Ok(()))).await?,
+            true => self.open(archive).await?.try_for_each(|_| ready(Ok(()))).await?,
             false => import.finish(self.open(archive).await?).await?,
         }
         self.stats.restored += 1;

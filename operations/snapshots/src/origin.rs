@@ -15,7 +15,7 @@ use leasehold_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{checksum::Checksum, format::is_default, source::if_readable};
+use crate::{base::is_damaged, checksum::Checksum, format::is_default, source::if_readable};
 
 /// The key of the record in the source.
 pub(crate) const SOURCE: &str = SNAPSHOT_HISTORY;
@@ -211,7 +211,9 @@ pub(crate) fn is_framed(source: &Store) -> bool {
 impl Origin {
     /// Returns the series, or `None` if only the name distinguishes the source from other stores.
     pub(crate) fn lineage(&self) -> Option<Lineage> {
-        self.id.as_ref().and(self.series.or_else(|| Lineage::unrecorded(self.is_clone, self.instance)))
+        // Earlier releases have written the record of each source whose identity they saved.
+        let is_written = self.id.is_some() && self.recovery.is_none();
+        self.series.or_else(|| Lineage::unrecorded(self.is_clone, self.instance).filter(|_| is_written))
     }
 
     /// Raises the generation of `source`, and returns its identity.
@@ -225,6 +227,8 @@ impl Origin {
         delete_if_written_below_layers(source).await?;
         let mut origin = Self { is_clone, ..Self::default() };
         let advanced = source.try_update(SOURCE, |stored| -> Result<Change> {
+            // A damaged record is replaced, or the store would never get a complete snapshot again.
+            let stored = stored.filter(|stored| Frame::of(stored).is_some() || !is_damaged(&parse(stored)));
             let mut record = match stored {
                 Some(stored) => parse(&stored)?,
                 None => SourceRecord {
@@ -256,10 +260,12 @@ impl Origin {
     ) -> Result<Self> {
         let anonymous = Self::anonymous(source).await?;
         let Some(record) = read_record(source).await? else { return Ok(anonymous) };
+        let instance = record.instance_of(source, anonymous.is_clone);
         Ok(Self {
             generation: next_generation(&record, seen(&record.id)),
-            instance: record.instance_of(source, anonymous.is_clone),
-            series: record.lineage_of(source, anonymous.is_clone),
+            instance,
+            // At another place, it can be a dump of the store that has written the record.
+            series: instance.map(|_| record.last_lineage()),
             id: Some(record.id),
             ..anonymous
         })

@@ -60,14 +60,24 @@ impl Overwrite {
     pub(crate) async fn applies(&self, store: &Store, saved: &SavedValue, is_damaged: bool) -> Result<bool> {
         let applies = self.all
             || self.damaged && is_damaged && is_same_write(store, saved).await?
-            || self.older && self.is_older(store, saved).await?;
+            || self.older && self.is_older(store, saved, None).await?;
         Ok(applies && !is_lock(store, &saved.key).await?)
     }
 
-    async fn is_older(&self, store: &Store, saved: &SavedValue) -> Result<bool> {
+    /// Works like [`applies`](Self::applies) for a counter, which can have recorded its own `time`.
+    pub(crate) async fn applies_to_counter(
+        &self,
+        store: &Store,
+        saved: &SavedValue,
+        time: Option<u64>,
+    ) -> Result<bool> {
+        Ok(self.all || self.older && self.is_older(store, saved, time).await?)
+    }
+
+    async fn is_older(&self, store: &Store, saved: &SavedValue, time: Option<u64>) -> Result<bool> {
         // A list of a tiered store has the time of the stub, and not that of the value.
         let stored = if_readable(store.head(&saved.key).await)?.flatten();
-        let time = stored.as_ref().and_then(write_time);
+        let time = time.or(stored.as_ref().and_then(write_time));
         Ok(time > self.seen_since && is_lower(time.map(round_up), saved.modified))
     }
 }

@@ -187,14 +187,15 @@ impl RecordRestore<'_> {
     async fn raise(&self, Raise { record, key, saved }: Raise) -> Result<CounterValue> {
         let (store, mut outcome, mut is_restored) = (self.destination, CounterValue::Saved, false);
         if let Some((value, content)) = &saved
-            && let Some(sum) = record.counter_value(content)?
+            && let Some((sum, saved_time)) = record.counter_value(content)?
         {
-            match read(store, &key).await? {
+            match read(store, &key).await?.map(|stored| record.counter_value(&stored)).transpose()?.flatten()
+            {
                 None => is_restored = true,
-                Some(stored)
-                    if !key.starts_with(self.prefix) || record.counter_value(&stored)? == Some(sum) => {}
-                Some(_) => {
-                    is_restored = self.overwrite.applies(store, value, false).await?;
+                Some((stored, _)) if stored == sum || !key.starts_with(self.prefix) => {}
+                Some((_, time)) => {
+                    let value = SavedValue { modified: saved_time.or(value.modified), ..value.clone() };
+                    is_restored = self.overwrite.applies_to_counter(store, &value, time).await?;
                     outcome = if is_restored { CounterValue::Replaced } else { CounterValue::Refused };
                 }
             }

@@ -23,6 +23,7 @@ use crate::{
     data::data_key,
     groups::{MAX_CONCURRENT_GROUPS, MAX_CONCURRENT_VALUES, MAX_SMALL_BYTES, complete_beside, group},
     index::{IndexWriter, SavedValue, without_reserved, write_time},
+    interruption::Interruption,
     key_kind::{KeyKind, check_not_below_atomic, is_identity_of_namespace, is_lock, is_opaque_floor},
     logs::{LogArchiver, placeholder},
     origin::is_framed,
@@ -42,6 +43,7 @@ pub(crate) struct SnapshotWriter {
     pub(crate) omitted: OmittedNames,
     pub(crate) progress: SnapshotProgress,
     pub(crate) opener: Opener,
+    pub(crate) interruption: Interruption,
     /// One for each value that can be read at the same time.
     pub(crate) permits: Semaphore,
     /// The start of the keys of the last log whose settings were found.
@@ -70,14 +72,26 @@ impl SnapshotWriter {
         let entries = self.source.list("").count_omitted(&self.omitted).stream();
         let entries = entries.try_filter(move |entry| ready(Some(&entry.key) > last_key.as_ref()));
         let values = pair_lists(entries.boxed(), known)
+            .filter_map(|pair| ready(self.interruption.defer(pair).transpose()))
+            .take_while(|_| ready(self.interruption.result().is_ok()))
             .try_filter_map(|(entry, known)| ready(Ok(entry.map(|entry| (entry, known)))));
         let saved = group(values, new_bytes)
             .map(|values| async { self.save_group(values?).await })
             .buffered(MAX_CONCURRENT_GROUPS);
         let (mut saved, mut waiting) = (pin!(saved), Vec::new());
-        let Self { source, repository, id: snapshot, progress, opener, .. } = self;
+        let Self { source, live, repository, id: snapshot, progress, opener, interruption, .. } = self;
         let (segments, offsets) = Default::default();
-        let mut logs = LogArchiver { source, repository, snapshot, progress, opener, segments, offsets };
+        let mut logs = LogArchiver {
+            source,
+            live,
+            repository,
+            snapshot,
+            progress,
+            opener,
+            interruption,
+            segments,
+            offsets,
+        };
         while let Some(values) = saved.try_next().await? {
             waiting.extend(values);
             let mut values = mem::take(&mut waiting);
@@ -88,7 +102,8 @@ impl SnapshotWriter {
             complete_beside(add, saved.as_mut(), &mut waiting).await?;
         }
         logs.add_archives(&mut waiting).await?;
-        index.add(waiting).await
+        index.add(waiting).await?;
+        interruption.result()
     }
 
     /// Saves a group of values. Returns what the index contains about them, or the key of each
@@ -130,6 +145,9 @@ impl SnapshotWriter {
         known: Option<KnownValue>,
     ) -> Result<Option<ReadValue>> {
         let (key, modified) = (entry.key.clone(), write_time(&entry.metadata));
+        if self.interruption.result().is_err() {
+            return Ok(Some(ReadValue::Damaged(key)));
+        }
         let mut result = self.read(entry, known).await;
         if is_unreadable(&result) && is_identity_of_namespace(&key) {
             return Ok(None);
@@ -141,7 +159,9 @@ impl SnapshotWriter {
             }
             _ => false,
         };
-        if lacks_layer || is_unreadable(&result) { Ok(Some(ReadValue::Damaged(key))) } else { result }
+        let read =
+            if lacks_layer || is_unreadable(&result) { None } else { self.interruption.defer(result)? };
+        Ok(read.unwrap_or(Some(ReadValue::Damaged(key))))
     }
 
     /// Returns `true` if `value` has a frame with which it must not be saved.
@@ -175,6 +195,8 @@ impl SnapshotWriter {
         let is_buffered = segment.is_some() && listed.size > MAX_SMALL_BYTES;
         let permits = if is_buffered { MAX_CONCURRENT_VALUES as u32 / 2 } else { 1 };
         let _permits = self.permits.acquire_many(permits).await.expect("the semaphore is never closed");
+        // Otherwise each waiting read would add its own timeout.
+        self.interruption.result()?;
         let object = match known {
             None => self.source.get(&key).await?,
             Some(KnownValue { saved: mut known, trust }) => {

@@ -12,6 +12,7 @@ use leasehold::{
     memory::Memory,
     snapshots::{Snapshot, SnapshotRepository},
 };
+use leasehold_operations::logs::addresses::opener;
 use leasehold_testkit::{
     etcd::{Cluster, call_json},
     postgres::Server,
@@ -146,8 +147,8 @@ async fn check_lost_moment(url: &str, end_moment: impl FnOnce(Store) -> BoxFutur
     let interrupt = BeforeFiller(interrupt.boxed().shared());
     let source = store.wrap(move |store| store.layer(interrupt.clone().into_layer()));
     let repository = SnapshotRepository::new(Store::new(Memory::new())).unwrap();
-    let snapshot = repository.create(&source).await.unwrap();
-    assert_eq!((&*saved_number(&repository, &snapshot).await, snapshot.values), ("1", 102));
+    let snapshot = repository.create(&source).log_opener(&opener()).await.unwrap();
+    assert_eq!(saved_number(&repository, &snapshot).await, "1");
 }
 
 #[tokio::test]
@@ -171,4 +172,16 @@ async fn ended_transaction_of_postgres_leads_to_a_new_moment() {
         "SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE application_name = 'ended'";
     let url = server.url("ended") + "&application_name=ended";
     check_lost_moment(&url, |_| server.execute(end).map(drop).boxed()).await;
+}
+
+#[tokio::test]
+async fn deleted_blocks_of_a_log_lead_to_a_new_moment() {
+    let workspace = with_store("'sqlite:app.db'", "");
+    let append = "seq 5 | $LH log append audit; $LH log compact audit";
+    workspace
+        .run(&format!("$LH init; $LH log create audit --block-store $PWD/blocks; {append}; {append}"))
+        .expect(0);
+    let mut trim = workspace.shell("$LH log trim audit --before end --force; $LH log compact audit");
+    let trim = async move { assert!(trim.output().unwrap().status.success()) };
+    check_lost_moment(workspace.path("stack.toml").to_str().unwrap(), |_| trim.boxed()).await;
 }

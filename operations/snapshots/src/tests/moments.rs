@@ -103,6 +103,32 @@ async fn too_many_lost_moments_fail_and_are_resumed_at_a_new_one() {
 }
 
 #[tokio::test]
+async fn lost_moment_keeps_the_values_of_an_unfinished_group() {
+    let ((source, script), repository) = (source(&["c"]).await, repository(&stores()[0]));
+    repository.create(&source).await.unwrap();
+    assert_eq!(reads(&script, "b"), 1);
+}
+
+#[tokio::test]
+async fn resumed_full_snapshot_builds_on_no_other() {
+    let ((source, script), repository) = (source(&[]).await, repository(&stores()[0]));
+    repository.create(&source).await.unwrap();
+    script.lock().lost_at = vec!["p"; 11];
+    repository.create(&source).full().await.unwrap_err();
+    let snapshot = repository.create(&source).resume().await.unwrap();
+    assert_eq!(snapshot.new_bytes, snapshot.bytes);
+}
+
+#[tokio::test]
+async fn attempt_with_gaps_is_never_continued_as_complete() {
+    let ((source, _), repository) = (source(&["b"; 11]).await, repository(&stores()[0]));
+    repository.create(&source).await.unwrap_err();
+    let resume = repository.create(&source.clone().layer(FaultInjection::new())).resume();
+    let snapshot = resume.allow_incomplete().await.unwrap();
+    assert!(!snapshot.is_complete() || restored(&repository, &snapshot).await == values(&source).await);
+}
+
+#[tokio::test]
 async fn snapshot_whose_earlier_attempt_is_deleted_fails() {
     let ((source, _), [target, ..]) = (source(&["p"; 11]).await, stores());
     repository(&target).create(&source).await.unwrap_err();

@@ -59,6 +59,26 @@ async fn stores_without_an_identity_form_series_by_name() {
     );
 }
 
+#[tokio::test]
+async fn read_only_dump_at_another_place_has_its_own_series() {
+    let [source, dump, target] = stores();
+    source.put("key", "1").await.unwrap();
+    let (repository, dump) = (repository(&target), dump.namespace("staging").unwrap());
+    let original = create(&repository, &source).await;
+    dump.put(SOURCE, source.get(SOURCE).await.unwrap().unwrap().body).await.unwrap();
+    let saved = repository.create(&dump.layer(ReadOnly)).await.unwrap();
+    assert!(saved.source_id() == original.source_id() && saved.series() != original.series());
+}
+
+#[tokio::test]
+async fn damaged_identity_is_replaced() {
+    let [source, target, _] = stores();
+    let first = create(&repository(&target), &source).await;
+    source.put(SOURCE, r#"{"format":1,"i"#).await.unwrap();
+    let second = create(&repository(&target), &source).await;
+    assert!(second.source_id().is_some() && second.series() != first.series());
+}
+
 /// Answers each write like a server with status 503.
 struct Overloaded;
 

@@ -160,6 +160,30 @@ fn restore_after_a_lost_hot_store_keeps_the_later_values() {
 }
 
 #[test]
+fn older_counter_is_replaced_also_after_its_floor_was_raised() {
+    let (site, app) = setup(SINGLE, &[]);
+    let add = |delta| {
+        app.with(async |store| leasehold_coordination::Counter::connect(store, "sum").await?.add(delta).await)
+    };
+    app.put("a", "1");
+    add(100);
+    app.save("backup").succeeds();
+    site.copy("data", "monday");
+    // File times are coarse, so write until the counter has a later one.
+    let time =
+        |store: &str| std::fs::metadata(&site.files(store, "counters")[0]).unwrap().modified().unwrap();
+    add(380);
+    while time("data") <= time("monday") {
+        add(0);
+    }
+    let snapshot = Some(app.save("backup").report().id);
+    site.rename("data", "lost").rename("monday", "data");
+    app.adopt_older().succeeds();
+    RestoreSnapshot { snapshot, replace_older: true, ..app.restore("backup") }.succeeds();
+    assert_eq!(add(0), 480);
+}
+
+#[test]
 fn restored_value_does_not_count_as_a_later_one() {
     for loses_record in [false, true] {
         let (site, app) = saved(SINGLE, &[]);
