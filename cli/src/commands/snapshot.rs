@@ -55,8 +55,8 @@ Exits with 2 for a part of a combined store that lacks values, the old store of 
 repository.
 
 Exits with 4 if a value cannot be read or needs a layer that is missing, if the store has files or \
-objects that are not keys, or if it fails to get an identity. The snapshot is then stored as incomplete: restore does not choose it, \
-and prune does not count it. Also exits with 4 if a route hides keys.")]
+objects that are not keys, or if it fails to get an identity. The snapshot is then stored as \
+incomplete: restore does not choose it, and prune does not count it. Also exits with 4 if a route hides keys.")]
 struct CreateArgs {
     /// The store for the snapshots; create it first, with `leasehold init REPOSITORY`
     repository: String,

@@ -118,8 +118,8 @@ impl SequenceRecord {
     /// Skips `margin` numbers after the last one that `store` or the `saved` record knows.
     ///
     /// Released ranges are dropped. Ranges that were allocated before are not allocated again if
-    /// they are released, and cannot be split. No number becomes smaller. A counter keeps its value,
-    /// and only [`Counter::next`](crate::Counter::next) skips numbers.
+    /// they are released, and cannot be split. No number becomes smaller. A counter keeps its
+    /// value, and only [`Counter::next`](crate::Counter::next) skips numbers.
     ///
     /// # Errors
     /// - [`Corrupt`](ErrorKind::Corrupt) if the saved or the stored value is not such a record.

@@ -84,7 +84,7 @@ impl LogArchiver<'_> {
         Ok(())
     }
 
-    /// Returns `false` if the log is damaged. A view also fails if retention has deleted its blocks.
+    /// Returns `false` if the log is damaged. A view also fails after its blocks were deleted.
     async fn is_readable_now(&self, folder: &str) -> bool {
         let offsets = EarlyOffsets::default();
         let read = async {

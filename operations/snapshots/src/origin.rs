@@ -170,6 +170,12 @@ impl SourceRecord {
         self.series.insert(lineage)
     }
 
+    /// Returns `true` if a store at another place has saved `origin`, which this one lacks.
+    pub(crate) fn has_diverged_from(&self, origin: &Origin) -> bool {
+        !self.has_saved(origin)
+            && origin.instance.zip(self.saver).is_some_and(|(other, own)| other != own.instance)
+    }
+
     /// Returns `true` if this store has been in the state that the snapshot with `origin` has saved.
     pub(crate) fn has_saved(&self, origin: &Origin) -> bool {
         origin.stamp.is_some_and(|stamp| self.stamps.contains(&stamp))

@@ -10,7 +10,7 @@ use leasehold_core::{
 use crate::{
     Snapshot,
     index::{part_key, read_damaged},
-    origin::{Lineage, read_record, read_recovery},
+    origin::{Lineage, SourceRecord, read_record, read_recovery},
     source::if_readable,
 };
 
@@ -85,13 +85,16 @@ impl SeriesList {
             Some(store) => Owner::read(store).await?,
             None => Owner::default(),
         };
-        let candidates =
-            self.filter(|it| owner.id.as_deref().zip(it.source_id()).is_none_or(|(a, b)| a == b));
+        let candidates = self.filter(|it| owner.id().zip(it.source_id()).is_none_or(|(a, b)| a == b));
         // A snapshot that has failed to identify its store does not show that another one exists.
         let known = candidates.filter(|snapshot| snapshot.missing.identity.is_none());
         let has_series = known.0.iter().any(|snapshot| owner.has_saved(snapshot));
         let snapshot = known.0.iter().rfind(|snapshot| snapshot.is_complete()).filter(|newest| {
-            owner.has_saved(newest) || known.each().len() == 1 || !has_series && known.is_successor(newest)
+            match owner.has_saved(newest) {
+                // A database dump is not recognised as a clone, so it writes to the same series.
+                true => !owner.has_diverged_from(newest),
+                false => known.each().len() == 1 || !has_series && known.is_successor(newest),
+            }
         });
         Ok(RestoreChoice { snapshot: snapshot.cloned(), candidates })
     }
@@ -138,7 +141,7 @@ impl SeriesList {
 /// The records by which a store recognises its snapshots.
 #[derive(Default)]
 struct Owner {
-    id: Option<String>,
+    record: Option<SourceRecord>,
     /// `None` for a clone that has neither saved nor been adopted.
     series: Option<u32>,
     is_clone: bool,
@@ -149,11 +152,19 @@ impl Owner {
         let is_clone = if_readable(Identity::is_clone(store).await)? == Some(true);
         let record = read_record(store).await?;
         let series = record.as_ref().and_then(|record| Some(record.lineage_of(store, is_clone)?.id));
-        Ok(Self { id: record.map(|record| record.id), series, is_clone })
+        Ok(Self { record, series, is_clone })
+    }
+
+    fn id(&self) -> Option<&str> {
+        Some(&self.record.as_ref()?.id)
+    }
+
+    fn has_diverged_from(&self, snapshot: &Snapshot) -> bool {
+        self.record.as_ref().zip(snapshot.origin.as_ref()).is_some_and(|(own, it)| own.has_diverged_from(it))
     }
 
     fn has_saved(&self, snapshot: &Snapshot) -> bool {
-        snapshot.source_id() == self.id.as_deref()
+        snapshot.source_id() == self.id()
             && snapshot.lineage().is_some_and(|lineage| Some(lineage.id) == self.series)
     }
 }

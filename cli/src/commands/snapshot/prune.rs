@@ -13,8 +13,9 @@ const RULES: [&str; 7] =
 #[command(group(ArgGroup::new("rules").args(RULES).multiple(true)), after_help = "\
 Snapshots can be created at the same time. If the command is interrupted, run it again.
 
-The rules are those of restic, and apply to each series: the snapshots that one store has saved. A snapshot stays if any rule keeps it. Periods \
-without a snapshot are not counted, and a rule that finds fewer than N also keeps the oldest snapshot. \
+The rules are those of restic, and apply to each series: the snapshots that one store has saved. \
+A snapshot stays if any rule keeps it. Periods without a snapshot are not counted, and a rule that \
+finds fewer than N also keeps the oldest snapshot. \
 Periods are in UTC, and weeks start on Monday. Except with --keep, N can be 0 or \"unlimited\".
 
 The rules count only complete snapshots whose data exists, and also keep the last one with values of a \

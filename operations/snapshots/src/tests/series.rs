@@ -100,6 +100,19 @@ async fn another_place_of_an_original_continues_its_series() {
     assert_eq!(letters(&repository.series().await.unwrap()), ["onn"]);
 }
 
+#[tokio::test]
+async fn restore_asks_after_a_snapshot_of_a_dump() {
+    let (repository, production, dump) = (repository(&stores()[0]), store('p'), store('d'));
+    save(&repository, &[&production]).await;
+    dump.put(SOURCE, production.get(SOURCE).await.unwrap().unwrap().body).await.unwrap();
+    for (last, other) in [(&dump, &production), (&production, &dump)] {
+        save(&repository, &[last]).await;
+        let all = repository.series().await.unwrap();
+        assert_eq!(all.for_restore(Some(last)).await.unwrap().snapshot.as_ref(), all.snapshots().last());
+        assert_eq!(all.for_restore(Some(other)).await.unwrap().snapshot, None);
+    }
+}
+
 #[test]
 fn series_in_the_catalog_matches_the_sample() {
     let sample = include_str!("../../../../tests/samples/0.2.0/snapshot-series.json").trim_end();
