@@ -127,13 +127,16 @@ impl DirNames {
             if name.starts_with('.') {
                 return Ok(());
             }
-            let may_be_directory = matches!(file_type, FileType::Directory | FileType::Unknown);
+            // A link in the place of a directory can hide keys, so a list that reaches it must
+            // fail.
+            let may_be_directory =
+                matches!(file_type, FileType::Directory | FileType::Symlink | FileType::Unknown);
             if let Some(piece) = name.strip_suffix("%%") {
                 if may_be_directory && !piece.is_empty() && parents.len() <= MAX_SEGMENT_PATH_BYTES {
                     self.has_long_segments = true;
                     match fs::openat(directory, name, OPEN_DIR | fs::OFlags::NOFOLLOW, fs::Mode::empty()) {
                         Ok(below) => self.read_segments(encoding, &below, &format!("{parents}{name}/"))?,
-                        Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => {}
+                        Err(Errno::NOENT) => {}
                         Err(errno) => return Err(from_errno(errno)),
                     }
                 }

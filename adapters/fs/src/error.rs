@@ -38,7 +38,10 @@ pub(crate) fn from_errno(errno: Errno) -> Error {
         Errno::ACCESS | Errno::PERM => {
             (PermissionDenied, "permission denied; check the directory's owner and mode")
         }
-        Errno::LOOP => (Corrupt, "the path contains a symbolic link, which a store never follows; remove it"),
+        Errno::LOOP => (
+            Corrupt,
+            "the path contains a symbolic link, which a store never follows; replace it with its target",
+        ),
         Errno::NOTDIR => (Corrupt, "found a file where a directory of the store should be; move it away"),
         Errno::ISDIR => (Corrupt, "found a directory where a value should be; move it away"),
         Errno::NAMETOOLONG => {

@@ -73,6 +73,16 @@ impl Layout {
     /// `create` is set.
     pub(crate) fn open(root: &Root, create: bool, environment: &Environment) -> Result<Self> {
         if let Some(layout) = read(root)? {
+            // This test writes nothing, so it also works for a user that may only read.
+            if layout.path_encoding == PathEncoding::Plain
+                && root.stat_beneath(&INTERNAL_DIR.to_ascii_uppercase()).is_ok()
+            {
+                return Err(Error::invalid_input(
+                    "the store was copied to a filesystem that ignores case, where keys such as \"Ada\" and \"ada\" \
+                     share one file; save the original with `leasehold snapshot create`, and restore it into a new \
+                     directory here",
+                ));
+            }
             return Ok(layout);
         }
         if !create {

@@ -58,8 +58,8 @@ impl Fs {
     ///
     /// # Permissions
     /// A new directory is accessible only to its owner. If the group of its parent shares files
-    /// there (setgid bit and write permission), the group gets access, too. An existing directory
-    /// keeps its mode.
+    /// there (setgid bit and write permission), the group gets access, too. An empty directory
+    /// becomes private, unless its group may write in it. Any other directory keeps its mode.
     ///
     /// Every user that may write in the directory can use the store completely. A user that may
     /// only read can read values, but cannot lock anything. If you change the mode of the
@@ -70,8 +70,8 @@ impl Fs {
     ///
     /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if `path` is not a directory, if
     ///   its parent does not exist, if several machines can mount its filesystem (see
-    ///   [`single_host`](FsBuilder::single_host)), if the store needs `leasehold upgrade`, or if no
-    ///   Tokio runtime is running.
+    ///   [`single_host`](FsBuilder::single_host)), if the store needs `leasehold upgrade`, if it was
+    ///   copied to a filesystem that ignores case, or if no Tokio runtime is running.
     /// - [`PermissionDenied`](leasehold_core::ErrorKind::PermissionDenied) if the process may not
     ///   read the directory, or if another user created it in a place like `/tmp`.
     /// - [`Corrupt`](leasehold_core::ErrorKind::Corrupt) if the directory is a store of an unknown

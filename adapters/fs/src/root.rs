@@ -67,6 +67,7 @@ impl Root {
     pub(crate) fn open(path: &Path, create: bool) -> Result<Self> {
         let open = || fs::openat(CWD, path, OPEN_DIR, Mode::empty());
         let mut directory = open();
+        let existed = directory.is_ok();
         if create && matches!(directory, Err(Errno::NOENT)) {
             match fs::mkdirat(CWD, path, permissions::mode_of_new_root(path)) {
                 Ok(()) | Err(Errno::EXIST) => {}
@@ -93,6 +94,9 @@ impl Root {
             errno => from_errno(errno),
         })?;
         permissions::check_owner(directory.as_fd())?;
+        if create && existed {
+            permissions::make_private_if_empty(directory.as_fd());
+        }
         let in_memory = is_memory_filesystem(directory.as_fd());
         Ok(Self {
             supports_attributes: attributes::are_supported(directory.as_fd()),

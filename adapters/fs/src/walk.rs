@@ -99,9 +99,7 @@ impl Walk {
         };
         let directory = match opened {
             Ok(directory) => directory,
-            // A file or a symbolic link with this name was created by another program and holds no
-            // keys.
-            Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => return Ok(()),
+            Err(Errno::NOENT) => return Ok(()),
             Err(errno) => {
                 let error = from_errno(errno);
                 return Err(Error::new(error.kind(), format!("directory {path:?}: {}", error.message()))

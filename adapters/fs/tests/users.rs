@@ -148,6 +148,8 @@ fn users_with_write_permission_share_a_store() {
 fn user_without_write_permission_reads_but_cannot_lock() {
     let Some(machine) = Machine::new() else { return };
     let path = machine.directory("store", ADA, ADA, 0o755);
+    // An empty directory would become private.
+    fs::write(path.join(".keep"), "").unwrap();
     machine.run(ADA, 0o022, "write", &path).unwrap();
     machine.run(BOB, 0o022, "read", &path).unwrap();
     // Older releases created the internal files with the usual permissions.

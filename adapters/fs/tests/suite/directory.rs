@@ -100,10 +100,68 @@ async fn symbolic_link_is_not_followed() {
         assert_eq!(store.increment(key, 1).await.unwrap_err().kind(), ErrorKind::Corrupt, "{key}");
     }
     assert_eq!(store.put("out/new", "x").await.unwrap_err().kind(), ErrorKind::Corrupt);
-    assert!(store.list("").await.unwrap().is_empty());
-    assert!(store.list("out/").await.unwrap().is_empty());
     assert_eq!(file_names(outside.path()), ["secret"]);
     assert_eq!(fs::read_to_string(outside.path().join("secret")).unwrap(), "s");
+}
+
+#[tokio::test]
+async fn list_that_reaches_a_linked_folder_fails() {
+    let (root, outside) = (directory(), directory());
+    let store = open(root.path()).await;
+    for key in ["notes/a", "photos/2026/a"] {
+        store.put(key, "1").await.unwrap();
+    }
+    fs::rename(root.path().join("photos%"), outside.path().join("moved")).unwrap();
+    symlink(outside.path().join("moved"), root.path().join("photos%")).unwrap();
+    for prefix in ["", "photos", "photos/", "photos/2026/"] {
+        let error = store.list(prefix).await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Corrupt, "{prefix}");
+        assert!(error.message().contains("photos%"), "{error}");
+    }
+    assert_eq!(store.list("notes").await.unwrap().len(), 1);
+    assert!(store.list("missing/").await.unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn store_behind_a_linked_root_is_listed() {
+    let (root, outside) = (directory(), directory());
+    symlink(root.path(), outside.path().join("link")).unwrap();
+    let store = open(&outside.path().join("link")).await;
+    store.put("photos/a", "1").await.unwrap();
+    assert_eq!(store.list("photos/").await.unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn empty_directory_becomes_private_unless_shared() {
+    let cases =
+        [(0o755, "", 0o700), (0o755, "lost+found", 0o700), (0o775, "", 0o775), (0o755, "photos%", 0o755)];
+    for (before, content, after) in cases {
+        let root = directory();
+        let mode = || fs::metadata(root.path()).unwrap().permissions().mode() & 0o777;
+        fs::create_dir_all(root.path().join(content)).unwrap();
+        fs::set_permissions(root.path(), fs::Permissions::from_mode(before)).unwrap();
+        Fs::open(root.path()).create(false).await.unwrap_err();
+        assert_eq!(mode(), before);
+        open(root.path()).await;
+        assert_eq!(mode(), after, "{before:o} with {content:?}");
+        // The owner can open a store to readers afterwards.
+        fs::set_permissions(root.path(), fs::Permissions::from_mode(0o750)).unwrap();
+        open(root.path()).await;
+        assert_eq!(mode(), 0o750);
+    }
+}
+
+#[tokio::test]
+async fn disk_that_ignores_case_opens_only_folded_stores() {
+    for (encoding, expected) in [("plain", Some(ErrorKind::InvalidInput)), ("folded", None)] {
+        let root = directory();
+        open(root.path()).await;
+        let format = format!(r#"{{"format":1,"stripes":64,"path_encoding":"{encoding}"}}"#);
+        fs::write(root.path().join(".leasehold/format"), format).unwrap();
+        // Such a disk also finds the directory under this name. Few kernels can mount one.
+        fs::create_dir_all(root.path().join(".LEASEHOLD")).unwrap();
+        assert_eq!(Fs::open(root.path()).await.err().map(|error| error.kind()), expected);
+    }
 }
 
 #[tokio::test]
